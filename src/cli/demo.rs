@@ -12,9 +12,8 @@ use clap::Args;
 use serde_json::json;
 
 use super::local_cluster::{LocalCluster, LocalSpec};
-use super::output::Console;
 use super::{CliError, GlobalArgs, audit, serve};
-use crowd::CrowdSale;
+use crate::client::{Client, Step};
 use sale::DemoSale;
 use seats::HallSale;
 
@@ -68,6 +67,35 @@ pub(super) struct Demo {
     no_kill: bool,
 }
 
+/// The client and the flags that every kind of sale needs.
+struct Shop<'a> {
+    client: &'a Client,
+    global: &'a GlobalArgs,
+    buyers: u32,
+    units: u32,
+    /// Whether a leader is killed during the sale.
+    kill: bool,
+}
+
+impl Shop<'_> {
+    fn say(&self, text: &str) {
+        self.global.console().message(text);
+    }
+}
+
+const PAY: Step = Step::Confirm { quantity: None, reacquire: false, reference: None };
+const GIVE_BACK: Step = Step::Release { reason: None };
+
+/// Returns a buyer's step after a grant. Of ten buyers, seven pay, two release the hold and one
+/// abandons it.
+fn step_of(buyer: u32) -> Option<Step> {
+    match buyer % 10 {
+        0..=6 => Some(PAY),
+        7 | 8 => Some(GIVE_BACK),
+        _ => None,
+    }
+}
+
 /// Parses a count from `least` to one million.
 fn count_from(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(least..=1_000_000)
@@ -80,12 +108,13 @@ impl Demo {
         let console = global.console();
         // Ctrl-C drops the demo, which kills its cluster.
         tokio::select! {
-            done = self.show(&global, console) => done,
+            done = self.show(&global) => done,
             stopped = serve::stop_signal() => stopped.map(|why| console.message(why)),
         }
     }
 
-    async fn show(self, global: &GlobalArgs, console: Console) -> Result<(), CliError> {
+    async fn show(self, global: &GlobalArgs) -> Result<(), CliError> {
+        let console = global.console();
         let wanted = LocalSpec {
             nodes: self.nodes,
             shards: self.shards,
@@ -103,14 +132,13 @@ impl Demo {
         let client = global.client_for(&cluster.urls())?;
         client.learn_nodes().await?;
         let kill = !self.no_kill && self.nodes >= 3;
-        let Demo { buyers, units, .. } = self;
+        let shop = &Shop { client: &client, global, buyers: self.buyers, units: self.units, kill };
         let item = if self.crowd {
-            CrowdSale { client: &client, global, buyers, units, kill }.run(&mut cluster).await?
+            crowd::run(shop, &mut cluster).await?
         } else if self.seats {
-            Box::pin(HallSale::new(&client).run(&mut cluster, global, buyers, kill)).await?
+            Box::pin(HallSale::new(shop).run(&mut cluster)).await?
         } else {
-            let sale = DemoSale::new(client.clone(), buyers, units);
-            let outcome = sale.run(&mut cluster, global, kill).await?;
+            let outcome = DemoSale::new(shop).run(&mut cluster).await?;
             let audited = audit::read(&client, &outcome.item).await?;
             let faults = outcome.faults(&audited);
             let data = json!({ "sale": outcome.to_json(), "audit": audited, "faults": faults });
@@ -129,7 +157,7 @@ impl Demo {
         console.message(&format!("\nDashboard: {} ({hint})", cluster.urls()[0]));
         let why = tokio::select! {
             why = serve::stop_signal() => why?,
-            failed = live::run(&client, &mut cluster, global, kill), if self.live => return failed,
+            failed = live::run(shop, &mut cluster), if self.live => return failed,
         };
         console.message(&format!("{why}: stopping"));
         cluster.stop().await

@@ -5,10 +5,11 @@ use std::time::Duration;
 use http::Method;
 use serde_json::json;
 
+use super::{Shop, step_of};
+use crate::cli::CliError;
 use crate::cli::local_cluster::LocalCluster;
 use crate::cli::request::{create_trial_item, item_path};
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Client, NewHold, Placing, Step};
+use crate::client::{Client, NewHold, Placing};
 use crate::runtime::{now, sleep, spawn, timeout};
 
 /// Each item's name, units and buyers a second. The items sell out one after the other.
@@ -27,15 +28,10 @@ const KILL_AFTER: Duration = Duration::from_secs(25);
 const DOWN_FOR: Duration = Duration::from_secs(15);
 
 /// Sells until the future is dropped.
-pub(super) async fn run(
-    client: &Client,
-    cluster: &mut LocalCluster,
-    global: &GlobalArgs,
-    kill: bool,
-) -> Result<(), CliError> {
+pub(super) async fn run(shop: &Shop<'_>, cluster: &mut LocalCluster) -> Result<(), CliError> {
     tokio::select! {
-        failed = sell(client) => failed,
-        failed = kill_leaders(client, cluster, global), if kill => failed,
+        failed = sell(shop.client) => failed,
+        failed = kill_leaders(shop, cluster), if shop.kill => failed,
     }
 }
 
@@ -60,18 +56,14 @@ async fn admit_buyers(client: &Client, item: &'static str, per_second: u32) {
     }
 }
 
-/// Of ten buyers, seven pay after some seconds, two release the hold and one abandons it.
+/// Places a hold, and takes the buyer's step some seconds later.
 async fn buy(client: Client, item: &'static str, buyer: u32) {
     let (new, key) = (NewHold::new(1, format!("buyer-{buyer}")), format!("order-{buyer}"));
     let deadline = || now() + Duration::from_millis(TTL_MS);
     let Placing::Placed { hold, .. } = client.place(item, &new, &key, deadline()).await else {
         return;
     };
-    let step = match buyer % 10 {
-        0..=6 => Step::Confirm { quantity: None, reacquire: false, reference: None },
-        7 | 8 => Step::Release { reason: None },
-        _ => return,
-    };
+    let Some(step) = step_of(buyer) else { return };
     sleep(Duration::from_millis(rand::random_range(2_000..8_000))).await;
     // A hold whose step fails expires like an abandoned one.
     let _ = client.change(&hold.id, &step, &client.fresh_key(), deadline()).await;
@@ -79,11 +71,8 @@ async fn buy(client: Client, item: &'static str, buyer: u32) {
 
 /// Kills and restarts the leader of the first item. Node 1 serves the dashboard and must stay, so
 /// the leadership is moved to the victim first.
-async fn kill_leaders(
-    client: &Client,
-    cluster: &mut LocalCluster,
-    global: &GlobalArgs,
-) -> Result<(), CliError> {
+async fn kill_leaders(shop: &Shop<'_>, cluster: &mut LocalCluster) -> Result<(), CliError> {
+    let client = shop.client;
     for id in cluster.ids().skip(1).cycle() {
         sleep(KILL_AFTER).await;
         // Skip a turn if the item is being recreated, or the victim cannot lead yet.
@@ -95,11 +84,11 @@ async fn kill_leaders(
         }
         // Let the dashboard see the new leader.
         sleep(Duration::from_secs(3)).await;
-        global.console().message(&format!("kill -9 of node {id}, a leader"));
+        shop.say(&format!("kill -9 of node {id}, a leader"));
         cluster.kill(id)?;
         sleep(DOWN_FOR).await;
-        cluster.restart(id, global).await?;
-        global.console().message(&format!("node {id} is back"));
+        cluster.restart(id, shop.global).await?;
+        shop.say(&format!("node {id} is back"));
     }
     std::future::pending().await
 }

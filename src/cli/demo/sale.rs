@@ -10,13 +10,14 @@ use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use super::{PAY, Shop, step_of};
 use crate::cli::latency::Latencies;
 use crate::cli::local_cluster::LocalCluster;
 use crate::cli::output::format::millis;
 use crate::cli::output::progress::{bar, spinner};
 use crate::cli::request::{availability_path, create_trial_item};
-use crate::cli::{CliError, GlobalArgs, audit};
-use crate::client::{Changed, Client, Hold, NewHold, Placing, Step};
+use crate::cli::{CliError, audit};
+use crate::client::{Changed, Hold, NewHold, Placing, Step};
 use crate::runtime::{Instant, now, sleep};
 
 /// Number of concurrent buyers.
@@ -30,10 +31,8 @@ const TAIL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between polls while abandoned holds expire.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) struct DemoSale {
-    client: Client,
-    buyers: u32,
-    units: u32,
+pub(super) struct DemoSale<'a> {
+    shop: &'a Shop<'a>,
     item: String,
     tally: Mutex<SaleTally>,
 }
@@ -68,54 +67,32 @@ pub(super) struct SaleReport {
     pub(super) killed: Option<usize>,
 }
 
-/// A buyer's next step after a grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Behaviour {
-    Pays,
-    GivesBack,
-    WalksAway,
-}
-
-/// Of ten buyers, seven pay, two release the hold and one abandons it.
-fn behaviour_of(buyer: u32) -> Behaviour {
-    match buyer % 10 {
-        0..=6 => Behaviour::Pays,
-        7 | 8 => Behaviour::GivesBack,
-        _ => Behaviour::WalksAway,
-    }
-}
-
-impl DemoSale {
-    pub(super) fn new(client: Client, buyers: u32, units: u32) -> DemoSale {
+impl<'a> DemoSale<'a> {
+    pub(super) fn new(shop: &'a Shop<'a>) -> DemoSale<'a> {
         let item = format!("last-tickets-{:04x}", rand::random::<u16>());
-        DemoSale { client, buyers, units, item, tally: Mutex::default() }
+        DemoSale { shop, item, tally: Mutex::default() }
     }
 
     /// Runs the sale; with `kill`, the leader of the item's shard is killed half-way.
-    pub(super) async fn run(
-        self,
-        cluster: &mut LocalCluster,
-        global: &GlobalArgs,
-        kill: bool,
-    ) -> Result<SaleReport, CliError> {
+    pub(super) async fn run(self, cluster: &mut LocalCluster) -> Result<SaleReport, CliError> {
+        let Shop { client, global, buyers, units, kill } = *self.shop;
         let begun = now();
-        let rules = json!({"total": self.units, "limit_per_buyer": 1, "buyer_required": true});
-        let leader = create_trial_item(&self.client, &self.item, rules, TTL_MS).await?.leader;
-        let half = (self.units / 2).min(self.buyers);
+        let rules = json!({"total": units, "limit_per_buyer": 1, "buyer_required": true});
+        let leader = create_trial_item(client, &self.item, rules, TTL_MS).await?.leader;
+        let half = (units / 2).min(buyers);
         self.run_buyers(0..half, false).await;
         let killed = leader.filter(|_| kill).map(|id| id.min(*cluster.ids().end()));
         if let Some(id) = killed {
             self.tally.lock().killed_at = Some(now());
             cluster.kill(id)?;
         }
-        self.run_buyers(half..self.buyers, false).await;
-        let extra_buyers = self.sell_remaining().await? - self.buyers;
+        self.run_buyers(half..buyers, false).await;
+        let extra_buyers = self.sell_remaining().await? - buyers;
         if let Some(id) = killed {
             cluster.restart(id, global).await?;
         }
-        let DemoSale { item, buyers, units, tally, .. } = self;
-        let (tally, took) = (tally.into_inner(), now() - begun);
-        Ok(SaleReport { item, buyers, extra_buyers, units, tally, took, killed })
+        let (tally, took) = (self.tally.into_inner(), now() - begun);
+        Ok(SaleReport { item: self.item, buyers, extra_buyers, units, tally, took, killed })
     }
 
     /// Runs these buyers, [`CONCURRENCY`] at a time.
@@ -123,27 +100,29 @@ impl DemoSale {
         let message = if all_pay { "the last units" } else { "buyers" };
         let progress = &bar(u64::from(buyers.end - buyers.start), message);
         let visit = |buyer| async move {
-            self.buy(buyer, if all_pay { Behaviour::Pays } else { behaviour_of(buyer) }).await;
+            self.buy(buyer, if all_pay { Some(PAY) } else { step_of(buyer) }).await;
             progress.inc(1);
         };
         stream::iter(buyers).for_each_concurrent(CONCURRENCY, visit).await;
     }
 
-    async fn buy(&self, buyer: u32, behaviour: Behaviour) {
-        let new = NewHold::new(1, format!("buyer-{buyer}"));
-        let key = self.client.fresh_key();
-        let begun = now();
-        let placing = self.client.place(&self.item, &new, &key, begun + OPERATION_TIMEOUT).await;
+    async fn buy(&self, buyer: u32, step: Option<Step>) {
+        let (client, new) = (self.shop.client, NewHold::new(1, format!("buyer-{buyer}")));
+        let (key, begun) = (client.fresh_key(), now());
+        let placing = client.place(&self.item, &new, &key, begun + OPERATION_TIMEOUT).await;
         let Some(hold) = self.tally.lock().record(placing, now() - begun) else { return };
         if buyer.is_multiple_of(4) {
             self.retry(&new, &key, &hold.id).await;
         }
-        self.act(behaviour, &hold.id).await;
+        match step {
+            Some(step) => self.act(&step, &hold.id).await,
+            None => self.tally.lock().walked_away += 1,
+        }
     }
 
     /// Repeats a placement with the same key, like a client that lost the response.
     async fn retry(&self, new: &NewHold, key: &str, id: &str) {
-        let again = self.client.place(&self.item, new, key, now() + OPERATION_TIMEOUT).await;
+        let again = self.shop.client.place(&self.item, new, key, now() + OPERATION_TIMEOUT).await;
         let mut tally = self.tally.lock();
         tally.retried += 1;
         match again {
@@ -157,29 +136,19 @@ impl DemoSale {
         }
     }
 
-    async fn act(&self, behaviour: Behaviour, id: &str) {
-        let step = match behaviour {
-            Behaviour::Pays => Step::Confirm { quantity: None, reacquire: false, reference: None },
-            Behaviour::GivesBack => Step::Release { reason: None },
-            Behaviour::WalksAway => {
-                self.tally.lock().walked_away += 1;
-                return;
-            }
-        };
-        let key = self.client.fresh_key();
-        let changed = self.client.change(id, &step, &key, now() + OPERATION_TIMEOUT).await;
+    async fn act(&self, step: &Step, id: &str) {
+        let key = self.shop.client.fresh_key();
+        let changed = self.shop.client.change(id, step, &key, now() + OPERATION_TIMEOUT).await;
         let mut tally = self.tally.lock();
-        match (changed, behaviour) {
-            (Changed::Done { .. }, Behaviour::Pays) => {
+        match changed {
+            Changed::Done { .. } if matches!(step, Step::Confirm { .. }) => {
                 tally.confirmed.insert(id.to_owned());
             }
-            (Changed::Done { .. }, Behaviour::GivesBack | Behaviour::WalksAway) => {
-                tally.released += 1
-            }
-            (Changed::Refused(problem), _) => *tally.refused.entry(problem.slug).or_default() += 1,
-            (Changed::Unavailable(_), _) => tally.gave_up += 1,
-            (Changed::Unresolved { .. }, _) => tally.unknown += 1,
-            (Changed::Invalid(message), _) => tally.faults.push(message),
+            Changed::Done { .. } => tally.released += 1,
+            Changed::Refused(problem) => *tally.refused.entry(problem.slug).or_default() += 1,
+            Changed::Unavailable(_) => tally.gave_up += 1,
+            Changed::Unresolved { .. } => tally.unknown += 1,
+            Changed::Invalid(message) => tally.faults.push(message),
         }
     }
 
@@ -187,20 +156,20 @@ impl DemoSale {
     async fn sell_remaining(&self) -> Result<u32, CliError> {
         let _spinner = spinner("selling the leftover units");
         let until = now() + TAIL_TIMEOUT;
-        let mut newcomer = self.buyers;
+        let mut newcomer = self.shop.buyers;
         while now() < until {
-            let audit = audit::read(&self.client, &self.item).await?;
-            let left = u64::from(self.units).saturating_sub(audit::sum(&audit, "sold"));
+            let audit = audit::read(self.shop.client, &self.item).await?;
+            let left = u64::from(self.shop.units).saturating_sub(audit::sum(&audit, "sold"));
             if left == 0 {
                 break;
             }
-            let stock = self.client.get(&availability_path(&self.item)).await?.body;
+            let stock = self.shop.client.get(&availability_path(&self.item)).await?.body;
             let available = audit::sum(&stock, "available").min(left);
             if available == 0 {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
-            let come = u32::try_from(available).unwrap_or(self.units);
+            let come = u32::try_from(available).unwrap_or(self.shop.units);
             let next = newcomer.saturating_add(come);
             self.run_buyers(newcomer..next, true).await;
             newcomer = next;
@@ -237,12 +206,11 @@ impl SaleReport {
         let mut faults = self.tally.faults.clone();
         faults.extend(audit::violations(audited, self.units.into()));
         let sold = audit::sum(audited, "sold");
-        let acknowledged = self.tally.confirmed.len() as u64;
-        if sold < acknowledged || sold > acknowledged + self.tally.unknown {
+        let (acknowledged, unknown) = (self.tally.confirmed.len() as u64, self.tally.unknown);
+        if sold < acknowledged || sold > acknowledged + unknown {
             faults.push(format!(
-                "{acknowledged} sales were acknowledged and {} are unknown, but {sold} units are \
-                 sold",
-                self.tally.unknown
+                "{acknowledged} sales were acknowledged and {unknown} are unknown, but {sold} \
+                 units are sold"
             ));
         }
         faults

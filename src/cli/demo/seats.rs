@@ -8,6 +8,7 @@ use http::Method;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use super::{GIVE_BACK, PAY, Shop};
 use crate::cli::hall::{HallChart, SeatState, section_path};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
@@ -15,8 +16,8 @@ use crate::cli::local_cluster::LocalCluster;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{is_interactive, members};
 use crate::cli::request::create_trial_item;
-use crate::cli::{CliError, GlobalArgs, audit};
-use crate::client::{Changed, Client, HoldOrder, Selection, Step};
+use crate::cli::{CliError, audit};
+use crate::client::{Changed, HoldOrder, Selection};
 use crate::runtime::{now, sleep};
 
 /// Number of concurrent buyers.
@@ -32,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const PARKING_PLACES: u64 = 25;
 
 pub(super) struct HallSale<'a> {
-    client: &'a Client,
+    shop: &'a Shop<'a>,
     hall: String,
     parking: String,
     tally: Mutex<HallTally>,
@@ -73,22 +74,16 @@ fn sections() -> [Value; 3] {
 }
 
 impl<'a> HallSale<'a> {
-    pub(super) fn new(client: &'a Client) -> HallSale<'a> {
+    pub(super) fn new(shop: &'a Shop<'a>) -> HallSale<'a> {
         let suffix = rand::random::<u16>();
         let (hall, parking) = (format!("concert-{suffix:04x}"), format!("parking-{suffix:04x}"));
-        HallSale { client, hall, parking, tally: Mutex::default() }
+        HallSale { shop, hall, parking, tally: Mutex::default() }
     }
 
     /// Sells the hall out, verifies the sale and returns the hall's name. With `kill`, the hall's
     /// leader is killed once a third of the seats are sold.
-    pub(super) async fn run(
-        self,
-        cluster: &mut LocalCluster,
-        global: &GlobalArgs,
-        buyers: u32,
-        kill: bool,
-    ) -> Result<String, CliError> {
-        let client = self.client;
+    pub(super) async fn run(self, cluster: &mut LocalCluster) -> Result<String, CliError> {
+        let Shop { client, global, buyers, kill, .. } = *self.shop;
         create_trial_item(client, &self.parking, json!({"total": PARKING_PLACES}), TTL_MS).await?;
         let created = create_trial_item(client, &self.hall, json!({"total": 0}), TTL_MS).await?;
         for section in sections() {
@@ -128,7 +123,7 @@ impl<'a> HallSale<'a> {
             cluster.restart(id, global).await?;
         }
         chart.refresh(client).await?;
-        self.report(global, &chart, killed).await?;
+        self.report(&chart, killed).await?;
         Ok(self.hall)
     }
 
@@ -139,11 +134,11 @@ impl<'a> HallSale<'a> {
         let until = now() + TIMEOUT;
         loop {
             let left = seats.len().saturating_sub(self.tally.lock().sold.len());
-            let audit = audit::read(self.client, &self.parking).await?;
+            let audit = audit::read(self.shop.client, &self.parking).await?;
             if (left == 0 && audit::sum(&audit, "held") == 0) || now() > until {
                 return Ok(());
             }
-            let chart = HallChart::read(self.client, &self.hall).await?;
+            let chart = HallChart::read(self.shop.client, &self.hall).await?;
             let visit = |seat: String| {
                 self.buy(HoldOrder::new(Selection::named([&seat]), format!("late-{seat}")), 0)
             };
@@ -173,7 +168,7 @@ impl<'a> HallSale<'a> {
 
     /// Places an order. By `dice`, from 0 to 9, the buyer then pays, releases or walks away.
     async fn buy(&self, order: HoldOrder, dice: u8) -> Result<(), CliError> {
-        let (client, key) = (self.client, self.client.fresh_key());
+        let (client, key) = (self.shop.client, self.shop.client.fresh_key());
         self.tally.lock().buyers += 1;
         let refused = |slug| {
             *self.tally.lock().refused.entry(slug).or_default() += 1;
@@ -188,8 +183,8 @@ impl<'a> HallSale<'a> {
         let mean_ms = if is_interactive() { PAYING_MS } else { PAYING_MS / 10 };
         sleep(Duration::from_millis(rand::random_range(0..2 * mean_ms))).await;
         let step = match dice {
-            0..8 => Step::Confirm { quantity: None, reacquire: false, reference: None },
-            8 => Step::Release { reason: None },
+            0..8 => PAY,
+            8 => GIVE_BACK,
             _ => {
                 self.tally.lock().abandoned += 1;
                 return Ok(());
@@ -211,14 +206,9 @@ impl<'a> HallSale<'a> {
     }
 
     /// Prints the hall and the tally. Fails unless the map and the audits agree with the buyers.
-    async fn report(
-        &self,
-        global: &GlobalArgs,
-        chart: &HallChart,
-        killed: Option<usize>,
-    ) -> Result<(), CliError> {
-        let audited = audit::read(self.client, &self.hall).await?;
-        let parking = audit::read(self.client, &self.parking).await?;
+    async fn report(&self, chart: &HallChart, killed: Option<usize>) -> Result<(), CliError> {
+        let audited = audit::read(self.shop.client, &self.hall).await?;
+        let parking = audit::read(self.shop.client, &self.parking).await?;
         let tally = self.tally.lock();
         let mut faults = audit::violations(&audited, audit::sum(&audited, "total"));
         faults.extend(audit::violations(&parking, PARKING_PLACES));
@@ -241,7 +231,8 @@ impl<'a> HallSale<'a> {
             "killed_node": killed,
         });
         let data = json!({"sale": sale, "audit": audited, "faults": faults});
-        global.console().report(&data, || format!("\n{}\n\n{}", chart.draw(), members(&sale)));
+        let text = || format!("\n{}\n\n{}", chart.draw(), members(&sale));
+        self.shop.global.console().report(&data, text);
         if faults.is_empty() { Ok(()) } else { Err(CliError::Broken(faults.join("\n"))) }
     }
 }

@@ -49,22 +49,13 @@ enum BuyerCall {
 }
 
 #[derive(Default)]
-struct CrowdTally {
-    refused: usize,
-    waited: usize,
-    served_from_list: usize,
-    confirmed: usize,
-    released: usize,
-}
-
 pub(super) struct Crowd<'a> {
-    client: &'a Client,
     item: &'a str,
     mark: u64,
     /// All buyers, by number. The first `admitted` were called in, and the last `tried` have tried
     /// early.
     buyers: Vec<Shopper>,
-    admitted: usize,
+    pub(super) admitted: usize,
     tried: usize,
     /// The highest number that got a hold.
     highest_served: u64,
@@ -73,39 +64,26 @@ pub(super) struct Crowd<'a> {
     /// The ids of the holds that wait, and of those that have had their unit.
     waiting: BTreeSet<String>,
     served: BTreeSet<String>,
-    tally: CrowdTally,
+    /// The counts of the report, which [`Crowd::figures`] describes.
+    pub(super) refused: usize,
+    waited: usize,
+    served_from_list: usize,
+    confirmed: usize,
+    released: usize,
     /// Counts responses that break a rule, by description.
     faults: BTreeMap<String, usize>,
 }
 
 impl<'a> Crowd<'a> {
-    pub(super) fn new(
-        client: &'a Client,
-        item: &'a str,
-        buyers: u32,
-        rule: &Numbering,
-    ) -> Crowd<'a> {
+    pub(super) fn new(item: &'a str, buyers: u32, rule: &Numbering) -> Crowd<'a> {
         let numbered = |id| Shopper { id, number: rule.of(&buyer_name(id)) };
         let mut buyers: Vec<_> = (0..buyers).map(numbered).collect();
         buyers.sort_unstable_by_key(|buyer| buyer.number);
-        Crowd {
-            client,
-            item,
-            buyers,
-            mark: 0,
-            admitted: 0,
-            tried: 0,
-            highest_served: 0,
-            planned: Vec::new(),
-            waiting: BTreeSet::new(),
-            served: BTreeSet::new(),
-            tally: CrowdTally::default(),
-            faults: BTreeMap::new(),
-        }
+        Crowd { item, buyers, ..Crowd::default() }
     }
 
     /// Calls in the buyers below `mark`, and makes the calls that are due.
-    pub(super) async fn step(&mut self, mark: u64) -> Result<(), CliError> {
+    pub(super) async fn step(&mut self, client: &Client, mark: u64) -> Result<(), CliError> {
         if mark < std::mem::replace(&mut self.mark, mark) {
             self.fault("the mark fell");
         }
@@ -118,25 +96,25 @@ impl<'a> Crowd<'a> {
         }
         let until = now() + STEP_TIME_MAX;
         for _ in 0..BATCHES_PER_STEP {
-            if now() >= until || !self.send_batch().await? {
+            if now() >= until || !self.send_batch(client).await? {
                 break;
             }
         }
-        self.find_offers().await
+        self.find_offers(client).await
     }
 
     /// Takes the remaining buyers off the waiting list.
-    pub(super) async fn dismiss(&mut self) -> Result<(), CliError> {
+    pub(super) async fn dismiss(&mut self, client: &Client) -> Result<(), CliError> {
         self.tried = self.buyers.len();
         let waiting = std::mem::take(&mut self.waiting);
         self.planned = waiting.into_iter().map(|hold| (now(), BuyerCall::Release(hold))).collect();
-        while self.send_batch().await? {}
+        while self.send_batch(client).await? {}
         Ok(())
     }
 
     /// Sends the calls that are due, and fills the batch with early tries. Returns whether there
     /// was any call.
-    async fn send_batch(&mut self) -> Result<bool, CliError> {
+    async fn send_batch(&mut self, client: &Client) -> Result<bool, CliError> {
         // Payments go first, or on a slow machine their holds would expire behind the placements.
         self.planned.sort_by_key(|(_, call)| matches!(call, BuyerCall::Place(_)));
         let now = now();
@@ -151,7 +129,7 @@ impl<'a> Crowd<'a> {
         }
         let operations: Vec<_> = calls.iter().map(|call| self.operation(call)).collect();
         let body = Value::from_iter([("operations", operations)]);
-        let response = post(self.client, "/v1/holds:batch", &body).await?;
+        let response = post(client, "/v1/holds:batch", &body).await?;
         for (call, result) in calls.into_iter().zip(response.list("results")) {
             self.record(call, result);
         }
@@ -177,7 +155,7 @@ impl<'a> Crowd<'a> {
             (BuyerCall::TryEarly(_), _) if is_undecided => {}
             (call, _) if is_undecided => self.plan(200, call),
             (BuyerCall::TryEarly(buyer), "not-admitted") => {
-                self.tally.refused += 1;
+                self.refused += 1;
                 if problem["number"] != buyer.number {
                     self.fault("a node's number differs from the public rule");
                 }
@@ -186,13 +164,13 @@ impl<'a> Crowd<'a> {
                 self.highest_served = self.highest_served.max(buyer.number);
             }
             (BuyerCall::Place(_), "") if hold["state"] == "waiting" => {
-                self.tally.waited += 1;
+                self.waited += 1;
                 self.waiting.insert(hold.text("id").to_owned());
             }
             (BuyerCall::Place(_), "") => self.decide(hold.text("id")),
-            (BuyerCall::Confirm(_), "") => self.tally.confirmed += 1,
+            (BuyerCall::Confirm(_), "") => self.confirmed += 1,
             (BuyerCall::Release(id), "") => {
-                self.tally.released += usize::from(self.served.contains(&id));
+                self.released += usize::from(self.served.contains(&id));
             }
             (_, "hold-expired" | "waiting-list-full") => {}
             (_, other) => self.fault(&format!("a call was refused as `{other}`")),
@@ -200,14 +178,14 @@ impl<'a> Crowd<'a> {
     }
 
     /// Finds the waiting holds that have got their unit. A real shop reads `hold.placed` events.
-    async fn find_offers(&mut self) -> Result<(), CliError> {
+    async fn find_offers(&mut self, client: &Client) -> Result<(), CliError> {
         if self.waiting.is_empty() {
             return Ok(());
         }
         let path = format!("/v1/holds?item={}&state=held&limit=1000", self.item);
-        for_each_listed(self.client, &path, async |hold| {
+        for_each_listed(client, &path, async |hold| {
             if self.waiting.remove(hold.text("id")) {
-                self.tally.served_from_list += 1;
+                self.served_from_list += 1;
                 self.decide(hold.text("id"));
             }
             Ok(())
@@ -241,17 +219,9 @@ impl<'a> Crowd<'a> {
             && (is_sold_out || (self.admitted == self.buyers.len() && stock.count("held") == 0))
     }
 
-    pub(super) fn refused(&self) -> usize {
-        self.tally.refused
-    }
-
-    pub(super) fn admitted(&self) -> usize {
-        self.admitted
-    }
-
     /// Returns the report's rows: JSON member, label and count.
     pub(super) fn figures(&self) -> [(&'static str, &'static str, usize); 9] {
-        let CrowdTally { refused, waited, served_from_list, confirmed, released } = self.tally;
+        let Crowd { refused, waited, served_from_list, confirmed, released, .. } = *self;
         [
             ("refused", "early tries, refused without a write", refused),
             ("not_admitted", "never admitted", self.buyers.len() - self.admitted),
@@ -268,7 +238,7 @@ impl<'a> Crowd<'a> {
     /// Returns the violations that the buyers saw, given the units that the audit shows as sold.
     pub(super) fn faults(&self, sold: u64) -> Vec<String> {
         let seen = self.faults.iter().map(|(what, times)| format!("{what} ({times} times)"));
-        let paid = self.tally.confirmed as u64;
+        let paid = self.confirmed as u64;
         let unequal = || format!("{paid} sales were acknowledged, but {sold} units are sold");
         seen.chain((paid != sold).then(unequal)).collect()
     }
