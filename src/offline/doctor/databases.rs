@@ -4,12 +4,12 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{InspectOptions, ShardFacts};
+use super::InspectOptions;
 use crate::ledger::{ShardId, Turn};
 use crate::offline::pages::load_ledger;
 use crate::raft::StoredMembers;
 use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
-use crate::storage::{CheckpointHeader, Disk, Identity, ReadOnlyDisk, ShardLogState};
+use crate::storage::{CheckpointHeader, Disk, Identity, ReadOnlyDisk};
 
 /// Free bytes needed in addition to a copy, because sled opens the copy for writing.
 const COPY_SLACK_BYTES: u64 = 32 << 20;
@@ -62,30 +62,23 @@ pub struct DatabaseFacts {
     pub voters: Vec<u64>,
 }
 
-/// Inspects both databases of a shard and determines which one a start would load.
+/// Inspects both databases of a shard.
 pub(super) fn inspect(
-    facts: &mut ShardFacts,
     dir: &Path,
+    shard: ShardId,
     identity: &Identity,
-    log: Option<&ShardLogState>,
     options: &InspectOptions,
-) {
-    let store = SledPages::to_look_at(dir.join(format!("shard-{}", facts.shard)), &options.scratch);
-    for (turn, name) in [(Turn::A, "a"), (Turn::B, "b")] {
+) -> Vec<DatabaseFacts> {
+    let store = SledPages::to_look_at(dir.join(format!("shard-{shard}")), &options.scratch);
+    let inspect_one = |(turn, name)| {
         let file_bytes = store.bytes_on_disk(turn).unwrap_or(0);
         let mut database = DatabaseFacts { name, file_bytes, ..DatabaseFacts::default() };
-        let checked = check(&mut database, &store, turn, facts.shard, identity, options);
-        if let Err((state, why)) = checked {
+        if let Err((state, why)) = check(&mut database, &store, turn, shard, identity, options) {
             (database.state, database.why) = (state, Some(why));
         }
-        facts.databases.push(database);
-    }
-    let purged = log.and_then(|log| log.purged).map(|at| at.index.0);
-    let reaches = |database: &&DatabaseFacts| {
-        database.state == DatabaseState::Good && database.index >= purged
+        database
     };
-    let good = facts.databases.iter().filter(reaches);
-    facts.starts_from = good.max_by_key(|database| database.sequence).map(|database| database.name);
+    [(Turn::A, "a"), (Turn::B, "b")].map(inspect_one).into()
 }
 
 /// Fills in `facts` up to the first defect, which is returned with its description.

@@ -1,7 +1,5 @@
 //! Turns a directory scan into findings, each with its consequence and its remedy.
 
-use std::path::Path;
-
 use serde::Serialize;
 
 use super::{DatabaseState, DirectoryKind, DirectoryScan, LogVerdict, ShardFacts};
@@ -38,108 +36,97 @@ pub struct Finding {
 const SEGMENTS_FREE_MIN: u64 = 2;
 /// The default ballast size, in bytes.
 const BALLAST_DEFAULT: u64 = crate::storage::data_dir::BALLAST_BYTES_DEFAULT;
-
-/// Returns all findings, most severe first.
-pub(super) fn diagnose(scan: &DirectoryScan, dir: &Path) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    if scan.kind != DirectoryKind::Node {
-        return findings;
-    }
-    let diagnosis = Diagnosis { scan, dir };
-    findings.extend(retired_or_removed(scan));
-    findings.extend(schema(scan));
-    findings.extend(diagnosis.identity());
-    findings.extend(diagnosis.log());
-    findings.extend(diagnosis.members());
-    for shard in &scan.shards {
-        findings.extend(diagnosis.shard(shard));
-    }
-    findings.extend(diagnosis.disk_space());
-    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
-    findings
-}
-
-/// Reports a directory that was retired by a recovery, or whose node was removed.
-fn retired_or_removed(scan: &DirectoryScan) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    if scan.is_retired {
-        findings.push(Severity::Broken.finding(
-            "the directory was given up: its state went to a new cluster",
-            "a node refuses to start here, because it would sell the same stock twice",
-            "run the new cluster; keep this directory for as long as sales may be questioned",
-        ));
-    }
-    if let Some(why) = &scan.removed {
-        findings.push(Severity::Broken.finding(
-            format!("the node was removed from its cluster: {why}"),
-            "the removal is permanent; the cluster continues without this node",
-            "to add this machine again under a new id: empty the directory, and run `holdfast \
-             node add` on a node of the cluster",
-        ));
-    }
-    findings
-}
-
-/// Checks that this build supports the cluster's schema version.
-fn schema(scan: &DirectoryScan) -> Option<Finding> {
-    let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
-    match &scan.schema {
-        Ok(active) if reads.has(*active) => None,
-        Ok(active) => Some(Severity::Broken.finding(
-            format!("the cluster writes schema version {active}; this holdfast reads {reads}"),
-            "a node does not start unless it supports its cluster's schema version",
-            format!("install a holdfast that reads schema version {active}; nothing here is lost"),
-        )),
-        Err(error) => Some(Severity::Broken.finding(
-            format!("the file `schema` cannot be read: {error}"),
-            "the node does not start without knowing which schema version its cluster writes",
-            "if the disk is sound, remove this one file: the log also records the version",
-        )),
-    }
-}
-
-struct Diagnosis<'a> {
-    scan: &'a DirectoryScan,
-    dir: &'a Path,
-}
+/// The remedy for a file that cannot be read.
+const REPAIR: &str = "repair the disk or the file permissions, and run doctor again";
 
 impl Severity {
     /// Builds a finding of this severity from the observation, its consequence and the remedy.
     fn finding(self, what: impl ToString, why: impl ToString, act: impl ToString) -> Finding {
-        Finding {
-            severity: self,
-            what: what.to_string(),
-            why: why.to_string(),
-            act: act.to_string(),
-        }
+        let (what, why, act) = (what.to_string(), why.to_string(), act.to_string());
+        Finding { severity: self, what, why, act }
     }
 }
 
-impl Diagnosis<'_> {
+impl DirectoryScan<'_> {
+    /// Returns all findings, most severe first.
+    pub(super) fn diagnose(&self) -> Vec<Finding> {
+        if self.kind != DirectoryKind::Node {
+            return Vec::new();
+        }
+        let mut findings = self.retired_or_removed();
+        findings.extend(self.check_schema());
+        findings.extend(self.check_identity());
+        findings.extend(self.check_log());
+        findings.extend(self.check_members());
+        findings.extend(self.shards.iter().flat_map(|shard| self.check_shard(shard)));
+        findings.extend(self.check_disk_space());
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+        findings
+    }
+
+    /// Reports a directory that was retired by a recovery, or whose node was removed.
+    fn retired_or_removed(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        if self.is_retired {
+            findings.push(Severity::Broken.finding(
+                "the directory was given up: its state went to a new cluster",
+                "a node refuses to start here, because it would sell the same stock twice",
+                "run the new cluster; keep this directory for as long as sales may be questioned",
+            ));
+        }
+        if let Some(why) = &self.removed {
+            findings.push(Severity::Broken.finding(
+                format!("the node was removed from its cluster: {why}"),
+                "the removal is permanent; the cluster continues without this node",
+                "to add this machine again under a new id: empty the directory, and run `holdfast \
+                 node add` on a node of the cluster",
+            ));
+        }
+        findings
+    }
+
+    /// Checks that this build supports the cluster's schema version.
+    fn check_schema(&self) -> Option<Finding> {
+        let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
+        match &self.schema {
+            Ok(active) if reads.has(*active) => None,
+            Ok(active) => Some(Severity::Broken.finding(
+                format!("the cluster writes schema version {active}; this holdfast reads {reads}"),
+                "a node does not start unless it supports its cluster's schema version",
+                format!(
+                    "install a holdfast that reads schema version {active}; nothing here is lost"
+                ),
+            )),
+            Err(error) => Some(Severity::Broken.finding(
+                format!("the file `schema` cannot be read: {error}"),
+                "the node does not start without knowing which schema version its cluster writes",
+                "if the disk is sound, remove this one file: the log also records the version",
+            )),
+        }
+    }
+
     fn known_members(&self) -> &[MemberSpec] {
-        if let Ok(Some(members)) = &self.scan.members { members } else { &[] }
+        if let Ok(Some(members)) = &self.members { members } else { &[] }
     }
 
     /// Returns the directory's node id, from its identity or else from its log's uuid.
     fn node(&self) -> Option<NodeId> {
-        if let Some(Ok(identity)) = &self.scan.identity {
+        if let Some(Ok(identity)) = &self.identity {
             return Some(identity.node);
         }
-        let uuid = uuid_hex(&self.scan.uuid_found?);
+        let uuid = uuid_hex(&self.uuid_found?);
         let own = self.known_members().iter().find(|member| member.log_uuid == uuid);
         own.map(|member| member.node)
     }
 
     /// Returns the remedy for a node that must not vote under its id again.
     fn replacement_advice(&self) -> String {
-        let own = self.node();
-        let Some(node) = own else {
+        let Some(node) = self.node() else {
             return "keep this directory as it is; on a running node, find this node's id with \
                     `holdfast status` and run `holdfast node replace ID`"
                 .to_owned();
         };
-        let other = self.known_members().iter().find(|member| member.node != node);
-        match other {
+        match self.known_members().iter().find(|member| member.node != node) {
             Some(other) => format!(
                 "keep this directory as it is, and run: holdfast --url http://{} node replace \
                  {node}",
@@ -152,51 +139,43 @@ impl Diagnosis<'_> {
         }
     }
 
-    fn identity(&self) -> Option<Finding> {
-        let error = self.scan.identity.as_ref()?.as_ref().err()?;
-        let what = match error {
-            IdentityError::NotInitialised => "the directory has no identity",
-            IdentityError::Lost(_) => "the file `identity` is missing",
-            IdentityError::Damaged(_) => "the file `identity` is damaged",
-            IdentityError::OtherFormat { .. } => {
-                return Some(Severity::Broken.finding(
-                    error,
-                    "another version of holdfast wrote it",
-                    "run the version that wrote it, or a later one that reads it; \
-                     docs/deploy/upgrade.md",
-                ));
-            }
-            IdentityError::Exists | IdentityError::Io(_) => {
-                return Some(Severity::Broken.finding(
-                    error,
-                    "the file cannot be read",
-                    "repair the disk or the file permissions, and run doctor again",
-                ));
-            }
+    fn check_identity(&self) -> Option<Finding> {
+        let error = self.identity.as_ref()?.as_ref().err()?;
+        let lost = |what: &str| {
+            let why =
+                "without it the log cannot be attributed to a node, so the node does not start";
+            let advice = self.replacement_advice();
+            let act = format!("restore the original file if you have it; otherwise {advice}");
+            Severity::Broken.finding(what, why, act)
         };
-        Some(Severity::Broken.finding(
-            what,
-            "without it the log cannot be attributed to a node, so the node does not start",
-            format!(
-                "restore the original file if you have it; otherwise {}",
-                self.replacement_advice()
+        Some(match error {
+            IdentityError::NotInitialised => lost("the directory has no identity"),
+            IdentityError::Lost(_) => lost("the file `identity` is missing"),
+            IdentityError::Damaged(_) => lost("the file `identity` is damaged"),
+            IdentityError::OtherFormat { .. } => Severity::Broken.finding(
+                error,
+                "another version of holdfast wrote it",
+                "run the version that wrote it, or a later one that reads it; \
+                 docs/deploy/upgrade.md",
             ),
-        ))
+            IdentityError::Exists | IdentityError::Io(_) => {
+                Severity::Broken.finding(error, "the file cannot be read", REPAIR)
+            }
+        })
     }
 
-    fn log(&self) -> Option<Finding> {
-        let Some(log) = &self.scan.log else {
-            let has_identity = matches!(&self.scan.identity, Some(Ok(_)));
-            return (!has_identity).then(|| {
-                Severity::Broken.finding(
-                    "the log is lost, or its first segment cannot be read",
-                    "this node has lost votes or entries that it acknowledged: it must not vote \
-                     under its id again",
-                    self.replacement_advice(),
-                )
-            });
+    fn check_log(&self) -> Option<Finding> {
+        let lost = "this node has lost votes or entries that it acknowledged: it must not vote \
+                    under its id again";
+        let replace = self.replacement_advice();
+        let Some(log) = &self.log else {
+            let has_identity = matches!(&self.identity, Some(Ok(_)));
+            let what = "the log is lost, or its first segment cannot be read";
+            return (!has_identity).then(|| Severity::Broken.finding(what, lost, replace));
         };
-        let why = log.why.clone().unwrap_or_default();
+        let broken = |why: &str, act: &str| {
+            Some(Severity::Broken.finding(log.why.as_deref().unwrap_or_default(), why, act))
+        };
         match log.verdict {
             LogVerdict::Whole => None,
             LogVerdict::Torn => Some(Severity::Note.finding(
@@ -204,31 +183,20 @@ impl Diagnosis<'_> {
                 "it was never acknowledged: a power cut or a kill interrupted a write",
                 "nothing: the next start cuts it",
             )),
-            LogVerdict::Damaged | LogVerdict::Lost => Some(Severity::Broken.finding(
-                why,
-                "this node has lost votes or entries that it acknowledged: it must not vote under \
-                 its id again. The other nodes keep the cluster running",
-                self.replacement_advice(),
-            )),
-            LogVerdict::Foreign => Some(Severity::Broken.finding(
-                why,
+            LogVerdict::Damaged | LogVerdict::Lost => {
+                broken(&format!("{lost}. The other nodes keep the cluster running"), &replace)
+            }
+            LogVerdict::Foreign => broken(
                 "this is another node's log: directories or disks were mixed up",
-                format!(
-                    "put this node's own log back; if it is gone, {}",
-                    self.replacement_advice()
-                ),
-            )),
-            LogVerdict::Unreadable => Some(Severity::Broken.finding(
-                why,
-                "the log cannot be read",
-                "repair the disk or the file permissions, and run doctor again",
-            )),
+                &format!("put this node's own log back; if it is gone, {replace}"),
+            ),
+            LogVerdict::Unreadable => broken("the log cannot be read", REPAIR),
         }
     }
 
-    fn members(&self) -> Option<Finding> {
-        let Some(Ok(identity)) = &self.scan.identity else { return None };
-        let has_begun = self.scan.shards.iter().any(|shard| {
+    fn check_members(&self) -> Option<Finding> {
+        let Some(Ok(identity)) = &self.identity else { return None };
+        let has_begun = self.shards.iter().any(|shard| {
             shard.vote.is_some()
                 || shard.last.is_some()
                 || shard.databases.iter().any(|database| database.state != DatabaseState::Empty)
@@ -238,7 +206,7 @@ impl Diagnosis<'_> {
              same on every node): scp OTHER:DATA_DIR/members {}/members",
             self.dir.display()
         );
-        match &self.scan.members {
+        match &self.members {
             Err(error) => {
                 Some(Severity::Broken.finding(error, "the node does not know its peers", copy))
             }
@@ -268,7 +236,7 @@ impl Diagnosis<'_> {
         }
     }
 
-    fn shard(&self, shard: &ShardFacts) -> Vec<Finding> {
+    fn check_shard(&self, shard: &ShardFacts) -> Vec<Finding> {
         let name = shard.shard;
         let mut findings = Vec::new();
         for database in &shard.databases {
@@ -313,11 +281,8 @@ impl Diagnosis<'_> {
 
     /// Checks that the shard can start from local data.
     fn start_of(&self, shard: &ShardFacts) -> Option<Finding> {
-        let log_is_whole = self
-            .scan
-            .log
-            .as_ref()
-            .is_some_and(|log| matches!(log.verdict, LogVerdict::Whole | LogVerdict::Torn));
+        let log_is_whole =
+            matches!(self.log.as_ref()?.verdict, LogVerdict::Whole | LogVerdict::Torn);
         if shard.starts_from.is_some() || !log_is_whole {
             return None;
         }
@@ -355,10 +320,10 @@ impl Diagnosis<'_> {
         })
     }
 
-    fn disk_space(&self) -> Option<Finding> {
-        let log = self.scan.log.as_ref()?;
-        let free = self.scan.disk.free_bytes?;
-        let ballast = self.scan.disk.ballast_bytes.max(BALLAST_DEFAULT);
+    fn check_disk_space(&self) -> Option<Finding> {
+        let log = self.log.as_ref()?;
+        let free = self.disk.free_bytes?;
+        let ballast = self.disk.ballast_bytes.max(BALLAST_DEFAULT);
         let floor = log.segment_bytes.saturating_mul(SEGMENTS_FREE_MIN).saturating_add(ballast);
         (log.segment_bytes > 0 && free < floor).then(|| {
             Severity::Warning.finding(

@@ -18,7 +18,7 @@ use crate::raft::StoredVote;
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::storage::identity::{FORMAT, IDENTITY_FILE};
 use crate::storage::{
-    DataDirError, Disk, Identity, IdentityError, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog,
+    DataDirError, Disk, Identity, IdentityError, LogError, ReadOnlyDir, ReadOnlyLog, ShardLogState,
 };
 pub use databases::{DatabaseFacts, DatabaseState};
 pub use findings::{Finding, Severity};
@@ -216,12 +216,14 @@ pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataD
     let failed = |error| DataDirError::Io { dir: dir.to_path_buf(), error };
     let disk = visit.disk();
     let names = disk.list(dir).map_err(failed)?;
+    let ballast = disk.open(&dir.join("ballast"));
     let mut scan = DirectoryScan {
+        dir,
         kind: kind_of(&names),
         disk: DiskFacts {
             free_bytes: disk.free_bytes(dir).ok(),
             used_bytes: visit.bytes().map_err(failed)?,
-            ballast_bytes: length_of(disk.as_ref(), &dir.join("ballast")),
+            ballast_bytes: ballast.and_then(|file| file.length()).unwrap_or(0),
         },
         removed: files::REMOVAL
             .read(disk.as_ref(), dir)
@@ -235,14 +237,15 @@ pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataD
         shards: Vec::new(),
     };
     if scan.kind == DirectoryKind::Node {
-        inspect_node(&mut scan, disk.as_ref(), dir, options);
+        inspect_node(&mut scan, disk.as_ref(), options);
     }
-    Ok(scan.into_report(dir))
+    Ok(scan.into_report())
 }
 
 /// The raw observations from which findings are derived.
 #[derive(Debug)]
-struct DirectoryScan {
+struct DirectoryScan<'a> {
+    dir: &'a Path,
     kind: DirectoryKind,
     disk: DiskFacts,
     identity: Option<Result<Identity, IdentityError>>,
@@ -259,29 +262,25 @@ struct DirectoryScan {
     schema: Result<SchemaVersion, io::Error>,
 }
 
-impl DirectoryScan {
-    fn into_report(self, dir: &Path) -> Inspection {
-        let findings = findings::diagnose(&self, dir);
-        let members = self.members.as_ref().ok().and_then(Option::as_ref);
-        let member = |spec: &MemberSpec| MemberFacts {
-            node: spec.node,
-            log_uuid: spec.log_uuid.clone(),
-            http_addr: spec.http_addr.clone(),
-            peer_addr: spec.peer_addr.clone(),
-            region: spec.region.clone(),
+impl DirectoryScan<'_> {
+    fn into_report(self) -> Inspection {
+        let findings = self.diagnose();
+        let members = self.members.ok().flatten().unwrap_or_default();
+        let member = |spec| {
+            let MemberSpec { node, log_uuid, http_addr, peer_addr, region } = spec;
+            MemberFacts { node, log_uuid, http_addr, peer_addr, region }
         };
-        let identity = self.identity.as_ref().and_then(|read| read.as_ref().ok());
         Inspection {
-            dir: dir.display().to_string(),
+            dir: self.dir.display().to_string(),
             kind: self.kind,
             worst: findings.iter().map(|finding| finding.severity).max(),
-            members: members.map(|all| all.iter().map(member).collect()).unwrap_or_default(),
-            identity: identity.map(|identity| IdentityFacts {
+            members: members.into_iter().map(member).collect(),
+            identity: self.identity.and_then(Result::ok).map(|identity| IdentityFacts {
                 cluster_id: uuid_hex(&identity.cluster_id),
                 node: identity.node,
                 log_uuid: uuid_hex(&identity.log_uuid),
                 shards: identity.settings.shards,
-                region: identity.region.clone(),
+                region: identity.region,
                 format: FORMAT,
             }),
             findings,
@@ -308,12 +307,8 @@ fn kind_of(names: &[String]) -> DirectoryKind {
     }
 }
 
-fn length_of(disk: &dyn Disk, path: &Path) -> u64 {
-    disk.open(path).and_then(|file| file.length()).unwrap_or(0)
-}
-
-fn inspect_node(scan: &mut DirectoryScan, disk: &dyn Disk, dir: &Path, options: &InspectOptions) {
-    let log_dir = dir.join("log");
+fn inspect_node(scan: &mut DirectoryScan<'_>, disk: &dyn Disk, options: &InspectOptions) {
+    let (dir, log_dir) = (scan.dir, scan.dir.join("log"));
     let identity = Identity::read(disk, dir);
     scan.members = files::MEMBERS.read(disk, dir);
     scan.uuid_found = ReadOnlyLog::uuid_in(disk, &log_dir);
@@ -323,18 +318,19 @@ fn inspect_node(scan: &mut DirectoryScan, disk: &dyn Disk, dir: &Path, options: 
     if let Ok(identity) = &identity {
         let shards = read.as_ref().and_then(|read| read.as_ref().ok()).map(ReadOnlyLog::shards);
         for shard in (0..identity.settings.shards).map(ShardId) {
-            let state = shards.as_ref().and_then(|shards| shards.get(&shard));
-            let mut facts = shard_facts(shard, state);
-            databases::inspect(&mut facts, dir, identity, state, options);
-            scan.shards.push(facts);
+            let log = shards.as_ref().and_then(|shards| shards.get(&shard).cloned());
+            let databases = databases::inspect(dir, shard, identity, options);
+            scan.shards.push(shard_facts(shard, log.unwrap_or_default(), databases));
         }
     }
     scan.identity = Some(identity);
 }
 
-fn shard_facts(shard: ShardId, log: Option<&crate::storage::ShardLogState>) -> ShardFacts {
-    let vote = log.and_then(|log| log.vote.as_ref()).and_then(|bytes| StoredVote::read(bytes).ok());
-    let index = |at: Option<LogPosition>| at.map(|at| at.index.0);
+fn shard_facts(shard: ShardId, log: ShardLogState, databases: Vec<DatabaseFacts>) -> ShardFacts {
+    let vote = log.vote.and_then(|bytes| StoredVote::read(&bytes).ok());
+    let purged = log.purged.map(|at| at.index.0);
+    let usable = |one: &&DatabaseFacts| one.state == DatabaseState::Good && one.index >= purged;
+    let newest = databases.iter().filter(usable).max_by_key(|one| one.sequence);
     ShardFacts {
         shard,
         vote: vote.map(|stored| VoteFacts {
@@ -342,11 +338,11 @@ fn shard_facts(shard: ShardId, log: Option<&crate::storage::ShardLogState>) -> S
             node: stored.leader.node,
             committed: stored.committed,
         }),
-        purged: index(log.and_then(|log| log.purged)),
-        last: index(log.and_then(|log| log.last)),
-        last_leader: log.and_then(|log| log.last).map(|at| at.leader),
-        databases: Vec::new(),
-        starts_from: None,
+        purged,
+        last: log.last.map(|at| at.index.0),
+        last_leader: log.last.map(|at| at.leader),
+        starts_from: newest.map(|one| one.name),
+        databases,
     }
 }
 

@@ -39,7 +39,7 @@ use crate::clock::WallClock;
 use crate::collect::CollectTree;
 use crate::config::Config;
 use crate::ledger::cart::reconcile_carts;
-use crate::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, Settings, ShardId};
+use crate::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, ShardId};
 use crate::node::files;
 use crate::node::limits;
 use crate::node::running::member_of;
@@ -158,8 +158,6 @@ pub struct RecoveredCluster {
 /// The state of every shard, with every item paused, ready to be written.
 pub struct ClusterRecovery {
     left: RecoveryPlan,
-    settings: Settings,
-    region: String,
     own: Option<MemberSpec>,
     node: NodeId,
     term: u64,
@@ -188,9 +186,9 @@ impl ClusterRecovery {
         let sources = dirs.iter().map(|dir| SourceDirectory::open(dir, damaged_logs));
         let sources = sources.collect::<Result<Vec<_>, _>>()?;
         let first = sources.first().ok_or_else(|| refusal("name a data directory"))?;
-        let (cluster, settings) = (first.identity.cluster_id, first.identity.settings.clone());
+        let (cluster, settings) = (first.identity.cluster_id, &first.identity.settings);
         for other in &sources[1..] {
-            if other.identity.cluster_id != cluster || other.identity.settings != settings {
+            if other.identity.cluster_id != cluster || other.identity.settings != *settings {
                 let dir = other.visit.path().display();
                 return Err(refusal(format!(
                     "{dir} belongs to a different cluster than the first directory"
@@ -226,7 +224,6 @@ impl ClusterRecovery {
         let members = sources.iter().flat_map(|source| &source.members);
         let members: BTreeMap<NodeId, MemberSpec> =
             members.map(|member| (member.node, member.clone())).collect_tree();
-        let first = &sources[0];
         let given = sources.iter().map(|source| source.identity.node.0);
         // Node ids are not reused even across clusters, to avoid confusion.
         let last = members.keys().copied().chain(sources.iter().map(|one| one.identity.node));
@@ -243,8 +240,6 @@ impl ClusterRecovery {
                 voters: Voters::count(&sources, &roster),
             },
             own: members.get(&first.identity.node).cloned(),
-            region: first.identity.region.clone(),
-            settings,
             node,
             term,
             ledgers,
@@ -292,9 +287,8 @@ impl ClusterRecovery {
             cluster_id: rand::random(),
             node: self.node,
             log_uuid: rand::random(),
-            settings: self.settings.clone(),
-            region: self.region.clone(),
             created_at: wall.now(),
+            ..self.sources[0].identity.clone()
         };
         let spec = MemberSpec {
             node: self.node,

@@ -1,5 +1,6 @@
 //! Opens the surviving directories and reconstructs each shard from the most advanced one.
 
+use std::fmt::Display;
 use std::path::Path;
 
 use super::{RecoverError, RecoveredShard, refusal};
@@ -28,46 +29,37 @@ pub(super) struct SourceDirectory {
 }
 
 impl SourceDirectory {
-    pub(super) fn open(dir: &Path, damaged_logs: bool) -> Result<SourceDirectory, RecoverError> {
+    pub(super) fn open(dir: &Path, stop_at_damage: bool) -> Result<SourceDirectory, RecoverError> {
         let visit = ReadOnlyDir::begin(dir)?;
         let disk = visit.disk();
-        let in_dir = |what: String| refusal(format!("{}: {what}", dir.display()));
-        let identity =
-            Identity::read(disk.as_ref(), dir).map_err(|error| in_dir(error.to_string()))?;
-        let active = files::read_schema(disk.as_ref(), dir);
-        let active = active.map_err(|error| in_dir(error.to_string()))?;
+        let in_dir = |what: &dyn Display| refusal(format!("{}: {what}", dir.display()));
+        let identity = Identity::read(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
+        let active = files::read_schema(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
         let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
         if !reads.has(active) {
-            return Err(in_dir(reads.beyond(active)));
+            return Err(in_dir(&reads.beyond(active)));
         }
         let (at, uuid) = (dir.join("log"), identity.log_uuid);
         let read = ReadOnlyLog::open(disk.as_ref(), &at, uuid);
         let is_whole = read.is_ok();
         let log = match read {
-            Err(LogError::Damaged { .. }) if damaged_logs => {
+            Err(LogError::Damaged { .. }) if stop_at_damage => {
                 ReadOnlyLog::open_to_the_damage(disk.as_ref(), &at, uuid)
             }
             Err(error @ LogError::Damaged { .. }) => {
                 let words = "to read it up to the damage, pass --damaged-log";
-                return Err(in_dir(format!("{error}; {words}")));
+                return Err(in_dir(&format!("{error}; {words}")));
             }
             read => read,
         };
-        let log = log.map_err(|error| in_dir(error.to_string()))?;
-        let members = files::MEMBERS.read(disk.as_ref(), dir);
-        let members = members.map_err(|error| in_dir(error.to_string()))?.unwrap_or_default();
+        let log = log.map_err(|error| in_dir(&error))?;
+        let members = files::MEMBERS.read(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
+        let members = members.unwrap_or_default();
         let can_start = is_whole
             && !members.is_empty()
             && !dir.join(RETIRED_FILE).exists()
             && matches!(files::REMOVAL.read(disk.as_ref(), dir), Ok(None));
-        Ok(SourceDirectory {
-            visit,
-            identity,
-            log,
-            stop_at_damage: damaged_logs,
-            members,
-            can_start,
-        })
+        Ok(SourceDirectory { visit, identity, log, stop_at_damage, members, can_start })
     }
 
     fn pages(&self, shard: ShardId, scratch: &Path) -> SledPages {
@@ -101,7 +93,6 @@ impl SourceDirectory {
 pub(super) fn recover_shard(
     sources: &[SourceDirectory],
     shard: ShardId,
-
     scratch: &Path,
 ) -> Result<(RecoveredShard, Ledger), RecoverError> {
     let last_position = sources.iter().map(|source| (source.last_position(shard, scratch), source));
@@ -128,7 +119,6 @@ pub(super) fn recover_shard(
 fn replay_shard(
     source: &SourceDirectory,
     shard: ShardId,
-
     scratch: &Path,
 ) -> Result<(RecoveredShard, Ledger), String> {
     let state = source.log.shards().get(&shard).cloned().unwrap_or_default();
@@ -180,18 +170,14 @@ fn load_newest(
     shard: ShardId,
     purged: Option<u64>,
 ) -> Result<Option<(Ledger, LogPosition)>, String> {
-    let mut good = Vec::new();
-    for (turn, header) in source.databases(store, shard) {
-        if let Some(position) = header.state.position
-            && Some(position.index.0) >= purged
-        {
-            good.push((header.sequence, turn, position, header.state.digest));
-        }
-    }
-    good.sort_by_key(|(sequence, ..)| std::cmp::Reverse(*sequence));
-    for (_, turn, position, digest) in good {
+    let mut databases = source.databases(store, shard);
+    databases.sort_by_key(|(_, header)| std::cmp::Reverse(header.sequence));
+    for (turn, CheckpointHeader { state, .. }) in databases {
+        let Some(position) = state.position.filter(|at| Some(at.index.0) >= purged) else {
+            continue;
+        };
         match load_ledger(store, turn, shard, &source.identity) {
-            Ok(ledger) if ledger.digest() == digest => return Ok(Some((ledger, position))),
+            Ok(ledger) if ledger.digest() == state.digest => return Ok(Some((ledger, position))),
             Ok(_) | Err(PageError::Damaged(_)) => {}
             // A full scratch directory does not mean that the database is damaged.
             Err(error @ (PageError::Io(_) | PageError::Bound(_))) => return Err(error.to_string()),

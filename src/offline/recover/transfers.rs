@@ -86,8 +86,7 @@ fn reconcile_item(ledgers: &mut [Ledger], item: ItemRef) -> u64 {
         {}
     }
     // Stock in transit may cover a shortfall.
-    let buckets = buckets_of(ledgers, item);
-    for donor in &buckets {
+    for donor in buckets_of(ledgers, item) {
         for pair in &donor.level.pairs {
             transfer(ledgers, item, (donor.level.bucket, pair.peer), 0);
         }
@@ -115,10 +114,8 @@ fn cover(ledgers: &mut [Ledger], item: ItemRef, shortfall: &UnsentStock) {
     let lenders: Vec<BucketId> = std::iter::once(receiver).chain(others).collect();
     for lender in lenders {
         let shortfalls = shortfalls_of(&buckets_of(ledgers, item));
-        let left = shortfalls
-            .iter()
-            .find(|shortfall| shortfall.donor == donor && shortfall.receiver == receiver);
-        let Some(units) = left.map(|shortfall| shortfall.units) else { return };
+        let left = shortfalls.iter().find(|one| one.donor == donor && one.receiver == receiver);
+        let Some(&UnsentStock { units, .. }) = left else { return };
         transfer(ledgers, item, (lender, donor), units);
         transfer(ledgers, item, (donor, receiver), units);
     }
