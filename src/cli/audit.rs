@@ -5,6 +5,7 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::json::JsonFields;
+use super::output::format::counted;
 use super::output::{Console, members, rows, table};
 use super::request::{for_each_listed, item_path};
 use super::{CliError, GlobalArgs};
@@ -30,8 +31,7 @@ pub(super) struct AuditVerb {
 
 impl AuditVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let client = global.client()?;
-        let console = global.console();
+        let (client, console) = (global.client()?, global.console());
         match self.item.or(self.item_named) {
             Some(item) => show_item(&client, console, &item).await,
             None => show_all(&client, console).await,
@@ -113,20 +113,16 @@ async fn show_all(client: &Client, console: Console) -> Result<(), CliError> {
     for_each_listed(client, &format!("/v1/items?limit={PAGE_SIZE}"), visit).await?;
     let verdicts: Vec<_> =
         audits.iter().map(|(name, audit)| (name.clone(), is_conserved(audit))).collect();
-    let whole = verdicts.iter().all(|(_, is_conserved)| *is_conserved);
-    let shown = json!({
-        "conserved": whole,
-        "items": audits.iter().map(|(_, audit)| audit).collect::<Vec<_>>(),
-    });
-    console.data(&shown, || audits_table(&audits));
-    if whole {
-        let plural = if audits.len() == 1 { "" } else { "s" };
-        console.message(&format!("{} item{plural}, every unit accounted for", audits.len()));
+    let result = verdict(&verdicts);
+    let items: Vec<_> = audits.iter().map(|(_, audit)| audit).collect();
+    console.data(&json!({"conserved": result.is_ok(), "items": items}), || audits_table(&audits));
+    if result.is_ok() {
+        console.message(&format!("{}, every unit accounted for", counted(audits.len(), "item")));
     }
     if audits.is_empty() {
         console.message("this tenant has no items; --tenant audits another one");
     }
-    verdict(&verdicts)
+    result
 }
 
 /// Reads one item's audit.
@@ -170,11 +166,8 @@ fn audits_table(audits: &[(String, Value)]) -> Table {
 }
 
 fn verdict(verdicts: &[(String, bool)]) -> Result<(), CliError> {
-    let broken: Vec<_> = verdicts
-        .iter()
-        .filter(|(_, is_conserved)| !is_conserved)
-        .map(|(name, _)| name.as_str())
-        .collect();
+    let broken = verdicts.iter().filter(|(_, is_conserved)| !is_conserved);
+    let broken: Vec<_> = broken.map(|(name, _)| name.as_str()).collect();
     if broken.is_empty() {
         return Ok(());
     }

@@ -29,6 +29,7 @@ use crate::collect::CollectTree;
 use crate::config::{self, NodeConfig};
 use crate::runtime::{now, sleep};
 
+const UPGRADE: &str = "/admin/v1/cluster/upgrade";
 /// The interval between polls of a new cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the first elections may take.
@@ -75,7 +76,11 @@ impl ClusterVerb {
         let console = global.console();
         let init = match self {
             ClusterVerb::Init(init) => init,
-            ClusterVerb::Upgrade { dry_run } => return upgrade(&global, dry_run).await,
+            ClusterVerb::Upgrade { dry_run } => {
+                let path = format!("{UPGRADE}{}", if dry_run { "?dry_run=true" } else { "" });
+                console.object(&send(&global.client()?, Method::POST, &path, None).await?);
+                return Ok(());
+            }
         };
         let proposed = NodeConfig::load(init.config.as_deref(), std::env::vars(), [])
             .map_err(|e| CliError::Usage(e.to_string()))?
@@ -98,15 +103,6 @@ impl ClusterVerb {
         }
         Ok(())
     }
-}
-
-/// Upgrades a running cluster to the next schema version.
-async fn upgrade(global: &GlobalArgs, dry_run: bool) -> Result<(), CliError> {
-    let (client, console) = (global.client()?, global.console());
-    let query = if dry_run { "?dry_run=true" } else { "" };
-    let path = format!("/admin/v1/cluster/upgrade{query}");
-    console.object(&send(&client, Method::POST, &path, None).await?);
-    Ok(())
 }
 
 /// A cluster whose shards have leaders.
@@ -157,11 +153,12 @@ pub(super) async fn initialise(
     let known: Vec<_> = views.iter().map(|view| view.as_ref()?.cluster_id.clone()).collect();
     let founded = existing_cluster(&known, offered)
         .map_err(|failure| wiped::lost_member(nodes, &views).unwrap_or(failure))?;
-    if let Some(cluster) = founded {
+    if let Some(cluster_id) = founded {
         bar.finish_and_clear();
         let views: Vec<&InitView> = views.iter().flatten().collect();
         check_same_cluster(&views, shards)?;
-        return wait_for_leaders(&clients, &cluster, false).await;
+        let shards = wait_for_leaders(&clients).await?;
+        return Ok(InitResult { cluster_id, shards, is_new: false });
     }
     let plan = load_or_create(plan_file, nodes, settings(proposed))?;
     let foreign = known.iter().flatten().find(|cluster| **cluster != plan.cluster_id);
@@ -188,11 +185,11 @@ pub(super) async fn initialise(
         post(client, url, "/admin/v1/begin", &begin).await?;
     }
     bar.finish_and_clear();
-    let ready = wait_for_leaders(&clients, &plan.cluster_id, true).await?;
+    let shards = wait_for_leaders(&clients).await?;
     upgrade_to_newest(&clients).await?;
     // All nodes have the secret now. A leftover file does not affect the cluster.
     let _ = std::fs::remove_file(plan_file);
-    Ok(ready)
+    Ok(InitResult { cluster_id: plan.cluster_id, shards, is_new: true })
 }
 
 /// The fields of a node's cluster view that `init` needs.
@@ -308,12 +305,9 @@ fn lost(url: &str, failure: CliError) -> CliError {
 async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member>, CliError> {
     let mut members: Vec<Member> = Vec::new();
     for ((url, client), id) in clients.iter().zip(1_u64..) {
-        let offer = Adopt {
-            cluster_id: plan.cluster_id.clone(),
-            node: id,
-            settings: plan.settings.clone(),
-        };
-        let answer = post(client, url, "/admin/v1/adopt", &json!(offer)).await?;
+        let (cluster_id, settings) = (plan.cluster_id.clone(), plan.settings.clone());
+        let offer = json!(Adopt { cluster_id, node: id, settings });
+        let answer = post(client, url, "/admin/v1/adopt", &offer).await?;
         let Adopted { log_uuid, peer_addr, http_addr, region, .. } = decode(url, answer)?;
         let twin =
             members.iter().find(|other| other.log_uuid == log_uuid || other.peer_addr == peer_addr);
@@ -342,12 +336,8 @@ async fn post(client: &Client, url: &str, path: &str, body: &Value) -> Result<Va
     }
 }
 
-/// Waits until every node knows a leader of every shard.
-async fn wait_for_leaders(
-    clients: &[(&str, Client)],
-    cluster: &str,
-    is_new: bool,
-) -> Result<InitResult, CliError> {
+/// Waits until every node knows a leader of every shard. Returns the number of shards.
+async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<usize, CliError> {
     let bar = spinner("waiting for leader elections");
     let until = now() + LEADERS_TIMEOUT;
     let mut missing = "no node responded".to_owned();
@@ -364,7 +354,7 @@ async fn wait_for_leaders(
             ready += 1;
         }
         if ready == clients.len() {
-            return Ok(InitResult { cluster_id: cluster.to_owned(), shards, is_new });
+            return Ok(shards);
         }
         bar.set_message(format!("waiting for leader elections: {missing}"));
         sleep(POLL_INTERVAL).await;
@@ -385,7 +375,7 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
         return Ok(());
     }
     for _ in active..newest {
-        match send(first, Method::POST, "/admin/v1/cluster/upgrade", None).await {
+        match send(first, Method::POST, UPGRADE, None).await {
             Ok(_) => {}
             Err(CliError::Refused(problem)) if is_held_back(&problem) => return Ok(()),
             Err(failure) => return Err(failure),

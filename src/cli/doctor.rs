@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::output::format::{bar, size, trouble};
+use super::output::format::{bar, counted, size, trouble};
 use super::{CliError, GlobalArgs};
 use crate::offline::doctor::{
-    DatabaseFacts, DatabaseState, DirectoryKind, InspectOptions, Inspection, LogFacts, LogVerdict,
-    Severity, inspect,
+    DatabaseFacts, DatabaseState, DirectoryKind, IdentityFacts, InspectOptions, Inspection,
+    LogFacts, LogVerdict, Severity, inspect,
 };
 use crate::storage::DataDirError;
 
@@ -93,13 +93,10 @@ fn render(found: &Inspection) -> String {
             Some(vote) => format!("voted for node {} in term {}", vote.node, vote.term),
             None => "no vote".to_owned(),
         };
-        let index = |at: Option<u64>| at.map_or_else(|| "-".to_owned(), |at| at.to_string());
         let log = format!("log {}..{}", index(shard.purged), index(shard.last));
         lines.push(format!("shard {:<3} {log:<24} {vote}", shard.shard.to_string()));
-        for database in &shard.databases {
-            let starts = shard.starts_from == Some(database.name);
-            lines.push(database_line(database, starts));
-        }
+        let line = |one: &DatabaseFacts| database_line(one, shard.starts_from == Some(one.name));
+        lines.extend(shard.databases.iter().map(line));
     }
     let disk = &found.disk;
     if let Some(free) = disk.free_bytes {
@@ -127,20 +124,19 @@ fn render(found: &Inspection) -> String {
     lines.join("\n")
 }
 
+fn index(at: Option<u64>) -> String {
+    at.map_or_else(|| "-".to_owned(), |at| at.to_string())
+}
+
 fn head(found: &Inspection) -> String {
-    match &found.identity {
-        Some(identity) => format!(
-            "{}\nnode {} of cluster {}   region {}   format {}   schema {}   log {}",
-            found.dir,
-            identity.node,
-            identity.cluster_id,
-            identity.region,
-            identity.format,
-            found.schema_version,
-            identity.log_uuid
-        ),
-        None => format!("{}\nthe node's identity cannot be read", found.dir),
-    }
+    let Inspection { dir, identity, schema_version, .. } = found;
+    let Some(IdentityFacts { node, cluster_id, region, format, log_uuid, .. }) = identity else {
+        return format!("{dir}\nthe node's identity cannot be read");
+    };
+    format!(
+        "{dir}\nnode {node} of cluster {cluster_id}   region {region}   format {format}   schema \
+         {schema_version}   log {log_uuid}"
+    )
 }
 
 fn log_line(log: &LogFacts) -> String {
@@ -155,12 +151,12 @@ fn log_line(log: &LogFacts) -> String {
     if log.segments == 0 {
         return format!("log       {word}, {} in files", size(log.bytes));
     }
-    let LogFacts { frames, synced, segments, spares, .. } = log;
-    let plural = if *segments == 1 { "" } else { "s" };
+    let LogFacts { frames, synced, spares, .. } = log;
+    let segments = counted(log.segments, "segment");
     let (each, all) = (size(log.segment_bytes), size(log.bytes));
     format!(
-        "log       {word}: {frames} frames, synced up to {synced}, {segments} segment{plural} of \
-         {each} and {spares} spare ({all})"
+        "log       {word}: {frames} frames, synced up to {synced}, {segments} of {each} and \
+         {spares} spare ({all})"
     )
 }
 
@@ -182,7 +178,7 @@ fn database_line(database: &DatabaseFacts, starts: bool) -> String {
             format!(
                 "good: #{} at index {}, {} pages of {} in {file}, digest {} ({proof})",
                 database.sequence.unwrap_or_default(),
-                database.index.map_or_else(|| "-".to_owned(), |at| at.to_string()),
+                index(database.index),
                 database.pages,
                 size(database.page_bytes),
                 digest.get(..8).unwrap_or(digest)

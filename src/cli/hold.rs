@@ -170,8 +170,7 @@ pub(super) struct ReceiptArgs {
 
 impl HoldVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let client = global.client()?;
-        let console = global.console();
+        let (client, console) = (global.client()?, global.console());
         match self {
             HoldVerb::Place(place) => Box::pin(place.run(&client, console)).await?,
             HoldVerb::Get { id, local } => {
@@ -202,12 +201,11 @@ impl HoldVerb {
                     ("cursor", cursor),
                 ]);
                 let shown = client.get(&format!("/v1/holds?{query}")).await?.body;
+                let holds = list_in(&shown);
                 let mut columns =
                     vec!["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
-                columns.extend(
-                    list_in(&shown).iter().any(|hold| hold.has("units")).then_some("units"),
-                );
-                console.data(&shown, || rows(list_in(&shown), &columns));
+                columns.extend(holds.iter().any(|hold| hold.has("units")).then_some("units"));
+                console.data(&shown, || rows(holds, &columns));
                 if let Some(next) = shown["next_cursor"].as_str() {
                     console.message(&format!("more: --cursor {next}"));
                 }
@@ -305,30 +303,21 @@ fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
 
 async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<(), CliError> {
     let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
-    match client.void_raw(&scope.item, buyer, region, &scope.key, client.deadline()).await? {
-        None => {
-            console.object(&serde_json::json!({ "key": scope.key, "state": "voided" }));
-            console.message(crate::api::VOIDED_MEANS);
+    let voided = client.void_raw(&scope.item, buyer, region, &scope.key, client.deadline()).await?;
+    let Some(hold) = voided else {
+        console.object(&serde_json::json!({ "key": scope.key, "state": "voided" }));
+        console.message(crate::api::VOIDED_MEANS);
+        return Ok(());
+    };
+    console.object(&hold);
+    let release = format!("holdfast hold release {}", hold.text("id"));
+    console.message(&match hold.text("state") {
+        "waiting" => format!("the key had already joined the list. To leave it: {release}"),
+        "released" if hold.has("lines") => {
+            "the key had created this cart, which is released".into()
         }
-        Some(hold) if hold["state"] == "waiting" => {
-            console.object(&hold);
-            console.message(&format!(
-                "the key had already joined the list. To leave it: holdfast hold release {}",
-                hold.text("id")
-            ));
-        }
-        Some(hold) if hold.has("lines") && hold["state"] == "released" => {
-            console.object(&hold);
-            console.message("the key had created this cart, which is released");
-        }
-        Some(hold) => {
-            console.object(&hold);
-            console.message(&format!(
-                "the key had already created this hold. To release it: holdfast hold release {}",
-                hold.text("id")
-            ));
-        }
-    }
+        _ => format!("the key had already created this hold. To release it: {release}"),
+    });
     Ok(())
 }
 
@@ -343,13 +332,11 @@ async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Cli
     console.data(&answer, || {
         rows(&results.iter().map(with_full_detail).collect::<Vec<_>>(), &columns)
     });
-    let status = |result: &Value| result.count("status");
-    let failed = results.iter().filter(|result| status(result) >= 400).count();
+    let failed = results.iter().filter(|result| result.count("status") >= 400);
+    let is_undecided = |result: &Value| result.count("status") >= 500 && !is_operator_pause(result);
     // After an unanswered attempt no refusal is definite: that attempt may still commit.
-    let is_open =
-        |result: &Value| (status(result) >= 500 && !is_operator_pause(result)) || in_doubt;
-    let unknown = results.iter().filter(|result| status(result) >= 400 && is_open(result)).count();
-    let refused = failed - unknown;
+    let unknown = failed.clone().filter(|result| in_doubt || is_undecided(result)).count();
+    let refused = failed.count() - unknown;
     if unknown > 0 {
         return Err(CliError::Unavailable(format!(
             "{unknown} operations are undecided or unknown: run the same file again. To abandon a \

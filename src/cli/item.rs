@@ -198,8 +198,7 @@ impl ItemVerb {
     }
 
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let client = global.client()?;
-        let console = global.console();
+        let (client, console) = (global.client()?, global.console());
         let shown = match self {
             ItemVerb::Create(create) => create.run(&client, console).await?,
             ItemVerb::Set { item, total: Some(total), .. } => {

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::CliError;
 
 /// The largest file that [`read_input`] reads, in MiB.
-const INPUT_MIB_MAX: u64 = 16;
+const INPUT_MIB_MAX: usize = 16;
 
 /// Typed access to the fields of a JSON object.
 pub(super) trait JsonFields {
@@ -51,16 +51,23 @@ pub(super) fn without_nulls(mut object: Value) -> Value {
     object
 }
 
-/// Reads a user's UTF-8 file, or stdin for `-`. An error names the file.
-pub(super) fn read_input(file: &Path) -> Result<String, CliError> {
+/// Reads a user's file, or stdin for `-`, up to one byte more than `bytes_max`, so that endless
+/// input ends. An error names the file.
+pub(super) fn read_bounded(file: &Path, bytes_max: usize) -> Result<Vec<u8>, CliError> {
     let source: Box<dyn Read> = if file.as_os_str() == "-" {
         Box::new(std::io::stdin().lock())
     } else {
         Box::new(std::fs::File::open(file).map_err(|e| CliError::file(file, e))?)
     };
-    let (mut source, mut bytes) = (source.take((INPUT_MIB_MAX << 20) + 1), Vec::new());
+    let (mut source, mut bytes) = (source.take(bytes_max as u64 + 1), Vec::new());
     source.read_to_end(&mut bytes).map_err(|e| CliError::file(file, e))?;
-    if source.limit() == 0 {
+    Ok(bytes)
+}
+
+/// Reads a user's UTF-8 file, or stdin for `-`. An error names the file.
+pub(super) fn read_input(file: &Path) -> Result<String, CliError> {
+    let bytes = read_bounded(file, INPUT_MIB_MAX << 20)?;
+    if bytes.len() > INPUT_MIB_MAX << 20 {
         return Err(CliError::file(file, format!("larger than {INPUT_MIB_MAX} MiB: split it")));
     }
     match str::from_utf8(&bytes) {

@@ -95,7 +95,7 @@ Without --machine, on the new, empty machine:
 }
 
 /// The flags that all membership changes accept.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(super) struct ChangeOptions {
     /// Show the planned steps and any problems without changing anything.
     #[arg(long)]
@@ -142,6 +142,7 @@ pub(super) struct ShrinkArgs {
 }
 
 /// The HTTP request for a membership change.
+#[derive(Default)]
 struct ChangeRequest {
     method: Method,
     path: String,
@@ -155,14 +156,7 @@ struct ChangeRequest {
 
 impl ChangeRequest {
     fn post(path: String, options: ChangeOptions) -> ChangeRequest {
-        ChangeRequest {
-            method: Method::POST,
-            path,
-            invitation: None,
-            machine: None,
-            fewer: false,
-            options,
-        }
+        ChangeRequest { method: Method::POST, path, options, ..ChangeRequest::default() }
     }
 
     fn url(&self) -> String {
@@ -194,11 +188,8 @@ impl NodeVerb {
                 console.object(&send(&client, Method::POST, &path, None).await?);
                 return Ok(());
             }
-            NodeVerb::Add {
-                learner,
-                region,
-                invite: InviteArgs { valid_ms, machine, options },
-            } => {
+            NodeVerb::Add { learner, region, invite } => {
+                let InviteArgs { valid_ms, machine, options } = invite;
                 let body = json!({"learner": learner, "valid_ms": valid_ms, "region": region});
                 let change = ChangeRequest::post("/admin/v1/nodes".to_owned(), options);
                 ChangeRequest { invitation: Some(without_nulls(body)), machine, ..change }
@@ -313,7 +304,10 @@ async fn list(client: &Client, console: Console) -> Result<(), CliError> {
         return Ok(());
     }
     let nodes = response.list("nodes");
-    let shown: Vec<Value> = nodes.iter().map(with_schema).collect();
+    let mut shown = nodes.to_vec();
+    for node in &mut shown {
+        node["schema"] = json!(schema_range(&node["reads_schema"]));
+    }
     let columns =
         ["id", "state", "answers", "http_addr", "peer_addr", "region", "leads", "lag", "schema"];
     console.table(rows(&shown, &columns));
@@ -336,13 +330,6 @@ async fn list(client: &Client, console: Console) -> Result<(), CliError> {
         console.message("if a node is lost permanently, run `holdfast node replace ID`");
     }
     Ok(())
-}
-
-/// Adds the supported schema range to a node, for the table.
-fn with_schema(node: &Value) -> Value {
-    let mut node = node.clone();
-    node["schema"] = json!(schema_range(&node["reads_schema"]));
-    node
 }
 
 /// Adds the running step and its detail to an operation, for the table.

@@ -11,9 +11,10 @@ use self::survey::OldClusterSurvey;
 use super::output::format::listed;
 use super::output::prompt;
 use super::{CliError, GlobalArgs};
+use crate::api::Timestamp;
 use crate::clock::WallClock;
 use crate::offline::recover::{
-    ClusterRecovery, RecoverError, RecoverOverrides, RecoveryPlan, Voters,
+    ClusterRecovery, RecoverError, RecoverOverrides, RecoveredShard, RecoveryPlan, Voters,
 };
 
 #[derive(Debug, Args)]
@@ -158,19 +159,12 @@ fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
     let missing = if missing.is_empty() { "none" } else { &missing };
     let given = listed(&left.given);
     lines.push(format!("cluster {}: nodes here: {given}; missing: {missing}.", left.cluster_id));
-    for shard in &left.shards {
-        let time = crate::api::Timestamp(shard.ledger_now_ms);
+    for recovered in &left.shards {
+        let RecoveredShard { shard, last, leader, from, items, held, sold, .. } = recovered;
+        let (term, node, time) = (leader.term, leader.node, Timestamp(recovered.ledger_now_ms));
         lines.push(format!(
-            "shard {}: up to index {} (term {}, node {}) from {}: {} items, {} held, {} sold; the \
-             newest stamp is {time}",
-            shard.shard,
-            shard.last,
-            shard.leader.term,
-            shard.leader.node,
-            shard.from,
-            shard.items,
-            shard.held,
-            shard.sold
+            "shard {shard}: up to index {last} (term {term}, node {node}) from {from}: {items} \
+             items, {held} held, {sold} sold; the newest stamp is {time}"
         ));
     }
     if left.voters.is_majority && !despite_majority {

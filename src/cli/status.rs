@@ -20,7 +20,6 @@ use super::json::JsonFields;
 use super::output::format::{bar, listed, size, span, trouble};
 use super::output::{Console, cell, schema_range, table, width};
 use super::{CliError, GlobalArgs};
-use crate::collect::CollectTree;
 use crate::offline::recover::members_in;
 use crate::runtime::sleep;
 use poll::{ClusterPoll, is_stale, stale_trouble};
@@ -69,9 +68,8 @@ impl Status {
             seen = ClusterPoll::fetch(&global).await.unwrap_or(seen);
         }
         let ClusterPoll { mut cluster, views, troubles, from_other_member } = seen;
-        if let Some(members) = cluster.as_object_mut() {
-            let others = views.iter().skip(1).cloned().collect();
-            members.insert("views".to_owned(), Value::Array(others));
+        if cluster.is_object() {
+            cluster["views"] = views[1..].into();
         }
         show(console, &cluster, &views, &troubles);
         if let Some(why) = cluster["stopped"].as_str() {
@@ -143,21 +141,16 @@ fn all_troubles(cluster: &Value, views: &[Value]) -> Vec<Value> {
 
 /// Reports settings that must be equal on all nodes but differ.
 fn differing_settings(views: &[Value]) -> Option<Value> {
-    let settings = |view: &Value| -> BTreeMap<String, Value> {
-        // Older versions do not report their timers.
-        let timers = view["timers"].as_object().into_iter().flatten();
-        let mut all: BTreeMap<_, _> =
-            timers.map(|(name, ms)| (format!("raft.{name}"), ms.clone())).collect_tree();
-        let bound = view["clock"].get("offset_ms_max").cloned();
-        all.extend(bound.map(|ms| ("clock.offset_ms_max".to_owned(), ms)));
-        all
-    };
     let mut differing = BTreeMap::new();
-    let mut known: BTreeMap<String, (&Value, Value)> = BTreeMap::new();
+    let mut known: BTreeMap<String, (&Value, &Value)> = BTreeMap::new();
     for view in views.iter().filter(|view| takes_part(view)) {
         let node = &view["node"];
-        for (name, ms) in settings(view) {
-            let (first, has) = known.entry(name.clone()).or_insert((node, ms.clone()));
+        // Older versions do not report their timers.
+        let timers = view["timers"].as_object().into_iter().flatten();
+        let timers = timers.map(|(name, ms)| (format!("raft.{name}"), ms));
+        let bound = view["clock"].get("offset_ms_max").map(|ms| ("clock.offset_ms_max".into(), ms));
+        for (name, ms) in timers.chain(bound) {
+            let (first, has) = known.entry(name.clone()).or_insert((node, ms));
             if *has != ms {
                 let message = format!("{name} is {has} on node {first} and {ms} on node {node}");
                 differing.entry(name).or_insert(message);
@@ -173,8 +166,7 @@ fn differing_settings(views: &[Value]) -> Option<Value> {
 
 fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) {
     if console.is_json() {
-        console.line(&cluster.to_string());
-        return;
+        return console.object(cluster);
     }
     console.line(&width::wrap(&head(cluster, views), 0, width::of_terminal()));
     if !cluster.list("nodes").is_empty() {
@@ -304,10 +296,8 @@ fn nodes(cluster: &Value, views: &[Value]) -> Table {
 /// Formats a node's clock offset from the node whose view is shown.
 fn clock(cluster: &Value, node: &Value) -> String {
     let bound = cluster.pointer("/clock/offset_ms_max").and_then(Value::as_u64).unwrap_or(2_000);
-    match node["clock_offset_ms"].as_i64() {
-        Some(ms) => format!("{} {ms:+} ms", bar(ms.unsigned_abs(), bound, BAR_WIDTH / 2)),
-        None => String::new(),
-    }
+    let Some(ms) = node["clock_offset_ms"].as_i64() else { return String::new() };
+    format!("{} {ms:+} ms", bar(ms.unsigned_abs(), bound, BAR_WIDTH / 2))
 }
 
 /// Formats a disk's usage and free space.

@@ -9,6 +9,7 @@ use unicode_normalization::UnicodeNormalization;
 use super::hall::{ChartRow, HallChart, SeatState, section_path};
 use super::item::sections::edit_section;
 use super::json::JsonFields;
+use super::output::format::counted;
 use super::output::{Console, rows};
 use super::{CliError, GlobalArgs};
 use crate::client::Client;
@@ -126,9 +127,9 @@ impl BlockArgs {
             };
             edit_section(client, &section_path(&self.item, section), edit).await?;
         }
-        let (verb, count) = (if block { "blocked" } else { "unblocked" }, chosen.len());
-        let plural = if count == 1 { "" } else { "s" };
-        console.report(&json!({verb: chosen}), || format!("{count} unit{plural} {verb}"));
+        let verb = if block { "blocked" } else { "unblocked" };
+        let units = counted(chosen.len(), "unit");
+        console.report(&json!({verb: chosen}), || format!("{units} {verb}"));
         if block && chart.refresh(client).await.is_ok() {
             let taken = chart.units_in(SeatState::Held).chain(chart.units_in(SeatState::Sold));
             if let taken @ 1.. = taken.filter(|id| chosen.contains(id)).count() {

@@ -7,8 +7,8 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::layout;
 use super::rules::RuleArgs;
+use super::{find, layout};
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
@@ -75,13 +75,12 @@ async fn create(
     asked: Value,
 ) -> Result<Value, CliError> {
     let path = item_path(item, "");
-    match client.get(&path).await {
+    match find(client, &path).await? {
         // The `PUT` below waits for the deletion to finish.
-        Ok(found) if found.body["paused_reason"] == "deletion" => {
+        Some(found) if found["paused_reason"] == "deletion" => {
             console.message(&format!("{item} is being deleted and will then be created again"));
         }
-        Ok(found) => {
-            let found = found.body;
+        Some(found) => {
             let is_distinct =
                 asked["total"] != found["total"] && has_sections(client, item).await?;
             if let Some(message) = difference(item, &asked, &found, is_distinct) {
@@ -90,8 +89,7 @@ async fn create(
             console.message(&format!("{item} exists already, as asked: nothing was changed"));
             return Ok(found);
         }
-        Err(CallError::Refused(problem)) if problem.slug == "not-found" => {}
-        Err(error) => return Err(error.into()),
+        None => {}
     }
     let made = client.send(Method::PUT, &path, Some(&asked), None, client.deadline());
     let made = repeatable(made).await??;

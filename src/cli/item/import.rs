@@ -5,8 +5,7 @@
 
 mod row;
 
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
@@ -16,6 +15,7 @@ use serde_json::{Value, json};
 use super::concurrency;
 use super::sheet::{ERRORS_MAX, FILE_BYTES_MAX, Sheet, SheetRow};
 use crate::cli::CliError;
+use crate::cli::json::read_bounded;
 use crate::cli::output::{Console, escape_controls, progress};
 use crate::cli::request::repeatable;
 use crate::client::Client;
@@ -84,7 +84,7 @@ impl ImportArgs {
     }
 
     fn read_sheet(&self, console: Console) -> Result<Sheet, CliError> {
-        let bytes = read_bounded(&self.file).map_err(|e| CliError::file(&self.file, e))?;
+        let bytes = read_bounded(&self.file, FILE_BYTES_MAX)?;
         let spinner = progress::spinner("checking the file");
         let parsed = Sheet::parse(&bytes);
         spinner.finish_and_clear();
@@ -122,18 +122,6 @@ impl ImportArgs {
         }
         Ok(())
     }
-}
-
-/// Reads up to one byte more than a file may have, so that endless input ends.
-fn read_bounded(file: &Path) -> std::io::Result<Vec<u8>> {
-    let source: Box<dyn Read> = if file == Path::new("-") {
-        Box::new(std::io::stdin())
-    } else {
-        Box::new(std::fs::File::open(file)?)
-    };
-    let mut bytes = Vec::new();
-    source.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
 
 impl<'a> ImportReport<'a> {

@@ -127,8 +127,7 @@ impl LayoutVerb {
             }
             LayoutVerb::Regions { item, set, dry_run, if_match } => {
                 if set.is_empty() {
-                    let layout = read(client, &item).await?;
-                    let regions = layout.get("regions").cloned().unwrap_or_default();
+                    let regions = read(client, &item).await?["regions"].clone();
                     console.data(&regions, || regions_table(&regions));
                     return Ok(());
                 }
@@ -155,10 +154,8 @@ async fn change(
     if_match: Option<u64>,
 ) -> Result<Value, CliError> {
     let layout = read(client, item).await?;
-    let read = layout["revision"].as_u64();
-    let revision = if_match
-        .or(read)
-        .ok_or_else(|| CliError::Usage("the node's answer has no revision".to_owned()))?;
+    let no_revision = || CliError::Usage("the node's answer has no revision".to_owned());
+    let revision = if_match.or(layout["revision"].as_u64()).ok_or_else(no_revision)?;
     let regions: Map<String, Value> = set.into_iter().collect_tree();
     let body = json!({ "regions": regions });
     let tail = if dry_run { "/layout?dry_run=true" } else { "/layout" };

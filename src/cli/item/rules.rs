@@ -56,21 +56,24 @@ fn timestamp(text: &str) -> Result<Timestamp, String> {
 impl RuleArgs {
     /// Writes the given rules into a definition and keeps its other fields.
     pub(super) fn write_into(&self, definition: &mut Map<String, Value>) {
-        let hold = [
-            ("ttl_ms", self.ttl_ms.map(Value::from)),
-            ("max_ttl_ms", self.max_ttl_ms.map(Value::from)),
-            ("max_extends", self.max_extends.map(Value::from)),
-            ("max_lifetime_ms", self.max_lifetime_ms.map(Value::from)),
+        let nested = [
+            ("hold", "ttl_ms", json!(self.ttl_ms)),
+            ("hold", "max_ttl_ms", json!(self.max_ttl_ms)),
+            ("hold", "max_extends", json!(self.max_extends)),
+            ("hold", "max_lifetime_ms", json!(self.max_lifetime_ms)),
+            ("sale", "opens_at", json!(self.opens_at)),
+            ("sale", "closes_at", json!(self.closes_at)),
+            ("draw", "source", json!(self.draw_source)),
         ];
-        put_inner(definition, "hold", hold);
-        let sale = [
-            ("opens_at", self.opens_at.map(|at| json!(at))),
-            ("closes_at", self.closes_at.map(|at| json!(at))),
-        ];
-        put_inner(definition, "sale", sale);
-        put_inner(definition, "draw", [("source", self.draw_source.clone().map(Value::from))]);
-        let message = self.metadata.iter().map(|(name, value)| (name.as_str(), Some(json!(value))));
-        put_inner(definition, "metadata", message);
+        let given = nested.into_iter().filter(|(.., value)| !value.is_null());
+        let metadata = self.metadata.iter().map(|(name, text)| ("metadata", &**name, json!(text)));
+        for (parent, name, value) in given.chain(metadata) {
+            let parent = definition.entry(parent).or_insert(Value::Null);
+            if !parent.is_object() {
+                *parent = json!({});
+            }
+            parent[name] = value;
+        }
         self.waiting.write_into(definition);
         if let Some(limit) = self.limit_per_buyer {
             definition.insert("limit_per_buyer".to_owned(), json!(limit));
@@ -90,22 +93,6 @@ impl RuleArgs {
                 "warning: holds without a buyer bypass --limit-per-buyer. To refuse them, run \
                  `holdfast item set` with --buyer-required",
             );
-        }
-    }
-}
-
-fn put_inner<'a>(
-    outer: &mut Map<String, Value>,
-    name: &str,
-    pairs: impl IntoIterator<Item = (&'a str, Option<Value>)>,
-) {
-    for (field, value) in pairs {
-        if let Some(value) = value {
-            let inner = outer.entry(name).or_insert(Value::Null);
-            if !inner.is_object() {
-                *inner = json!({});
-            }
-            inner[field] = value;
         }
     }
 }

@@ -72,6 +72,11 @@ pub(in crate::cli) fn millis(time: Duration) -> f64 {
     time.as_nanos() as f64 / 1e6
 }
 
+/// Formats a count with its noun: `1 item`, `2 items`.
+pub(in crate::cli) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// Joins values with commas.
 pub(in crate::cli) fn listed(values: impl IntoIterator<Item = impl ToString>) -> String {
     values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(", ")

@@ -65,21 +65,16 @@ async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), C
         several => NodeReply::fetch_all(global, several, VIEW_TIMEOUT).await,
     };
     if named.is_empty() {
-        let silent: Vec<NodeReply> = global.url.iter().map(|url| NodeReply::unasked(url)).collect();
-        match global
-            .impatient_client(&global.url, UNREACHABLE_TIMEOUT)?
-            .get("/admin/v1/cluster")
-            .await
-        {
+        let client = global.impatient_client(&global.url, UNREACHABLE_TIMEOUT)?;
+        match client.get("/admin/v1/cluster").await {
             Ok(answer) => {
-                let at =
-                    global.url.first().map(|url| address_of(url)).unwrap_or_default().to_owned();
+                let at = global.url.first().map_or("", |url| address_of(url)).to_owned();
                 named.push(NodeReply { at, view: answer.body });
             }
             Err(error) => {
-                let view =
-                    cluster_of(global, &silent, &local_siblings(&global.credentials, &global.url))
-                        .await;
+                let silent: Vec<_> = global.url.iter().map(|url| NodeReply::unasked(url)).collect();
+                let siblings = local_siblings(&global.credentials, &global.url);
+                let view = cluster_of(global, &silent, &siblings).await;
                 return view.map(|view| (view, named)).ok_or_else(|| with_next_steps(error.into()));
             }
         }
@@ -87,9 +82,8 @@ async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), C
     let best = named.iter().find(|one| takes_part(&one.view)).or(named.first());
     let mut view = best.map(|one| one.view.clone()).unwrap_or_default();
     if !view.has("cluster_id") {
-        view = cluster_of(global, &named, &other_known_urls(global, &global.url))
-            .await
-            .unwrap_or(view);
+        let others = other_known_urls(global, &global.url);
+        view = cluster_of(global, &named, &others).await.unwrap_or(view);
     }
     Ok((view, named))
 }
@@ -121,9 +115,6 @@ pub(super) fn stale_trouble(view: &Value) -> Value {
     let (node, at) = (&view["node"], view.text("http_addr"));
     let what = format!("node {node} ({at}) is stale: it has lost touch with shards that serve");
     let act = format!("check its peer connections: curl 'http://{at}/readyz?verbose'");
-    super::warning(
-        &what,
-        "requests that reach this node fail, and its local reads may be old",
-        &act,
-    )
+    let why = "requests that reach this node fail, and its local reads may be old";
+    super::warning(&what, why, &act)
 }

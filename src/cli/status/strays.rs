@@ -80,9 +80,8 @@ pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String])
     let defaults = CommandLine::try_parse_from(["holdfast", "status"]);
     let defaults = defaults.map(|line| line.global.url).unwrap_or_default();
     let mut others: Vec<String> = Vec::new();
-    for url in
-        global.url.iter().chain(&defaults).chain(&local_siblings(&global.credentials, excluded))
-    {
+    let siblings = local_siblings(&global.credentials, excluded);
+    for url in global.url.iter().chain(&defaults).chain(&siblings) {
         let known = excluded.iter().chain(&others).any(|one| address_of(one) == address_of(url));
         if !known {
             others.push(global.credentials.with_scheme(url));
