@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use self::paged_list::PagedList;
 use super::Ledger;
 use super::books::Bookkeeping;
+use super::page::PageKind;
 use super::page::singleton::Singleton;
-use super::page::{PageId, PageKind};
 use crate::collect::CollectTree;
 
 /// The most stored tokens. A new token replaces a revoked or expired one when all are in use.
@@ -71,15 +71,6 @@ impl AccessPages {
     pub(crate) fn actions(&self) -> impl Iterator<Item = (u64, &ActionRecord)> {
         let numbers = (1..=self.header.get().actions).rev().take(ACTIONS_KEPT as usize);
         numbers.filter_map(|number| Some((number, self.actions.get(action_position(number))?)))
-    }
-
-    /// Returns the first access page after `page`.
-    pub(super) fn page_after(&self, page: PageId) -> Option<PageId> {
-        let header = self.header.page().filter(|header| page < *header);
-        header
-            .or_else(|| self.tokens.page_after(page))
-            .or_else(|| self.tenants.page_after(page))
-            .or_else(|| self.actions.page_after(page))
     }
 
     /// Counts a change of mode, tokens or tenants. Returns the new revision.

@@ -65,11 +65,9 @@ impl Ledger {
 
     fn retention(&self, item: ItemKey) -> Retention {
         let settings = &self.books.settings;
+        let record = self.items.get(&item).map(|item| &item.record);
         let (lifetime_ms, retired, erase_after) =
-            self.items.get(&item).map_or((0, true, 0), |item| {
-                let record = &item.record;
-                (record.lifetime_ms_ever, record.retired, record.erase_after.0)
-            });
+            record.map_or((0, true, 0), |it| (it.lifetime_ms_ever, it.retired, it.erase_after.0));
         // Only its hold says that a named unit is sold, so such a sale is never forgotten.
         let keeps_sales = self.hall(item).is_some() && !planted(Fault::SoldSeatsForgotten);
         let sold_ms = if keeps_sales { u64::MAX } else { settings.sold_retention_ms };
@@ -227,13 +225,10 @@ impl Bucket {
     fn erase(&mut self, books: &mut Bookkeeping) {
         self.touch(books);
         books.digest.replace(self.digest_share, 0);
-        let mut pages: Vec<u16> = self.pairs.keys().map(|peer| peer / PAIRS_PER_PAGE).collect();
-        pages.dedup();
-        for page in pages {
+        for (peer, pair) in self.pairs.iter() {
+            let page = peer / PAIRS_PER_PAGE;
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(page));
             books.pages.touch(name, || self.encode_pairs(page));
-        }
-        for (peer, pair) in self.pairs.iter() {
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(*peer));
             books.remove_from_digest(name, |out| pair.encode(out));
         }

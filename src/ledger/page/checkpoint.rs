@@ -3,7 +3,7 @@
 //! A whole cut yields every page once: record pages last, the others in [`PageId`] order. No list
 //! of all pages is built, and the cost of a step does not grow with the pages before it.
 
-use super::dirty::{CutStatus, ScanStep};
+use super::dirty::CutStatus;
 use super::value::encode_value_page;
 use super::{PageId, PageKind};
 use crate::ledger::bucket::Bucket;
@@ -39,10 +39,8 @@ impl Ledger {
     fn next_of_cut(&mut self) -> Option<PageId> {
         while let Some(after) = self.books.pages.walking() {
             let next = self.page_after(after);
-            match self.books.pages.walk_to(next) {
-                ScanStep::Page(page) => return Some(page),
-                ScanStep::Encoded => {}
-                ScanStep::All => break,
+            if let Some(page) = self.books.pages.walk_to(next) {
+                return Some(page);
             }
         }
         self.books.pages.next_pending().or_else(|| self.next_page_of_records())
@@ -83,14 +81,17 @@ impl Ledger {
     /// Returns the next existing page after `page`, or the first for `None`. Skips record pages.
     pub(in crate::ledger) fn page_after(&self, page: Option<PageId>) -> Option<PageId> {
         let Some(page) = page else { return Some(PageId::META) };
-        let Ledger { roster, schema, recoveries, revisions, .. } = self;
+        let Ledger { roster, schema, recoveries, revisions, access, .. } = self;
         let singletons = [
             self.draws.page_after(page),
             roster.page(),
             schema.page(),
             recoveries.page(),
             revisions.page(),
-            self.access.page_after(page),
+            access.header.page(),
+            access.tokens.page_after(page),
+            access.tenants.page_after(page),
+            access.actions.page_after(page),
             self.webhooks.page_after(page),
         ];
         if let Some(next) = singletons.into_iter().flatten().filter(|next| page < *next).min() {

@@ -65,17 +65,6 @@ struct FullScan {
     done: bool,
 }
 
-/// The result of advancing a [`FullScan`].
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum ScanStep {
-    /// This page must be encoded.
-    Page(PageId),
-    /// A write has already encoded the page.
-    Encoded,
-    /// The scan is complete.
-    All,
-}
-
 /// The state that a segment needs to update its dirty bits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CutStatus<'a> {
@@ -201,12 +190,10 @@ impl DirtyPages {
     /// Moves the cursor to `at`, or to the next bucket if `at` is `None`.
     pub(crate) fn found_in(&mut self, bucket: BucketRef, at: Option<(u16, u64)>) {
         let Some(cut) = &mut self.cut else { return };
-        match at {
-            Some((slot, segment)) => cut.at = (bucket, slot, segment),
-            None => match after(bucket) {
-                Some(next) => cut.at = (next, 0, 0),
-                None => cut.records_done = true,
-            },
+        match (at, after(bucket)) {
+            (Some((slot, segment)), _) => cut.at = (bucket, slot, segment),
+            (None, Some(next)) => cut.at = (next, 0, 0),
+            (None, None) => cut.records_done = true,
         }
     }
 
@@ -244,18 +231,16 @@ impl DirtyPages {
     }
 
     /// Advances a whole cut to `next`, the next existing page, or to a deleted page before it.
-    pub(crate) fn walk_to(&mut self, next: Option<PageId>) -> ScanStep {
-        let Some(ActiveCut { pending, walk: Some(walk), .. }) = &mut self.cut else {
-            return ScanStep::All;
-        };
-        let gone = pending.first();
-        let Some(page) = next.into_iter().chain(gone).min() else {
+    /// Returns that page, unless a write has already encoded it or the scan is complete.
+    pub(crate) fn walk_to(&mut self, next: Option<PageId>) -> Option<PageId> {
+        let ActiveCut { pending, walk: Some(walk), .. } = self.cut.as_mut()? else { return None };
+        let Some(page) = next.into_iter().chain(pending.first()).min() else {
             walk.done = true;
-            return ScanStep::All;
+            return None;
         };
         pending.remove(&page);
         walk.at = Some(page);
-        if walk.ahead.remove(&page) { ScanStep::Encoded } else { ScanStep::Page(page) }
+        (!walk.ahead.remove(&page)).then_some(page)
     }
 
     /// Takes the next page of the cut that is not yet encoded.
