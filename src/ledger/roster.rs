@@ -143,10 +143,7 @@ pub enum OperationState {
 impl OperationState {
     /// Returns whether the operation is done or cancelled.
     pub fn has_ended(self) -> bool {
-        match self {
-            OperationState::Waiting | OperationState::Queued | OperationState::Running => false,
-            OperationState::Done | OperationState::Cancelled => true,
-        }
+        matches!(self, OperationState::Done | OperationState::Cancelled)
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct WebhookRecord {
 }
 
 /// The sender's last report.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WebhookProgress {
     /// The receiver has acknowledged every matching event up to here.
     pub cursor: EventCursor,
@@ -69,14 +69,7 @@ pub(crate) struct WebhookProgress {
 
 impl WebhookProgress {
     pub(crate) fn at(cursor: EventCursor) -> WebhookProgress {
-        WebhookProgress {
-            cursor,
-            pending_since: None,
-            last_attempt_at: None,
-            last_status: None,
-            trouble: None,
-            failures: 0,
-        }
+        WebhookProgress { cursor, ..WebhookProgress::default() }
     }
 
     pub(crate) fn lag_ms(&self, now: UnixMs) -> u64 {

@@ -42,7 +42,7 @@ impl EventPosition {
 }
 
 /// A position in every shard of one cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EventCursor {
     /// The first four bytes of the cluster's id.
     pub(crate) cluster: u32,

@@ -32,18 +32,14 @@ impl Ledger {
     /// and the next cursor. The cursor wraps around at the end. Visits no other item.
     pub fn spread_from(&self, from: ItemCursor, steps: usize) -> (Vec<(ItemRef, u64)>, ItemCursor) {
         let after = from.0.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut last = None;
-        let mut found = Vec::new();
-        for (looked, key) in self.books.totals.spread.range((after, Bound::Unbounded)).enumerate() {
-            if looked >= steps {
-                return (found, ItemCursor(last));
-            }
-            last = Some(*key);
-            if let Some(item) = self.items.get(key) {
-                found.push((ItemRef { home: key.0, item: key.1 }, item.record.revision));
-            }
+        let mut keys = self.books.totals.spread.range((after, Bound::Unbounded)).copied();
+        let (mut found, mut last) = (Vec::new(), None);
+        for key @ (home, item) in keys.by_ref().take(steps) {
+            last = Some(key);
+            let revision = self.items.get(&key).map(|stored| stored.record.revision);
+            found.extend(revision.map(|revision| (ItemRef { home, item }, revision)));
         }
-        (found, ItemCursor(None))
+        (found, ItemCursor(keys.next().and(last)))
     }
 
     /// Returns every item that is not deleted, in the order of their numbers.

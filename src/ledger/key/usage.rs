@@ -88,10 +88,8 @@ impl Ledger {
                 HoldOperation::Release { .. } => "release",
                 HoldOperation::Return { .. } => "return",
             };
-            Some(KeyUse {
-                operation,
-                hold: Some(self.view(item, bucket, number, sequence, &record)),
-            })
+            let hold = Some(self.view(item, bucket, number, sequence, &record));
+            Some(KeyUse { operation, hold })
         })
     }
 }
