@@ -1,7 +1,7 @@
 //! Validates the fields of commands, independently of the HTTP layer and of ledger state.
 
 use super::cart::is_line_key;
-use super::{Answer, Definition, KeyScope, NameRef, QUANTITY_MAX, Refusal};
+use super::{Answer, Definition, HoldRules, KeyScope, NameRef, QUANTITY_MAX, Refusal};
 use crate::printable::is_printable;
 
 /// A plan to carry out, or the command's final answer: a refusal or a replay.
@@ -101,35 +101,26 @@ pub(super) fn quantity(field: &str, units: u64) -> Checked<()> {
 
 /// Validates a total, quota or floor: 0 to 2^53 − 1.
 pub(super) fn stock(field: &str, units: u64) -> Checked<()> {
-    if units <= QUANTITY_MAX { Ok(()) } else { invalid(field, "must be at most 9007199254740991") }
+    require(units <= QUANTITY_MAX, field, "must be at most 9007199254740991")
 }
 
 pub(super) fn definition(definition: &Definition) -> Checked<()> {
-    let rules = &definition.rules;
-    if rules.lifetime_ms_max > LIFETIME_MS_LIMIT {
-        return invalid("hold.max_lifetime_ms", "must be at most 31622400000, which is 366 days");
-    }
-    if rules.ttl_ms_max > rules.lifetime_ms_max {
-        return invalid("hold.max_ttl_ms", "must be at most max_lifetime_ms");
-    }
-    if rules.ttl_ms == 0 || rules.ttl_ms > rules.ttl_ms_max {
-        return invalid("hold.ttl_ms", "must be from 1 to max_ttl_ms");
-    }
+    let HoldRules { ttl_ms, ttl_ms_max, lifetime_ms_max, .. } = definition.rules;
+    let rule = "must be at most 31622400000, which is 366 days";
+    require(lifetime_ms_max <= LIFETIME_MS_LIMIT, "hold.max_lifetime_ms", rule)?;
+    require(ttl_ms_max <= lifetime_ms_max, "hold.max_ttl_ms", "must be at most max_lifetime_ms")?;
+    require((1..=ttl_ms_max).contains(&ttl_ms), "hold.ttl_ms", "must be from 1 to max_ttl_ms")?;
     if let Some(limit) = definition.buyer_limit() {
         quantity("limit_per_buyer", limit)?;
     }
-    if let (Some(opens), Some(closes)) = (definition.opens_at, definition.closes_at)
-        && opens >= closes
-    {
-        return invalid("sale.closes_at", "must be after opens_at");
+    if let (Some(opens), Some(closes)) = (definition.opens_at, definition.closes_at) {
+        require(opens < closes, "sale.closes_at", "must be after opens_at")?;
     }
     let bytes = definition.metadata.iter().fold(0_usize, |sum, (key, value)| {
         sum.saturating_add(key.len()).saturating_add(value.len())
     });
-    if bytes.saturating_sub(definition.settings_bytes()?) > METADATA_BYTES_MAX {
-        return invalid("metadata", "must be at most 4096 bytes of keys and values in all");
-    }
-    Ok(())
+    let fits = bytes.saturating_sub(definition.settings_bytes()?) <= METADATA_BYTES_MAX;
+    require(fits, "metadata", "must be at most 4096 bytes of keys and values in all")
 }
 
 /// Formats a quantity as "1 unit" or "n units".
@@ -147,8 +138,13 @@ pub(super) fn check_retry(field: Option<&str>) -> Checked<()> {
     field.map_or(Ok(()), |field| refuse(Refusal::KeyReused { field: field.to_owned() }))
 }
 
+/// Refuses a change unless its caller has read the current `revision`.
+pub(super) fn check_revision(read: u64, revision: u64) -> Checked<()> {
+    if read == revision { Ok(()) } else { refuse(Refusal::RevisionMismatch { revision }) }
+}
+
 /// Refuses `field` with `rule` unless `is_valid`.
 #[inline]
-fn require(is_valid: bool, field: &str, rule: &str) -> Checked<()> {
+pub(super) fn require(is_valid: bool, field: &str, rule: &str) -> Checked<()> {
     if is_valid { Ok(()) } else { invalid(field, rule) }
 }

@@ -20,15 +20,16 @@ pub(crate) fn refuse_transfer<T>(rule: &str) -> Checked<T> {
     refuse(Refusal::TransferRefused { rule: rule.to_owned() })
 }
 
+pub(crate) fn refuse_transfer_if(is_violated: bool, rule: &str) -> Checked<()> {
+    if is_violated { refuse_transfer(rule) } else { Ok(()) }
+}
+
 impl Ledger {
     /// Finds a bucket whose item is not deleted.
     pub(in crate::ledger) fn live_bucket(&self, key: BucketRef) -> Checked<&Bucket> {
-        let Some(bucket) = self.buckets.get(&key) else { return refuse(Refusal::NotOwner) };
-        match self.items.get(&(key.home, key.item)) {
-            Some(item) if !item.record.retired => Ok(bucket),
-            // The same answer as after the bucket has been erased.
-            Some(_) | None => refuse(Refusal::NotOwner),
-        }
+        // The answer is the same before and after a deleted item's bucket is erased.
+        let bucket = self.live_item((key.home, key.item)).and(self.buckets.get(&key));
+        bucket.map_or_else(|| refuse(Refusal::NotOwner), Ok)
     }
 
     pub(in crate::ledger) fn pair(&self, bucket: BucketRef, peer: BucketId) -> TransferCounters {
@@ -67,10 +68,8 @@ impl Ledger {
 
 /// Returns the units that a bucket has sent and that are not yet acknowledged.
 pub(crate) fn in_transit(bucket: &Bucket) -> u64 {
-    bucket
-        .pairs
-        .values()
-        .fold(0, |sum: u64, pair| sum.saturating_add(pair.sent.saturating_sub(pair.acked)))
+    let unacked = bucket.pairs.values().map(|pair| pair.sent.saturating_sub(pair.acked));
+    unacked.fold(0, u64::saturating_add)
 }
 
 impl Bucket {

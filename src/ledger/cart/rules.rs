@@ -9,7 +9,7 @@ use crate::ledger::hold::transitions::HoldRef;
 use crate::ledger::item::StoredItem;
 use crate::ledger::record::parts::OwnedParts;
 use crate::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
-use crate::ledger::validate::{Checked, answer_now, check_retry, invalid, refuse};
+use crate::ledger::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
 use crate::ledger::{
     Answer, HoldRefusal, Ledger, NameRef, PlaceOptions, PlacePlan, PlaceRef, Placement, Refusal,
     UnixMs,
@@ -41,16 +41,10 @@ impl Ledger {
         item: &StoredItem,
     ) -> Checked<()> {
         let Some(role) = options.cart.as_deref() else { return Ok(()) };
-        if place.buyer.is_none() {
-            return invalid("buyer", "must be given for a cart");
-        }
-        if options.wait_ms.is_some() {
-            return invalid("wait_ms", "cannot be used in a cart");
-        }
+        require(place.buyer.is_some(), "buyer", "must be given for a cart")?;
+        require(options.wait_ms.is_none(), "wait_ms", "cannot be used in a cart")?;
         let CartRole::Line { part, bucket, life_ms } = role else { return Ok(()) };
-        if !is_line_key(place.key) {
-            return invalid("key", "must be the key of a line");
-        }
+        require(is_line_key(place.key), "key", "must be the key of a line")?;
         if location.bucket != *bucket && !planted(Fault::LineOfSuccessor) {
             // An older item of this name is a leftover copy, which a fresh layout avoids.
             let is_older = location.bucket.item < bucket.item;
@@ -122,7 +116,7 @@ impl Ledger {
             return refuse(HoldRefusal::Gathering.into());
         }
         if record.status_at(now) == RecordStatus::Expired && !planted(Fault::CartReacquired) {
-            return self.ended(hold, RecordStatus::Expired);
+            return self.ended(hold);
         }
         if let HoldOperation::Confirm { quantity, .. } = asked
             && (1..record.quantity).contains(&quantity)
@@ -158,7 +152,7 @@ impl Ledger {
     pub(in crate::ledger) fn locate_line(&self, line: &LineRef) -> Option<KeyLocation> {
         let key = line.site.bucket;
         let item = (key.home, key.item);
-        self.items.get(&item).filter(|item| !item.record.retired)?;
+        self.live_item(item)?;
         let (bucket, buyer) = (self.buckets.get(&key)?, Some(line.buyer.as_str()));
         let hashes = self.hashes(buyer, &line.key);
         let sequence = self.known_placement(bucket, hashes, buyer, &line.key).map(|(_, at)| at);

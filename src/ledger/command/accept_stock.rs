@@ -1,7 +1,7 @@
 //! The second step of a transfer: the receiver credits the units. Idempotent.
 
 use super::prelude::*;
-use crate::ledger::bucket::escrow::refuse_transfer;
+use crate::ledger::bucket::escrow::{refuse_transfer, refuse_transfer_if};
 
 /// Accepts stock up to the donor's cumulative counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +17,8 @@ pub struct AcceptStock {
 }
 
 impl Handler for AcceptStock {
-    type Plan = (u64, u64);
+    /// The new units and floor, and the receiver's region.
+    type Plan = (u64, u64, RegionOrdinal);
 
     fn destination(accept: &Self) -> Destination<'_> {
         Destination::Bucket(accept.to)
@@ -26,9 +27,8 @@ impl Handler for AcceptStock {
     fn check(accept: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let bucket = ledger.live_bucket(accept.to)?;
         ledger.check_counted((accept.to.home, accept.to.item))?;
-        if accept.from == accept.to.bucket {
-            return refuse_transfer("a bucket does not accept from itself");
-        }
+        let is_own = accept.from == accept.to.bucket;
+        refuse_transfer_if(is_own, "a bucket does not accept from itself")?;
         let pair = bucket.pair(accept.from);
         let known = if planted(Fault::AcceptedTwice) { 0 } else { pair.accepted };
         let Some(units) = accept.sent.checked_sub(known).filter(|units| *units > 0) else {
@@ -40,15 +40,12 @@ impl Handler for AcceptStock {
         let too_much = bucket.units().saturating_add(units) > QUANTITY_MAX
             || bucket.accepted.checked_add(units).is_none()
             || bucket.stock.floor.saturating_add(floor) > QUANTITY_MAX;
-        if too_much {
-            return refuse_transfer("the bucket would exceed the maximum quantity");
-        }
-        Ok((units, floor))
+        refuse_transfer_if(too_much, "the bucket would exceed the maximum quantity")?;
+        Ok((units, floor, bucket.stock.region))
     }
 
-    fn apply(accept: &Self, (units, floor): Self::Plan, ledger: &mut Ledger) -> Answer {
-        let owed = ledger.pay_owed(accept.to, floor);
-        let floor = floor.saturating_sub(owed);
+    fn apply(accept: &Self, (units, floor, region): Self::Plan, ledger: &mut Ledger) -> Answer {
+        let floor = floor.saturating_sub(ledger.pay_owed(accept.to, region, floor));
         let Some(bucket) = ledger.buckets.get_mut(&accept.to) else {
             return Answer::Refused(Refusal::NotOwner);
         };
@@ -69,11 +66,8 @@ impl Handler for AcceptStock {
 impl Ledger {
     /// Cancels arriving floor against floor that the home shard has revoked. Applies only to a
     /// region's first bucket. Returns the amount cancelled.
-    fn pay_owed(&mut self, key: BucketRef, floor: u64) -> u64 {
+    fn pay_owed(&mut self, key: BucketRef, region: RegionOrdinal, floor: u64) -> u64 {
         let item_key: ItemKey = (key.home, key.item);
-        let Some(region) = self.buckets.get(&key).map(|bucket| bucket.stock.region) else {
-            return 0;
-        };
         let item = self.items.get(&item_key);
         let paid = item.map_or(0, |item| item.floor_owed(key.bucket, region)).min(floor);
         if paid > 0 {

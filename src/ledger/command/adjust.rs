@@ -82,6 +82,7 @@ impl Handler for Adjust {
     }
 
     fn check(adjust: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        validate::key(&adjust.key)?;
         if let Change::Claim(send) = &adjust.change {
             ledger.check_claim(adjust, send).map(|()| AdjustPlan::Claim)
         } else if let Change::Move(send) = &adjust.change {
@@ -123,15 +124,14 @@ impl Handler for Adjust {
 
 impl Ledger {
     fn check_adjust(&self, adjust: &Adjust) -> Checked<AdjustPlan> {
-        validate::key(&adjust.key)?;
         validate::reason(&adjust.reason)?;
         match adjust.change {
             Change::Raise(units)
             | Change::Lower(units)
             | Change::RaiseIn { units, .. }
             | Change::LowerIn { units, .. } => validate::quantity("delta", units)?,
-            Change::Claim(_) | Change::Move(_) => return no_change_of_the_total(),
             Change::Set { total, .. } => validate::stock("set_total", total)?,
+            Change::Claim(_) | Change::Move(_) => {}
         }
         let (key, item) = self.item_at_home(&adjust.name)?;
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
@@ -164,12 +164,8 @@ impl Ledger {
                 sold: stock.sold,
             });
         }
-        let demand = Demand {
-            bucket: (lower > 0).then_some(bucket.key),
-            quantity: lower,
-            free: if lower > 0 { free } else { 0 },
-            buyer: None,
-        };
+        let demand = Demand { bucket: Some(bucket.key), quantity: lower, free, buyer: None };
+        let demand = if lower > 0 { demand } else { Demand::default() };
         Ok(AdjustPlan::Total(key, TotalDelta { raise, lower, region }, demand))
     }
 
@@ -243,25 +239,17 @@ pub(crate) fn total_delta(
         Change::Lower(units) => (0, units, None),
         Change::RaiseIn { units, region } => (units, 0, Some(region)),
         Change::LowerIn { units, region } => (0, units, Some(region)),
-        Change::Claim(_) | Change::Move(_) => return no_change_of_the_total(),
-        Change::Set { if_revision, .. } if if_revision != item.record.revision => {
-            return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
-        }
-        Change::Set { total, .. } => {
+        Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
+        Change::Set { total, if_revision } => {
+            check_revision(if_revision, item.record.revision)?;
             (total.saturating_sub(home.total), home.total.saturating_sub(total), None)
         }
     };
-    let region = match ordinal {
+    let region = match ordinal.map(|ordinal| item.region_of(ordinal)) {
         None => only,
-        Some(ordinal) => {
-            let Some(region) = item.region_of(ordinal) else {
-                return refuse(Refusal::RegionNotFound);
-            };
-            if region.closed {
-                return invalid("region", "is closed");
-            }
-            Some((*region.name).to_owned())
-        }
+        Some(None) => return refuse(Refusal::RegionNotFound),
+        Some(Some(region)) if region.closed => return invalid("region", "is closed"),
+        Some(Some(region)) => Some((*region.name).to_owned()),
     };
     let quotas = home.plans.values().fold(0_u64, |sum, plan| sum.saturating_add(plan.quota));
     let of_region = region.as_ref().and_then(|region| home.plans.get(region));
@@ -271,13 +259,6 @@ pub(crate) fn total_delta(
         Some(_) => u64::MAX,
         None => home.total.saturating_sub(quotas),
     };
-    if lower > spare {
-        return invalid("delta", "the quotas, and their floors, would be more than the total");
-    }
+    require(lower <= spare, "delta", "the quotas, and their floors, would be more than the total")?;
     Ok(TotalDelta { raise, lower, region })
-}
-
-/// Refuses a manual transfer where a change of the total is expected.
-fn no_change_of_the_total<T>() -> Checked<T> {
-    invalid("delta", "must change the total")
 }

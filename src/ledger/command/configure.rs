@@ -48,22 +48,18 @@ impl Handler for Configure {
             let later = ledger.names.get(&configure.name).is_some_and(|bound| bound.1 > item);
             return if later { answer_now(Answer::Copy(CopyState::Erased)) } else { Ok(()) };
         };
-        if known.record.name != configure.name {
-            return invalid("name", "that number belongs to another item");
-        }
-        if known.record.retired || configure.revision <= known.record.revision {
+        let record = &known.record;
+        require(record.name == configure.name, "name", "that number belongs to another item")?;
+        if record.retired || configure.revision <= record.revision {
             return answer_now(Answer::Copy(ledger.copy_state(key, known)));
         }
-        let only_grows = known.record.layout.iter().zip(&configure.layout).all(|(a, b)| a == b)
-            && known.record.layout.len() <= configure.layout.len()
-            && known.record.regions.iter().all(|was| {
+        let only_grows = record.layout.iter().zip(&configure.layout).all(|(a, b)| a == b)
+            && record.layout.len() <= configure.layout.len()
+            && record.regions.iter().all(|was| {
                 let same = |is: &&RegionInfo| is.ordinal == was.ordinal;
                 configure.regions.iter().find(same).is_some_and(|is| *is.name == *was.name)
             });
-        if !only_grows {
-            return invalid("layout", "regions and buckets are only added");
-        }
-        Ok(())
+        require(only_grows, "layout", "regions and buckets are only added")
     }
 
     fn apply(configure: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
@@ -103,9 +99,8 @@ impl Ledger {
 /// Checks that the regions and buckets are consistent and within their limits.
 fn validate_layout(configure: &Configure, shards: u16) -> Checked<()> {
     let (regions, layout) = (&configure.regions, &configure.layout);
-    if regions.len() > REGIONS_MAX || layout.len() > BUCKETS_MAX {
-        return invalid("layout", "has at most 16 regions and 256 buckets");
-    }
+    let fits = regions.len() <= REGIONS_MAX && layout.len() <= BUCKETS_MAX;
+    require(fits, "layout", "has at most 16 regions and 256 buckets")?;
     for region in regions {
         validate::name("region", &region.name)?;
         validate::stock("floor", region.floor)?;
@@ -113,16 +108,12 @@ fn validate_layout(configure: &Configure, shards: u16) -> Checked<()> {
     let ordinals: BTreeSet<_> = regions.iter().map(|region| region.ordinal).collect_tree();
     let names: BTreeSet<_> = regions.iter().map(|region| &region.name).collect_tree();
     let buckets: BTreeSet<_> = layout.iter().map(|placement| placement.bucket).collect_tree();
-    let mut places = std::collections::BTreeMap::new();
-    for placement in layout {
-        let count: &mut u16 = places.entry(placement.region).or_default();
-        *count = count.saturating_add(1);
-    }
+    let shards = shards.max(1);
+    let places = |region| layout.iter().filter(|bucket| bucket.region == region).count();
     let is_valid = ordinals.len() == regions.len()
         && names.len() == regions.len()
         && buckets.len() == layout.len()
-        && places.keys().all(|region| ordinals.contains(region))
-        && places.values().all(|count| *count <= shards.max(1))
-        && layout.iter().all(|placement| placement.shard.0 < shards.max(1));
-    if is_valid { Ok(()) } else { invalid("layout", "has an invalid region, bucket or shard") }
+        && ordinals.iter().all(|region| places(*region) <= usize::from(shards))
+        && layout.iter().all(|it| ordinals.contains(&it.region) && it.shard.0 < shards);
+    require(is_valid, "layout", "has an invalid region, bucket or shard")
 }

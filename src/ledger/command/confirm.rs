@@ -80,10 +80,8 @@ impl Confirm {
             RecordStatus::Released
             | RecordStatus::Returned
             | RecordStatus::Voided
-            | RecordStatus::Waiting => {
-                return ledger.ended(&hold, status);
-            }
-            RecordStatus::Expired if !confirm.reacquire => return ledger.ended(&hold, status),
+            | RecordStatus::Waiting => return ledger.ended(&hold),
+            RecordStatus::Expired if !confirm.reacquire => return ledger.ended(&hold),
             RecordStatus::Expired | RecordStatus::Held if units > record.quantity => {
                 let rule = format!("the hold is for {}", units_in_words(record.quantity));
                 return invalid("quantity", &rule);
@@ -99,11 +97,9 @@ impl Confirm {
                 ledger.check_sale_window(hold.item)?;
                 check_buyer(hold.item, record.buyer)?;
                 let rules = if ledger.has_v4_rules() { *hold.item.rules } else { record.rules };
-                let (buyer, limit) = (record.buyer, rules.limit);
-                (
-                    sell_units()?,
-                    Some(ledger.grant(hold.location, hold.bucket, buyer, limit, units)?),
-                )
+                let parts = sell_units()?;
+                let (bucket, buyer) = (hold.bucket, record.buyer);
+                (parts, Some(ledger.grant(hold.location, bucket, buyer, rules.limit, units)?))
             }
         };
         Ok(Transition { grant, parts, ..hold.change(operation, HoldEffect::Confirm { units }) })

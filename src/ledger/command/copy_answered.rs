@@ -40,16 +40,12 @@ impl Handler for CopyAnswered {
 
     fn check(answered: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let key: ItemKey = (answered.item.home, answered.item.item);
-        if key.0 != ledger.books.shard {
-            return refuse(Refusal::NotOwner);
-        }
+        ledger.check_shard(key.0)?;
         let noted = || answer_now(Answer::Noted);
         let Some(item) = ledger.items.get(&key) else { return noted() };
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
-        let found = home.copies.iter().position(|copy| copy.shard == answered.shard);
-        let Some((at, copy)) = found.and_then(|at| Some((at, home.copies.get(at)?))) else {
-            return noted();
-        };
+        let found = home.copies.iter().enumerate().find(|(_, copy)| copy.shard == answered.shard);
+        let Some((at, copy)) = found else { return noted() };
         let is_newer = match answered.state {
             CopyState::Erased => item.record.retired,
             CopyState::Applied { revision, held, broken, .. } => {
@@ -67,9 +63,7 @@ impl Handler for CopyAnswered {
         match answered.state {
             CopyState::Erased => drop(home.copies.remove(at)),
             CopyState::Applied { revision, held, broken, .. } => {
-                if let Some(copy) = home.copies.get_mut(at) {
-                    (copy.revision, copy.held, copy.broken) = (revision, held, broken);
-                }
+                home.copies[at] = CopyView { shard: answered.shard, revision, held, broken };
             }
         }
         let gone = item.record.retired && home.copies.is_empty();

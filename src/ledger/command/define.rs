@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::prelude::*;
 use crate::ledger::item::definition::{DEFAULT_REGION, ITEMS_MAX};
-use crate::ledger::item::layout::{NewRegion, extended};
+use crate::ledger::item::layout::{NewRegion, check_floor, extended, require_in};
 use crate::ledger::item::lookup::first_bucket;
 
 /// Creates an item, or configures the one that has this name.
@@ -61,11 +61,10 @@ impl Handler for Define {
     fn apply(define: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         match plan {
             DefinePlan::Change(key) => {
-                ledger.touch_item(key);
-                ledger.redefine(key, &define.definition);
-                if let Some(item) = ledger.items.get_mut(&key) {
+                if let Some(item) = ledger.touch_item(key) {
                     item.revise_copies();
                 }
+                ledger.redefine(key, &define.definition);
                 ledger.answer_item(key, false, false)
             }
             DefinePlan::Create(regions) => {
@@ -112,9 +111,7 @@ impl Ledger {
             return Ok(DefinePlan::Create(regions));
         };
         let record = &item.record;
-        if define.if_revision.is_some_and(|read| read != record.revision) {
-            return refuse(Refusal::RevisionMismatch { revision: record.revision });
-        }
+        check_revision(define.if_revision.unwrap_or(record.revision), record.revision)?;
         let Some(home) = &record.home else { return refuse(Refusal::NotOwner) };
         // A distinct item was created with a total of 0, and that request stays repeatable.
         let is_first_total = define.total == Some(0) && self.hall(key).is_some();
@@ -141,15 +138,8 @@ impl Ledger {
         let total = added.iter().fold(0_u64, |sum, new| sum.saturating_add(new.plan.quota));
         let revision = self.first_revision(&define.name);
         let mut record = ItemRecord::new(&define.name, &define.definition, revision, self.now());
-        record.home = Some(HomeRecord {
-            total,
-            plans: added.into_iter().map(|new| (new.name, new.plan)).collect(),
-            config: revision,
-            copies: Vec::new(),
-            lowering: None,
-            deleting: None,
-            next_adjustment: 0,
-        });
+        let plans = added.into_iter().map(|new| (new.name, new.plan)).collect();
+        record.home = Some(HomeRecord { total, plans, config: revision, ..HomeRecord::default() });
         self.add_item(key, record);
         self.apply_layout(key, &regions, layout);
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
@@ -171,19 +161,10 @@ fn single_region(
         let plan = RegionPlan { quota: total, floor: 0, buckets: 1 };
         return Ok(NewRegion { name: DEFAULT_REGION.to_owned(), plan, shards: vec![home] });
     };
-    if regions.len() > 1 {
-        return invalid("regions", "multiple regions need shard assignments");
-    }
+    require(regions.len() == 1, "regions", "multiple regions need shard assignments")?;
     validate::name("regions", region)?;
-    let field = |part: &str| format!("regions.{region}.{part}");
-    if plan.buckets != 1 {
-        return invalid(&field("buckets"), "multiple buckets need shard assignments");
-    }
-    if plan.quota != total {
-        return invalid(&field("quota"), "the quotas must sum to the total");
-    }
-    if plan.floor > plan.quota {
-        return invalid(&field("floor"), "must be at most the quota");
-    }
+    require_in(region, plan.buckets == 1, "buckets", "multiple buckets need shard assignments")?;
+    require_in(region, plan.quota == total, "quota", "the quotas must sum to the total")?;
+    check_floor(region, plan)?;
     Ok(NewRegion { name: region.clone(), plan: *plan, shards: vec![home] })
 }

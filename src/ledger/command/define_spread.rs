@@ -32,28 +32,21 @@ impl Handler for DefineSpread {
     fn check(spread: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let regions = &spread.define.regions;
         ledger.check_definition(&spread.define, |total| {
-            let default = match regions.contains_key(DEFAULT_REGION) {
-                true => Some(DEFAULT_REGION),
-                false => regions.keys().next().map(String::as_str),
-            };
+            let default = regions.get_key_value(DEFAULT_REGION).or(regions.first_key_value());
             let Some(default) = default else {
                 return invalid("regions", "are needed, with the shards of their buckets");
             };
             let quotas = sum_of_quotas(regions)?;
-            if quotas != total {
-                return invalid("regions", "the quotas must sum to the total");
-            }
-            let first = std::iter::once(default);
-            let others = regions.keys().map(String::as_str).filter(|name| *name != default);
-            let new = first.chain(others).filter_map(|name| Some((name, regions.get(name)?)));
-            let added: Vec<NewRegion> = new
+            require(quotas == total, "regions", "the quotas must sum to the total")?;
+            let others = regions.iter().filter(|other| other.0 != default.0);
+            let added: Vec<NewRegion> = std::iter::once(default)
+                .chain(others)
                 .map(|(name, plan)| ledger.new_region(name, plan, &spread.shards))
                 .collect::<Checked<_>>()?;
             check_layout_size(&added, &[], &[])?;
             let home = added.first().and_then(|region| region.shards.first());
-            if home != Some(&ledger.books.shard) {
-                return invalid("shards", "bucket 0 must be on the home shard");
-            }
+            let is_home = home == Some(&ledger.books.shard);
+            require(is_home, "shards", "bucket 0 must be on the home shard")?;
             Ok(added)
         })
     }

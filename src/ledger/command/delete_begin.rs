@@ -34,9 +34,7 @@ impl Handler<Delete> for DeleteBegin {
         let mut number = delete.item;
         if let Some(expected) = delete.if_revision() {
             let (key, item) = ledger.item_at_home(&delete.name)?;
-            if item.record.revision != expected {
-                return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
-            }
+            check_revision(expected, item.record.revision)?;
             ledger.check_no_open_holds(key)?;
             if item.record.layout.len() == 1 {
                 let retire = Retire { name: delete.name.clone() };

@@ -35,10 +35,8 @@ impl Handler for DrawValue {
     }
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<ItemRef> {
-        if !set.value.is_ascii() || !is_draw_text(&set.value) {
-            let rule = "must be 1-256 bytes of printable ASCII without a space at either end";
-            return invalid("value", rule);
-        }
+        let rule = "must be 1-256 bytes of printable ASCII without a space at either end";
+        require(set.value.is_ascii() && is_draw_text(&set.value), "value", rule)?;
         let ((home, item), _) = ledger.item_at_home(&set.name)?;
         let item = ItemRef { home, item };
         let reply = match ledger.draw_of(item).map(|draw| draw.value()) {

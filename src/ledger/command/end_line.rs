@@ -30,12 +30,9 @@ impl Handler for EndLine {
     }
 
     fn check(EndLine { line, .. }: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        if line.site.shard != ledger.books.shard {
-            return refuse(Refusal::NotOwner);
-        }
-        if !is_line_key(&line.key) || !validate::is_wide_name(&line.buyer) {
-            return invalid("line", "is malformed");
-        }
+        ledger.check_shard(line.site.shard)?;
+        let is_valid = is_line_key(&line.key) && validate::is_wide_name(&line.buyer);
+        require(is_valid, "line", "is malformed")?;
         if ledger.has_ended(line) {
             return answer_now(ledger.answer_line(line));
         }

@@ -21,9 +21,9 @@ impl Handler for EraseCopy {
         if key.0 == ledger.books.shard {
             return refuse(Refusal::NotOwner);
         }
-        match ledger.items.get(&key) {
-            Some(item) if !item.record.retired => Ok(key),
-            Some(_) | None => answer_now(Answer::Copy(CopyState::Erased)),
+        match ledger.live_item(key) {
+            Some(_) => Ok(key),
+            None => answer_now(Answer::Copy(CopyState::Erased)),
         }
     }
 

@@ -29,16 +29,13 @@ impl Handler for Extend {
     }
 
     fn check(extend: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        if extend.ttl_ms == Some(0) {
-            return invalid("ttl_ms", "must be at least 1");
-        }
+        require(extend.ttl_ms != Some(0), "ttl_ms", "must be at least 1")?;
         let asked = HoldOperation::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
         let (hold, operation) =
             ledger.operation(&extend.hold, &extend.tenant, &extend.key, asked)?;
         let (record, now) = (hold.record, ledger.books.now.0);
-        let status = record.status_at(now);
-        if status != RecordStatus::Held {
-            return ledger.ended(&hold, status);
+        if record.status_at(now) != RecordStatus::Held {
+            return ledger.ended(&hold);
         }
         let rules = &record.rules;
         let ttl = extend.ttl_ms.unwrap_or(rules.hold.ttl_ms);
@@ -61,9 +58,8 @@ impl Handler for Extend {
         if moves && (extends_used >= rules.hold.extends_max || expires_at > latest) {
             return refuse(Refusal::ExtendBudgetSpent { extends_used, latest: UnixMs(latest) });
         }
-        if record.receipts_used() >= EXTENSIONS_MAX {
-            return invalid("key", "a hold is extended at most 32 times, whatever its budget");
-        }
+        let has_room = record.receipts_used() < EXTENSIONS_MAX;
+        require(has_room, "key", "a hold is extended at most 32 times, whatever its budget")?;
         Ok(hold.change(operation, HoldEffect::Extend { expires_at }))
     }
 

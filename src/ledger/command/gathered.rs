@@ -40,7 +40,7 @@ impl Handler for Gathered {
         cart.is_gathered = true;
         let complete =
             gathered.has_all.then(|| (hold.record.parts.with(&cart), cart.terms.life_ms));
-        Ok(((hold.location.bucket, hold.location.slot, hold.sequence), complete))
+        Ok((hold.address(), complete))
     }
 
     fn apply(_: &Self, (at, complete): Self::Plan, ledger: &mut Ledger) -> Answer {

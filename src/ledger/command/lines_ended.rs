@@ -29,14 +29,12 @@ impl Handler for LinesEnded {
 
     fn check(ended: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let hold = ledger.hold(&ended.cart, &ended.tenant)?;
-        if hold.record.status == RecordStatus::Held {
-            return invalid("cart", "has not ended");
-        }
+        require(hold.record.status != RecordStatus::Held, "cart", "has not ended")?;
         let Some(cart) = hold.record.parts.get::<CartPart>().filter(|it| !it.lines_ended) else {
             return answer_now(Answer::Noted);
         };
         let parts = hold.record.parts.with(&CartPart { lines_ended: true, ..cart });
-        Ok(((hold.location.bucket, hold.location.slot, hold.sequence), parts))
+        Ok((hold.address(), parts))
     }
 
     fn apply(_: &Self, ((key, slot, sequence), parts): Self::Plan, ledger: &mut Ledger) -> Answer {

@@ -44,9 +44,8 @@ impl Handler for LowerBegin {
         ledger.check_idle(home)?;
         ledger.check_counted(key)?;
         let TotalDelta { lower, region, .. } = total_delta(begin.change, item, home)?;
-        if lower == 0 || lower > home.total {
-            return invalid("delta", "must lower the total, and not below zero");
-        }
+        let lowers = (1..=home.total).contains(&lower);
+        require(lowers, "delta", "must lower the total, and not below zero")?;
         Ok((key, Lowering { begin: begin.clone(), units: lower, region }))
     }
 

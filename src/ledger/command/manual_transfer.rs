@@ -49,15 +49,12 @@ impl Ledger {
         key: &str,
         send: &SendStock,
     ) -> Checked<Option<&'a AdjustmentRecord>> {
-        let Some(known) = self.known_adjustment(item, MOVES_INDEXED, key) else {
-            return Ok(None);
-        };
-        check_retry(differs(send, known))?;
-        Ok(Some(known))
+        let known = self.known_adjustment(item, MOVES_INDEXED, key);
+        check_retry(known.and_then(|known| differs(send, known)))?;
+        Ok(known)
     }
 
     pub(in crate::ledger) fn check_claim(&self, adjust: &Adjust, send: &SendStock) -> Checked<()> {
-        validate::key(&adjust.key)?;
         validate::quantity("quantity", send.quantity)?;
         let (key, item) = self.item_at_home(&adjust.name)?;
         if (send.from.home, send.from.item) != key || item.placement(send.from.bucket).is_none() {
@@ -75,23 +72,21 @@ impl Ledger {
         adjust: &Adjust,
         send: &SendStock,
     ) -> Checked<(SendStock, SendPlan)> {
-        validate::key(&adjust.key)?;
         validate::quantity("quantity", send.quantity)?;
         let Some(bucket) = self.buckets.get(&send.from) else { return refuse(Refusal::NotOwner) };
-        let key: ItemKey = (send.from.home, send.from.item);
-        let item = self.items.get(&key).filter(|item| !item.record.retired);
+        let item = self.live_item((send.from.home, send.from.item));
         let Some(item) = item.filter(|item| item.record.name == adjust.name) else {
             return refuse(Refusal::NotOwner);
         };
         let pair = bucket.pair(send.to);
         let known = self.known_move(item, &adjust.key, send)?;
         if let Some(AdjustmentRecord { change: Change::Move(was), .. }) = known {
-            return Err(Box::new(Answer::Moved {
+            return answer_now(Answer::Moved {
                 sent: was.if_sent.saturating_add(was.quantity),
                 sent_in_all: pair.sent,
                 floor_sent: pair.floor_sent,
                 replayed: true,
-            }));
+            });
         }
         let send = SendStock { if_sent: pair.sent, ..*send };
         let check = if self.is_local_transfer(&send) { MoveStock::check } else { SendStock::check };

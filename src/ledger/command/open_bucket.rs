@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use crate::ledger::bucket::StockCounters;
-use crate::ledger::bucket::escrow::refuse_transfer;
+use crate::ledger::bucket::escrow::refuse_transfer_if;
 
 /// Opens an empty bucket. Its definition is a copy of the home shard's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,38 +40,25 @@ impl Handler for OpenBucket {
         validate::name("region_name", &open.region_name)?;
         validate::definition(&open.definition)?;
         validate::stock("floor", open.floor)?;
-        let (place, places) = open.place;
-        if place >= places || places > ledger.books.settings.shards.max(1) {
-            return invalid("place", "must satisfy position < buckets <= shards");
-        }
-        if home_shard(open.name.borrowed(), ledger.books.settings.shards) != open.bucket.home {
+        let ((place, places), shards) = (open.place, ledger.books.settings.shards);
+        let fits = place < places && places <= shards.max(1);
+        require(fits, "place", "must satisfy position < buckets <= shards")?;
+        if home_shard(open.name.borrowed(), shards) != open.bucket.home {
             return refuse(Refusal::NotOwner);
         }
         let item: ItemKey = (open.bucket.home, open.bucket.item);
-        match ledger.items.get(&item) {
-            Some(known) if known.record.retired => return refuse(Refusal::ItemNotFound),
-            Some(known) if known.record.name != open.name => {
-                return refuse_transfer("that number belongs to another item");
+        let is_superseded = ledger.names.get(&open.name).is_some_and(|bound| bound.1 > item.1);
+        match ledger.items.get(&item).map(|known| &known.record) {
+            Some(known) if !known.retired => {
+                refuse_transfer_if(known.name != open.name, "that number belongs to another item")?;
+                let has_number = |region: &RegionRecord| region.ordinal == open.region;
+                let has_name = |region: &RegionRecord| *region.name == *open.region_name;
+                let region = known.regions.iter().find(|it| has_number(it) || has_name(it));
+                let differs = region.is_some_and(|it| has_number(it) != has_name(it));
+                refuse_transfer_if(differs, "that region has another name or number")?;
             }
-            None if open.bucket.home == ledger.books.shard => {
-                return refuse(Refusal::ItemNotFound);
-            }
-            Some(known) => {
-                let region =
-                    known.record.regions.iter().find(|known| {
-                        known.ordinal == open.region || *known.name == *open.region_name
-                    });
-                if region.is_some_and(|r| r.ordinal != open.region || *r.name != *open.region_name)
-                {
-                    return refuse_transfer("that region has another name or number");
-                }
-            }
-            None => {
-                let bound = ledger.names.get(&open.name);
-                if bound.is_some_and(|bound| bound.1 > open.bucket.item) {
-                    return refuse(Refusal::ItemNotFound);
-                }
-            }
+            None if item.0 != ledger.books.shard && !is_superseded => {}
+            Some(_) | None => return refuse(Refusal::ItemNotFound),
         }
         if ledger.buckets.contains_key(&open.bucket) {
             return answer_now(Answer::BucketOpen);
@@ -94,25 +81,17 @@ impl Handler for OpenBucket {
             let record = ItemRecord::new(&open.name, &open.definition, open.revision, ledger.now());
             ledger.add_item(item, record);
         }
-        let mut is_newer = false;
         if let Some(known) = ledger.items.get_mut(&item) {
             if known.region(Some(&region.name)).is_none() {
                 known.record.regions.push(region);
             }
-            is_newer = known.record.home.is_none() && open.revision > known.record.revision;
-            if is_newer {
+            if known.record.home.is_none() && open.revision > known.record.revision {
                 known.record.revision = open.revision;
+                ledger.redefine(item, &open.definition);
             }
         }
-        if is_newer {
-            ledger.redefine(item, &open.definition);
-        }
-        let stock = StockCounters {
-            region: open.region,
-            place: open.place,
-            floor: open.floor,
-            ..StockCounters::default()
-        };
+        let OpenBucket { region, place, floor, .. } = *open;
+        let stock = StockCounters { region, place, floor, ..StockCounters::default() };
         ledger.add_bucket(open.bucket, stock);
         Answer::BucketOpen
     }

@@ -112,6 +112,15 @@ pub(crate) struct PlacePlan {
     pub(in crate::ledger) waits: bool,
 }
 
+impl PlacePlan {
+    /// Returns the plan of a hold without options.
+    #[inline]
+    pub(in crate::ledger) fn new(location: KeyLocation, demand: Demand) -> PlacePlan {
+        let parts = OwnedParts::default();
+        PlacePlan { location, demand, sweeps_first: false, parts, expires_at: None, waits: false }
+    }
+}
+
 impl<P: Placement> Handler<P> for Place {
     type Plan = PlacePlan;
 
@@ -192,14 +201,7 @@ impl Ledger {
             return self.plan_wait(place, wait_ms, (location, item, bucket));
         }
         let demand = self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
-        let mut plan = PlacePlan {
-            location,
-            demand,
-            sweeps_first: false,
-            parts: OwnedParts::default(),
-            expires_at: None,
-            waits: false,
-        };
+        let mut plan = PlacePlan::new(location, demand);
         match units {
             UnitPlan::Counted => {}
             UnitPlan::Chosen(units) => plan.parts.set(&units),
@@ -230,7 +232,7 @@ impl Ledger {
         check_retry((place.reference != record.reference).then_some("reference"))?;
         let wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
         check_retry((options.wait_ms != wait_ms).then_some("wait_ms"))?;
-        if status.is_live() { self.already_done(hold) } else { self.ended(hold, status) }
+        if status.is_live() { self.already_done(hold) } else { self.ended(hold) }
     }
 
     pub(in crate::ledger) fn place(&mut self, place: PlaceRef<'_>, hashes: KeyHashes) -> Answer {

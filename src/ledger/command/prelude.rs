@@ -5,7 +5,8 @@ pub(super) use serde::{Deserialize, Serialize};
 pub(super) use super::Handler;
 pub(super) use crate::ledger::item::*;
 pub(super) use crate::ledger::validate::{
-    self, Checked, answer_now, check_retry, invalid, refuse, units_in_words,
+    self, Checked, answer_now, check_retry, check_revision, invalid, refuse, require,
+    units_in_words,
 };
 pub(super) use crate::ledger::*;
 pub(super) use crate::planted::{Fault, planted};

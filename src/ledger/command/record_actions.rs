@@ -22,16 +22,12 @@ impl Handler for RecordActions {
     }
 
     fn check(RecordActions(actions): &Self, ledger: &Ledger) -> Checked<()> {
-        if ledger.books.shard != ROSTER_SHARD {
-            return refuse(Refusal::NotOwner);
-        }
+        ledger.check_shard(ROSTER_SHARD)?;
         for action in actions {
             validate::reference("tenant", action.tenant.as_deref())?;
-            if action.actor.len() > ACTOR_BYTES_MAX
-                || action.call.len().max(action.detail.len()) > ACTION_TEXT_BYTES_MAX
-            {
-                return invalid("action", "is too long");
-            }
+            let fits = action.actor.len() <= ACTOR_BYTES_MAX
+                && action.call.len().max(action.detail.len()) <= ACTION_TEXT_BYTES_MAX;
+            require(fits, "action", "is too long")?;
         }
         if actions.first().is_none_or(|first| ledger.access.actions.iter().any(|old| old == first))
         {

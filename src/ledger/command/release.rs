@@ -36,14 +36,13 @@ impl Handler for Release {
             HoldOperation::Release { reason: optional_text(secret, release.reason.as_deref()) };
         let (hold, operation) =
             ledger.operation(&release.hold, &release.tenant, &release.key, asked)?;
-        let status = hold.record.status_at(ledger.books.now.0);
-        match status {
+        match hold.record.status_at(ledger.books.now.0) {
             RecordStatus::Held | RecordStatus::Waiting | RecordStatus::Expired => {
                 Ok(hold.change(operation, HoldEffect::Release))
             }
             RecordStatus::Released => ledger.leave_receipt(&hold, operation),
             RecordStatus::Sold | RecordStatus::Returned | RecordStatus::Voided => {
-                ledger.ended(&hold, status)
+                ledger.ended(&hold)
             }
         }
     }

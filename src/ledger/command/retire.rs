@@ -23,11 +23,9 @@ impl Handler for Retire {
     fn check(retire: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let (key, item) = ledger.item_at_home(&retire.name)?;
         ledger.check_no_open_holds(key)?;
-        let elsewhere = item.record.layout.len() != 1
-            || ledger.buckets_of(key).any(|bucket| !bucket.pairs.is_empty());
-        if elsewhere {
-            return invalid("item", "an item of several buckets is deleted in steps");
-        }
+        let is_sole = item.record.layout.len() == 1
+            && ledger.buckets_of(key).all(|bucket| bucket.pairs.is_empty());
+        require(is_sole, "item", "an item of several buckets is deleted in steps")?;
         if let Some(home) = &item.record.home {
             ledger.check_idle(home)?;
         }

@@ -51,21 +51,17 @@ impl Return {
         let (hold, operation) =
             ledger.operation(&returned.hold, &returned.tenant, &returned.key, asked)?;
         let record = hold.record;
-        let status = record.status_at(ledger.books.now.0);
-        if status != RecordStatus::Sold {
-            return ledger.ended(&hold, status);
+        if record.status_at(ledger.books.now.0) != RecordStatus::Sold {
+            return ledger.ended(&hold);
         }
         let units = returned.quantity.unwrap_or(record.sold);
         if units > record.sold {
-            let sold = match record.sold {
-                1 => "only 1 unit is sold".to_owned(),
-                sold => format!("only {sold} units are sold"),
-            };
-            return invalid("quantity", &sold);
+            let verb = if record.sold == 1 { "is" } else { "are" };
+            let rule = format!("only {} {verb} sold", units_in_words(record.sold));
+            return invalid("quantity", &rule);
         }
-        if units < record.sold && record.receipts_used() >= OPERATIONS_MAX {
-            return invalid("key", "a hold keeps at most 40 receipts: return all that is left");
-        }
+        let has_room = units == record.sold || record.receipts_used() < OPERATIONS_MAX;
+        require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")?;
         let parts = hold.return_units(units, named)?;
         Ok(Transition { parts, ..hold.change(operation, HoldEffect::Return { units }) })
     }

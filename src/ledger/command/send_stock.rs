@@ -1,7 +1,7 @@
 //! The first step of a transfer: the donor gives up units. See `bucket/escrow.rs`.
 
 use super::prelude::*;
-use crate::ledger::bucket::escrow::{in_transit, refuse_transfer};
+use crate::ledger::bucket::escrow::{in_transit, refuse_transfer, refuse_transfer_if};
 use crate::ledger::bucket::{Bucket, shift};
 
 /// Sends stock to another bucket of the item.
@@ -41,20 +41,15 @@ impl Handler for SendStock {
     fn check(send: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         validate::quantity("quantity", send.quantity)?;
         let bucket = ledger.live_bucket(send.from)?;
-        ledger.check_counted((send.from.home, send.from.item))?;
-        let broken = |item: &StoredItem| item.record.invariant_broken;
-        if ledger.items.get(&(send.from.home, send.from.item)).is_none_or(broken) {
-            return refuse_transfer("the donor is paused by a broken invariant");
-        }
-        if send.to == send.from.bucket {
-            return refuse_transfer("a bucket does not send to itself");
-        }
+        let key: ItemKey = (send.from.home, send.from.item);
+        ledger.check_counted(key)?;
+        let is_broken = ledger.items.get(&key).is_none_or(|item| item.record.invariant_broken);
+        refuse_transfer_if(is_broken, "the donor is paused by a broken invariant")?;
+        refuse_transfer_if(send.to == send.from.bucket, "a bucket does not send to itself")?;
         ledger.check_receiver(bucket, send)?;
         let pair = bucket.pair(send.to);
         let acked = pair.acked.max(send.acked);
-        if acked > pair.sent {
-            return refuse_transfer("more was accepted than was sent");
-        }
+        refuse_transfer_if(acked > pair.sent, "more was accepted than was sent")?;
         if send.if_sent != pair.sent {
             return refuse_transfer("the receiver's and the donor's transfer counters differ");
         }
@@ -62,30 +57,24 @@ impl Handler for SendStock {
             return refuse_transfer("the transfer counter would overflow");
         };
         // The bound covers all receivers together: it limits the units that a partition can strand.
-        if send.quantity > send.bound {
-            return refuse_transfer("that is more than may be in transit at once");
-        }
+        let is_too_large = send.quantity > send.bound;
+        refuse_transfer_if(is_too_large, "that is more than may be in transit at once")?;
         let others = in_transit(bucket).saturating_sub(pair.sent.saturating_sub(pair.acked));
-        if others.saturating_add(sent.saturating_sub(acked)) > send.bound {
-            return refuse_transfer("too much is in transit");
-        }
+        let unacked = others.saturating_add(sent.saturating_sub(acked));
+        refuse_transfer_if(unacked > send.bound, "too much is in transit")?;
         let (now, sweeps) = (ledger.books.now.0, ledger.books.sweeps_left);
         let free = bucket.reachable(now, send.quantity, sweeps);
-        if free < send.quantity {
-            return refuse_transfer("the donor has too few available units");
-        }
+        refuse_transfer_if(free < send.quantity, "the donor has too few available units")?;
         // The part of the floor that the remaining units would not cover, earmarked units excluded.
         let stays = bucket.units().saturating_sub(bucket.earmarked(now));
         let short = bucket.stock.floor.saturating_sub(stays.saturating_sub(send.quantity));
-        if !send.same_region && short > 0 && !planted(Fault::FloorIgnored) {
-            return refuse_transfer("the donor would fall below its region's floor");
-        }
+        let takes_floor = !send.same_region && short > 0 && !planted(Fault::FloorIgnored);
+        refuse_transfer_if(takes_floor, "the donor would fall below its region's floor")?;
         // If the floor already exceeds the units, send no more floor than units. Otherwise the
         // receiver's shortfall would grow.
         let short = short.min(send.quantity);
-        if pair.floor_sent.checked_add(short).is_none() {
-            return refuse_transfer("the transfer counter would overflow");
-        }
+        let overflows = pair.floor_sent.checked_add(short).is_none();
+        refuse_transfer_if(overflows, "the transfer counter would overflow")?;
         let demand = Demand { bucket: Some(send.from), quantity: send.quantity, free, buyer: None };
         Ok(SendPlan { floor: short, acked, demand })
     }
@@ -119,12 +108,10 @@ impl Ledger {
     fn check_receiver(&self, bucket: &Bucket, send: &SendStock) -> Checked<()> {
         let item = self.items.get(&(send.from.home, send.from.item));
         let Some(item) = item.filter(|item| item.record.layout.len() > 1) else { return Ok(()) };
-        match item.placement(send.to) {
-            None => refuse_transfer("the item has no such bucket"),
-            Some(to) if (to.region == bucket.stock.region) != send.same_region => {
-                refuse_transfer("`same_region` does not match the layout")
-            }
-            Some(_) => Ok(()),
-        }
+        let Some(to) = item.placement(send.to) else {
+            return refuse_transfer("the item has no such bucket");
+        };
+        let differs = (to.region == bucket.stock.region) != send.same_region;
+        refuse_transfer_if(differs, "`same_region` does not match the layout")
     }
 }

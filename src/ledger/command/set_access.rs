@@ -53,9 +53,7 @@ impl Handler for SetAccess {
     }
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<AccessWrite> {
-        if ledger.books.shard != ROSTER_SHARD {
-            return refuse(Refusal::NotOwner);
-        }
+        ledger.check_shard(ROSTER_SHARD)?;
         let (access, mode) = (&ledger.access, ledger.access.mark().required);
         match set {
             SetAccess::Found if mode.is_some() => unchanged(access),
@@ -83,12 +81,9 @@ impl Handler for SetAccess {
 
 fn check_token(token: &TokenRecord, access: &AccessPages) -> Checked<AccessWrite> {
     validate::reference("name", Some(&token.name))?;
-    if token.id.len().max(token.created_by.len()) > ACTOR_BYTES_MAX {
-        return invalid("id", "is too long");
-    }
-    if !Scopes::ALL.contains(token.scopes) {
-        return invalid("scopes", "must be known to this version of Holdfast");
-    }
+    require(token.id.len().max(token.created_by.len()) <= ACTOR_BYTES_MAX, "id", "is too long")?;
+    let is_known = Scopes::ALL.contains(token.scopes);
+    require(is_known, "scopes", "must be known to this version of Holdfast")?;
     if let Some(tenant) = &token.tenant {
         validate::name("tenant", tenant)?;
         if token.scopes.contains(Scopes::OPERATE) || token.scopes.contains(Scopes::BACKUP) {

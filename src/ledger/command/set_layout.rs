@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::prelude::*;
-use crate::ledger::item::layout::{NewRegion, check_layout_size, extended, sum_of_quotas};
+use crate::ledger::item::layout::{
+    NewRegion, check_floor, check_layout_size, extended, require_in, sum_of_quotas,
+};
 
 /// Changes quotas and floors, adds regions, closes and reopens them (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,14 +43,11 @@ impl Handler for SetLayout {
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let (key, item, home) = ledger.item_of_number(&set.name, set.item)?;
-        if set.if_revision != item.record.revision {
-            return refuse(Refusal::RevisionMismatch { revision: item.record.revision });
-        }
+        check_revision(set.if_revision, item.record.revision)?;
         ledger.check_idle(home)?;
         ledger.check_counted(key)?;
-        if sum_of_quotas(&set.regions)? > home.total {
-            return invalid("regions", "the quotas must sum to at most the total");
-        }
+        let quotas = sum_of_quotas(&set.regions)?;
+        require(quotas <= home.total, "regions", "the quotas must sum to at most the total")?;
         let mut regions: Vec<RegionInfo> =
             item.record.regions.iter().map(RegionRecord::info).collect();
         let mut plans = home.plans.to_tree();
@@ -117,13 +116,9 @@ impl Ledger {
 
 /// Checks a new plan for an existing region and applies it to `region`.
 fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -> Checked<()> {
-    let field = |part: &str| format!("regions.{}.{part}", region.name);
-    if plan.buckets != was.buckets {
-        return invalid(&field("buckets"), "cannot be changed: buyers never move between buckets");
-    }
-    if plan.floor > plan.quota {
-        return invalid(&field("floor"), "must be at most the quota");
-    }
+    let rule = "cannot be changed: buyers never move between buckets";
+    require_in(&region.name, plan.buckets == was.buckets, "buckets", rule)?;
+    check_floor(&region.name, plan)?;
     region.floor = plan.floor;
     if plan.quota != was.quota {
         region.closed = plan.quota == 0;

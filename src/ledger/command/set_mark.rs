@@ -34,9 +34,8 @@ impl Handler for SetMark {
         if set.from != mark.level && !planted(Fault::MarkFalls) {
             return answer_now(Answer::Noted);
         }
-        if set.to <= set.from || set.to > mark.ceiling() {
-            return invalid("mark", "must rise, and at most double");
-        }
+        let rises = set.from < set.to && set.to <= mark.ceiling();
+        require(rises, "mark", "must rise, and at most double")?;
         Ok(mark.raised(set.to, set.taken, ledger.now()))
     }
 

@@ -22,16 +22,10 @@ impl Handler for SetRoster {
     }
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        if ledger.books.shard != ROSTER_SHARD {
-            return refuse(Refusal::NotOwner);
-        }
+        ledger.check_shard(ROSTER_SHARD)?;
         let known = ledger.roster.get();
-        if set.if_revision != known.revision {
-            return refuse(Refusal::RevisionMismatch { revision: known.revision });
-        }
-        if set.before.is_some_and(|before| ledger.books.now >= before) {
-            return invalid("before", "has passed");
-        }
+        check_revision(set.if_revision, known.revision)?;
+        require(set.before.is_none_or(|before| ledger.books.now < before), "before", "has passed")?;
         known.check_successor(&set.roster)
     }
 
@@ -45,50 +39,33 @@ impl Handler for SetRoster {
 impl Roster {
     /// Checks that `next` may replace this roster.
     fn check_successor(&self, next: &Roster) -> Checked<()> {
-        if next.next_node < self.next_node || next.next_operation < self.next_operation {
-            return invalid("next_node", "must not decrease: ids are never reused");
-        }
-        let given = |id: u64, next: u64| id > 0 && id < next;
-        if !next.nodes.keys().all(|node| given(node.0, next.next_node)) {
-            return invalid("nodes", "must have ids that were already assigned");
-        }
-        if !next.operations.keys().all(|id| given(*id, next.next_operation)) {
-            return invalid("operations", "must have ids that were already assigned");
-        }
+        let rises = next.next_node >= self.next_node && next.next_operation >= self.next_operation;
+        require(rises, "next_node", "must not decrease: ids are never reused")?;
+        let rule = "must have ids that were already assigned";
+        let (nodes, operations) = (1..next.next_node, 1..next.next_operation);
+        require(next.nodes.keys().all(|node| nodes.contains(&node.0)), "nodes", rule)?;
+        require(next.operations.keys().all(|id| operations.contains(id)), "operations", rule)?;
+        let is_removed = |member: &RosterNode| member.role == RosterRole::Removed;
         for (node, member) in &self.nodes {
+            // A node that never joined has no log that could reappear.
+            let had_log = member.log_uuid != [0; 16];
             let Some(after) = next.nodes.get(node) else {
-                // A node that never joined has no log that could reappear.
-                if member.log_uuid == [0; 16] {
-                    continue;
-                }
-                return invalid("nodes", "must keep every node that ever had a log");
+                require(!had_log, "nodes", "must keep every node that ever had a log")?;
+                continue;
             };
-            if member.log_uuid != [0; 16] && after.log_uuid != member.log_uuid {
-                return invalid("log_uuid", "must never change");
-            }
-            if member.role == RosterRole::Removed && after.role != RosterRole::Removed {
-                return invalid("role", "must stay removed");
-            }
+            let keeps_log = !had_log || after.log_uuid == member.log_uuid;
+            require(keeps_log, "log_uuid", "must never change")?;
+            require(!is_removed(member) || is_removed(after), "role", "must stay removed")?;
         }
         let is_new = |node: &NodeId| self.revision > 0 && !self.nodes.contains_key(node);
-        if next.nodes.keys().any(|node| is_new(node) && node.0 < self.next_node) {
-            return invalid("nodes", "must not reuse an id");
-        }
-        let running = next.operations.values();
-        let running = running.filter(|one| one.state == OperationState::Running);
-        if running.count() > 1 {
-            return invalid("operations", "must not run two at once");
-        }
-        let here = next.nodes.values().filter(|member| member.role != RosterRole::Removed);
-        if here.count() > ROSTER_NODES_MAX {
-            return invalid("nodes", "must not be more than 32");
-        }
-        let mut bytes = Vec::new();
-        value::encode(next, &mut bytes);
-        if bytes.is_empty() || bytes.len() > ROSTER_BYTES_MAX {
-            return invalid("roster", "must fit its page");
-        }
-        Ok(())
+        let reuses = next.nodes.keys().any(|node| is_new(node) && node.0 < self.next_node);
+        require(!reuses, "nodes", "must not reuse an id")?;
+        let running = next.operations.values().filter(|one| one.state == OperationState::Running);
+        require(running.count() <= 1, "operations", "must not run two at once")?;
+        let here = next.nodes.values().filter(|member| !is_removed(member));
+        require(here.count() <= ROSTER_NODES_MAX, "nodes", "must not be more than 32")?;
+        let fits = value::to_bytes(next).is_some_and(|bytes| bytes.len() <= ROSTER_BYTES_MAX);
+        require(fits, "roster", "must fit its page")
     }
 }
 

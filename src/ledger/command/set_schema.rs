@@ -21,12 +21,9 @@ impl Handler for SetSchema {
     }
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        if ledger.books.shard != ROSTER_SHARD {
-            return refuse(Refusal::NotOwner);
-        }
-        if set.to != ledger.schema().next() {
-            return invalid("to", "must be the version after the active one");
-        }
+        ledger.check_shard(ROSTER_SHARD)?;
+        let next = ledger.schema().next();
+        require(set.to == next, "to", "must be the version after the active one")?;
         SetRoster::check(&set.members, ledger)
     }
 

@@ -67,9 +67,8 @@ impl Handler for SetSection {
         } else if hall.is_none() {
             check_first_section(item, bucket, ledger.books.settings.slots)?;
         }
-        if rows.saturating_add(section.rows().len()) > ITEM_ROWS_MAX {
-            return invalid("rows", "cannot be added: an item has at most 65536 rows");
-        }
+        let rows = rows.saturating_add(section.rows().len());
+        require(rows <= ITEM_ROWS_MAX, "rows", "cannot be added: an item has at most 65536 rows")?;
         // Following the item's revision keeps an old ETag from matching in a recreated item.
         let revision = &mut section.record.revision;
         *revision = item.record.revision.max(*revision).saturating_add(1);
@@ -91,7 +90,7 @@ impl Handler for SetSection {
             }
         }
         if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(item)) {
-            bucket.put_section(number, section, &mut ledger.books);
+            bucket.write_section(number, &mut ledger.books, |hall, index| hall.put(section, index));
             raise(&mut bucket.stock.received);
             raise(&mut bucket.stock.available);
             raise(&mut bucket.stock.credits);
@@ -103,11 +102,9 @@ impl Handler for SetSection {
 impl SetSection {
     /// Checks a new plan for an existing section, and completes it from the old one.
     fn check_change(&self, old: &Section, new: &mut Section) -> Checked<()> {
-        if !new.has_units_of(old) && !planted(Fault::SeatsRenumbered) {
-            let rule = "must keep the section's units and their order. Block the units that are \
-                        gone, and put new ones in a new section";
-            return invalid("rows", rule);
-        }
+        let rule = "must keep the section's units and their order. Block the units that are gone, \
+                    and put new ones in a new section";
+        require(new.has_units_of(old) || planted(Fault::SeatsRenumbered), "rows", rule)?;
         let revision = old.record.revision;
         new.record.revision = revision;
         if self.keeps_blocked {
@@ -127,19 +124,14 @@ impl SetSection {
 
 /// Refuses to make an item distinct if any of its units or holds could lack a name.
 fn check_first_section(item: &StoredItem, bucket: &Bucket, slots: u16) -> Checked<()> {
-    if item.record.layout.len() > 1 || !bucket.pairs.is_empty() {
-        return invalid("item", "must have one region and one bucket to have sections");
-    }
-    if item.settings.as_ref().is_some_and(|settings| settings.waiting.is_some()) {
-        return invalid("item", "cannot have both a waiting list and sections");
-    }
+    let is_sole = item.record.layout.len() <= 1 && bucket.pairs.is_empty();
+    require(is_sole, "item", "must have one region and one bucket to have sections")?;
+    let has_list = item.waiting_rules().is_some();
+    require(!has_list, "item", "cannot have both a waiting list and sections")?;
     // An expired hold of counted units could be reacquired, even after the total went back to 0.
     // A hold may also have waited for units that never came. A voided key has no quantity.
     let mut records = (0..slots).filter_map(|at| bucket.slot(at)).flat_map(|it| it.records_from(0));
     let was_counted = bucket.stock.received > 0 || records.any(|(_, record)| record.quantity > 0);
-    if was_counted && !planted(Fault::CountedGetsSeats) {
-        let rule = "has had counted units or holds. Sections need a new item with a total of 0";
-        return invalid("item", rule);
-    }
-    Ok(())
+    let rule = "has had counted units or holds. Sections need a new item with a total of 0";
+    require(!was_counted || planted(Fault::CountedGetsSeats), "item", rule)
 }

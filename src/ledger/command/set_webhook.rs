@@ -40,18 +40,14 @@ impl Handler for SetWebhook {
     }
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        if ledger.books.shard != ROSTER_SHARD {
-            return refuse(Refusal::NotOwner);
-        }
+        ledger.check_shard(ROSTER_SHARD)?;
         let WebhookSpec { tenant, name, url, item, types } = &set.spec;
         validate::name("tenant", tenant)?;
         validate::name("name", name)?;
-        for (field, text) in [("url", Some(url)), ("item", item.as_ref()), ("type", types.as_ref())]
-        {
-            if text.is_some_and(|text| text.len() > WEBHOOK_TEXT_BYTES_MAX) {
-                return invalid(field, "is too long");
-            }
-        }
+        let fits = |text: &str| text.len() <= WEBHOOK_TEXT_BYTES_MAX;
+        require(fits(url), "url", "is too long")?;
+        require(item.as_deref().is_none_or(fits), "item", "is too long")?;
+        require(types.as_deref().is_none_or(fits), "type", "is too long")?;
         match ledger.find_webhook(|hook| hook.spec.is_named(tenant, name)) {
             Some((_, old)) if old.generation == set.generation => answer_now(stored(old.clone())),
             Some((position, old)) => Ok((position, set.replacing(old)?)),

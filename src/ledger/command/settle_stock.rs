@@ -1,7 +1,7 @@
 //! The last step of a transfer: the donor records the acknowledgement. Idempotent.
 
 use super::prelude::*;
-use crate::ledger::bucket::escrow::refuse_transfer;
+use crate::ledger::bucket::escrow::refuse_transfer_if;
 
 /// Records how many units the receiver has accepted (the donor's shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,11 +22,8 @@ impl Handler for SettleStock {
     }
 
     fn check(settle: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        let bucket = ledger.live_bucket(settle.from)?;
-        let pair = bucket.pair(settle.to);
-        if settle.accepted > pair.sent {
-            return refuse_transfer("more was accepted than was sent");
-        }
+        let pair = ledger.live_bucket(settle.from)?.pair(settle.to);
+        refuse_transfer_if(settle.accepted > pair.sent, "more was accepted than was sent")?;
         if settle.accepted <= pair.acked {
             return answer_now(Answer::Settled);
         }

@@ -14,7 +14,7 @@ pub(crate) use self::number::{DrawKey, NUMBER_RANGE, Numbering};
 pub(super) use self::pages::DrawPages;
 use self::pages::StoredDraw;
 use super::item::{ItemKey, StoredItem};
-use super::validate::{Checked, invalid};
+use super::validate::{Checked, require};
 use super::{Definition, ItemNumber, ItemRef, Ledger, Mode, NameRef, ShardId, UnixMs};
 
 /// The longest source and the longest value, in bytes.
@@ -77,22 +77,29 @@ impl<'a> DrawRef<'a> {
     }
 
     pub(crate) fn value(self) -> Option<&'a str> {
-        self.drawn.map(StoredDraw::value)
+        Some(&self.drawn?.page.get().value)
     }
 
     /// Returns a buyer's number, once the value is drawn.
     pub(crate) fn number(self, buyer: &str) -> Option<u64> {
-        Some(self.drawn?.number(buyer))
+        Some(self.drawn?.numbering.of(buyer))
     }
 
     pub(crate) fn mark(self) -> DrawMark {
         let opens_at = self.stored.record.definition.terms.opens_at.unwrap_or_default();
-        self.drawn.map(StoredDraw::mark).unwrap_or_default().not_before(opens_at)
+        self.drawn.map(|drawn| drawn.page.get().mark).unwrap_or_default().not_before(opens_at)
     }
 
     /// Returns the stock on this shard.
     pub(crate) fn stock_here(self) -> DrawStock {
-        self.ledger.taken_here((self.item.home, self.item.item), self.stored)
+        let total = self.stored.record.home.as_ref().map_or(0, |home| home.total);
+        let buckets = self.ledger.buckets_of((self.item.home, self.item.item));
+        let now = self.ledger.now().0;
+        buckets.fold(DrawStock { total, held: 0, sold: 0 }, |sum, bucket| DrawStock {
+            total: sum.total.saturating_sub(bucket.earmarked(now)),
+            held: sum.held.saturating_add(bucket.live(now)),
+            sold: sum.sold.saturating_add(bucket.stock.sold),
+        })
     }
 
     /// Returns the shards that have the rest of the stock. A copy knows none.
@@ -154,16 +161,6 @@ impl Ledger {
         Some(DrawRef { item, source, ledger: self, stored, drawn })
     }
 
-    fn taken_here(&self, key: ItemKey, item: &StoredItem) -> DrawStock {
-        let total = item.record.home.as_ref().map_or(0, |home| home.total);
-        let earmarks = self.buckets_of(key).map(|bucket| bucket.earmarked(self.now().0));
-        let total = earmarks.fold(total, u64::saturating_sub);
-        self.buckets_of(key).fold(DrawStock { total, held: 0, sold: 0 }, |sum, bucket| {
-            let (held, sold) = (bucket.live(self.now().0), bucket.stock.sold);
-            sum.plus(DrawStock { total: 0, held, sold })
-        })
-    }
-
     /// Checks the draw of a new or changed definition. A draw is added before the sale, and stays.
     pub(super) fn check_draw(
         &self,
@@ -173,26 +170,20 @@ impl Ledger {
     ) -> Checked<()> {
         if let Some(current) = existing.and_then(|(_, item)| item.draw_rules()) {
             let rule = "cannot be changed or removed: send it as it is";
-            return if draw == Some(current) { Ok(()) } else { invalid("draw", rule) };
+            return require(draw == Some(current), "draw", rule);
         }
         let Some(DrawRules { source }) = draw else { return Ok(()) };
-        if !is_draw_text(source) {
-            let rule = "must be 1-256 bytes without control characters or a space at either end";
-            return invalid("draw.source", rule);
-        }
+        let rule = "must be 1-256 bytes without control characters or a space at either end";
+        require(is_draw_text(source), "draw.source", rule)?;
         let is_ahead = |opens_at: Option<UnixMs>| opens_at.is_some_and(|at| at > self.now());
-        if !is_ahead(definition.opens_at) {
-            return invalid("sale.opens_at", "must be in the future when a draw is added");
-        }
-        let Some((key, item)) = existing else { return Ok(()) };
-        if self.buckets_of(key).any(|bucket| !bucket.is_forgotten() || bucket.stock.sold > 0) {
-            return invalid("draw", "cannot be added to an item that has had holds");
-        }
+        let rule = "must be in the future when a draw is added";
+        require(is_ahead(definition.opens_at), "sale.opens_at", rule)?;
+        let Some((key, StoredItem { record, .. })) = existing else { return Ok(()) };
+        let is_unused = self.buckets_of(key).all(|it| it.is_forgotten() && it.stock.sold == 0);
+        require(is_unused, "draw", "cannot be added to an item that has had holds")?;
         // The home shard does not know the holds of the other shards.
-        if item.record.layout.len() > 1 && !is_ahead(item.record.definition.terms.opens_at) {
-            return invalid("draw", "cannot be added to a spread item whose sale has opened");
-        }
-        Ok(())
+        let is_known = record.layout.len() <= 1 || is_ahead(record.definition.terms.opens_at);
+        require(is_known, "draw", "cannot be added to a spread item whose sale has opened")
     }
 }
 

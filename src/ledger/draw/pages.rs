@@ -13,31 +13,17 @@ use crate::ledger::page::{PageId, PageKind};
 use crate::ledger::{ItemNumber, ItemRef, Ledger};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct DrawRecord {
-    value: String,
-    mark: DrawMark,
+pub(super) struct DrawRecord {
+    pub(super) value: String,
+    pub(super) mark: DrawMark,
 }
 
 /// A draw that has its value.
 #[derive(Debug)]
 pub(super) struct StoredDraw {
-    page: Singleton<DrawRecord>,
+    pub(super) page: Singleton<DrawRecord>,
     /// Derived from the item and the value.
-    numbering: Numbering,
-}
-
-impl StoredDraw {
-    pub(super) fn value(&self) -> &str {
-        &self.page.get().value
-    }
-
-    pub(super) fn mark(&self) -> DrawMark {
-        self.page.get().mark
-    }
-
-    pub(super) fn number(&self, buyer: &str) -> u64 {
-        self.numbering.of(buyer)
-    }
+    pub(super) numbering: Numbering,
 }
 
 /// The draws of a shard's own items.

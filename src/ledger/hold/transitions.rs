@@ -8,6 +8,7 @@
 
 use super::grant::KeyLocation;
 use crate::ledger::bucket::Bucket;
+use crate::ledger::cart::RecordAddress;
 use crate::ledger::item::{ItemKey, StoredItem};
 use crate::ledger::record::parts::OwnedParts;
 use crate::ledger::record::{
@@ -30,25 +31,20 @@ pub(crate) struct HoldRef<'a> {
 }
 
 impl HoldRef<'_> {
+    pub(crate) fn address(&self) -> RecordAddress {
+        (self.location.bucket, self.location.slot, self.sequence)
+    }
+
     pub(crate) fn change(&self, operation: OperationReceipt, effect: HoldEffect) -> Transition {
-        let HoldRef { location, sequence, .. } = *self;
-        Transition {
-            location,
-            sequence,
-            operation,
-            effect,
-            replayed: false,
-            grant: None,
-            parts: None,
-        }
+        let at = self.address();
+        Transition { at, operation, effect, replayed: false, grant: None, parts: None }
     }
 }
 
 /// A checked operation on a hold.
 #[derive(Debug, Clone)]
 pub(crate) struct Transition {
-    pub(crate) location: KeyLocation,
-    pub(crate) sequence: u64,
+    pub(crate) at: RecordAddress,
     pub(crate) operation: OperationReceipt,
     pub(crate) effect: HoldEffect,
     /// Whether the operation is a no-op.
@@ -82,12 +78,9 @@ impl Ledger {
         }
         let item_key: ItemKey = (id.home, id.item);
         let bucket_key = BucketRef { home: id.home, item: id.item, bucket: id.bucket };
-        let Some(item) = self.items.get(&item_key).filter(|item| !item.record.retired) else {
-            return refuse(if id.home == self.books.shard {
-                Refusal::HoldNotFound
-            } else {
-                Refusal::NotOwner
-            });
+        let Some(item) = self.live_item(item_key) else {
+            self.check_shard(id.home)?;
+            return refuse(Refusal::HoldNotFound);
         };
         if item.record.name.tenant != tenant {
             return refuse(Refusal::HoldNotFound);
@@ -152,7 +145,7 @@ impl Ledger {
                 matches!(status, RecordStatus::Sold | RecordStatus::Returned)
             }
         };
-        if is_current { self.already_done(hold) } else { self.ended(hold, status) }
+        if is_current { self.already_done(hold) } else { self.ended(hold) }
     }
 
     pub(in crate::ledger) fn already_done<T>(&self, hold: &HoldRef<'_>) -> Checked<T> {
@@ -172,12 +165,9 @@ impl Ledger {
         Ok(Transition { replayed: true, ..change })
     }
 
-    pub(in crate::ledger) fn ended<T>(
-        &self,
-        hold: &HoldRef<'_>,
-        status: RecordStatus,
-    ) -> Checked<T> {
-        let hold = self.view_of(hold);
+    /// Refuses with the hold's current state.
+    pub(in crate::ledger) fn ended<T>(&self, hold: &HoldRef<'_>) -> Checked<T> {
+        let (status, hold) = (hold.record.status_at(self.books.now.0), self.view_of(hold));
         refuse(match status {
             RecordStatus::Held => Refusal::NotSold { hold },
             RecordStatus::Sold => Refusal::HoldConfirmed { hold },
@@ -199,13 +189,13 @@ impl Ledger {
     ) -> Answer {
         let note = note.filter(|_| self.has_v4_rules() && !change.replayed);
         let Ledger { buckets, books, .. } = self;
-        let Transition { location, sequence, operation, effect, .. } = change;
-        let Some(bucket) = buckets.get_mut(&location.bucket) else {
+        let Transition { at: at @ (key, slot, sequence), operation, effect, .. } = change;
+        let Some(bucket) = buckets.get_mut(&key) else {
             return Answer::Refused(Refusal::NotOwner);
         };
         let now = books.now.0;
-        if bucket.record(location.slot, sequence).is_some_and(|record| record.is_due(now)) {
-            bucket.sweep(location.slot, sequence, books);
+        if bucket.record(slot, sequence).is_some_and(|record| record.is_due(now)) {
+            bucket.sweep(slot, sequence, books);
         }
         if let Some(grant) = change.grant {
             if let Some(parts) = &change.parts {
@@ -216,25 +206,20 @@ impl Ledger {
         let revision = books.index.0;
         if planted(Fault::ExpiredCreditsTwice)
             && matches!(effect, HoldEffect::Release)
-            && let Some(record) = bucket.record(location.slot, sequence)
+            && let Some(record) = bucket.record(slot, sequence)
             && record.status == RecordStatus::Expired
         {
             let units = record.quantity;
             bucket.touch(books);
             bucket.stock.available = bucket.stock.available.saturating_add(units);
         }
-        bucket.update_with(location.slot, sequence, note, change.parts.as_ref(), books, |record| {
+        bucket.update_with(slot, sequence, note, change.parts.as_ref(), books, |record| {
             if effect.on(record) {
                 record.revision = revision;
             }
             record.remember(operation);
         });
-        let found = self.items.get(&location.item).zip(self.buckets.get(&location.bucket));
-        let hold = found.and_then(|(item, bucket)| {
-            let record = bucket.record(location.slot, sequence)?;
-            Some(self.view(item, bucket, location.slot, sequence, &record))
-        });
-        let Some(hold) = hold else { return Answer::Refused(Refusal::HoldNotFound) };
+        let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
         Answer::Hold { hold, replayed: change.replayed }
     }
 }

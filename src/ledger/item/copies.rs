@@ -19,8 +19,7 @@ impl Ledger {
         item: ItemRef,
         shard: ShardId,
     ) -> Option<Configure> {
-        let key = (item.home, item.item);
-        let found = self.items.get(&key).filter(|item| !item.record.retired)?;
+        let found = self.live_item((item.home, item.item))?;
         let home = found.record.home.as_ref()?;
         home.copies.iter().find(|copy| copy.shard == shard)?;
         Some(found.record.to_configure(item, home.config))

@@ -23,10 +23,9 @@ impl Ledger {
 
     /// Returns the units in unexpired holds on this shard, plus those last reported by the copies.
     pub(in crate::ledger) fn held_known(&self, key: ItemKey) -> u64 {
-        let here = self.held_here(key);
         let home = self.items.get(&key).and_then(|item| item.record.home.as_ref());
-        let copies = home.map(|home| home.copies.as_slice()).unwrap_or_default();
-        copies.iter().fold(here, |sum, copy| sum.saturating_add(copy.held))
+        let reported = home.into_iter().flat_map(|home| &home.copies).map(|copy| copy.held);
+        reported.fold(self.held_here(key), u64::saturating_add)
     }
 
     /// Refuses if the item has a live hold on this shard.

@@ -11,7 +11,7 @@ use super::lookup::bucket_ref;
 use super::{HomeRecord, ItemKey, RegionRecord};
 use crate::collect::CollectTree;
 use crate::ledger::bucket::StockCounters;
-use crate::ledger::validate::{Checked, invalid, refuse};
+use crate::ledger::validate::{Checked, invalid, refuse, require};
 use crate::ledger::{
     BucketId, BucketPlacement, BucketRef, CopyView, Ledger, Operation, Refusal, RegionInfo,
     RegionOrdinal, RegionPlan, ShardId, validate,
@@ -40,22 +40,16 @@ impl Ledger {
         shards: &BTreeMap<String, Vec<ShardId>>,
     ) -> Checked<NewRegion> {
         validate::name("regions", name)?;
-        let field = |part: &str| format!("regions.{name}.{part}");
         let most = self.books.settings.shards.max(1);
-        if plan.buckets == 0 || plan.buckets > most {
-            return invalid(&field("buckets"), &format!("must be from 1 to {most}"));
-        }
-        if plan.floor > plan.quota {
-            return invalid(&field("floor"), "must be at most the quota");
-        }
+        let rule = format!("must be from 1 to {most}");
+        require_in(name, (1..=most).contains(&plan.buckets), "buckets", &rule)?;
+        check_floor(name, plan)?;
         let shards = shards.get(name).cloned().unwrap_or_default();
         let distinct: BTreeSet<ShardId> = shards.iter().copied().collect_tree();
         let is_valid = shards.len() == usize::from(plan.buckets)
             && distinct.len() == shards.len()
             && distinct.last().is_some_and(|shard| shard.0 < most);
-        if !is_valid {
-            return invalid(&field("shards"), "must be as many different shards as buckets");
-        }
+        require_in(name, is_valid, "shards", "must be as many different shards as buckets")?;
         Ok(NewRegion { name: name.to_owned(), plan: *plan, shards })
     }
 
@@ -88,18 +82,10 @@ impl Ledger {
             .map(|placement| (bucket_ref(key, placement.bucket), placement))
             .filter(|(bucket, _)| !self.buckets.contains_key(bucket))
             .map(|(bucket, placement)| {
-                let place = item.place_in_region(placement);
-                let granted = item.region_of(placement.region).filter(|_| place.0 == 0);
+                let (region, place) = (placement.region, item.place_in_region(placement));
+                let granted = item.region_of(region).filter(|_| place.0 == 0);
                 let floor = granted.map_or(0, |region| region.floor);
-                (
-                    bucket,
-                    StockCounters {
-                        region: placement.region,
-                        place,
-                        floor,
-                        ..StockCounters::default()
-                    },
-                )
+                (bucket, StockCounters { region, place, floor, ..StockCounters::default() })
             })
             .collect();
         for (bucket, stock) in missing {
@@ -150,6 +136,15 @@ impl Ledger {
     }
 }
 
+/// Refuses the field `part` of a region with `rule` unless `is_valid`.
+pub(crate) fn require_in(region: &str, is_valid: bool, part: &str, rule: &str) -> Checked<()> {
+    if is_valid { Ok(()) } else { invalid(&format!("regions.{region}.{part}"), rule) }
+}
+
+pub(crate) fn check_floor(region: &str, plan: &RegionPlan) -> Checked<()> {
+    require_in(region, plan.floor <= plan.quota, "floor", "must be at most the quota")
+}
+
 pub(crate) fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Checked<u64> {
     let mut sum = 0_u64;
     for (name, plan) in regions {
@@ -164,14 +159,11 @@ pub(crate) fn check_layout_size(
     regions: &[RegionInfo],
     layout: &[BucketPlacement],
 ) -> Checked<()> {
-    if added.len().saturating_add(regions.len()) > REGIONS_MAX {
-        return invalid("regions", "an item has at most 16 regions, closed ones included");
-    }
-    let new = added.iter().fold(0_usize, |sum, new| sum.saturating_add(new.shards.len()));
-    if new.saturating_add(layout.len()) > BUCKETS_MAX {
-        return invalid("regions", "an item has at most 256 buckets across all regions");
-    }
-    Ok(())
+    let count = added.len().saturating_add(regions.len());
+    let rule = "an item has at most 16 regions, closed ones included";
+    require(count <= REGIONS_MAX, "regions", rule)?;
+    let count = added.iter().map(|new| new.shards.len()).fold(layout.len(), usize::saturating_add);
+    require(count <= BUCKETS_MAX, "regions", "an item has at most 256 buckets across all regions")
 }
 
 /// Returns the regions and layout with `added` appended.

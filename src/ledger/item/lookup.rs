@@ -4,8 +4,8 @@ use super::{HomeRecord, ItemKey, StoredItem};
 use crate::ledger::bucket::Bucket;
 use crate::ledger::validate::{Checked, refuse};
 use crate::ledger::{
-    Answer, BucketId, BucketRef, ItemName, ItemNumber, Ledger, NameRef, Refusal, home_shard,
-    validate,
+    Answer, BucketId, BucketRef, ItemName, ItemNumber, Ledger, NameRef, Refusal, ShardId,
+    home_shard, validate,
 };
 
 impl Ledger {
@@ -14,6 +14,16 @@ impl Ledger {
             let item = self.items.get(&key)?;
             (item.record.name.borrowed() == name).then_some((key, item))
         })
+    }
+
+    /// Returns an item unless it is deleted.
+    pub(in crate::ledger) fn live_item(&self, key: ItemKey) -> Option<&StoredItem> {
+        self.items.get(&key).filter(|item| !item.record.retired)
+    }
+
+    /// Refuses a command that belongs to another shard.
+    pub(in crate::ledger) fn check_shard(&self, shard: ShardId) -> Checked<()> {
+        if shard == self.books.shard { Ok(()) } else { refuse(Refusal::NotOwner) }
     }
 
     /// Returns whether `bucket` belongs to the item that now has this name on this shard.
@@ -43,9 +53,7 @@ impl Ledger {
     ) -> Checked<(ItemKey, &StoredItem)> {
         let name = name.borrowed();
         validate::item_name(name)?;
-        if home_shard(name, self.books.settings.shards) != self.books.shard {
-            return refuse(Refusal::NotOwner);
-        }
+        self.check_shard(home_shard(name, self.books.settings.shards))?;
         self.item_named(name)
     }
 
@@ -99,5 +107,5 @@ pub(crate) fn bucket_ref(key: ItemKey, bucket: BucketId) -> BucketRef {
 
 /// Returns an item's bucket 0.
 pub(crate) fn first_bucket(item: ItemKey) -> BucketRef {
-    BucketRef { home: item.0, item: item.1, bucket: BucketId(0) }
+    bucket_ref(item, BucketId(0))
 }

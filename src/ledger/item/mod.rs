@@ -92,7 +92,7 @@ impl RegionRecord {
 }
 
 /// The state that only the home shard has.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HomeRecord {
     /// The total number of units.
     pub(super) total: u64,

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use crate::ledger::bucket::Bucket;
 use crate::ledger::bucket::escrow::in_transit;
+use crate::ledger::bucket::{Bucket, TransferCounters};
 use crate::ledger::item::lookup::bucket_ref;
 use crate::ledger::item::{ItemKey, StoredItem};
 use crate::ledger::{
@@ -38,13 +38,11 @@ impl DutyCursor {
 }
 
 impl Ledger {
-    pub(in crate::ledger) fn find_levels(&self, item: ItemRef) -> Found {
+    pub(in crate::ledger) fn levels(&self, item: ItemRef) -> Option<Levels> {
         let key: ItemKey = (item.home, item.item);
-        let Some(found) = self.items.get(&key).filter(|found| !found.record.retired) else {
-            return Found::NotFound;
-        };
+        let found = self.live_item(key)?;
         let home = found.record.home.as_ref();
-        Found::Levels(Box::new(Levels {
+        Some(Levels {
             item,
             revision: found.record.revision,
             layout_version: home.map(|home| home.config),
@@ -54,18 +52,14 @@ impl Ledger {
             buckets: self.buckets_of(key).map(|bucket| self.level(found, bucket)).collect(),
             as_of: self.books.now,
             applied: self.books.index.0,
-        }))
+        })
     }
 
     fn level(&self, item: &StoredItem, bucket: &Bucket) -> Level {
         let (now, stock) = (self.books.now.0, &bucket.stock);
-        let pairs = bucket.pairs.iter().map(|(peer, pair)| PairLevel {
-            peer: BucketId(*peer),
-            sent: pair.sent,
-            floor_sent: pair.floor_sent,
-            acked: pair.acked,
-            accepted: pair.accepted,
-            floor_accepted: pair.floor_accepted,
+        let pairs = bucket.pairs.iter().map(|(peer, pair)| {
+            let TransferCounters { sent, floor_sent, acked, accepted, floor_accepted } = *pair;
+            PairLevel { peer: BucketId(*peer), sent, floor_sent, acked, accepted, floor_accepted }
         });
         let (free, earmarked) = (bucket.sellable(now), bucket.earmarked(now));
         let above = bucket.units().saturating_sub(earmarked).saturating_sub(stock.floor);
@@ -98,10 +92,8 @@ impl Ledger {
     pub fn duties_from(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
         let mut duties = Vec::new();
         let unsettled = next_of(&self.books.unsettled, from.bucket, limit);
-        for key in &unsettled {
-            let Some(bucket) = self.buckets.get(key) else { continue };
-            let item = self.items.get(&(key.home, key.item));
-            duties.extend(deliveries(bucket, item));
+        for bucket in unsettled.iter().filter_map(|key| self.buckets.get(key)) {
+            self.deliveries_of(bucket, &mut duties);
         }
         let items_with_duties = next_of(&self.books.items_with_duties, from.item, limit);
         for key in &items_with_duties {
@@ -111,6 +103,17 @@ impl Ledger {
         let bucket = unsettled.last().copied().filter(|_| unsettled.len() >= limit);
         let item = items_with_duties.last().copied().filter(|_| items_with_duties.len() >= limit);
         (duties, DutyCursor { bucket, item })
+    }
+
+    /// Adds a delivery for each receiver with unacknowledged units.
+    fn deliveries_of(&self, bucket: &Bucket, duties: &mut Vec<Duty>) {
+        let (from, item) = (bucket.key.bucket, self.items.get(&(bucket.key.home, bucket.key.item)));
+        for (peer, pair) in bucket.pairs.iter().filter(|(_, pair)| pair.sent > pair.acked) {
+            let to = BucketRef { bucket: BucketId(*peer), ..bucket.key };
+            let shard = item.and_then(|item| item.placement(to.bucket)).map(|place| place.shard);
+            let accept = AcceptStock { to, from, sent: pair.sent, floor_sent: pair.floor_sent };
+            duties.push(Duty::Deliver { accept, shard });
+        }
     }
 
     fn duties_of(&self, key: ItemKey, duties: &mut Vec<Duty>) {
@@ -147,23 +150,4 @@ impl Ledger {
 fn next_of<T: Ord + Copy>(all: &BTreeSet<T>, after: Option<T>, limit: usize) -> Vec<T> {
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     all.range((from, Bound::Unbounded)).take(limit).copied().collect()
-}
-
-/// Returns a delivery for each receiver with unacknowledged units.
-fn deliveries<'a>(
-    bucket: &'a Bucket,
-    item: Option<&'a StoredItem>,
-) -> impl Iterator<Item = Duty> + 'a {
-    let unsettled = bucket.pairs.iter().filter(|(_, pair)| pair.sent > pair.acked);
-    unsettled.map(move |(peer, pair)| {
-        let to = BucketRef { bucket: BucketId(*peer), ..bucket.key };
-        let shard = item.and_then(|item| item.placement(to.bucket)).map(|place| place.shard);
-        let accept = AcceptStock {
-            to,
-            from: bucket.key.bucket,
-            sent: pair.sent,
-            floor_sent: pair.floor_sent,
-        };
-        Duty::Deliver { accept, shard }
-    })
 }

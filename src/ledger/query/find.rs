@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use crate::collect::CollectTree;
 use crate::ledger::bucket::escrow::in_transit;
 use crate::ledger::bucket::{Bucket, TransferCounters};
 use crate::ledger::entry::finish::is_conserved;
@@ -48,7 +49,9 @@ impl Ledger {
                 Found::Item(Box::new(item.view(key)?))
             }
             Query::Items { tenant, after, limit } => {
-                self.find_items(tenant, after.as_deref(), *limit)
+                let items = self.items_of_tenant(tenant, after.as_deref());
+                let views = items.filter_map(|(key, item)| item.view(key));
+                Found::Items(views.take(bounded(*limit)).collect())
             }
             Query::Availability(name) => {
                 Found::Availability(Box::new(self.availability(named(name)?)))
@@ -58,12 +61,12 @@ impl Ledger {
             Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
             Query::Holds { name, buyer, state, after, limit } => {
                 let wanted = HoldFilter::new(buyer.as_deref(), *state);
-                self.find_holds(name, &wanted, after.as_ref(), *limit)
+                self.find_holds(named(name)?, &wanted, after.as_ref(), bounded(*limit))
             }
             Query::SoldOut { tenant, after, limit } => {
                 self.find_sold_out(tenant, after.as_deref(), *limit)
             }
-            Query::Levels(item) => self.find_levels(*item),
+            Query::Levels(item) => Found::Levels(Box::new(self.levels(*item)?)),
             Query::Copy { item, shard } => Found::Copy(Box::new(self.desired_copy(*item, *shard)?)),
             Query::Duties { after, limit } => self.find_duties(*after, *limit),
             Query::Roster => {
@@ -93,15 +96,10 @@ impl Ledger {
 
     fn find_receipt(&self, scope: &KeyScope) -> Option<Receipt> {
         let hashes = self.hashes(scope.buyer.as_deref(), &scope.key);
-        let (location, item, bucket) = self.locate(hashes, scope.borrowed()).ok()?;
-        let found = location.sequence.and_then(|at| Some((at, bucket.record(location.slot, at)?)));
-        Some(match found {
-            None => Receipt::Unknown,
-            Some((_, record)) if record.status == RecordStatus::Voided => Receipt::Voided,
-            Some((sequence, record)) => {
-                Receipt::Committed(self.view(item, bucket, location.slot, sequence, &record))
-            }
-        })
+        let (location, ..) = self.locate(hashes, scope.borrowed()).ok()?;
+        let Some(sequence) = location.sequence else { return Some(Receipt::Unknown) };
+        let hold = self.view_at((location.bucket, location.slot, sequence));
+        Some(hold.map_or(Receipt::Voided, Receipt::Committed))
     }
 
     /// Returns a tenant's items on this shard from `after` on, by name.
@@ -112,11 +110,6 @@ impl Ledger {
     ) -> impl Iterator<Item = (ItemKey, &'a StoredItem)> {
         let names = self.names.of_tenant(tenant, after.map_or(Bound::Unbounded, Bound::Excluded));
         names.filter_map(|(_, key)| Some((key, self.items.get(&key)?)))
-    }
-
-    fn find_items(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
-        let items = self.items_of_tenant(tenant, after).filter_map(|(key, item)| item.view(key));
-        Found::Items(items.take(bounded(limit)).collect())
     }
 
     /// Returns up to `limit` names of items at home here that begin with `prefix`, in order.
@@ -145,9 +138,7 @@ impl Ledger {
         let (key, item) = self.named(name)?;
         let shards = item.record.layout.iter().map(|bucket| bucket.shard);
         let others = shards.filter(|shard| *shard != self.books.shard);
-        let mut distinct = BTreeSet::new();
-        distinct.extend(others);
-        Some((self.availability((key, item)), distinct))
+        Some((self.availability((key, item)), others.collect_tree()))
     }
 
     fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
@@ -239,12 +230,8 @@ impl Ledger {
             && due == bucket.due(now)
             && sold.saturating_add(stock.sold_forgotten) == stock.sold;
         let pairs = |units: fn(&TransferCounters) -> u64| {
-            bucket
-                .pairs
-                .iter()
-                .map(move |(peer, pair)| (BucketId(*peer), units(pair)))
-                .filter(|(_, units)| *units > 0)
-                .collect()
+            let all = bucket.pairs.iter().map(|(peer, pair)| (BucketId(*peer), units(pair)));
+            all.filter(|(_, units)| *units > 0).collect()
         };
         BucketAudit {
             bucket: bucket.key.bucket,
@@ -266,28 +253,21 @@ impl Ledger {
 
     fn find_holds(
         &self,
-        name: &ItemName,
+        (key, item): (ItemKey, &StoredItem),
         wanted: &HoldFilter<'_>,
         after: Option<&HoldId>,
-        limit: u32,
+        limit: usize,
     ) -> Found {
-        let Some((key, item)) = self.named(name.borrowed()) else { return Found::NotFound };
-        let limit = bounded(limit);
         let mut buckets: Vec<&Bucket> = self.buckets_of(key).collect();
         buckets.sort_by_key(|bucket| (bucket.stock.region, bucket.key.bucket));
         let mut holds = Vec::new();
         for bucket in buckets {
             let place = (bucket.key.home, bucket.key.item, bucket.stock.region, bucket.key.bucket);
+            let place_of = |id: &HoldId| (id.home, id.item, id.region, id.bucket);
             let (slot, sequence) = match after {
-                Some(after) => {
-                    let gone = (after.home, after.item, after.region, after.bucket);
-                    match gone.cmp(&place) {
-                        std::cmp::Ordering::Greater => continue,
-                        std::cmp::Ordering::Equal => (after.slot, after.sequence.saturating_add(1)),
-                        std::cmp::Ordering::Less => (0, 0),
-                    }
-                }
-                None => (0, 0),
+                Some(id) if place_of(id) > place => continue,
+                Some(id) if place_of(id) == place => (id.slot, id.sequence.saturating_add(1)),
+                Some(_) | None => (0, 0),
             };
             for (slot, sequence, record) in wanted.records(bucket, slot, sequence, self) {
                 if holds.len() == limit {
@@ -306,23 +286,19 @@ impl Ledger {
         let at_home =
             self.items_of_tenant(tenant, after).filter(|(_, item)| item.record.home.is_some());
         let sold_out = at_home.filter_map(|(key, item)| {
-            let (mut free, mut live) = (0_u64, 0_u64);
-            for bucket in self.buckets_of(key) {
-                free = free.saturating_add(bucket.sellable(now));
-                live = live.saturating_add(bucket.live(now));
-            }
             let closed = item.record.mode == Mode::Closed;
             let paused = if item.record.invariant_broken {
                 Some(PauseReason::Invariant)
             } else {
                 (item.record.mode == Mode::Paused).then_some(PauseReason::Operator)
             };
-            let empty = free == 0 && item.record.layout.len() == 1;
+            let empty = item.record.layout.len() == 1
+                && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
             (empty || closed || paused.is_some()).then(|| SoldOutItem {
                 item: item.record.name.item.clone(),
                 number: key.1,
                 paused,
-                may_return: !closed && live > 0,
+                may_return: !closed && self.buckets_of(key).any(|bucket| bucket.live(now) > 0),
             })
         });
         Found::SoldOut(sold_out.take(bounded(limit)).collect())

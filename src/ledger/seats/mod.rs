@@ -108,7 +108,7 @@ impl Hall {
     }
 
     /// Adds a section, or replaces the plan of the section with that name.
-    fn put(&mut self, mut section: Section, index: LogIndex) {
+    pub(super) fn put(&mut self, mut section: Section, index: LogIndex) {
         section.changed = index;
         let number = match self.section(&section.record.name) {
             Some((number, _)) => {

@@ -21,16 +21,6 @@ impl Hall {
 }
 
 impl Bucket {
-    /// Stores a new or changed section under its number.
-    pub(in crate::ledger) fn put_section(
-        &mut self,
-        number: usize,
-        section: Section,
-        books: &mut Bookkeeping,
-    ) {
-        self.write_section(number, books, |hall, index| hall.put(section, index));
-    }
-
     /// Erases sections of a deleted item, newest first. Returns the budget used.
     pub(in crate::ledger) fn erase_sections(
         &mut self,
@@ -47,7 +37,7 @@ impl Bucket {
     }
 
     /// Changes one section's record, and keeps its page, the digest and the earmark in step.
-    pub(super) fn write_section(
+    pub(in crate::ledger) fn write_section(
         &mut self,
         number: usize,
         books: &mut Bookkeeping,

@@ -12,7 +12,7 @@ use crate::ledger::item::lookup::first_bucket;
 use crate::ledger::page::value;
 use crate::ledger::record::parts::OwnedParts;
 use crate::ledger::record::{OPERATIONS_MAX, RecordStatus};
-use crate::ledger::validate::{Checked, check_retry, invalid, refuse};
+use crate::ledger::validate::{Checked, check_retry, invalid, refuse, require};
 use crate::ledger::{HoldRefusal, Ledger, Refusal};
 use crate::planted::{Fault, planted};
 
@@ -166,9 +166,7 @@ impl Hall {
                 Err(at) => units.insert(at, unit),
             }
         }
-        if units.len() as u64 != quantity {
-            return invalid("quantity", "must equal the number of `units`");
-        }
+        require(units.len() as u64 == quantity, "quantity", "must equal the number of `units`")?;
         Ok(units)
     }
 }
@@ -231,12 +229,9 @@ impl HoldRef<'_> {
         let Some((_, mut part)) = self.units() else { return Ok(None) };
         part.dropped |= affected(&part, count, named)?;
         // The list may grow by a few bytes, and both this receipt and the last one must still fit.
-        if part.kept_bits() != 0 && self.record.receipts_used() + 2 >= OPERATIONS_MAX {
-            return invalid(
-                "key",
-                "the hold has no room for more receipts: return all that is left",
-            );
-        }
+        let has_room = part.kept_bits() == 0 || self.record.receipts_used() + 2 < OPERATIONS_MAX;
+        let rule = "the hold has no room for more receipts: return all that is left";
+        require(has_room, "key", rule)?;
         Ok(Some(self.record.parts.with(&part)))
     }
 }

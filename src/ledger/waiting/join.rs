@@ -5,8 +5,7 @@ use super::list::{WAITING_UNITS_MAX, WaitList};
 use crate::ledger::bucket::Bucket;
 use crate::ledger::hold::grant::KeyLocation;
 use crate::ledger::item::StoredItem;
-use crate::ledger::record::parts::OwnedParts;
-use crate::ledger::validate::{Checked, invalid, refuse};
+use crate::ledger::validate::{Checked, invalid, refuse, require};
 use crate::ledger::{
     Answer, Demand, HoldRefusal, Ledger, PlacePlan, PlaceRef, Refusal, WaitingRules,
 };
@@ -23,14 +22,7 @@ impl Ledger {
         let WaitingRules { max, .. } = check_wait(place, wait_ms, item)?;
         let now = self.books.now.0;
         let mut wait = HoldWait { wait_ms, offered_at: None, ticket: 0 };
-        let mut plan = PlacePlan {
-            location,
-            demand: Demand::default(),
-            sweeps_first: false,
-            parts: OwnedParts::default(),
-            expires_at: None,
-            waits: false,
-        };
+        let mut plan = PlacePlan::new(location, Demand::default());
         match self.grant(location, bucket, place.buyer, item.rules.limit, place.quantity) {
             Ok(demand) => (plan.demand, wait.offered_at) = (demand, Some(now)),
             Err(answer) if lacks_units(&answer) => {
@@ -80,9 +72,7 @@ fn check_wait(place: PlaceRef<'_>, wait_ms: u64, item: &StoredItem) -> Checked<W
     if !(1..=rules.longest_ms).contains(&wait_ms) {
         return invalid("wait_ms", &format!("must be from 1 to {}", rules.longest_ms));
     }
-    if place.buyer.is_none() {
-        return invalid("buyer", "is required with `wait_ms`");
-    }
+    require(place.buyer.is_some(), "buyer", "is required with `wait_ms`")?;
     // A total of zero means that the stock is still to come.
     let total = item.record.home.as_ref().map(|home| home.total).filter(|total| *total > 0);
     let most = total.unwrap_or(u64::MAX).min(WAITING_UNITS_MAX.into());

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ledger::Definition;
 use crate::ledger::item::StoredItem;
-use crate::ledger::validate::{Checked, LIFETIME_MS_LIMIT, invalid};
+use crate::ledger::validate::{Checked, LIFETIME_MS_LIMIT, require};
 use crate::planted::{Fault, planted};
 
 /// The limits of an item's waiting list.
@@ -29,19 +29,13 @@ impl WaitingRules {
 
     /// Checks the rules for an item of `buckets` buckets.
     pub(in crate::ledger) fn check(self, definition: &Definition, buckets: usize) -> Checked<()> {
-        if !(1..=WaitingRules::HOLDS_MAX).contains(&self.max) {
-            return invalid("waiting.max", "must be from 1 to 1000000");
-        }
-        if !(1..=LIFETIME_MS_LIMIT).contains(&self.longest_ms) {
-            return invalid("waiting.longest_ms", "must be from 1 to 31622400000 (366 days)");
-        }
-        if definition.buyer_limit().is_none() {
-            return invalid("waiting", "needs `limit_per_buyer`, or one buyer could fill the list");
-        }
-        if buckets > 1 {
-            return invalid("waiting", "needs an item of one bucket and one region");
-        }
-        Ok(())
+        let WaitingRules { max, longest_ms } = self;
+        require((1..=Self::HOLDS_MAX).contains(&max), "waiting.max", "must be from 1 to 1000000")?;
+        let rule = "must be from 1 to 31622400000 (366 days)";
+        require((1..=LIFETIME_MS_LIMIT).contains(&longest_ms), "waiting.longest_ms", rule)?;
+        let rule = "needs `limit_per_buyer`, or one buyer could fill the list";
+        require(definition.buyer_limit().is_some(), "waiting", rule)?;
+        require(buckets <= 1, "waiting", "needs an item of one bucket and one region")
     }
 }
 
