@@ -127,16 +127,11 @@ impl FrameHeader {
         let (role, zero) = (fields.get_u8(), fields.get_u8());
         let role =
             FrameRole::from_code(role).filter(|_| zero == 0).ok_or(FrameError::FrameRole(role))?;
-        let header = FrameHeader {
-            role,
-            kind,
-            correlation: fields.get_u64_le(),
-            length: fields.get_u32_le(),
-        };
-        if header.length as usize > limit {
-            return Err(FrameError::TooLong { bytes: header.length as usize, limit });
+        let (correlation, length) = (fields.get_u64_le(), fields.get_u32_le());
+        if length as usize > limit {
+            return Err(FrameError::TooLong { bytes: length as usize, limit });
         }
-        Ok(header)
+        Ok(FrameHeader { role, kind, correlation, length })
     }
 
     /// Returns the frame's length on the wire, in bytes.
@@ -252,7 +247,7 @@ mod tests {
 
     fn bytes_of(role: FrameRole, kind: u16, correlation: u64, body: &'static [u8]) -> Vec<u8> {
         let mut outbox = Outbox::default();
-        outbox.push(role, kind, correlation, Bytes::from_static(body));
+        outbox.push(Frame { role, kind, correlation, body: Bytes::from_static(body) });
         outbox.into_bytes()
     }
 

@@ -59,7 +59,8 @@ impl InboundConnection {
     /// Serves until the connection ends or the listener closes.
     pub(super) async fn run(mut self, mut socket: Socket) {
         add(&self.network.counters.accepted, 1);
-        self.outbox.push(FrameRole::Welcome, 0, 0, handshake::welcome(&self.network));
+        let body = handshake::welcome(&self.network);
+        self.outbox.push(Frame { role: FrameRole::Welcome, kind: 0, correlation: 0, body });
         let ended = poll_fn(|cx| self.poll(cx, &mut socket)).await;
         let Hello { from, shard, lane, .. } = &self.hello;
         match ended {
@@ -119,7 +120,7 @@ impl InboundConnection {
         }
         let mut loaded = 0;
         replies.drain(|reply| {
-            self.outbox.push(reply.role, reply.kind, reply.correlation, reply.body);
+            self.outbox.push(reply);
             loaded += 1;
             !self.outbox.is_full()
         });
@@ -139,11 +140,8 @@ impl InboundConnection {
             }
             taken += 1;
             self.in_flight += 1;
-            self.conversation.frame(
-                kind,
-                body,
-                ReplyTo::new(Arc::clone(replies), kind, correlation),
-            );
+            let reply = ReplyTo::new(Arc::clone(replies), kind, correlation);
+            self.conversation.frame(kind, body, reply);
         }
         add(&self.network.counters.frames_in, taken as u64);
         // The frame timeout does not run while this side has paused reading.

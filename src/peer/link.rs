@@ -82,14 +82,8 @@ impl Link {
         shard: Option<ShardId>,
         lane: Lane,
     ) -> Link {
-        let shared = LinkShared {
-            network,
-            to,
-            shard,
-            lane,
-            queue: Mutex::default(),
-            waker: AtomicWaker::new(),
-        };
+        let (queue, waker) = (Mutex::default(), AtomicWaker::new());
+        let shared = LinkShared { network, to, shard, lane, queue, waker };
         Link { handle: Arc::new(LinkHandle { shared: Arc::new(shared) }) }
     }
 
@@ -326,10 +320,9 @@ impl LinkDriver {
 
     /// Waits for a queued call. Returns `false` if the link closes.
     async fn wait_for_call(&mut self) -> bool {
-        let shared = Arc::clone(&self.shared);
         poll_fn(|cx| {
-            shared.waker.register(cx.waker());
-            let queue = shared.queue.lock();
+            self.shared.waker.register(cx.waker());
+            let queue = self.shared.queue.lock();
             if queue.closed {
                 return Poll::Ready(false);
             }

@@ -8,17 +8,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{AbortHandle, AbortRegistration, Abortable};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::NetworkShared;
-use super::cancel::CancelToken;
 use super::counters::add;
 use super::frame::FrameError;
 use super::handshake;
 use super::hello::Hello;
 use super::inbound::InboundConnection;
-use super::service::{AcceptedConnection, ConnectionHandler, ReplyQueue};
+use super::service::{AcceptedConnection, ConnectionHandler, ReplyQueue, Spawner};
 use super::transport::{self, Acceptor, RawSocket, Socket};
 use crate::runtime;
 
@@ -37,7 +37,8 @@ pub struct Listener {
 struct ListenerShared {
     network: Arc<NetworkShared>,
     service: Arc<dyn ConnectionHandler>,
-    stop: CancelToken,
+    /// Ends the accept task.
+    stop: AbortHandle,
     connections: Mutex<ConnectionTable>,
     /// The last refusal reason, kept to avoid a warning at every attempt.
     refused: Mutex<Option<String>>,
@@ -47,7 +48,7 @@ struct ListenerShared {
 #[derive(Default)]
 struct ConnectionTable {
     next: u64,
-    handshakes: BTreeMap<u64, Arc<CancelToken>>,
+    handshakes: BTreeMap<u64, AbortHandle>,
     open: BTreeMap<u64, Arc<ReplyQueue>>,
 }
 
@@ -60,15 +61,11 @@ impl Listener {
     ) -> io::Result<Listener> {
         let acceptor = transport::bind(&network.transport, addr).await?;
         let local = acceptor.local_addr()?;
-        let shared = Arc::new(ListenerShared {
-            network,
-            service,
-            stop: CancelToken::default(),
-            connections: Mutex::default(),
-            refused: Mutex::default(),
-        });
+        let (stop, stopped) = AbortHandle::new_pair();
+        let (connections, refused) = (Mutex::default(), Mutex::default());
+        let shared = Arc::new(ListenerShared { network, service, stop, connections, refused });
         let (bound, guard) = watch::channel(());
-        let accepting = accept(Arc::clone(&shared), acceptor, guard);
+        let accepting = Abortable::new(accept(Arc::clone(&shared), acceptor, guard), stopped);
         drop(runtime::spawn(runtime::vital::task("the peer listener", accepting)));
         Ok(Listener { shared, local, bound })
     }
@@ -80,15 +77,12 @@ impl Listener {
 
     /// Stops accepting and ends every connection that was accepted.
     pub fn close(&self) {
-        self.shared.stop.cancel();
-        let (handshakes, open) = {
-            let mut connections = self.shared.connections.lock();
-            (
-                std::mem::take(&mut connections.handshakes),
-                connections.open.values().cloned().collect::<Vec<_>>(),
-            )
-        };
-        handshakes.values().for_each(|stop| stop.cancel());
+        self.shared.stop.abort();
+        let mut connections = self.shared.connections.lock();
+        let handshakes = std::mem::take(&mut connections.handshakes);
+        let open: Vec<_> = connections.open.values().cloned().collect();
+        drop(connections);
+        handshakes.values().for_each(AbortHandle::abort);
         open.iter().for_each(|replies| replies.close());
     }
 
@@ -109,29 +103,27 @@ impl Drop for Listener {
     }
 }
 
+/// Accepts connections until the future is dropped.
 async fn accept(shared: Arc<ListenerShared>, acceptor: Acceptor, bound: watch::Receiver<()>) {
     // Locals drop in reverse order, so the socket closes before `released` returns.
     let _bound = bound;
     let mut acceptor = acceptor;
-    while let Some(accepted) = shared.stop.run(acceptor.accept()).await {
-        match accepted {
+    loop {
+        match acceptor.accept().await {
             Ok(socket) => {
-                if let Some((number, stop)) = shared.admit() {
-                    let shared = Arc::clone(&shared);
-                    drop(runtime::spawn(async move {
-                        let received = stop.run(shake_hands(&shared, number, socket)).await;
-                        shared.connections.lock().handshakes.remove(&number);
-                        if received.is_none() {
-                            add(&shared.network.counters.silent, 1);
-                        }
-                    }));
-                }
+                let Some((number, stopped)) = shared.admit() else { continue };
+                let shared = Arc::clone(&shared);
+                drop(runtime::spawn(async move {
+                    let ended = Abortable::new(shake_hands(&shared, number, socket), stopped).await;
+                    shared.connections.lock().handshakes.remove(&number);
+                    if ended.is_err() {
+                        add(&shared.network.counters.silent, 1);
+                    }
+                }));
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
-                if shared.stop.run(runtime::sleep(ACCEPT_PAUSE)).await.is_none() {
-                    return;
-                }
+                runtime::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
@@ -139,23 +131,23 @@ async fn accept(shared: Arc<ListenerShared>, acceptor: Acceptor, bound: watch::R
 
 impl ListenerShared {
     /// Records a pending handshake. Returns `None` if the listener is full or closed.
-    fn admit(&self) -> Option<(u64, Arc<CancelToken>)> {
+    fn admit(&self) -> Option<(u64, AbortRegistration)> {
         let limits = &self.network.limits;
         let mut connections = self.connections.lock();
-        if connections.open.len() >= limits.accepted_max || self.stop.is_cancelled() {
+        if connections.open.len() >= limits.accepted_max || self.stop.is_aborted() {
             add(&self.network.counters.crowded_out, 1);
             return None;
         }
         if connections.handshakes.len() >= limits.handshakes_max
             && let Some((_, oldest)) = connections.handshakes.pop_first()
         {
-            oldest.cancel();
+            oldest.abort();
         }
         let number = connections.next;
         connections.next += 1;
-        let stop = Arc::new(CancelToken::default());
-        connections.handshakes.insert(number, Arc::clone(&stop));
-        Some((number, stop))
+        let (stop, stopped) = AbortHandle::new_pair();
+        connections.handshakes.insert(number, stop);
+        Some((number, stopped))
     }
 
     /// Registers a connection after its hello. Returns `None` if the listener is full or closed.
@@ -163,7 +155,7 @@ impl ListenerShared {
         let limits = &self.network.limits;
         let replies = Arc::new(ReplyQueue::new(limits.frame_bytes_max.of(hello.lane)));
         let mut connections = self.connections.lock();
-        if self.stop.is_cancelled() || connections.open.len() >= limits.accepted_max {
+        if self.stop.is_aborted() || connections.open.len() >= limits.accepted_max {
             return None;
         }
         connections.open.insert(number, Arc::clone(&replies));
@@ -219,10 +211,11 @@ async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, socket: RawSocke
         Ok(Ok(hello)) => shared.service.open(&hello).map(|opened| (hello, opened)),
     };
     match opened {
-        Ok((hello, opened)) => {
-            if let Some(registration) = shared.register(number, &hello) {
-                hand_over(network, hello, registration, opened, socket);
-            }
+        Ok((hello, AcceptedConnection { conversation, spawner })) => {
+            let Some(registration) = shared.register(number, &hello) else { return };
+            let network = Arc::clone(network);
+            let connection = InboundConnection::new(network, hello, registration, conversation);
+            hand_over(connection, socket, &spawner);
         }
         Err(reason) => {
             report_refusal(shared, &reason);
@@ -253,15 +246,7 @@ fn report_bad_hello(network: &NetworkShared, error: &FrameError) {
 }
 
 /// Moves a connection to the runtime that the service chose.
-fn hand_over(
-    network: &Arc<NetworkShared>,
-    hello: Hello,
-    registration: Registration,
-    opened: AcceptedConnection,
-    socket: Socket,
-) {
-    let AcceptedConnection { conversation, spawner } = opened;
-    let connection = InboundConnection::new(Arc::clone(network), hello, registration, conversation);
+fn hand_over(connection: InboundConnection, socket: Socket, spawner: &Spawner) {
     match transport::detach(socket) {
         Ok(detached) => spawner(Box::pin(async move {
             match transport::attach(detached) {

@@ -11,7 +11,6 @@
 //! A simulated build runs the same code over the sockets of `SimNetwork`.
 
 mod call;
-mod cancel;
 mod compat;
 mod counters;
 mod frame;

@@ -186,7 +186,7 @@ impl<'a> OutboundConnection<'a> {
         link.take_calls(|Call { kind, body, deadline, answer }| {
             let correlation = *next_correlation;
             *next_correlation += 1;
-            let end = outbox.push(FrameRole::Call, kind, correlation, body);
+            let end = outbox.push(Frame { role: FrameRole::Call, kind, correlation, body });
             *earliest = earlier(*earliest, Some(deadline));
             in_flight.insert(correlation, UnansweredCall { end, deadline, answer });
             loaded += 1;

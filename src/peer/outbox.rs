@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::AsyncWrite;
 
 use super::counters::{Counters, add};
-use super::frame::{FrameHeader, FrameRole, HEADER_BYTES, TRAILER_BYTES, body_checksum};
+use super::frame::{Frame, FrameHeader, HEADER_BYTES, TRAILER_BYTES, body_checksum};
 
 /// A body above this many bytes is not copied into the common buffer.
 const COPY_BYTES_MAX: usize = 8 << 10;
@@ -52,13 +52,7 @@ impl Outbox {
     /// # Panics
     ///
     /// If the body has 4 GiB or more, which every lane's limit excludes.
-    pub(super) fn push(
-        &mut self,
-        role: FrameRole,
-        kind: u16,
-        correlation: u64,
-        body: Bytes,
-    ) -> u64 {
+    pub(super) fn push(&mut self, Frame { role, kind, correlation, body }: Frame) -> u64 {
         let length = u32::try_from(body.len()).expect("a lane's bound is below 4 GiB");
         let bytes = HEADER_BYTES + body.len() + TRAILER_BYTES;
         let header = FrameHeader { role, kind, correlation, length }.encode();

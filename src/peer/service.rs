@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use super::frame::FrameRole;
+use super::frame::{Frame, FrameRole};
 use super::hello::{Hello, reason_bytes};
 
 /// Spawns a connection's I/O on a chosen runtime, such as a shard's.
@@ -76,8 +76,7 @@ impl ReplyTo {
 
     fn reply(&mut self, role: FrameRole, body: Bytes) {
         self.used = true;
-        let reply = QueuedReply { role, kind: self.kind, correlation: self.correlation, body };
-        self.replies.push(reply);
+        self.replies.push(Frame { role, kind: self.kind, correlation: self.correlation, body });
     }
 }
 
@@ -87,14 +86,6 @@ impl Drop for ReplyTo {
             self.reply(FrameRole::Lost, Bytes::from_static(b"the service dropped the call"));
         }
     }
-}
-
-/// An answer that waits to be written.
-pub(super) struct QueuedReply {
-    pub(super) role: FrameRole,
-    pub(super) kind: u16,
-    pub(super) correlation: u64,
-    pub(super) body: Bytes,
 }
 
 /// The answers that await a connection's writer. The limit on calls in flight bounds their number.
@@ -107,7 +98,7 @@ pub(super) struct ReplyQueue {
 
 #[derive(Default)]
 struct ReplyQueueState {
-    waiting: VecDeque<QueuedReply>,
+    waiting: VecDeque<Frame>,
     closed: bool,
 }
 
@@ -117,7 +108,7 @@ impl ReplyQueue {
         ReplyQueue { limit, state: Mutex::default(), waker: AtomicWaker::new() }
     }
 
-    fn push(&self, reply: QueuedReply) {
+    fn push(&self, reply: Frame) {
         let mut state = self.state.lock();
         if state.closed {
             return;
@@ -128,7 +119,7 @@ impl ReplyQueue {
     }
 
     /// Passes queued answers to `take`, oldest first, until it returns `false`.
-    pub(super) fn drain(&self, mut take: impl FnMut(QueuedReply) -> bool) {
+    pub(super) fn drain(&self, mut take: impl FnMut(Frame) -> bool) {
         let mut state = self.state.lock();
         while let Some(reply) = state.waiting.pop_front() {
             if !take(reply) {

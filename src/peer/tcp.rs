@@ -23,19 +23,14 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The options of this node's connections.
 #[derive(Clone)]
 pub(super) struct PeerTransport {
-    tcp_user_timeout: Duration,
-    keepalive_idle: Duration,
+    limits: PeerLimits,
     tls: Option<Arc<PortTls>>,
 }
 
 impl PeerTransport {
     /// Takes the options from the node's limits.
     pub(super) fn new(limits: &PeerLimits, tls: Option<Arc<PortTls>>) -> PeerTransport {
-        PeerTransport {
-            tcp_user_timeout: limits.tcp_user_timeout,
-            keepalive_idle: limits.keepalive_idle,
-            tls,
-        }
+        PeerTransport { limits: limits.clone(), tls }
     }
 
     pub(super) fn has_tls(&self) -> bool {
@@ -45,11 +40,10 @@ impl PeerTransport {
     fn configure(&self, stream: TcpStream) -> io::Result<RawSocket> {
         stream.set_nodelay(true)?;
         let socket = SockRef::from(&stream);
-        let keepalive =
-            TcpKeepalive::new().with_time(self.keepalive_idle).with_interval(KEEPALIVE_INTERVAL);
-        socket.set_tcp_keepalive(&keepalive)?;
+        let keepalive = TcpKeepalive::new().with_time(self.limits.keepalive_idle);
+        socket.set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE_INTERVAL))?;
         #[cfg(target_os = "linux")]
-        socket.set_tcp_user_timeout(Some(self.tcp_user_timeout))?;
+        socket.set_tcp_user_timeout(Some(self.limits.tcp_user_timeout))?;
         Ok(stream)
     }
 }

@@ -166,7 +166,7 @@ mod tests {
 
     use super::*;
     use crate::peer::counters::Counters;
-    use crate::peer::frame::FrameRole;
+    use crate::peer::frame::{Frame, FrameRole};
     use crate::peer::outbox::Outbox;
     use crate::tls::tests::current_port;
 
@@ -185,7 +185,8 @@ mod tests {
         let (mut near, far) = pair().await;
         let mut far = attach(detach(far).unwrap()).unwrap();
         let (mut outbox, counters) = (Outbox::default(), Counters::default());
-        let end = outbox.push(FrameRole::Call, 0, 1, vec![7; 1 << 20].into());
+        let body = vec![7; 1 << 20].into();
+        let end = outbox.push(Frame { role: FrameRole::Call, kind: 0, correlation: 1, body });
         let send = async move {
             poll_fn(|cx| outbox.poll_write(cx, &mut near, &counters)).await.unwrap();
         };
