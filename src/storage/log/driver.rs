@@ -52,18 +52,14 @@ pub(super) fn start(
     shards: BTreeMap<ShardId, ShardIndex>,
     queue: LogQueue,
 ) -> io::Result<(Arc<LogShared>, oneshot::Receiver<io::Result<()>>)> {
+    let cells = shards.into_iter().map(|(shard, index)| (shard, Arc::new(Mutex::new(index))));
+    let stats = LogStats { bytes: log.bytes(), frames: log.sequence(), ..LogStats::default() };
     let shared = Arc::new(LogShared {
         queue,
-        shards: Mutex::new(
-            shards.into_iter().map(|(shard, index)| (shard, Arc::new(Mutex::new(index)))).collect(),
-        ),
+        shards: Mutex::new(cells.collect()),
         files: log.files.clone(),
         spares: log.spares.clone(),
-        stats: Mutex::new(LogStats {
-            bytes: log.bytes(),
-            frames: log.sequence(),
-            ..LogStats::default()
-        }),
+        stats: Mutex::new(stats),
         #[cfg(not(feature = "sim"))]
         housekeeping: Housekeeping::default(),
     });
@@ -77,12 +73,10 @@ impl LogDriver {
     #[cfg(not(feature = "sim"))]
     fn spawn(self, ended: oneshot::Sender<io::Result<()>>) -> io::Result<()> {
         let shared = self.shared.clone();
-        let disk = self.log.disk.clone();
-        let dir = self.log.dir.clone();
         let housekeeper =
             std::thread::Builder::new().name("log-prepare".into()).spawn(move || {
                 while let Some((dead, prepare)) = shared.housekeeping.take() {
-                    shared.run_housekeeping(&*disk, &dir, &dead, prepare);
+                    shared.run_housekeeping(&dead, prepare);
                 }
             })?;
         let shared = self.shared.clone();
@@ -146,8 +140,8 @@ impl LogDriver {
         let started = runtime::now();
         #[cfg(feature = "sim")]
         {
-            runtime::sleep(self.log.disk.sync_delay()).await;
-            while self.log.disk.is_hung() {
+            runtime::sleep(self.log.spares.disk.sync_delay()).await;
+            while self.log.spares.disk.is_hung() {
                 runtime::sleep(std::time::Duration::from_millis(1)).await;
             }
         }

@@ -3,6 +3,8 @@
 //! The decoder checks the header's CRC before it trusts any field, and checks the length against
 //! the rest of the segment.
 
+use bytes::Buf;
+
 use crate::ledger::{LeaderId, LogIndex, NodeId, ShardId};
 
 use super::LogPosition;
@@ -15,9 +17,10 @@ const MAGIC: [u8; 4] = *b"HFWL";
 const FORMAT: u8 = 1;
 
 /// The type of a frame. The discriminant is its code on disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum FrameKind {
     /// The first frame of a segment; its payload is a `SegmentStart`.
+    #[default]
     Start = 1,
     /// One log entry.
     Entry = 2,
@@ -38,7 +41,7 @@ impl FrameKind {
 }
 
 /// A frame's header.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct LogFrameHeader {
     pub(super) kind: FrameKind,
     pub(super) shard: ShardId,
@@ -68,21 +71,6 @@ pub(super) fn frame_bytes(payload_bytes: usize) -> usize {
 }
 
 impl LogFrameHeader {
-    /// Returns the header of a frame that is about to be written with [`push_frame`].
-    pub(super) fn new(kind: FrameKind, shard: ShardId, position: LogPosition) -> LogFrameHeader {
-        LogFrameHeader {
-            kind,
-            shard,
-            payload_bytes: 0,
-            tag: 0,
-            sequence: 0,
-            synced_upto: 0,
-            segment: 0,
-            position,
-            payload_crc: 0,
-        }
-    }
-
     /// Returns the frame's size, padding included, in bytes.
     pub(super) fn frame_bytes(&self) -> u64 {
         frame_bytes(self.payload_bytes as usize) as u64
@@ -116,16 +104,12 @@ impl LogFrameHeader {
 
     /// Decodes the header at the start of `bytes`.
     pub(super) fn read(bytes: &[u8]) -> Result<LogFrameHeader, &'static str> {
-        let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else {
-            return Err("no room for a frame header");
-        };
+        let bytes = bytes.first_chunk::<HEADER_BYTES>().ok_or("no room for a frame header")?;
         if bytes[..4] != MAGIC {
             return Err("no frame begins here");
         }
-        let u32_at = |at: usize| {
-            u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
-        };
-        let u64_at = |at: usize| u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32;
+        let u32_at = |at: usize| (&bytes[at..]).get_u32_le();
+        let u64_at = |at: usize| (&bytes[at..]).get_u64_le();
         if crc32fast::hash(&bytes[..HEADER_BYTES - 4]) != u32_at(HEADER_BYTES - 4) {
             return Err("the frame header's checksum does not match");
         }
@@ -166,7 +150,7 @@ impl LogFrameHeader {
     }
 }
 
-/// Appends a frame to `buffer`.
+/// Appends a frame to `buffer`. Fills in the length and the CRC of the payload.
 ///
 /// # Panics
 ///
@@ -199,7 +183,10 @@ mod tests {
             sequence: 77,
             synced_upto: 70,
             segment: 5,
-            ..LogFrameHeader::new(FrameKind::Entry, ShardId(513), position)
+            kind: FrameKind::Entry,
+            shard: ShardId(513),
+            position,
+            ..LogFrameHeader::default()
         };
         let mut frame = Vec::new();
         push_frame(&mut frame, header, b"eighteen");

@@ -140,7 +140,7 @@ impl ShardLog {
 
     /// Returns the number of segments in the node's log, which all shards share.
     pub(crate) fn segments_of_node(&self) -> usize {
-        self.shared.files.count()
+        self.shared.files.lock().len()
     }
 
     /// Returns the latest vote, which may not yet be durable.
@@ -157,7 +157,7 @@ impl ShardLog {
     /// full; [`ShardLog::append_when_room`] waits instead. Any other kind if the log has failed or
     /// closed. After an error, nothing was appended and `done` is never called.
     pub fn append(&self, entries: Vec<LogEntry>, done: SyncCallback) -> io::Result<()> {
-        match self.try_append(entries, done) {
+        match self.try_submit(self.append_request(entries, done)?) {
             Ok(()) => Ok(()),
             Err(SubmitError::Rejected(error)) => Err(error),
             Err(SubmitError::Full(_)) => {
@@ -176,41 +176,50 @@ impl ShardLog {
         entries: Vec<LogEntry>,
         done: SyncCallback,
     ) -> io::Result<()> {
-        let (mut entries, mut done) = (entries, done);
-        loop {
-            let room = self.shared.queue.room.notified();
-            match self.try_append(entries, done) {
-                Ok(()) => return Ok(()),
-                Err(SubmitError::Rejected(error)) => return Err(error),
-                Err(SubmitError::Full(request)) => {
-                    let LogRecord::Entries(again) = request.record else {
-                        unreachable!("the queue returns the submitted request")
-                    };
-                    (entries, done) = (again, request.done);
-                }
-            }
-            room.await;
-        }
+        self.submit(self.append_request(entries, done)?).await
     }
 
-    fn try_append(&self, entries: Vec<LogEntry>, done: SyncCallback) -> Result<(), SubmitError> {
+    /// Checks the sizes of the entries and builds their request.
+    fn append_request(&self, entries: Vec<LogEntry>, done: SyncCallback) -> io::Result<LogRequest> {
         let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
         if let Some(long) = entries.iter().find(|e| e.payload.len() > self.payload_bytes_max) {
             let (has, max) = (long.payload.len(), self.payload_bytes_max);
-            return Err(SubmitError::Rejected(invalid(format!(
-                "an entry of {has} bytes; {max} at most"
-            ))));
+            return Err(invalid(format!("an entry of {has} bytes; {max} at most")));
         }
+        Ok(LogRequest { shard: self.shard, record: LogRecord::Entries(entries), done, bytes })
+    }
+
+    /// Checks a request, queues it and updates the index, all under the index's lock.
+    fn try_submit(&self, request: LogRequest) -> Result<(), SubmitError> {
         let mut index = self.index.lock();
-        index.check_append(&entries).map_err(SubmitError::Rejected)?;
-        let kept = entries.clone();
-        let record = LogRecord::Entries(entries);
-        let request = LogRequest { shard: self.shard, record, done, bytes };
+        let checked = match &request.record {
+            LogRecord::Entries(entries) => index.check_append(entries),
+            LogRecord::TruncateAfter(last) => index.check_truncate(first_removed(*last)),
+            LogRecord::Vote(_) | LogRecord::Purge(_) => Ok(()),
+        };
+        checked.map_err(SubmitError::Rejected)?;
+        let record = request.record.clone();
         let ticket = self.shared.queue.submit(request)?;
-        for entry in kept {
-            index.push(entry, ticket, None);
+        match record {
+            LogRecord::Entries(kept) => kept.into_iter().for_each(|e| index.push(e, ticket, None)),
+            LogRecord::Vote(vote) => index.save_vote(vote),
+            LogRecord::TruncateAfter(last) => index.truncate(first_removed(last)),
+            LogRecord::Purge(upto) => index.purge(upto),
         }
         Ok(())
+    }
+
+    /// Submits a request as soon as the queue has room.
+    async fn submit(&self, mut request: LogRequest) -> io::Result<()> {
+        loop {
+            let room = self.shared.queue.room.notified();
+            match self.try_submit(request) {
+                Ok(()) => return Ok(()),
+                Err(SubmitError::Rejected(error)) => return Err(error),
+                Err(SubmitError::Full(again)) => request = again,
+            }
+            room.await;
+        }
     }
 
     /// Saves the vote and waits until it is durable.
@@ -223,12 +232,7 @@ impl ShardLog {
         if vote.len() > VOTE_BYTES_MAX {
             return Err(invalid(format!("a vote of {} bytes", vote.len())));
         }
-        self.submit_and_sync(
-            LogRecord::Vote(vote.clone()),
-            |_| Ok(()),
-            |index| index.save_vote(vote),
-        )
-        .await
+        self.submit_and_sync(LogRecord::Vote(vote)).await
     }
 
     /// Drops the entries after `last`, or all for `None`, and waits until that is durable. Readers
@@ -239,13 +243,7 @@ impl ShardLog {
     /// `InvalidInput` if `last` is below the purge mark. Any other kind if the log has failed or
     /// closed.
     pub async fn truncate_after(&self, last: Option<LogIndex>) -> io::Result<()> {
-        let from = first_removed(last);
-        self.submit_and_sync(
-            LogRecord::TruncateAfter(last),
-            |index| index.check_truncate(from),
-            |index| index.truncate(from),
-        )
-        .await
+        self.submit_and_sync(LogRecord::TruncateAfter(last)).await
     }
 
     /// Drops the entries up to and including `upto`, and waits until that is durable. Readers see
@@ -258,39 +256,18 @@ impl ShardLog {
         if upto.index.0 == u64::MAX {
             return Err(invalid("cannot purge up to the maximum index".into()));
         }
-        self.submit_and_sync(LogRecord::Purge(upto), |_| Ok(()), |index| index.purge(upto)).await
+        self.submit_and_sync(LogRecord::Purge(upto)).await
     }
 
-    /// Submits a record and updates the index under one lock, then waits for the sync.
-    async fn submit_and_sync(
-        &self,
-        record: LogRecord,
-        check: impl Fn(&ShardIndex) -> io::Result<()>,
-        change: impl FnOnce(&mut ShardIndex),
-    ) -> io::Result<()> {
+    /// Submits a record and waits for its sync.
+    async fn submit_and_sync(&self, record: LogRecord) -> io::Result<()> {
         let is_vote = matches!(record, LogRecord::Vote(_));
         let (sender, synced) = oneshot::channel();
         let done: SyncCallback = Box::new(move |outcome| {
             // The record takes effect even if the caller was dropped.
             let _ = sender.send(outcome);
         });
-        let mut request = LogRequest { shard: self.shard, record, done, bytes: VOTE_BYTES_MAX };
-        loop {
-            let room = self.shared.queue.room.notified();
-            {
-                let mut index = self.index.lock();
-                check(&index)?;
-                match self.shared.queue.submit(request) {
-                    Ok(_) => {
-                        change(&mut index);
-                        break;
-                    }
-                    Err(SubmitError::Rejected(error)) => return Err(error),
-                    Err(SubmitError::Full(again)) => request = again,
-                }
-            }
-            room.await;
-        }
+        self.submit(LogRequest { shard: self.shard, record, done, bytes: VOTE_BYTES_MAX }).await?;
         if is_vote && planted(Fault::VoteNotSynced) {
             return Ok(());
         }

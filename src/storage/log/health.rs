@@ -58,6 +58,7 @@ impl LogShared {
     pub(super) fn health(&self) -> LogHealth {
         let (oldest, queued, failed) = self.queue.status();
         let stats = self.stats.lock();
+        let segments = self.files.lock().len();
         LogHealth {
             oldest_unsynced: oldest
                 .map(|since| runtime::now() - stats.resumed_at.map_or(since, |at| at.max(since))),
@@ -65,7 +66,7 @@ impl LogShared {
             failed,
             waits_for_room: stats.full_since.map(|since| runtime::now() - since),
             housekeeping: self.spares.error().or_else(|| stats.removal_error.clone()),
-            segments: self.files.count(),
+            segments,
             spares: self.spares.count(),
             prepared_in_place: self.spares.in_place(),
             bytes: stats.bytes,

@@ -2,7 +2,7 @@
 //!
 //! A real build does this on a thread of its own. The simulator does it inline.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 #[cfg(not(feature = "sim"))]
@@ -11,7 +11,6 @@ use parking_lot::{Condvar, Mutex};
 use super::Log;
 use super::driver::{LogDriver, LogShared};
 use crate::runtime;
-use crate::storage::Disk;
 
 /// The delay before a failed segment preparation is retried.
 const PREPARE_BACKOFF: Duration = Duration::from_secs(1);
@@ -35,20 +34,14 @@ impl LogDriver {
         #[cfg(not(feature = "sim"))]
         self.shared.housekeeping.submit(dead, prepare);
         #[cfg(feature = "sim")]
-        self.shared.run_housekeeping(&*self.log.disk, &self.log.dir, &dead, prepare);
+        self.shared.run_housekeeping(&dead, prepare);
     }
 }
 
 impl LogShared {
     /// Removes dead segments first, since that may free the space for the next one.
-    pub(super) fn run_housekeeping(
-        &self,
-        disk: &dyn Disk,
-        dir: &Path,
-        dead: &[PathBuf],
-        prepare: bool,
-    ) {
-        if let Err(error) = Log::remove(disk, dir, dead) {
+    pub(super) fn run_housekeeping(&self, dead: &[PathBuf], prepare: bool) {
+        if let Err(error) = Log::remove(&*self.spares.disk, &self.spares.dir, dead) {
             tracing::warn!(%error, "a dead segment of the log could not be removed");
             self.stats.lock().removal_error = Some(error.to_string());
         }

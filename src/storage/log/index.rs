@@ -88,10 +88,8 @@ impl ShardIndex {
 
     /// Returns vote, purge mark and last position.
     pub fn state(&self) -> ShardLogState {
-        let last = self
-            .slots
-            .back()
-            .map(|slot| LogPosition { leader: slot.leader, index: LogIndex(self.next() - 1) });
+        let leader = self.slots.back().map(|slot| slot.leader);
+        let last = leader.map(|leader| LogPosition { leader, index: LogIndex(self.next() - 1) });
         ShardLogState { vote: self.vote.clone(), purged: self.purged, last: last.or(self.purged) }
     }
 
@@ -134,12 +132,8 @@ impl ShardIndex {
             self.tail_from = self.live_from;
         }
         self.tail_bytes += entry.payload.len();
-        self.slots.push_back(IndexEntry {
-            leader: entry.position.leader,
-            ticket,
-            location,
-            payload: Some(entry.payload),
-        });
+        let (leader, payload) = (entry.position.leader, Some(entry.payload));
+        self.slots.push_back(IndexEntry { leader, ticket, location, payload });
         self.evict();
     }
 
@@ -237,7 +231,7 @@ impl ShardIndex {
             let (length, source) = match (&slot.payload, slot.location) {
                 (Some(payload), _) => (payload.len(), PayloadSource::Memory(payload.clone())),
                 (None, Some(location)) => {
-                    let Some(file) = files.find(location.segment) else {
+                    let Some(file) = files.lock().get(&location.segment).cloned() else {
                         return Err(io::Error::other(format!("entry {index} lost its segment")));
                     };
                     (location.payload_bytes as usize, PayloadSource::File(file, location))
@@ -258,19 +252,15 @@ impl ShardIndex {
 impl ReadPlan {
     /// Reads the entries, verifying each frame that comes from a file.
     pub(super) fn execute(self) -> io::Result<Vec<LogEntry>> {
-        let shard = self.shard;
-        self.wanted
-            .into_iter()
-            .map(|(position, source)| {
-                let payload = match source {
-                    PayloadSource::Memory(payload) => payload,
-                    PayloadSource::File(file, location) => {
-                        read_entry(&*file, shard, position, location)?
-                    }
-                };
-                Ok(LogEntry { position, payload })
-            })
-            .collect()
+        let mut entries = Vec::with_capacity(self.wanted.len());
+        for (position, source) in self.wanted {
+            let payload = match source {
+                PayloadSource::Memory(payload) => payload,
+                PayloadSource::File(file, at) => read_entry(&*file, self.shard, position, at)?,
+            };
+            entries.push(LogEntry { position, payload });
+        }
+        Ok(entries)
     }
 }
 
@@ -283,10 +273,8 @@ fn read_entry(
     let mut frame = vec![0; frame_bytes(location.payload_bytes as usize)];
     file.read_exact_at(location.offset, &mut frame)?;
     let bad = |what: &str| {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("segment {} at byte {}: {what}", location.segment, location.offset),
-        )
+        let message = format!("segment {} at byte {}: {what}", location.segment, location.offset);
+        io::Error::new(io::ErrorKind::InvalidData, message)
     };
     let (header, payload) = LogFrameHeader::read_frame(&frame).map_err(bad)?;
     let same =

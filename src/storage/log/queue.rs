@@ -80,10 +80,8 @@ impl LogQueue {
             return Err(SubmitError::Rejected(log_failed(why)));
         }
         if state.closed {
-            return Err(SubmitError::Rejected(io::Error::new(
-                io::ErrorKind::BrokenPipe,
-                "the log was closed",
-            )));
+            let closed = io::Error::new(io::ErrorKind::BrokenPipe, "the log was closed");
+            return Err(SubmitError::Rejected(closed));
         }
         if state.requests >= self.requests_max || state.bytes >= self.bytes_max {
             return Err(SubmitError::Full(request));

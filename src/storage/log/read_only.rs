@@ -23,15 +23,6 @@ pub struct ReadOnlyLog {
     torn_bytes: u64,
 }
 
-/// Options that cache no payloads. The queue is unused.
-const READ_ONLY_OPTIONS: LogOptions = LogOptions {
-    segment_bytes: 64 << 20,
-    payload_bytes_max: 16 << 20,
-    tail_bytes_max: 0,
-    queue_bytes_max: 1,
-    queue_requests_max: 1,
-};
-
 impl ReadOnlyLog {
     /// Reads the log in `dir`, which must be the one with this uuid.
     ///
@@ -40,7 +31,7 @@ impl ReadOnlyLog {
     /// [`LogError::Lost`], [`LogError::Foreign`], [`LogError::Damaged`] as an open would, and
     /// [`LogError::Io`].
     pub fn open(disk: &dyn Disk, dir: &Path, uuid: [u8; 16]) -> Result<ReadOnlyLog, LogError> {
-        ReadOnlyLog::of(dir, scan(disk, dir, uuid, &READ_ONLY_OPTIONS, OnDamage::Refuse)?)
+        Self::scan(disk, dir, uuid, OnDamage::Refuse)
     }
 
     /// Reads the intact prefix of a log, even if synced frames are missing after it. Only for
@@ -54,10 +45,12 @@ impl ReadOnlyLog {
         dir: &Path,
         uuid: [u8; 16],
     ) -> Result<ReadOnlyLog, LogError> {
-        ReadOnlyLog::of(dir, scan(disk, dir, uuid, &READ_ONLY_OPTIONS, OnDamage::KeepPrefix)?)
+        Self::scan(disk, dir, uuid, OnDamage::KeepPrefix)
     }
 
-    fn of(dir: &Path, scanned: ScannedLog) -> Result<ReadOnlyLog, LogError> {
+    fn scan(disk: &dyn Disk, dir: &Path, uuid: [u8; 16], mode: OnDamage) -> Result<Self, LogError> {
+        let without_cache = LogOptions { tail_bytes_max: 0, ..LogOptions::default() };
+        let scanned = scan(disk, dir, uuid, &without_cache, mode)?;
         let files = scanned.files();
         let torn_bytes = torn(&scanned).map_err(|error| LogError::io(dir, error))?;
         Ok(ReadOnlyLog { scanned, files, torn_bytes })

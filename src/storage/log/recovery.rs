@@ -33,6 +33,11 @@ pub(super) struct Segment {
 }
 
 impl Segment {
+    /// Records that the segment holds an entry of `shard`.
+    pub(super) fn note_entry(&mut self, shard: ShardId, index: u64) {
+        self.last_index.entry(shard).and_modify(|last| *last = index.max(*last)).or_insert(index);
+    }
+
     /// Forgets a shard's truncated entries, so that they do not keep the segment alive.
     pub(super) fn truncate(&mut self, shard: ShardId, first_removed: u64) {
         let Some(last) = first_removed.checked_sub(1) else {
@@ -68,11 +73,8 @@ pub(super) struct ScannedLog {
 
 impl ScannedLog {
     pub(super) fn files(&self) -> SegmentFiles {
-        let files = SegmentFiles::default();
-        for (number, segment) in &self.segments {
-            files.insert(*number, segment.file.clone());
-        }
-        files
+        let files = self.segments.iter().map(|(number, segment)| (*number, segment.file.clone()));
+        SegmentFiles::new(files.collect_tree())
     }
 }
 
@@ -81,14 +83,9 @@ struct LogScanner<'a> {
     dir: &'a Path,
     uuid: [u8; 16],
     options: &'a LogOptions,
-    on_damage: OnDamage,
-    sequence: u64,
     /// The highest frame number that any mark records as synced.
     known_synced: u64,
-    mark: SyncedMark,
-    unsynced_from: Option<(u64, u64)>,
-    segments: BTreeMap<u64, Segment>,
-    shards: BTreeMap<ShardId, ShardIndex>,
+    log: ScannedLog,
 }
 
 /// The end of the intact frames, and the reason that the scan stopped.
@@ -126,46 +123,27 @@ pub(super) fn scan(
         }
         outcome => outcome?,
     };
-    let mut scan = LogScanner {
-        disk,
-        dir,
-        uuid,
-        options,
-        on_damage,
-        sequence: 0,
-        known_synced: if planted(Fault::TailLost) { 0 } else { mark.sequence },
-        mark,
-        unsynced_from: None,
+    let dead = leftovers.iter().map(|number| segment_path(dir, *number));
+    let temporary = names.iter().filter(|name| name.ends_with(".tmp")).map(|name| dir.join(name));
+    let log = ScannedLog {
         segments: BTreeMap::new(),
+        append_at: 0,
+        sequence: 0,
         shards: BTreeMap::new(),
-    };
-    let (append_at, trailing) = scan.follow(run)?;
-    let mut leftovers: Vec<PathBuf> =
-        leftovers.iter().map(|number| segment_path(dir, *number)).collect();
-    leftovers.extend(names.iter().filter(|name| name.ends_with(".tmp")).map(|name| dir.join(name)));
-    let mut spares = BTreeMap::new();
-    let mut unusable = Vec::new();
-    for (number, file, bytes) in trailing {
-        // A spare after a removed segment would look like the start of a new run.
-        if bytes == options.segment_bytes && unusable.is_empty() {
-            spares.insert(number, file);
-        } else {
-            unusable.push(segment_path(dir, number));
-        }
-    }
-    unusable.reverse();
-    Ok(ScannedLog {
-        segments: scan.segments,
-        append_at,
-        sequence: scan.sequence,
-        shards: scan.shards,
         synced_file,
         mark,
-        unsynced_from: scan.unsynced_from,
-        spares,
-        leftovers,
-        unusable,
-    })
+        unsynced_from: None,
+        spares: BTreeMap::new(),
+        leftovers: dead.chain(temporary).collect(),
+        unusable: Vec::new(),
+    };
+    let known_synced = if planted(Fault::TailLost) { 0 } else { mark.sequence };
+    let mut scan = LogScanner { disk, dir, uuid, options, known_synced, log };
+    let stop = scan.follow(run)?;
+    if on_damage == OnDamage::Refuse {
+        scan.check_complete(&stop)?;
+    }
+    Ok(ScannedLog { append_at: stop.offset, ..scan.log })
 }
 
 /// Splits sorted segment numbers at the last gap. Segments before the gap remain when a power cut
@@ -194,15 +172,11 @@ pub(super) fn read_whole(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The number, file and size of a segment after the last one in use.
-type TrailingSegment = (u64, Arc<dyn DiskFile>, u64);
-
 impl LogScanner<'_> {
-    /// Replays all intact frames and checks the rest. Returns the append offset and the trailing
-    /// segments.
-    fn follow(&mut self, run: &[u64]) -> Result<(u64, Vec<TrailingSegment>), LogError> {
+    /// Replays all intact frames and returns their end. Sorts the segments after that end into
+    /// spare and unusable ones.
+    fn follow(&mut self, run: &[u64]) -> Result<ScanEnd, LogError> {
         let mut stop: Option<ScanEnd> = None;
-        let mut trailing = Vec::new();
         for (place, number) in run.iter().copied().enumerate() {
             let path = segment_path(self.dir, number);
             let io_error = |error| LogError::io(&path, error);
@@ -210,21 +184,22 @@ impl LogScanner<'_> {
             let bytes = read_whole(&*file).map_err(io_error)?;
             let begun = self.segment_begins(number, &bytes, place == 0)?;
             // A segment that continues the sequence proves that the one before it was finished.
-            if begun && trailing.is_empty() {
+            if begun && self.log.spares.is_empty() && self.log.unusable.is_empty() {
                 let segment =
                     Segment { file, bytes: bytes.len() as u64, last_index: BTreeMap::new() };
-                self.segments.insert(number, segment);
+                self.log.segments.insert(number, segment);
                 stop = Some(self.read_segment(number, &bytes)?);
+                continue;
+            }
+            self.scan_for_sync_marks(&bytes, 0);
+            // A spare after a removed segment would look like the start of a new run.
+            if bytes.len() as u64 == self.options.segment_bytes && self.log.unusable.is_empty() {
+                self.log.spares.insert(number, file);
             } else {
-                self.scan_for_sync_marks(&bytes, 0);
-                trailing.push((number, file, bytes.len() as u64));
+                self.log.unusable.insert(0, path);
             }
         }
-        let stop = stop.expect("the first segment of the run has begun, or was refused");
-        if self.on_damage == OnDamage::Refuse {
-            self.check_complete(&stop)?;
-        }
-        Ok((stop.offset, trailing))
+        Ok(stop.expect("the first segment of the run has begun, or was refused"))
     }
 
     /// Returns whether segment `number` starts with the next frame of the sequence.
@@ -252,7 +227,7 @@ impl LogScanner<'_> {
 
     /// Returns whether `sequence` is the next frame number and can have a successor.
     fn is_next(&self, sequence: u64) -> bool {
-        sequence < u64::MAX && self.sequence.checked_add(1) == Some(sequence)
+        sequence < u64::MAX && self.log.sequence.checked_add(1) == Some(sequence)
     }
 
     /// Replays the intact frames of a segment and returns their end.
@@ -264,7 +239,7 @@ impl LogScanner<'_> {
                 Ok(frame) => frame,
                 Err(why) => break why,
             };
-            let due = (at == 0 && self.segments.len() == 1) || self.is_next(header.sequence);
+            let due = (at == 0 && self.log.segments.len() == 1) || self.is_next(header.sequence);
             if header.tag != tag || header.segment != number || !due {
                 break "a frame of another log, segment or place in the sequence";
             }
@@ -274,10 +249,10 @@ impl LogScanner<'_> {
             let offset = at as u64;
             self.replay(&header, payload, number, offset)
                 .map_err(|what| LogError::damaged(&segment_path(self.dir, number), offset, what))?;
-            self.sequence = header.sequence;
+            self.log.sequence = header.sequence;
             self.learn_synced(&header);
-            if header.sequence > self.mark.sequence && self.unsynced_from.is_none() {
-                self.unsynced_from = Some((number, offset));
+            if header.sequence > self.log.mark.sequence && self.log.unsynced_from.is_none() {
+                self.log.unsynced_from = Some((number, offset));
             }
             at += usize::try_from(header.frame_bytes()).expect("the frame lies in memory");
         };
@@ -299,19 +274,14 @@ impl LogScanner<'_> {
             if header.sequence == u64::MAX || !start.shards.iter().all(ShardMark::is_consistent) {
                 return Err("an inconsistent start frame");
             }
-            if self.segments.len() == 1 {
-                self.shards = start
-                    .shards
-                    .iter()
-                    .map(|mark| (mark.shard, ShardIndex::new(mark, tail_bytes_max)))
-                    .collect_tree();
+            if self.log.segments.len() == 1 {
+                let index = |mark: &ShardMark| (mark.shard, ShardIndex::new(mark, tail_bytes_max));
+                self.log.shards = start.shards.iter().map(index).collect_tree();
             }
             return Ok(());
         }
-        let index = self
-            .shards
-            .entry(header.shard)
-            .or_insert_with(|| ShardIndex::new(&ShardMark::new(header.shard), tail_bytes_max));
+        let empty = || ShardIndex::new(&ShardMark::new(header.shard), tail_bytes_max);
+        let index = self.log.shards.entry(header.shard).or_insert_with(empty);
         match header.kind {
             FrameKind::Start => {}
             FrameKind::Entry => {
@@ -323,15 +293,14 @@ impl LogScanner<'_> {
                 let location =
                     FrameLocation { segment: number, offset, payload_bytes: header.payload_bytes };
                 index.push(LogEntry { position: header.position, payload }, 0, Some(location));
-                let segment = self.segments.get_mut(&number).expect("it was just begun");
-                let last_index = segment.last_index.entry(header.shard).or_insert(at);
-                *last_index = at.max(*last_index);
+                let segment = self.log.segments.get_mut(&number).expect("it was just begun");
+                segment.note_entry(header.shard, at);
             }
             FrameKind::Vote => index.save_vote(Bytes::copy_from_slice(payload)),
             FrameKind::Truncate => {
                 let first_removed = header.position.index.0;
                 index.truncate(first_removed);
-                for segment in self.segments.values_mut() {
+                for segment in self.log.segments.values_mut() {
                     segment.truncate(header.shard, first_removed);
                 }
             }
@@ -366,18 +335,16 @@ impl LogScanner<'_> {
     /// Fails if a synced frame or a live entry is missing. A torn tail passes.
     fn check_complete(&self, stop: &ScanEnd) -> Result<(), LogError> {
         let path = segment_path(self.dir, stop.segment);
-        if self.sequence < self.known_synced {
-            let missing = self.known_synced - self.sequence;
+        if self.log.sequence < self.known_synced {
+            let missing = self.known_synced - self.log.sequence;
             let what = format!("{}; {missing} frames from here on were synced", stop.why);
             return Err(LogError::Damaged { file: path, offset: stop.offset, what });
         }
-        let absent = self.shards.iter().find(|(_, index)| index.absent() > 0);
+        let absent = self.log.shards.iter().find(|(_, index)| index.absent() > 0);
         if let Some((shard, index)) = absent {
-            let oldest = *self.segments.keys().next().expect("one has begun");
-            let what = format!(
-                "{} entries of shard {shard} are missing with this segment",
-                index.absent()
-            );
+            let oldest = *self.log.segments.keys().next().expect("one has begun");
+            let missing = index.absent();
+            let what = format!("{missing} entries of shard {shard} are missing with this segment");
             let file = segment_path(self.dir, oldest.saturating_sub(1));
             return Err(LogError::Damaged { file, offset: 0, what });
         }

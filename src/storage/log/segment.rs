@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::LogPosition;
@@ -123,9 +123,10 @@ pub(super) fn prepare(
 /// The pool of prepared segments.
 #[derive(Debug)]
 pub(super) struct Spares {
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
-    segment_bytes: u64,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
+    /// The size of a new segment, in bytes.
+    pub(super) segment_bytes: u64,
     state: Mutex<SparesState>,
     settled: Condvar,
     /// The number of segments that were prepared inline by an append.
@@ -149,14 +150,8 @@ impl Spares {
         taken: u64,
         ready: BTreeMap<u64, Arc<dyn DiskFile>>,
     ) -> Spares {
-        Spares {
-            disk,
-            dir,
-            segment_bytes,
-            state: Mutex::new(SparesState { ready, preparing: None, taken, error: None }),
-            settled: Condvar::new(),
-            in_place: AtomicU64::new(0),
-        }
+        let state = Mutex::new(SparesState { ready, preparing: None, taken, error: None });
+        Spares { disk, dir, segment_bytes, state, settled: Condvar::new(), in_place: 0.into() }
     }
 
     /// Takes segment `number` into use. Waits for a preparation in progress, or prepares it inline.
@@ -177,15 +172,12 @@ impl Spares {
     /// Prepares the next segment unless it is ready. [`Spares::error`] reports a failure, and the
     /// next call retries with an empty file.
     pub(super) fn prepare_next(&self) {
-        let mut state = self.state.lock();
+        let state = self.state.lock();
         let number = state.taken + 1;
-        if state.preparing.is_some() || state.ready.contains_key(&number) {
-            return;
+        if state.preparing.is_none() && !state.ready.contains_key(&number) {
+            // `prepare_spare` records the error.
+            let _ = self.prepare_spare(state, number);
         }
-        state.preparing = Some(number);
-        drop(state);
-        // `prepare_marked` records the error.
-        let _ = self.prepare_marked(number);
     }
 
     /// Ensures that the next `count` segments are ready. Safe to retry, because it touches no
@@ -197,19 +189,18 @@ impl Spares {
                 self.settled.wait(&mut state);
             }
             let number = state.taken + ahead;
-            if state.ready.contains_key(&number) {
-                continue;
+            if !state.ready.contains_key(&number) {
+                self.prepare_spare(state, number)?;
+                self.in_place.fetch_add(1, Ordering::Relaxed);
             }
-            state.preparing = Some(number);
-            drop(state);
-            self.prepare_marked(number)?;
-            self.in_place.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Prepares the segment that the caller has claimed in `preparing`.
-    fn prepare_marked(&self, number: u64) -> io::Result<()> {
+    /// Claims segment `number` in `preparing`, and prepares it without the lock.
+    fn prepare_spare(&self, mut state: MutexGuard<'_, SparesState>, number: u64) -> io::Result<()> {
+        state.preparing = Some(number);
+        drop(state);
         let made = prepare(&*self.disk, &self.dir, number, self.segment_bytes, &[]);
         let mut state = self.state.lock();
         state.preparing = None;
@@ -218,11 +209,6 @@ impl Spares {
         drop(state);
         self.settled.notify_all();
         outcome
-    }
-
-    /// Returns the size of a new segment, in bytes.
-    pub(super) fn segment_bytes(&self) -> u64 {
-        self.segment_bytes
     }
 
     /// Returns whether the next segment is ready.
@@ -248,26 +234,7 @@ impl Spares {
 }
 
 /// The open segment files, for readers. A handle stays readable after its segment is removed.
-#[derive(Debug, Default)]
-pub(super) struct SegmentFiles(Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>);
-
-impl SegmentFiles {
-    pub(super) fn insert(&self, number: u64, file: Arc<dyn DiskFile>) {
-        self.0.lock().insert(number, file);
-    }
-
-    pub(super) fn remove(&self, number: u64) {
-        self.0.lock().remove(&number);
-    }
-
-    pub(super) fn find(&self, number: u64) -> Option<Arc<dyn DiskFile>> {
-        self.0.lock().get(&number).cloned()
-    }
-
-    pub(super) fn count(&self) -> usize {
-        self.0.lock().len()
-    }
-}
+pub(super) type SegmentFiles = Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>;
 
 /// Reads a range of a file in chunks, and passes each to `visit` with its offset.
 pub(super) fn for_each_chunk(

@@ -62,8 +62,6 @@ pub(super) fn first_removed(after: Option<LogIndex>) -> u64 {
 /// A node's log, open for appending. It has one owner and uses no threads or clocks.
 #[derive(Debug)]
 pub struct Log {
-    pub(super) disk: Arc<dyn Disk>,
-    pub(super) dir: PathBuf,
     uuid: [u8; 16],
     pub(super) spares: Arc<Spares>,
     pub(super) files: Arc<SegmentFiles>,
@@ -145,8 +143,6 @@ impl Log {
         let spares =
             Spares::new(disk.clone(), dir.into(), options.segment_bytes, active, scanned.spares);
         let log = Log {
-            disk: disk.clone(),
-            dir: dir.into(),
             uuid,
             spares: Arc::new(spares),
             files: Arc::new(files),
@@ -180,38 +176,34 @@ impl Log {
         record: &LogRecord,
     ) -> io::Result<Vec<FrameLocation>> {
         self.or_poison(|log| {
+            let header =
+                |kind, position| LogFrameHeader { kind, shard, position, ..Default::default() };
             let mut locations = Vec::new();
             match record {
                 LogRecord::Entries(entries) => {
-                    for entry in entries {
-                        let index = entry.position.index.0;
-                        let header = LogFrameHeader::new(FrameKind::Entry, shard, entry.position);
-                        locations.push(log.push(header, &entry.payload)?);
-                        log.mark(shard).append(index);
+                    for LogEntry { position, payload } in entries {
+                        locations.push(log.push(header(FrameKind::Entry, *position), payload)?);
+                        log.mark(shard).append(position.index.0);
                         let active = log.segments.get_mut(&log.active).expect("it is in use");
-                        let last_index = active.last_index.entry(shard).or_insert(index);
-                        *last_index = index.max(*last_index);
+                        active.note_entry(shard, position.index.0);
                     }
                 }
                 LogRecord::Vote(vote) => {
-                    log.push(
-                        LogFrameHeader::new(FrameKind::Vote, shard, LogPosition::default()),
-                        vote,
-                    )?;
+                    log.push(header(FrameKind::Vote, LogPosition::default()), vote)?;
                     log.mark(shard).vote = Some(vote.clone());
                 }
                 LogRecord::TruncateAfter(after) => {
                     let first_removed = first_removed(*after);
                     let position =
                         LogPosition { index: LogIndex(first_removed), ..LogPosition::default() };
-                    log.push(LogFrameHeader::new(FrameKind::Truncate, shard, position), &[])?;
+                    log.push(header(FrameKind::Truncate, position), &[])?;
                     log.mark(shard).truncate(first_removed);
                     for segment in log.segments.values_mut() {
                         segment.truncate(shard, first_removed);
                     }
                 }
                 LogRecord::Purge(upto) => {
-                    log.push(LogFrameHeader::new(FrameKind::Purge, shard, *upto), &[])?;
+                    log.push(header(FrameKind::Purge, *upto), &[])?;
                     log.mark(shard).purge(*upto);
                 }
             }
@@ -245,7 +237,7 @@ impl Log {
         if self.fits(record) {
             return Ok(0);
         }
-        let size = self.spares.segment_bytes();
+        let size = self.spares.segment_bytes;
         let start = codec::encode(&self.start_of(size)).map_err(io::Error::other)?;
         let start = frame_bytes(start.len()) as u64;
         let (mut needed, mut left) = (0, self.left());
@@ -261,11 +253,8 @@ impl Log {
 
     /// Builds the start record for a new segment of this size.
     fn start_of(&self, segment_bytes: u64) -> SegmentStart {
-        SegmentStart {
-            uuid: self.uuid,
-            segment_bytes,
-            shards: self.shards.values().cloned().collect(),
-        }
+        let shards = self.shards.values().cloned().collect();
+        SegmentStart { uuid: self.uuid, segment_bytes, shards }
     }
 
     /// Writes the encoded frames without syncing.
@@ -335,8 +324,8 @@ impl Log {
                 break;
             }
             self.segments.remove(&number);
-            self.files.remove(number);
-            dead.push(segment_path(&self.dir, number));
+            self.files.lock().remove(&number);
+            dead.push(segment_path(&self.spares.dir, number));
         }
         dead
     }
@@ -432,12 +421,11 @@ impl Log {
         let begin = self.sequence + 1;
         push_start(&mut self.pending, &start, number, begin, self.synced.sequence)?;
         if self.pending.len() as u64 + bytes > size {
-            return Err(invalid(format!(
-                "a frame of {bytes} bytes does not fit into a segment of {size}"
-            )));
+            let message = format!("a frame of {bytes} bytes does not fit into a segment of {size}");
+            return Err(invalid(message));
         }
         self.sequence = begin;
-        self.files.insert(number, file.clone());
+        self.files.lock().insert(number, file.clone());
         self.segments.insert(number, Segment { file, bytes: size, last_index: BTreeMap::new() });
         self.active = number;
         self.append_at = 0;
@@ -477,7 +465,8 @@ fn push_start(
         sequence,
         synced_upto,
         segment: number,
-        ..LogFrameHeader::new(FrameKind::Start, ShardId(0), LogPosition::default())
+        kind: FrameKind::Start,
+        ..LogFrameHeader::default()
     };
     push_frame(buffer, header, &payload);
     Ok(())

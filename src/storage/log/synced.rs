@@ -8,6 +8,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Buf;
+
 use super::LogError;
 use crate::storage::disk::{Disk, DiskFile};
 
@@ -51,11 +53,9 @@ fn encode(uuid: &[u8; 16], mark: SyncedMark) -> [u8; SLOT_BYTES] {
 
 /// Decodes a slot into its log uuid and mark. Returns `None` if the slot is invalid.
 fn decode(slot: &[u8; SLOT_BYTES]) -> Option<([u8; 16], SyncedMark)> {
-    let u64_at = |at: usize| {
-        u64::from_le_bytes(*slot[at..].first_chunk::<8>().expect("the offsets lie in the slot"))
-    };
-    let crc = *slot[SLOT_BYTES - 4..].first_chunk::<4>().expect("a slot ends with its checksum");
-    if slot[..4] != MAGIC || crc32fast::hash(&slot[..SLOT_BYTES - 4]) != u32::from_le_bytes(crc) {
+    let u64_at = |at: usize| (&slot[at..]).get_u64_le();
+    let (fields, mut crc) = slot.split_at(SLOT_BYTES - 4);
+    if slot[..4] != MAGIC || crc32fast::hash(fields) != crc.get_u32_le() {
         return None;
     }
     let uuid = *slot[4..].first_chunk::<16>().expect("the offsets lie in the slot");
