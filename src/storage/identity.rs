@@ -13,6 +13,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::CheckpointOrigin;
+use super::disk::if_exists;
 use super::{Disk, read_if_exists, write_durably};
 use crate::codec::{self, CodecError};
 use crate::ledger::{NodeId, Settings, ShardId, UnixMs};
@@ -85,7 +86,7 @@ impl Identity {
     /// [`IdentityError`]. Only [`IdentityError::NotInitialised`] permits creating a node here.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Identity, IdentityError> {
         let bytes = read_if_exists(disk, &dir.join(IDENTITY_FILE), IDENTITY_BYTES_MAX + 1)?;
-        let bytes = bytes.ok_or_else(|| missing(disk, dir))?;
+        let Some(bytes) = bytes else { return Err(missing(disk, dir)?) };
         if bytes.len() as u64 > IDENTITY_BYTES_MAX {
             return Err(IdentityError::Damaged(CodecError::Envelope("far too long")));
         }
@@ -104,10 +105,9 @@ impl Identity {
     /// [`IdentityError::Exists`] if the file exists, even damaged. After [`IdentityError::Io`], the
     /// file is complete or absent.
     pub fn create(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
-        match disk.open(&dir.join(IDENTITY_FILE)) {
-            Ok(_) => Err(IdentityError::Exists),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.replace(disk, dir),
-            Err(error) => Err(error.into()),
+        match if_exists(disk.open(&dir.join(IDENTITY_FILE)))? {
+            Some(_) => Err(IdentityError::Exists),
+            None => self.replace(disk, dir),
         }
     }
 
@@ -133,18 +133,11 @@ impl Identity {
 }
 
 /// Distinguishes an uninitialised directory from one that has lost its identity.
-fn missing(disk: &dyn Disk, dir: &Path) -> IdentityError {
-    let names = match disk.list(dir) {
-        Ok(names) => names,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        Err(error) => return error.into(),
-    };
+fn missing(disk: &dyn Disk, dir: &Path) -> io::Result<IdentityError> {
+    let names = if_exists(disk.list(dir))?.unwrap_or_default();
     let is_data = |name: &String| {
         let holds_something = |dir: &Path| disk.list(dir).is_ok_and(|names| !names.is_empty());
         (name == "log" && holds_something(&dir.join(name))) || name.starts_with("shard-")
     };
-    match names.into_iter().find(is_data) {
-        Some(name) => IdentityError::Lost(name),
-        None => IdentityError::NotInitialised,
-    }
+    Ok(names.into_iter().find(is_data).map_or(IdentityError::NotInitialised, IdentityError::Lost))
 }

@@ -77,11 +77,8 @@ pub fn bytes_below(dir: &Path) -> io::Result<u64> {
     for entry in entries {
         let entry = entry?;
         let meta = entry.metadata()?;
-        if meta.is_dir() {
-            bytes = bytes.saturating_add(bytes_below(&entry.path())?);
-        } else {
-            bytes = bytes.saturating_add(meta.len());
-        }
+        let size = if meta.is_dir() { bytes_below(&entry.path())? } else { meta.len() };
+        bytes = bytes.saturating_add(size);
     }
     Ok(bytes)
 }

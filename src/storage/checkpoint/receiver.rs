@@ -20,14 +20,13 @@ impl Checkpoints {
     pub async fn begin_receive(&self) -> Result<CheckpointReceiver, CheckpointError> {
         let turn = self.current().map_or(Turn::A, |(turn, _)| other(turn));
         let open = OpenDatabase::begin(&self.shared, turn, true, "received").await?;
-        Ok(CheckpointReceiver { checkpoints: self.clone(), open, last: None, pages: 0, bytes: 0 })
+        Ok(CheckpointReceiver { open, last: None, pages: 0, bytes: 0 })
     }
 }
 
 /// A checkpoint that is being received. Dropping it leaves its database empty.
 #[derive(Debug)]
 pub struct CheckpointReceiver {
-    checkpoints: Checkpoints,
     open: OpenDatabase,
     last: Option<PageKey>,
     pages: u64,
@@ -60,9 +59,8 @@ impl CheckpointReceiver {
             last = Some(key);
         }
         let last = last.cloned();
-        let (pages, bytes) = chunk.iter().fold((0, 0), |(pages, bytes), (key, value)| {
-            (pages + 1, bytes + (key.0.len() + value.len()) as u64)
-        });
+        let pages = chunk.len() as u64;
+        let bytes: u64 = chunk.iter().map(|(key, page)| (key.0.len() + page.len()) as u64).sum();
         let changes: Vec<_> = chunk.into_iter().map(|(key, value)| (key, Some(value))).collect();
         self.open.write(changes).await?;
         self.last = last;
@@ -96,7 +94,7 @@ impl CheckpointReceiver {
         mut self,
         header: &CheckpointHeader,
     ) -> Result<ReceivedCheckpoint, CheckpointError> {
-        let shared = &self.checkpoints.shared;
+        let shared = &self.open.shared;
         if let Some(reason) = shared.origin.differs(&header.origin) {
             let (shard, turn) = (shared.origin.shard.0, self.open.turn);
             return Err(CheckpointError::Foreign { shard, turn, reason });

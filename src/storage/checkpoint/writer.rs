@@ -105,16 +105,13 @@ impl CheckpointWriter {
 /// A database that is open for writing, by a checkpoint or by a receiver.
 #[derive(Debug)]
 pub(super) struct OpenDatabase {
-    shared: Arc<CheckpointsShared>,
+    pub(super) shared: Arc<CheckpointsShared>,
     pub(super) turn: Turn,
     /// `None` while the worker runs a step, and permanently if a step fails or is cancelled.
     writer: Option<Box<dyn PageWriter>>,
-    /// Whether a drop leaves the database empty rather than damaged.
-    pub(super) clear_on_drop: bool,
-    /// Whether writing has started.
-    modified: bool,
-    /// Whether the checkpoint has become current.
-    is_current: bool,
+    /// Whether a drop removes the database. True from the start of a transfer until the received
+    /// checkpoint is current.
+    clear_on_drop: bool,
     /// The ledger's [`PairState::generation`] when writing started.
     generation: u64,
 }
@@ -127,7 +124,7 @@ impl OpenDatabase {
         whole: bool,
         what: &'static str,
     ) -> Result<OpenDatabase, CheckpointError> {
-        let clear_on_drop = what == "received";
+        let received = what == "received";
         let is_current = |state: &PairState| state.current().is_some_and(|(at, _)| at == turn);
         let generation = {
             let mut state = shared.state.lock();
@@ -145,9 +142,7 @@ impl OpenDatabase {
             shared: Arc::clone(shared),
             turn,
             writer: None,
-            clear_on_drop,
-            modified: false,
-            is_current: false,
+            clear_on_drop: false,
             generation,
         };
         let pin = shared.state.lock().pins[turn as usize].upgrade();
@@ -162,16 +157,11 @@ impl OpenDatabase {
                 drop(state);
                 return Err(CheckpointError::IsCurrent(turn));
             }
-            open.modified = true;
+            open.clear_on_drop = received;
             state.pins[turn as usize] = Weak::new();
             state.set(turn, DatabaseState::Damaged("a checkpoint into it was not finished".into()));
-            state.progress = Some(CheckpointProgress {
-                turn,
-                received: clear_on_drop,
-                pages: 0,
-                bytes: 0,
-                began: runtime::now(),
-            });
+            let began = runtime::now();
+            state.progress = Some(CheckpointProgress { turn, received, pages: 0, bytes: 0, began });
         }
         open.writer = Some(shared.run(turn, move |store| store.begin(turn, whole)).await?);
         Ok(open)
@@ -245,7 +235,7 @@ impl OpenDatabase {
         }
         state.is_delta_base[self.turn as usize] = self.generation == state.generation;
         drop(state);
-        self.is_current = true;
+        self.clear_on_drop = false;
         header
     }
 
@@ -257,11 +247,8 @@ impl OpenDatabase {
 
 impl Drop for OpenDatabase {
     fn drop(&mut self) {
-        let shared = Arc::clone(&self.shared);
-        let turn = self.turn;
-        let clear = self.clear_on_drop && self.modified && !self.is_current;
-        let writer = self.writer.take();
-        if clear {
+        let (shared, turn, writer) = (&self.shared, self.turn, self.writer.take());
+        if self.clear_on_drop {
             // The worker runs this job before any job of the next writer.
             let store = Arc::clone(&shared.store);
             shared.worker.post(move || {
@@ -274,7 +261,7 @@ impl Drop for OpenDatabase {
             shared.worker.post(move || drop(writer));
         }
         let mut state = shared.state.lock();
-        if clear {
+        if self.clear_on_drop {
             state.set(turn, DatabaseState::Empty);
         }
         state.writing = None;

@@ -211,11 +211,8 @@ impl PageStore for SimPages {
     fn condemn(&self, turn: Turn) -> Result<(), PageError> {
         let mut state = self.state.lock();
         let database = state.database(turn);
-        match database {
-            SimDatabase::Empty | SimDatabase::Damaged(_) => {}
-            SimDatabase::Closed { .. } | SimDatabase::Writing { .. } => {
-                *database = SimDatabase::Damaged(NOT_CLOSED);
-            }
+        if matches!(database, SimDatabase::Closed { .. } | SimDatabase::Writing { .. }) {
+            *database = SimDatabase::Damaged(NOT_CLOSED);
         }
         Ok(())
     }
@@ -226,12 +223,9 @@ impl PageStore for SimPages {
     }
 
     fn bytes_on_disk(&self, turn: Turn) -> Result<u64, PageError> {
-        Ok(match self.state.lock().database(turn) {
-            SimDatabase::Empty | SimDatabase::Writing { .. } | SimDatabase::Damaged(_) => 0,
-            SimDatabase::Closed { pages, .. } => {
-                pages.iter().map(|(key, value)| (key.0.len() + value.len()) as u64).sum()
-            }
-        })
+        let mut state = self.state.lock();
+        let SimDatabase::Closed { pages, .. } = state.database(turn) else { return Ok(0) };
+        Ok(pages.iter().map(|(key, value)| (key.0.len() + value.len()) as u64).sum())
     }
 }
 
@@ -247,13 +241,10 @@ impl SimWriter {
     fn step(&self) -> Result<(), PageError> {
         let mut state = self.state.lock();
         state.step()?;
-        match state.database(self.turn) {
-            SimDatabase::Writing { writer, .. } if *writer == self.writer => Ok(()),
-            SimDatabase::Writing { .. }
-            | SimDatabase::Empty
-            | SimDatabase::Closed { .. }
-            | SimDatabase::Damaged(_) => Err(PageError::Damaged("another writer has it".into())),
-        }
+        let database = state.database(self.turn);
+        let is_own =
+            matches!(database, SimDatabase::Writing { writer, .. } if *writer == self.writer);
+        if is_own { Ok(()) } else { Err(PageError::Damaged("another writer has it".into())) }
     }
 }
 

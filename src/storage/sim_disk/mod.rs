@@ -8,7 +8,7 @@
 //! truncated or missing files. Only the caller and its seed make choices, so runs are
 //! deterministic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,6 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::disk::{Disk, DiskFile};
-use crate::collect::CollectTree;
 
 mod mounted;
 mod sectors;
@@ -40,10 +39,8 @@ pub enum DiskFault {
 impl DiskFault {
     fn error(self) -> io::Error {
         match self {
-            DiskFault::Io => io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error()),
-            DiskFault::Full => {
-                io::Error::from_raw_os_error(rustix::io::Errno::NOSPC.raw_os_error())
-            }
+            DiskFault::Io => rustix::io::Errno::IO.into(),
+            DiskFault::Full => rustix::io::Errno::NOSPC.into(),
         }
     }
 }
@@ -137,10 +134,8 @@ impl SimDisk {
     }
 
     fn with_state(state: SimDiskState) -> SimDisk {
-        SimDisk {
-            shared: Arc::new(SimDiskShared { state: Mutex::new(state), resumed: Condvar::new() }),
-            epoch: None,
-        }
+        let shared = SimDiskShared { state: Mutex::new(state), resumed: Condvar::new() };
+        SimDisk { shared: Arc::new(shared), epoch: None }
     }
 
     /// Mounts the disk for one run of a process. The mount and its open files fail after the next
@@ -151,13 +146,12 @@ impl SimDisk {
     }
 
     /// Locks the state, or fails if this mount predates a crash.
-    fn alive(&self) -> io::Result<(MutexGuard<'_, SimDiskState>, u64)> {
+    fn alive(&self) -> io::Result<MutexGuard<'_, SimDiskState>> {
         let state = self.shared.state.lock();
-        let epoch = self.epoch.unwrap_or(state.epoch);
-        if epoch != state.epoch {
+        if self.epoch.is_some_and(|epoch| epoch != state.epoch) {
             return Err(io::Error::other("this disk was mounted before the crash"));
         }
-        Ok((state, epoch))
+        Ok(state)
     }
 
     /// Cuts the power. `seed` selects the pending changes that survive. Open handles become
@@ -384,22 +378,20 @@ impl SimDiskState {
     }
 
     fn used_bytes(&self) -> u64 {
-        let ids: BTreeSet<u64> = self
-            .names
-            .values()
-            .filter_map(|node| match node {
-                Inode::File(id) => Some(*id),
-                Inode::Dir => None,
-            })
-            .collect_tree();
-        ids.iter().filter_map(|id| self.files.get(id)).map(|file| file.length).sum()
+        let length = |node: &Inode| match node {
+            Inode::File(id) => self.length(*id),
+            Inode::Dir => 0,
+        };
+        self.names.values().map(length).sum()
+    }
+
+    /// Returns a file's length, or zero if a power cut removed the file.
+    fn length(&self, id: u64) -> u64 {
+        self.files.get(&id).map_or(0, |file| file.length)
     }
 
     /// Counts one operation that changes the disk.
-    fn count_operation(&mut self, epoch: u64) -> io::Result<()> {
-        if epoch != self.epoch {
-            return Err(io::Error::other("this handle is from before the crash"));
-        }
+    fn count_operation(&mut self) -> io::Result<()> {
         self.counts.operations += 1;
         if self.power_off_after.is_some_and(|limit| self.counts.operations > limit) {
             return Err(io::Error::other("the power is off"));

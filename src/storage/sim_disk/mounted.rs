@@ -1,6 +1,5 @@
 //! The [`Disk`] and [`DiskFile`] implementations of the simulated disk.
 
-use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,8 +8,8 @@ use std::time::Duration;
 use super::*;
 impl Disk for SimDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let (mut state, epoch) = self.alive()?;
-        state.count_operation(epoch)?;
+        let mut state = self.alive()?;
+        state.count_operation()?;
         if path.parent().is_some_and(|dir| !is_dir(&state.names, dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -25,21 +24,18 @@ impl Disk for SimDisk {
                 let id = state.next_file;
                 state.next_file += 1;
                 state.files.insert(id, FileState::default());
-                state.change_name(NameChange::Created {
-                    path: path.to_owned(),
-                    node: Inode::File(id),
-                });
+                state.change_name(NameChange::Created { path: path.into(), node: Inode::File(id) });
                 id
             }
         };
-        Ok(Arc::new(SimFile { shared: self.shared.clone(), id, epoch }))
+        Ok(Arc::new(SimFile { disk: self.clone(), id, epoch: state.epoch }))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let (state, _) = self.alive()?;
+        let state = self.alive()?;
         match state.names.get(path) {
             Some(Inode::File(id)) => {
-                Ok(Arc::new(SimFile { shared: self.shared.clone(), id: *id, epoch: state.epoch }))
+                Ok(Arc::new(SimFile { disk: self.clone(), id: *id, epoch: state.epoch }))
             }
             Some(Inode::Dir) => Err(io::ErrorKind::IsADirectory.into()),
             None => Err(io::ErrorKind::NotFound.into()),
@@ -47,20 +43,18 @@ impl Disk for SimDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let (state, _) = self.alive()?;
+        let state = self.alive()?;
         if state.names.get(dir) != Some(&Inode::Dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
         let children = state.names.keys().filter(|path| path.parent() == Some(dir));
-        Ok(children
-            .filter_map(|path| path.file_name())
-            .map(|name| name.to_string_lossy().into_owned())
-            .collect())
+        let names = children.filter_map(|path| path.file_name());
+        Ok(names.map(|name| name.to_string_lossy().into_owned()).collect())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let (mut state, epoch) = self.alive()?;
-        state.count_operation(epoch)?;
+        let mut state = self.alive()?;
+        state.count_operation()?;
         match state.names.get(from) {
             None => Err(io::ErrorKind::NotFound.into()),
             Some(Inode::Dir) => Err(io::ErrorKind::Unsupported.into()),
@@ -72,8 +66,8 @@ impl Disk for SimDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let (mut state, epoch) = self.alive()?;
-        state.count_operation(epoch)?;
+        let mut state = self.alive()?;
+        state.count_operation()?;
         match state.names.get(path) {
             None => Err(io::ErrorKind::NotFound.into()),
             Some(Inode::Dir) => Err(io::ErrorKind::IsADirectory.into()),
@@ -85,8 +79,8 @@ impl Disk for SimDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        let (mut state, epoch) = self.alive()?;
-        state.count_operation(epoch)?;
+        let mut state = self.alive()?;
+        state.count_operation()?;
         let mut missing: Vec<&Path> = Vec::new();
         for path in dir.ancestors().filter(|path| !path.as_os_str().is_empty()) {
             match state.names.get(path) {
@@ -103,12 +97,12 @@ impl Disk for SimDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        let (mut state, epoch) = self.alive()?;
-        state.count_operation(epoch)?;
-        let (settled, pending): (Vec<NameChange>, Vec<NameChange>) =
-            std::mem::take(&mut state.pending)
-                .into_iter()
-                .partition(|change| change.path().parent().unwrap_or(Path::new("")) == dir);
+        let mut state = self.alive()?;
+        state.count_operation()?;
+        let is_in_dir =
+            |change: &NameChange| change.path().parent().unwrap_or(Path::new("")) == dir;
+        let (settled, pending) =
+            std::mem::take(&mut state.pending).into_iter().partition(is_in_dir);
         state.pending = pending;
         for change in &settled {
             apply_change(&mut state.durable_names, change);
@@ -117,12 +111,12 @@ impl Disk for SimDisk {
     }
 
     fn free_bytes(&self, _dir: &Path) -> io::Result<u64> {
-        let (state, _) = self.alive()?;
+        let state = self.alive()?;
         Ok(state.capacity_bytes.map_or(u64::MAX, |all| all.saturating_sub(state.used_bytes())))
     }
 
     fn total_bytes(&self, _dir: &Path) -> io::Result<u64> {
-        let (state, _) = self.alive()?;
+        let state = self.alive()?;
         Ok(state.capacity_bytes.unwrap_or(u64::MAX))
     }
 
@@ -135,76 +129,77 @@ impl Disk for SimDisk {
     }
 }
 
+#[derive(Debug)]
 struct SimFile {
-    shared: Arc<SimDiskShared>,
+    disk: SimDisk,
     id: u64,
     epoch: u64,
 }
 
-impl fmt::Debug for SimFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimFile").field("id", &self.id).finish_non_exhaustive()
+impl SimFile {
+    /// Fails if this handle predates a crash.
+    fn check_epoch(&self, state: &SimDiskState) -> io::Result<()> {
+        if state.epoch != self.epoch {
+            return Err(io::Error::other("this handle is from before the crash"));
+        }
+        Ok(())
+    }
+
+    /// Locks the state and counts an operation that changes the disk.
+    fn begin_change(&self) -> io::Result<MutexGuard<'_, SimDiskState>> {
+        let mut state = self.disk.shared.state.lock();
+        self.check_epoch(&state)?;
+        state.count_operation()?;
+        Ok(state)
     }
 }
 
 impl DiskFile for SimFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let state = self.shared.state.lock();
-        if state.epoch != self.epoch {
-            return Err(io::Error::other("this handle is from before the crash"));
-        }
+        let state = self.disk.shared.state.lock();
+        self.check_epoch(&state)?;
         Ok(state.files.get(&self.id).map_or(0, |file| file.read(offset, buffer)))
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut state = self.shared.state.lock();
-        state.count_operation(self.epoch)?;
+        let mut state = self.begin_change()?;
         state.counts.writes += 1;
         let nth = state.counts.writes;
-        let length = state.files.get(&self.id).map_or(0, |file| file.length);
-        state.check_capacity((offset + bytes.len() as u64).saturating_sub(length))?;
+        state
+            .check_capacity((offset + bytes.len() as u64).saturating_sub(state.length(self.id)))?;
         let fault = state.write_faults.remove(&nth);
         let Some(file) = state.files.get_mut(&self.id) else { return Ok(()) };
-        match fault {
-            None => file.write(offset, bytes),
-            Some(fault) => {
-                // A failed write may be partial.
-                file.write(offset, &bytes[..bytes.len() / 2]);
-                return Err(fault.error());
-            }
+        if let Some(fault) = fault {
+            // A failed write may be partial.
+            file.write(offset, &bytes[..bytes.len() / 2]);
+            return Err(fault.error());
         }
+        file.write(offset, bytes);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut state = self.shared.state.lock();
-        state.count_operation(self.epoch)?;
+        let mut state = self.begin_change()?;
         state.counts.syncs += 1;
         let nth = state.counts.syncs;
         #[cfg(not(feature = "sim"))]
         while state.hung && state.epoch == self.epoch {
-            self.shared.resumed.wait(&mut state);
+            self.disk.shared.resumed.wait(&mut state);
         }
-        if state.epoch != self.epoch {
-            return Err(io::Error::other("this handle is from before the crash"));
-        }
+        self.check_epoch(&state)?;
         let fault = state.sync_faults.remove(&nth);
         let Some(file) = state.files.get_mut(&self.id) else { return Ok(()) };
-        match fault {
-            None => file.sync(),
-            Some(fault) => {
-                file.fail_sync();
-                return Err(fault.error());
-            }
+        if let Some(fault) = fault {
+            file.fail_sync();
+            return Err(fault.error());
         }
+        file.sync();
         Ok(())
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        let mut state = self.shared.state.lock();
-        state.count_operation(self.epoch)?;
-        let now = state.files.get(&self.id).map_or(0, |file| file.length);
-        state.check_capacity(length.saturating_sub(now))?;
+        let mut state = self.begin_change()?;
+        state.check_capacity(length.saturating_sub(state.length(self.id)))?;
         if let Some(file) = state.files.get_mut(&self.id) {
             file.set_len(length);
         }
@@ -212,7 +207,6 @@ impl DiskFile for SimFile {
     }
 
     fn length(&self) -> io::Result<u64> {
-        let state = self.shared.state.lock();
-        Ok(state.files.get(&self.id).map_or(0, |file| file.length))
+        Ok(self.disk.shared.state.lock().length(self.id))
     }
 }
