@@ -22,12 +22,11 @@ use super::entry::{TypeConfig, position_of};
 use super::group::Group;
 use super::replica::Replica;
 use crate::codec;
-use crate::ledger::Turn;
 use crate::planted::{Fault, planted};
 use crate::runtime;
 use crate::storage::pages::STEP_PAGES_MAX;
 use crate::storage::{
-    CheckpointError, CheckpointState, CheckpointWriter, Checkpoints, LogPosition, PinnedCheckpoint,
+    CheckpointError, CheckpointWriter, Checkpoints, LogPosition, PinnedCheckpoint,
 };
 
 /// The most entries of an idle shard that a start replays: about a day's time stamps.
@@ -105,11 +104,17 @@ async fn try_checkpoint(
         return Err(suspect());
     }
     let (mut writer, whole) = begin(checkpoints).await?;
-    let mut cut = CutGuard::begin(replica, writer.turn(), whole)?;
-    let position = cut.state.position;
+    let membership = codec::encode(&replica.membership()).map_err(io::Error::other)?;
+    let (generation, state) = replica.begin_cut(writer.turn(), whole, membership);
+    let mut cut = CutGuard { replica, generation, is_durable: false };
+    let replaced = || io::Error::other("the ledger was replaced while it was being cut");
     let mut gathered = Vec::new();
     let mut step = throttle.map(Throttle::begin);
-    while let Some(mut pages) = cut.take(cut_pages)? {
+    loop {
+        let mut pages = replica.take_cut(generation, cut_pages).ok_or_else(replaced)?;
+        if pages.is_empty() {
+            break;
+        }
         gathered.append(&mut pages);
         if gathered.len() >= STEP_PAGES_MAX {
             writer.write(std::mem::take(&mut gathered)).await?;
@@ -130,11 +135,9 @@ async fn try_checkpoint(
     if let Some(events) = replica.events.get().filter(|_| !planted(Fault::EventsNotSynced)) {
         events.sync().await;
     }
-    let state = cut.state.clone();
-    writer.finish(state).await?;
+    let header = writer.finish(state).await?;
     cut.is_durable = true;
-    drop(cut);
-    Ok(position)
+    Ok(header.state.position)
 }
 
 /// Opens the next database for writing. Falls back to a full write if it cannot be updated
@@ -154,23 +157,7 @@ async fn begin(checkpoints: &Checkpoints) -> io::Result<(CheckpointWriter, bool)
 struct CutGuard<'a> {
     replica: &'a Replica,
     generation: u64,
-    state: CheckpointState,
     is_durable: bool,
-}
-
-impl CutGuard<'_> {
-    fn begin(replica: &Replica, turn: Turn, whole: bool) -> io::Result<CutGuard<'_>> {
-        let membership = codec::encode(&replica.membership()).map_err(io::Error::other)?;
-        let (generation, state) = replica.begin_cut(turn, whole, membership);
-        Ok(CutGuard { replica, generation, state, is_durable: false })
-    }
-
-    /// Encodes some more pages; `None` when the cut is complete.
-    fn take(&self, pages: usize) -> io::Result<Option<super::replica::CutPages>> {
-        let replaced = || io::Error::other("the ledger was replaced while it was being cut");
-        let taken = self.replica.take_cut(self.generation, pages).ok_or_else(replaced)?;
-        Ok((!taken.is_empty()).then_some(taken))
-    }
 }
 
 impl Drop for CutGuard<'_> {

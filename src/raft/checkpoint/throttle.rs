@@ -116,22 +116,18 @@ fn pause(took: Duration, frames: u64) -> Duration {
 }
 
 /// The smallest lag that a learner's stream has reached.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Default)]
 pub(crate) struct CatchUpProgress {
-    nearest: u64,
-}
-
-impl Default for CatchUpProgress {
-    fn default() -> CatchUpProgress {
-        CatchUpProgress { nearest: u64::MAX }
-    }
+    nearest: Option<u64>,
 }
 
 impl CatchUpProgress {
     /// Records the number of missing entries and returns whether it is a new minimum.
     pub(crate) fn has_improved(&mut self, missing: u64) -> bool {
-        let nearer = missing < self.nearest;
-        self.nearest = self.nearest.min(missing);
+        let nearer = self.nearest.is_none_or(|nearest| missing < nearest);
+        if nearer {
+            self.nearest = Some(missing);
+        }
         nearer
     }
 }

@@ -94,13 +94,8 @@ impl<'a> Unpacked<'a> {
         }
         // An entry is smaller than 4 GiB and has fewer terms than bytes.
         let terms = self.terms.len() as u32 - 1;
-        self.commands.push(DecodedCommand::Place(DecodedPlacement {
-            key,
-            buyer,
-            reference,
-            quantity,
-            terms,
-        }));
+        let placement = DecodedPlacement { key, buyer, reference, quantity, terms };
+        self.commands.push(DecodedCommand::Place(placement));
     }
 }
 
@@ -108,8 +103,7 @@ impl<'a> Unpacked<'a> {
 fn read_texts<'a>(rest: &mut &'a [u8], present: [bool; 3]) -> Option<[Option<&'a str>; 3]> {
     let mut lengths = [0_usize; 3];
     for (length, _) in lengths.iter_mut().zip(present).filter(|(_, present)| *present) {
-        let (short, tail) = rest.split_first()?;
-        *rest = tail;
+        let short = rest.split_off_first()?;
         *length = usize::from(*short);
         if *short == LONG {
             let (long, tail) = rest.split_first_chunk::<4>()?;
@@ -118,9 +112,7 @@ fn read_texts<'a>(rest: &mut &'a [u8], present: [bool; 3]) -> Option<[Option<&'a
         }
     }
     let all = lengths.iter().try_fold(0_usize, |sum, length| sum.checked_add(*length))?;
-    let (text, tail) = rest.split_at_checked(all)?;
-    *rest = tail;
-    let text = std::str::from_utf8(text).ok()?;
+    let text = std::str::from_utf8(rest.split_off(..all)?).ok()?;
     let (first, text) = text.split_at_checked(lengths[0])?;
     let (second, third) = text.split_at_checked(lengths[1])?;
     Some([present[0].then_some(first), present[1].then_some(second), present[2].then_some(third)])
@@ -167,18 +159,14 @@ fn read_number(rest: &mut &[u8]) -> Option<u64> {
 
 fn read_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
     let length = usize::try_from(read_number(rest)?).ok()?;
-    let (head, tail) = rest.split_at_checked(length)?;
-    *rest = tail;
-    std::str::from_utf8(head).ok()
+    std::str::from_utf8(rest.split_off(..length)?).ok()
 }
 
 fn read_optional<'a, T>(
     rest: &mut &'a [u8],
     read: impl FnOnce(&mut &'a [u8]) -> Option<T>,
 ) -> Option<Option<T>> {
-    let (head, tail) = rest.split_first()?;
-    *rest = tail;
-    match head {
+    match rest.split_off_first()? {
         0 => Some(None),
         1 => read(rest).map(Some),
         _ => None,
@@ -216,8 +204,7 @@ pub(crate) fn read_rows(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     const ROW_BYTES_MIN: usize = 2;
     let mut before = None;
     read_all(bytes, ROW_BYTES_MIN, |rest, into| {
-        let (flags, tail) = rest.split_first().ok_or_else(truncated)?;
-        *rest = tail;
+        let flags = rest.split_off_first().ok_or_else(truncated)?;
         if *flags == 0 {
             return read_command(rest, into);
         }

@@ -329,9 +329,8 @@ impl RaftClient {
         // receiver may time out.
         let mut pages = pinned.read_chunk(None, self.chunk_bytes).await.map_err(unread)?;
         let begin = (vote, header.as_ref());
-        let () = call(link, kind::SNAPSHOT_BEGIN, &begin, limit.max(DATABASE_TIMEOUT))
-            .await
-            .map_err(streaming)?;
+        let long_limit = limit.max(DATABASE_TIMEOUT);
+        let () = call(link, kind::SNAPSHOT_BEGIN, &begin, long_limit).await.map_err(streaming)?;
         while let Some((last, _)) = pages.last() {
             let after = Some(last.clone());
             let wire: Vec<WirePage> = to_wire(pages);
@@ -341,7 +340,7 @@ impl RaftClient {
             pages = pinned.read_chunk(after, self.chunk_bytes).await.map_err(unread)?;
         }
         // The receiver loads, closes and installs the checkpoint before it responds.
-        call(link, kind::SNAPSHOT_END, &(), limit.max(DATABASE_TIMEOUT)).await.map_err(streaming)
+        call(link, kind::SNAPSHOT_END, &(), long_limit).await.map_err(streaming)
     }
 }
 

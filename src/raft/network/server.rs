@@ -22,7 +22,6 @@ use crate::raft::checkpoint::snapshot::{
 };
 use crate::raft::entry::{TypeConfig, index_of};
 use crate::raft::group::{Group, Raft};
-use crate::raft::replica::DigestMismatch;
 use crate::raft::replica::leader_contact::LeaderContact;
 use crate::runtime::{self, suspend};
 use crate::storage::{LogPosition, PageWorker, PinnedCheckpoint};
@@ -36,27 +35,22 @@ const TRANSFER_IDLE_MAX: Duration = Duration::from_secs(60);
 /// Time between checks that a silent sender is still the leader.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-fn answer<T: Serialize>(reply: ReplyTo, value: &T) {
-    match codec::encode(value) {
-        Ok(bytes) => reply.send(Bytes::from(bytes)),
-        Err(error) => reply.refuse(error.to_string()),
-    }
-}
+type LeaderTransfer = TransferLeaderRequest<TypeConfig>;
 
+/// Sends the value, or refuses the call with the error.
 fn respond(reply: ReplyTo, result: Result<impl Serialize, impl ToString>) {
-    match result {
-        Ok(value) => answer(reply, &value),
+    match result.map(|value| codec::encode(&value)) {
+        Ok(Ok(bytes)) => reply.send(Bytes::from(bytes)),
+        Ok(Err(error)) => reply.refuse(error.to_string()),
         Err(error) => reply.refuse(error.to_string()),
     }
 }
 
-fn parsed<T: DeserializeOwned>(body: &[u8], reply: ReplyTo) -> Option<(T, ReplyTo)> {
+/// Passes the decoded request to `serve`, or refuses the call.
+fn with_request<T: DeserializeOwned>(body: &[u8], reply: ReplyTo, serve: impl FnOnce(T, ReplyTo)) {
     match codec::decode(body) {
-        Ok(value) => Some((value, reply)),
-        Err(error) => {
-            reply.refuse(error.to_string());
-            None
-        }
+        Ok(request) => serve(request, reply),
+        Err(error) => reply.refuse(error.to_string()),
     }
 }
 
@@ -125,55 +119,38 @@ async fn append(
 
 impl Conversation for RaftConversation {
     fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
-        let raft = Raft::clone(&self.group.raft);
+        let group = &self.group;
+        let raft = Raft::clone(&group.raft);
         match kind {
-            kind::APPEND => {
-                if let Some((request, reply)) = parsed(&body, reply) {
-                    self.append(request, reply);
-                }
-            }
+            kind::APPEND => with_request(&body, reply, |append, reply| self.append(append, reply)),
             kind::VOTE | kind::PRE_VOTE => {
-                let Some((request, reply)) = parsed::<WireVoteRequest>(&body, reply) else {
-                    return;
-                };
-                runtime::spawn(async move {
-                    let response = match kind {
-                        kind::VOTE => raft.vote(request.into()).await,
-                        _ => raft.pre_vote(request.into()).await,
-                    };
-                    respond(reply, response.map(WireVoteResponse::from));
-                });
+                with_request(&body, reply, |vote: WireVoteRequest, reply| {
+                    runtime::spawn(async move {
+                        let response = match kind {
+                            kind::VOTE => raft.vote(vote.into()).await,
+                            _ => raft.pre_vote(vote.into()).await,
+                        };
+                        respond(reply, response.map(WireVoteResponse::from));
+                    });
+                })
             }
-            kind::TRANSFER => {
-                let parsed = parsed::<TransferLeaderRequest<TypeConfig>>(&body, reply);
-                let Some((request, reply)) = parsed else { return };
+            kind::TRANSFER => with_request(&body, reply, |request: LeaderTransfer, reply| {
                 // openraft would stand immediately, even with elections disabled.
-                if request.to_node_id() == &self.group.context.options.node.0
-                    && !self.group.is_electable()
-                {
-                    reply.refuse("this node does not stand for election now");
-                    return;
+                if request.to_node_id() == &group.context.options.node.0 && !group.is_electable() {
+                    return reply.refuse("this node does not stand for election now");
                 }
                 runtime::spawn(async move {
                     respond(reply, raft.handle_transfer_leader(request).await);
                 });
-            }
+            }),
             kind::DIGEST => {
-                if let Some((index, reply)) = parsed::<LogIndex>(&body, reply) {
-                    answer(reply, &self.group.digest_response(index));
-                }
+                respond(reply, codec::decode(&body).map(|index| group.digest_response(index)));
             }
             kind::ACCUSE => {
-                if let Some((accusation, reply)) = parsed::<DigestMismatch>(&body, reply) {
-                    self.group.replica().accuse(accusation);
-                    answer(reply, &());
-                }
+                respond(reply, codec::decode(&body).map(|mismatch| group.replica.accuse(mismatch)));
             }
             kind::RELEASE => {
-                if let Some((follower, reply)) = parsed::<NodeId>(&body, reply) {
-                    self.group.pacing.release(follower.0);
-                    answer(reply, &());
-                }
+                respond(reply, codec::decode(&body).map(|NodeId(node)| group.pacing.release(node)));
             }
             unknown => reply.refuse(format!("frame kind {unknown} is not valid on this lane")),
         }
@@ -201,9 +178,8 @@ impl Conversation for SnapshotConversation {
         let messages = self.messages.get_or_insert_with(|| {
             let (messages, receiver) = mpsc::channel(SNAPSHOT_WAITING_MAX);
             let (group, page_worker) = (self.group.clone(), self.page_worker.clone());
-            runtime::spawn(
-                SnapshotServer { group, page_worker, incoming: None, outgoing: None }.run(receiver),
-            );
+            let server = SnapshotServer { group, page_worker, incoming: None, outgoing: None };
+            runtime::spawn(server.run(receiver));
             messages
         });
         if let Err(error) = messages.try_send((kind, body, reply)) {
@@ -256,6 +232,7 @@ impl SnapshotServer {
 
     async fn serve(&mut self, kind: u16, body: &[u8]) -> std::io::Result<Bytes> {
         let invalid = |error: codec::CodecError| std::io::Error::other(error);
+        let bytes_max = chunk_bytes(self.group.context.network.limits());
         let encoded = match kind {
             kind::SNAPSHOT_BEGIN => {
                 let (vote, header) = codec::decode(body).map_err(invalid)?;
@@ -281,13 +258,11 @@ impl SnapshotServer {
             kind::FETCH_PAGES => {
                 let after: Option<Vec<u8>> = codec::decode(body).map_err(invalid)?;
                 let outgoing = self.outgoing.clone().ok_or_else(out_of_order)?;
-                let bytes_max = chunk_bytes(self.group.context.network.limits());
                 let pages = outgoing.read_chunk(after.map(PageKey), bytes_max).await?;
                 codec::encode(&to_wire(pages))
             }
             kind::FETCH_ENTRIES => {
                 let (from, to): (LogIndex, LogIndex) = codec::decode(body).map_err(invalid)?;
-                let bytes_max = chunk_bytes(self.group.context.network.limits());
                 let entries =
                     self.group.context.log.read(from.0..to.0.saturating_add(1), bytes_max);
                 let wire: Vec<WireEntry> =

@@ -48,10 +48,7 @@ impl Group {
         let own = self.context.options.node;
         let asked = self.state().voters.into_iter().map(|voter| async move {
             let digest = if voter == own {
-                match self.digest_response(index) {
-                    DigestResponse::At(digest) => Some(digest),
-                    DigestResponse::NotYet | DigestResponse::Forgotten => None,
-                }
+                self.replica.read().digest_at(index)
             } else {
                 self.digest_of(voter, index, deadline).await
             };

@@ -27,12 +27,13 @@ use self::leader_contact::LeaderContact;
 use super::checkpoint::CheckpointLock;
 use super::entry::{Applied, Member, TypeConfig};
 use crate::ledger::{
-    CommandOf, Commands, Ledger, LogIndex, NodeId, PageKey, SchemaRange, SchemaVersion, Settings,
-    ShardId, Turn, UnixMs,
+    CommandOf, Commands, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings, ShardId,
+    Turn, UnixMs,
 };
 use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant, suspend};
 use crate::storage::events::ShardEvents;
+use crate::storage::pages::PageChange;
 use crate::storage::{CheckpointState, LogPosition};
 
 /// How many digest marks are kept for comparison with the other replicas.
@@ -84,9 +85,6 @@ pub struct DigestMismatch {
     /// The majority's digest at that index.
     pub digest: u128,
 }
-
-/// The pages of a cut. `None` marks a deleted page.
-pub(super) type CutPages = Vec<(PageKey, Option<Vec<u8>>)>;
 
 /// One shard's state on this node.
 pub struct Replica {
@@ -330,7 +328,7 @@ impl Replica {
     }
 
     /// Encodes more pages of the cut. Returns `None` if the ledger has been replaced.
-    pub(super) fn take_cut(&self, generation: u64, pages: usize) -> Option<CutPages> {
+    pub(super) fn take_cut(&self, generation: u64, pages: usize) -> Option<Vec<PageChange>> {
         let mut state = self.state.write();
         (state.generation == generation).then(|| state.ledger.take_cut(pages))
     }
