@@ -3,15 +3,17 @@
 
 CARGO ?= cargo
 .DEFAULT_GOAL := help
-.PHONY: help build fmt fix lint test test-long test-all sim jepsen-fast ladder fuzz fuzz-bytes tidy docs verify demo bench generated
+.PHONY: help build fmt fix lint test test-long test-all sim escrow jepsen-fast ladder fuzz fuzz-bytes tidy docs verify demo bench generated
 .PHONY: scripts clients monitoring examples
 .NOTPARALLEL:
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
-LONG = escrow:: checkpoint_power:: targets:: drills::
+LONG = checkpoint_power:: targets:: drills::
 # Many tests wait for timers or for other processes, so twice as many run as there are cores.
 RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
 TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_THREADS)
+# A separate, optimised build: the feature puts every node on the simulator's runtime.
+SIM_TEST = $(CARGO) test --workspace --features holdfast/sim --config tests/simulation/profile.toml
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -32,18 +34,19 @@ lint: ## clippy, for the real and for the simulated build
 	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation -- -D warnings
 
 test: ## the everyday tests: every law, and real clusters whose leader is killed
-	$(TEST) $(addprefix --skip ,$(LONG))
+	$(TEST) $(addprefix --skip ,escrow:: $(LONG))
 
-test-long: ## exhaustive models, byte fuzzers and long drills
-	$(TEST) $(LONG)
+test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
+	$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG)
 
-# A separate build: the feature puts every node on the simulator's runtime.
 # More seeds: examples/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
-	$(CARGO) test --workspace --features holdfast/sim --test simulation \
-		--config tests/simulation/profile.toml $(ARGS)
+	$(SIM_TEST) --test simulation $(ARGS)
 
-test-all: test test-long sim ## every test
+escrow: ## the exhaustive model check of transfers, in the simulator's build; ARGS="…" is passed on
+	$(SIM_TEST) --test ledger escrow:: $(ARGS)
+
+test-all: test test-long sim escrow ## every test
 
 # Real processes, partitions, power cuts: see jepsen/README.md for the requirements.
 jepsen-fast: ## inject faults into a cluster for four minutes and check its history; ARGS="…" is passed on

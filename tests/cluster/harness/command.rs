@@ -22,8 +22,10 @@ impl Finished {
 }
 
 /// Builds a command for the binary under test, isolated from this process's environment.
+/// `HOLDFAST_CLUSTER_BINARY` names another binary than the one built with the tests.
 pub(crate) fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
+    let named = std::env::var_os("HOLDFAST_CLUSTER_BINARY");
+    let mut command = Command::new(named.unwrap_or_else(|| env!("CARGO_BIN_EXE_holdfast").into()));
     for (name, _) in std::env::vars() {
         if name.starts_with("HOLDFAST_") {
             command.env_remove(name);
