@@ -12,7 +12,7 @@ use super::json::{JsonFields, read_input};
 use super::output::advice::shell_quote;
 use super::output::{Console, list_in, rows};
 use super::parse::{quantity, whole_ms};
-use super::request::{KeyArg, with_key};
+use super::request::{KeyArg, repeatable, with_key};
 use super::{CliError, GlobalArgs};
 use crate::client::{Changed, Client, Hold, Placing, Problem, Step, path_segment};
 
@@ -324,8 +324,8 @@ async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<
 async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), CliError> {
     let body: Value = serde_json::from_str(&read_input(file)?)
         .map_err(|e| CliError::Usage(format!("the operations are not JSON: {e}")))?;
-    let answered =
-        client.send(Method::POST, "/v1/holds:batch", Some(&body), None, client.deadline()).await?;
+    let sent = client.send(Method::POST, "/v1/holds:batch", Some(&body), None, client.deadline());
+    let answered = repeatable(sent).await??;
     let (answer, in_doubt) = (answered.body, answered.after_unanswered);
     let results = list_in(&answer);
     let columns = ["status", "hold.id", "hold.state", "problem.type", "problem.detail"];

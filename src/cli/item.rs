@@ -18,7 +18,7 @@ use serde_json::{Map, Value};
 use super::json::JsonFields;
 use super::output::advice::shell_quote;
 use super::output::{Console, list_in, prompt, rows};
-use super::request::{item_path, repeatable, send};
+use super::request::{edit, item_path, repeatable, send};
 use super::{CliError, GlobalArgs};
 use crate::client::{CallError, Client};
 use rules::RuleArgs;
@@ -261,24 +261,14 @@ impl ItemArg {
     }
 }
 
-/// The most attempts of `item set` when concurrent changes conflict with it.
-const SET_TRIES: usize = 10;
-
 /// Applies the rules by read-modify-write, conditional on the item's revision.
 async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, CliError> {
-    let path = item_path(item, "");
-    for _ in 0..SET_TRIES {
-        let current = client.get(&path).await?.body;
-        let revision = current.count("revision");
-        let mut body = definition_of(&current);
-        rules.write_into(&mut body);
-        match client.put_if_match(&path, &body, revision, client.deadline()).await {
-            Err(CallError::Refused(problem)) if problem.slug == "revision-mismatch" => {}
-            answered => return Ok(answered?.body),
-        }
-    }
-    let message = format!("{item} keeps changing concurrently: nothing was changed, try again");
-    Err(CliError::Unavailable(message))
+    let with_rules = |current: &Value| {
+        let mut definition = definition_of(current);
+        rules.write_into(&mut definition);
+        definition.into()
+    };
+    edit(client, &item_path(item, ""), &with_rules).await
 }
 
 /// Returns the fields of an item that `PUT` would reset if they were left out.

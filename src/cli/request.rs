@@ -7,7 +7,10 @@ use serde_json::{Value, json};
 use super::CliError;
 use super::json::JsonFields;
 use super::output::list_in;
-use crate::client::{Client, path_segment};
+use crate::client::{CallError, Client, path_segment};
+
+/// The most attempts of an [`edit`] while concurrent changes conflict with it.
+const EDIT_TRIES: usize = 20;
 
 /// Awaits a write with an idempotency key. Ctrl-C cannot cancel the write, so the failure names the
 /// key: a rerun without it would act twice.
@@ -42,6 +45,27 @@ pub(super) async fn send(
     body: Option<&Value>,
 ) -> Result<Value, CliError> {
     Ok(repeatable(client.send(method, path, body, None, client.deadline())).await??.body)
+}
+
+/// Replaces a resource by `change` of its current state, without losing concurrent changes.
+pub(super) async fn edit(
+    client: &Client,
+    path: &str,
+    change: &dyn Fn(&Value) -> Value,
+) -> Result<Value, CliError> {
+    let attempts = async {
+        for _ in 0..EDIT_TRIES {
+            let live = client.get(path).await?.body;
+            let (body, revision) = (change(&live), live.count("revision"));
+            match client.put_if_match(path, &body, revision, client.deadline()).await {
+                Err(CallError::Refused(problem)) if problem.slug == "revision-mismatch" => {}
+                result => return Ok(result?.body),
+            }
+        }
+        let message = format!("{path} keeps changing concurrently: nothing was changed, try again");
+        Err(CliError::Unavailable(message))
+    };
+    repeatable(attempts).await?
 }
 
 pub(super) fn item_path(item: &str, tail: &str) -> String {

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::json::{JsonFields, without_nulls};
 use super::output::rows;
+use super::request::send;
 use super::{CliError, GlobalArgs};
 
 #[derive(Debug, Subcommand)]
@@ -60,9 +61,7 @@ impl ShardVerb {
             }
         };
         let path = if dry_run { format!("{path}?dry_run=true") } else { path };
-        let body = body.as_ref();
-        let response = client.send(Method::POST, &path, body, None, client.deadline()).await?.body;
-        console.object(&response);
+        console.object(&send(&client, Method::POST, &path, body.as_ref()).await?);
         Ok(())
     }
 }

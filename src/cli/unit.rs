@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
 use super::hall::{ChartRow, HallChart, SeatState, section_path};
-use super::item::sections::edit_section;
 use super::json::JsonFields;
 use super::output::format::counted;
 use super::output::{Console, rows};
+use super::request;
 use super::{CliError, GlobalArgs};
 use crate::client::Client;
 
@@ -125,7 +125,7 @@ impl BlockArgs {
                 edited["blocked"] = json!(if block { &old | &places } else { &old - &places });
                 edited
             };
-            edit_section(client, &section_path(&self.item, section), edit).await?;
+            request::edit(client, &section_path(&self.item, section), &edit).await?;
         }
         let verb = if block { "blocked" } else { "unblocked" };
         let units = counted(chosen.len(), "unit");

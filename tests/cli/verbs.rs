@@ -181,10 +181,20 @@ fn a_command_that_is_interrupted_tells_the_key_of_what_may_still_take_effect() {
 }
 
 #[test]
-fn a_deletion_that_is_interrupted_says_that_it_may_still_take_effect() {
-    let (output, _) = interrupted(&["item", "delete", "x"]);
-    assert_eq!(code(&output), 3, "{}", stderr(&output));
-    assert!(stderr(&output).contains("may still take effect"), "{}", stderr(&output));
+fn a_change_without_a_key_that_is_interrupted_says_that_it_may_still_take_effect() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, r#"{"operations":[]}"#).expect("it is written");
+    for line in [
+        &["item", "delete", "x"][..],
+        &["item", "set", "x", "--ttl-ms", "5000"],
+        &["item", "regions", "x", "--set", "eu=70"],
+        &["shard", "checkpoint", "0"],
+        &["hold", "batch", file.path().to_str().expect("a plain path")],
+    ] {
+        let (output, _) = interrupted(line);
+        assert_eq!(code(&output), 3, "{line:?}: {}", stderr(&output));
+        assert!(stderr(&output).contains("may still take effect"), "{}", stderr(&output));
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::cli::json::JsonFields;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, cell, members, rows, table};
 use crate::cli::parse::quantity;
-use crate::cli::request::{item_path, with_key};
+use crate::cli::request::{item_path, repeatable, with_key};
 use crate::client::Client;
 use crate::collect::CollectTree;
 use crate::runtime::{now, sleep};
@@ -131,7 +131,7 @@ impl LayoutVerb {
                     console.data(&regions, || regions_table(&regions));
                     return Ok(());
                 }
-                let response = change(client, &item, set, dry_run, if_match).await?;
+                let response = repeatable(change(client, &item, set, dry_run, if_match)).await??;
                 console.data(&response, || {
                     if dry_run { members(&response) } else { buckets_table(&response) }
                 });

@@ -12,11 +12,8 @@ use crate::cli::hall::section_path;
 use crate::cli::json::{JsonFields, read_input};
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, progress, rows};
-use crate::cli::request::{item_path, repeatable, send};
+use crate::cli::request::{edit, item_path, send};
 use crate::client::{CallError, Client};
-
-/// How often an edit starts over because the section changed meanwhile.
-const EDIT_TRIES: usize = 20;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SectionsArgs {
@@ -65,7 +62,7 @@ impl SectionsArgs {
             let known = before.list("sections").iter().find(|live| live["section"] == name);
             let result = match known {
                 None => send(client, Method::PUT, &path, Some(section)).await,
-                Some(_) => edit_section(client, &path, |live| keep_blocked(section, live)).await,
+                Some(_) => edit(client, &path, &|live| keep_blocked(section, live)).await,
             };
             let after = result.inspect_err(|_| {
                 shown.finish_and_clear();
@@ -124,21 +121,4 @@ fn keep_blocked(wanted: &Value, live: &Value) -> Value {
         merged["blocked"] = blocked.into();
     }
     merged
-}
-
-/// Replaces a section by an edit of its current state, without losing concurrent changes.
-pub(in crate::cli) async fn edit_section(
-    client: &Client,
-    path: &str,
-    edit: impl Fn(&Value) -> Value,
-) -> Result<Value, CliError> {
-    for _ in 0..EDIT_TRIES {
-        let live = client.get(path).await?.body;
-        let (body, revision) = (edit(&live), live.count("revision"));
-        match repeatable(client.put_if_match(path, &body, revision, client.deadline())).await? {
-            Err(CallError::Refused(problem)) if problem.slug == "revision-mismatch" => {}
-            result => return Ok(result?.body),
-        }
-    }
-    Err(CliError::Unavailable("others keep changing the section: run the command again".into()))
 }
