@@ -163,7 +163,7 @@ impl Drop for StreamPacer {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::future::poll_fn;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::task::{Poll, Wake};
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[derive(Default)]
-    struct Woken(AtomicBool);
+    pub(crate) struct Woken(AtomicBool);
 
     impl Wake for Woken {
         fn wake(self: Arc<Self>) {
@@ -226,13 +226,17 @@ mod tests {
     }
 
     impl Woken {
-        /// Returns whether a stream holds its entries back, given a timer that never ends.
-        fn is_held(self: &Arc<Self>, stream: &mut StreamPacer) -> bool {
+        /// Returns whether a stream holds its append back, given a timer that never ends.
+        pub(in crate::raft::network) fn is_held(
+            self: &Arc<Self>,
+            stream: &mut StreamPacer,
+            has_entries: bool,
+        ) -> bool {
             stream.held_until = Some(runtime::now() + Duration::from_secs(3_600));
-            stream.holds(true, &mut Context::from_waker(&Waker::from(Arc::clone(self))))
+            stream.holds(has_entries, &mut Context::from_waker(&Waker::from(Arc::clone(self))))
         }
 
-        fn take(&self) -> bool {
+        pub(crate) fn take(&self) -> bool {
             self.0.swap(false, Ordering::Relaxed)
         }
     }
@@ -241,12 +245,12 @@ mod tests {
     fn release_wakes_one_stream_for_one_append() {
         run(async {
             let ((shard, mut streams), task) = (followers(), Arc::new(Woken::default()));
-            assert!(task.is_held(&mut streams[3]));
+            assert!(task.is_held(&mut streams[3], true));
             shard.release(5);
-            assert!(task.take() && !task.is_held(&mut streams[3]));
-            assert!(task.is_held(&mut streams[2]), "another follower stays held");
+            assert!(task.take() && !task.is_held(&mut streams[3], true));
+            assert!(task.is_held(&mut streams[2], true), "another follower stays held");
             streams[3].sent(Some(2));
-            assert!(task.is_held(&mut streams[3]));
+            assert!(task.is_held(&mut streams[3], true));
         });
     }
 
@@ -254,13 +258,13 @@ mod tests {
     fn held_stream_is_woken_when_a_prompt_voter_leaves_the_ranking() {
         run(async {
             let ((_, mut streams), task) = (followers(), Arc::new(Woken::default()));
-            assert!(task.is_held(&mut streams[2]));
+            assert!(task.is_held(&mut streams[2], true));
             streams[0].sent(None);
             streams[0].acknowledged(8);
-            assert!(task.take() && !task.is_held(&mut streams[2]));
-            assert!(task.is_held(&mut streams[3]));
+            assert!(task.take() && !task.is_held(&mut streams[2], true));
+            assert!(task.is_held(&mut streams[3], true));
             streams.remove(1);
-            assert!(task.take() && !task.is_held(&mut streams[2]), "node 5 follows node 3");
+            assert!(task.take() && !task.is_held(&mut streams[2], true), "node 5 follows node 3");
         });
     }
 

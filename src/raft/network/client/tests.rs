@@ -101,6 +101,7 @@ fn a_refusal_is_given_out_in_its_turn() {
 mod over_the_wire {
     use std::io;
     use std::sync::Arc;
+    use std::task::Waker;
 
     use futures_util::{StreamExt, stream};
     use openraft::EntryPayload;
@@ -117,6 +118,7 @@ mod over_the_wire {
     use crate::raft::fixtures::{
         self, CLUSTER, SHARD, Site, apply, checkpoint, entry, member, run,
     };
+    use crate::raft::network::pacing::tests::Woken;
     use crate::storage::SimDisk;
     use crate::storage::pages::SimPages;
 
@@ -281,6 +283,30 @@ mod over_the_wire {
             entries: vec![EntryOf::<TypeConfig> { log_id, payload }],
             leader_commit: None,
         }
+    }
+
+    /// A stream that waits for the next entry, or is held back, would otherwise miss its wake-up.
+    #[test]
+    fn heartbeat_leaves_the_wake_up_to_the_replication_stream() {
+        run(async {
+            let mut pair = TwoNodes::start(PeerLimits::default()).await;
+            let to = member(NodeId(2), pair.listener.local_addr());
+            let heartbeat = pair.peers.new_heartbeat_client(2, &to).await;
+            let woken = Arc::new(Woken::default());
+            let waker = Waker::from(Arc::clone(&woken));
+
+            assert!(!pair.client().appended.is_beyond(7, 2, &waker));
+            assert!(!heartbeat.appended.is_beyond(7, 2, Waker::noop()));
+            pair.peers.appended.note(8);
+            assert!(woken.take(), "by the next entry");
+
+            pair.peers.pacing.set_busy(true);
+            let mut stream = pair.client().pacing.stream(2);
+            assert!(woken.is_held(&mut stream, false));
+            drop(heartbeat.pacing.stream(2));
+            pair.peers.pacing.release(2);
+            assert!(woken.take(), "by the follower's request");
+        });
     }
 
     /// With only a heartbeat's timeout, a peer on a slow link would be sent the same entries
