@@ -75,6 +75,9 @@ pub(crate) struct PortTls {
     reload_error: Mutex<Option<TlsError>>,
 }
 
+// Each lock's value is replaced whole, so a panic cannot leave it half changed.
+impl std::panic::RefUnwindSafe for PortTls {}
+
 impl PortTls {
     /// Loads the files. Dates are not checked: an expired certificate must not prevent a restart.
     pub(crate) fn load(paths: PortFiles<PathBuf>, plain: PlainClients) -> Result<Self, TlsError> {

@@ -772,3 +772,9 @@ async fn a_conversation_is_held_where_its_service_says() {
     shard.join().expect("ends");
     server.closed.recv().await.expect("told");
 }
+
+/// Callers may use a network inside `catch_unwind`, whatever its private fields are.
+const _: fn() = || {
+    fn is_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+    is_unwind_safe::<Network>();
+};
