@@ -125,15 +125,16 @@ const MUST_HAVE_HAPPENED: [&str; 40] = [
 
 #[test]
 fn random_sequences_are_answered_as_the_model_answers_case_l10() {
-    for schema in RULE_SETS {
-        prove_all_kinds(
-            320,
-            60_000,
-            sequences::sequences(400),
-            |steps| sequences::run(steps, schema),
-            &MUST_HAVE_HAPPENED,
-        );
-    }
+    let prove_for = |schema| {
+        let run = |steps: &[_]| sequences::run(steps, schema);
+        prove_all_kinds(320, 60_000, sequences::sequences(400), run, &MUST_HAVE_HAPPENED);
+    };
+    // This test takes the longest, so its halves run side by side.
+    std::thread::scope(|scope| {
+        for schema in RULE_SETS {
+            scope.spawn(move || prove_for(schema));
+        }
+    });
 }
 
 #[test]
