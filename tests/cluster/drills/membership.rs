@@ -287,8 +287,9 @@ async fn order_that_comes_during_an_election_is_taken() {
     let mut fleet = Fleet::start(three_and(0)).await;
     let (leader, _) = fleet.leader_of_shard(1).await;
     fleet.kill(leader);
-    let (operation, token) = fleet.begin("POST", "/admin/v1/nodes").await;
-    assert!(operation > 0 && token.is_some());
+    let answer = fleet.order("POST", "/admin/v1/nodes", &json!({})).await;
+    assert_eq!(answer.status, 202, "{answer:?}");
+    assert!(answer.body["operation"]["id"].as_u64() > Some(0) && answer.body["token"].is_string());
 }
 
 /// Case C02: a wiped node is refused under its old id, and prints the command that replaces it.

@@ -28,9 +28,15 @@ impl Fleet {
         .await
     }
 
-    /// Starts an operation that must be accepted. Returns its id and token.
+    /// Starts an operation that must be accepted. Returns its id and token. On a busy machine an
+    /// election can outlast the node's own wait, so that refusal is retried.
     pub(crate) async fn begin(&self, method: &str, path: &str) -> (u64, Option<String>) {
-        let answer = self.order(method, path, &json!({})).await;
+        let answer = wait_for(path, SOON, async || {
+            let answer = self.order(method, path, &json!({})).await;
+            let is_electing = answer.body["reason"] == "every-shard-has-a-leader";
+            if is_electing { Err(answer.text) } else { Ok(answer) }
+        })
+        .await;
         assert_eq!(answer.status, 202, "{path}: {answer:?}");
         let id = answer.body["operation"]["id"].as_u64().expect("an id");
         (id, answer.body["token"].as_str().map(str::to_owned))
