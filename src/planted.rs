@@ -14,35 +14,43 @@ use std::fmt;
 pub const VARIABLE: &str = "PLANTED_FAULT";
 
 macro_rules! faults {
-    ($($name:ident $text:literal $rule:literal,)*) => {
-        /// A deliberate bug. [`VARIABLE`] selects one by its name.
+    ($(#[$meta:meta])* $table:ident: $($name:ident $text:literal $rule:literal,)*) => {
+        $(#[$meta])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Fault {
+        pub enum $table {
             $(#[doc = $rule] $name,)*
         }
 
-        impl Fault {
-            /// Every fault, in the order of declaration.
-            pub const ALL: &'static [Fault] = &[$(Fault::$name,)*];
+        impl $table {
+            /// Every fault of this table, in the order of declaration.
+            pub const ALL: &'static [$table] = &[$($table::$name,)*];
 
             /// Returns the name that selects the fault.
             pub fn name(self) -> &'static str {
                 match self {
-                    $(Fault::$name => $text,)*
+                    $($table::$name => $text,)*
                 }
             }
 
             /// Returns the number of the broken law and a description of the bug.
             pub fn rule(self) -> &'static str {
                 match self {
-                    $(Fault::$name => $rule,)*
+                    $($table::$name => $rule,)*
                 }
             }
         }
     };
 }
 
+#[doc(hidden)]
+pub mod table;
+
+pub(crate) use table::Bug;
+
+// This table is released and closed. Add a new fault to `table.rs`.
 faults! {
+    /// A deliberate bug. [`VARIABLE`] selects one by its name.
+    Fault:
     DoubleCredit "double-credit" "1, 9: a returned unit is credited twice",
     StockLost "stock-lost" "1: stock that was sent is marked as accepted and not credited",
     AcceptedTwice "accepted-twice" "1: a bucket accepts earlier transfers again",
@@ -181,9 +189,8 @@ pub const fn carried() -> Option<Fault> {
 pub fn carried() -> Option<Fault> {
     static CARRIED: std::sync::OnceLock<Option<Fault>> = std::sync::OnceLock::new();
     *CARRIED.get_or_init(|| {
-        let name = std::env::var(VARIABLE).ok().filter(|name| !name.is_empty())?;
-        let known = Fault::ALL.iter().copied().find(|fault| fault.name() == name);
-        Some(known.unwrap_or_else(|| panic!("{VARIABLE}={name} is not a known fault")))
+        let selected = table::selected()?;
+        Fault::ALL.iter().copied().find(|fault| fault.name() == selected.name)
     })
 }
 
@@ -192,10 +199,10 @@ pub fn confession() -> Option<String> {
     if !cfg!(feature = "planted") {
         return None;
     }
-    Some(match carried() {
+    Some(match table::selected() {
         Some(fault) => format!(
             "PLANTED FAULT `{fault}` ({}): this process breaks that law on purpose, for tests only",
-            fault.rule()
+            fault.rule
         ),
         None => format!("built with planted faults ({VARIABLE} names none): for tests only"),
     })
@@ -208,11 +215,11 @@ mod tests {
     #[test]
     fn every_fault_has_a_name_of_its_own_and_says_which_law_it_breaks() {
         let names: std::collections::BTreeSet<&str> =
-            Fault::ALL.iter().map(|fault| fault.name()).collect();
-        assert_eq!(names.len(), Fault::ALL.len());
-        for fault in Fault::ALL {
-            assert!(fault.rule().starts_with(|c: char| c.is_ascii_digit()), "{fault}");
-            assert!(fault.name().chars().all(|c| c.is_ascii_lowercase() || c == '-'), "{fault}");
+            table::all().map(|fault| fault.name).collect();
+        assert_eq!(names.len(), Fault::ALL.len() + Bug::ALL.len());
+        for fault in table::all() {
+            assert!(fault.rule.starts_with(|c: char| c.is_ascii_digit()), "{fault}");
+            assert!(fault.name.chars().all(|c| c.is_ascii_lowercase() || c == '-'), "{fault}");
         }
     }
 
@@ -221,5 +228,6 @@ mod tests {
     fn a_build_without_the_feature_carries_nothing_whatever_the_environment_says() {
         assert_eq!((carried(), confession()), (None, None));
         assert!(Fault::ALL.iter().all(|fault| !planted(*fault)));
+        assert!(Bug::ALL.iter().all(|bug| !bug.is_planted()));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast::planted::Fault;
+use holdfast::planted::table::NamedFault;
 
 use crate::report::{Catch, Row};
 use crate::rungs::{SUITES, Suite};
@@ -43,7 +43,7 @@ impl<'a> Ladder<'a> {
     }
 
     /// Tries the fault's known tests, then every suite from the lowest rung.
-    pub(crate) fn catch(&mut self, fault: Fault) -> Result<Row, String> {
+    pub(crate) fn catch(&mut self, fault: NamedFault) -> Result<Row, String> {
         let began = Instant::now();
         let mut catch = if self.always_climbs { None } else { self.try_known(fault)? };
         for suite in self.suites.clone() {
@@ -54,9 +54,9 @@ impl<'a> Ladder<'a> {
         Ok(Row { fault, catch, took: began.elapsed() })
     }
 
-    fn try_known(&mut self, fault: Fault) -> Result<Option<Catch>, String> {
+    fn try_known(&mut self, fault: NamedFault) -> Result<Option<Catch>, String> {
         for mut columns in KNOWN.lines().map(str::split_whitespace) {
-            if columns.next() != Some(fault.name()) {
+            if columns.next() != Some(fault.name) {
                 continue;
             }
             let name = columns.next();
@@ -74,7 +74,7 @@ impl<'a> Ladder<'a> {
     /// Runs a suite, or `only` one of its tests, with the fault.
     fn attempt(
         &mut self,
-        fault: Fault,
+        fault: NamedFault,
         suite: Suite,
         only: Option<&str>,
     ) -> Result<Option<Catch>, String> {

@@ -23,7 +23,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use holdfast::planted::{Fault, VARIABLE};
+use holdfast::planted::VARIABLE;
+use holdfast::planted::table::{self, NamedFault};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use catches::Ladder;
@@ -87,12 +88,12 @@ impl Progress {
     }
 }
 
-fn chosen(names: &[String]) -> Result<Vec<Fault>, String> {
+fn chosen(names: &[String]) -> Result<Vec<NamedFault>, String> {
     if names.is_empty() {
-        return Ok(Fault::ALL.to_vec());
+        return Ok(table::all().collect());
     }
     let find = |name: &String| {
-        let found = Fault::ALL.iter().copied().find(|fault| fault.name() == name);
+        let found = table::all().find(|fault| fault.name == name);
         found.ok_or_else(|| format!("`{name}` is not a fault; --list names them"))
     };
     names.iter().map(find).collect()
@@ -102,8 +103,8 @@ fn list() {
     for suite in rungs::SUITES {
         println!("rung {}  {:16} {}", suite.rung, suite.name, suite.args);
     }
-    for fault in Fault::ALL {
-        println!("{:24} {}", fault.name(), fault.rule());
+    for fault in table::all() {
+        println!("{:24} {}", fault.name, fault.rule);
     }
 }
 

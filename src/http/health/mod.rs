@@ -15,7 +15,6 @@ use super::front::Front;
 use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
 use crate::api::{Severity, Trouble};
-use crate::planted::Fault;
 use crate::service::NodeStatus;
 use crate::shard::{Role, ShardStatus};
 
@@ -102,7 +101,7 @@ pub(crate) async fn readyz(front: &Front, call: &HttpCall) -> HandlerResult {
     }
     let mut response = response::text(code, text);
     if confession.is_some() {
-        let fault = crate::planted::carried().map_or("none", Fault::name);
+        let fault = crate::planted::table::selected().map_or("none", |fault| fault.name);
         response.headers_mut().insert(HEADER_PLANTED, HeaderValue::from_static(fault));
     }
     Ok(response)
