@@ -1,7 +1,8 @@
 //! The route table, which drives routing, dispatch, metrics and the OpenAPI document.
 //!
-//! To add a route, append a line to the table, write its handler, and describe it in
-//! `openapi/routes.rs` under its operation id. `access/policy.rs` assigns its scope.
+//! [`Route`] is released, so this table is closed: a new route needs a table that is not public.
+//! `openapi/routes.rs` describes each route under its operation id, and `access/policy.rs` assigns
+//! its scope.
 
 use axum::routing::MethodFilter;
 use futures_util::future::BoxFuture;

@@ -1,0 +1,90 @@
+"""Writes a program that uses the whole public API of a release; `make pin-api` runs it.
+
+Usage: pin.py SOURCE OUTPUT, where SOURCE is an export of the release.
+
+The program is compiled against the release before it is written, for each cargo feature. The
+compiler then compares every later commit with it, and follows re-exports as it does for a user.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from rustdoc import Crate
+from uses import Use, all_uses
+
+FEATURES = ("planted", "sim")
+HERE = Path(__file__).resolve().parent
+
+
+def cargo(source: Path, feature: str, verb: str, *rest: str) -> subprocess.CompletedProcess[str]:
+    command = [os.environ.get("CARGO", "cargo"), verb, "--quiet", "--features", feature, *rest]
+    # rustdoc's JSON is unstable.
+    variables = {"RUSTC_BOOTSTRAP": "1", "CARGO_TARGET_DIR": str(source.parent / "build")}
+    return subprocess.run(
+        command, cwd=source, env=os.environ | variables, capture_output=True, text=True
+    )
+
+
+def describe(source: Path, feature: str) -> Crate:
+    done = cargo(source, feature, "rustdoc", "--lib", "--", "-Zunstable-options", "-wjson")
+    if done.returncode:
+        raise SystemExit(done.stderr)
+    return Crate(json.loads((source.parent / "build/doc/holdfast.json").read_text()))
+
+
+def line(use: Use) -> str:
+    return f"const _: () = {{ {use.code} }};\n"
+
+
+def compiling(source: Path, feature: str, uses: list[Use]) -> list[Use]:
+    """Returns the uses without the guesses that the release does not compile."""
+    folder = source / "tests/pinned"
+    folder.mkdir(exist_ok=True)
+    shutil.copy(HERE.parent / "pinned.rs", folder / "main.rs")
+    while True:
+        (folder / "released.pin").write_text("".join(map(line, uses)))
+        done = cargo(source, feature, "check", "--test", "pinned", "--message-format=json")
+        if not done.returncode:
+            return uses
+        messages = [json.loads(text).get("message") for text in done.stdout.splitlines()]
+        wrong, faults = set(), []
+        for message in (one for one in messages if one and one["level"] == "error"):
+            spans = [one for one in message["spans"] if one["file_name"].endswith(".pin")]
+            refused = {uses[span["line_start"] - 1] for span in spans}
+            if not all(use.is_guess for use in refused):
+                faults.append(message["rendered"])
+            wrong |= refused
+        if faults:
+            raise SystemExit("the release refuses generated lines:\n" + "".join(faults))
+        if not wrong:
+            raise SystemExit(done.stdout + done.stderr)
+        uses = [use for use in uses if use not in wrong]
+
+
+def pinned(source: Path, feature: str) -> set[Use]:
+    print(f"pinning the API with {feature or 'no feature'}", file=sys.stderr)
+    return set(compiling(source, feature, sorted(set(all_uses(describe(source, feature))))))
+
+
+def main() -> None:
+    source, output = Path(sys.argv[1]).resolve(), Path(sys.argv[2])
+    plain = pinned(source, "")
+    conditions: dict[Use, list[str]] = {use: [] for use in plain}
+    for feature in FEATURES:
+        featured = pinned(source, feature)
+        for use in plain - featured:
+            conditions[use].append(f'#[cfg(not(feature = "{feature}"))] ')
+        for use in featured - plain:
+            conditions[use] = [f'#[cfg(feature = "{feature}")] ']
+    head = "// Written by `make pin-api`. An error here means a broken promise: mend the library.\n"
+    lines = ("".join(conditions[use]) + line(use) for use in sorted(conditions))
+    output.write_text(head + "".join(lines))
+    print(f"{output}: {len(conditions)} uses", file=sys.stderr)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,36 @@
+//! Compiles `released.pin`, which uses every public item of the last release.
+//!
+//! Each line calls a function through its released signature, writes a struct literal, matches a
+//! type without a wildcard, demands a type's traits or implements a trait. `make pin-api` writes
+//! the file for a new release.
+
+#![allow(warnings, reason = "the lines are generated, never run, and name deprecated items")]
+
+use std::marker::PhantomData;
+
+/// The type of a value, taken before anything can coerce it.
+struct TypeOf<T: ?Sized>(PhantomData<T>);
+
+trait Same<T: ?Sized> {}
+
+impl<T: ?Sized> Same<T> for T {}
+
+fn of<T: ?Sized>(_: &T) -> TypeOf<T> {
+    TypeOf(PhantomData)
+}
+
+impl<T: ?Sized> TypeOf<T> {
+    fn is<Released: ?Sized>(self)
+    where
+        T: Same<Released>,
+    {
+    }
+}
+
+fn any<T>() -> T {
+    unreachable!("no pinned line runs")
+}
+
+fn is_send(_: impl Send) {}
+
+include!("released.pin");
