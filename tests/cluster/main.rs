@@ -19,6 +19,8 @@ mod retry;
 mod retryable;
 mod seat_verbs;
 mod seats;
+#[path = "../skip/mod.rs"]
+mod skip;
 mod stock;
 mod tls;
 mod total;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::checkpoint_site::{Book, Dice, Site, origin, run, start};
+use crate::skip::skip;
 use holdfast::storage::checkpoint::{Checkpoints, DatabaseState, PageWorker};
 use holdfast::storage::pages::SledPages;
 
@@ -90,7 +91,7 @@ async fn after_power_cut(image: &Path, dir: &Path, expected: &Book, what: &str) 
 #[test]
 fn a_finished_checkpoint_survives_a_power_cut_at_any_later_moment() {
     if !can_mount() {
-        eprintln!("SKIPPED: no power was cut, since nothing can be loop-mounted here");
+        skip("the right to mount a loop device, and mkfs.ext4");
         return;
     }
     let Site::Sled(temp) = Site::sled() else { unreachable!("made of files") };

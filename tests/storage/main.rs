@@ -9,6 +9,8 @@ mod checkpoint_space;
 #[path = "../dice/mod.rs"]
 mod dice;
 mod identity;
+#[path = "../skip/mod.rs"]
+mod skip;
 mod wal_crash;
 mod wal_damage;
 mod wal_driver;

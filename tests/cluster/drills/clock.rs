@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::harness::{Buying, Fleet, Plan, SOON, holdfast, seed, wait_for};
+use crate::skip::skip;
 use serde_json::Value;
 
 /// Finds libfaketime where Debian puts it.
@@ -36,7 +37,7 @@ impl Clock {
 /// Three nodes whose clocks can be set; `None` without libfaketime.
 async fn fleet_with_clocks(plan: Plan) -> Option<(Fleet, Vec<Clock>)> {
     let Some(library) = faketime() else {
-        println!("SKIPPED, NOTHING WAS PROVED: libfaketime is not there");
+        skip("libfaketime");
         return None;
     };
     let mut fleet = Fleet::prepare(plan);

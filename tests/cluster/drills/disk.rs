@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::harness::{Buying, Fleet, Plan, SOON, holdfast, seed, wait_for};
+use crate::skip::skip;
 use serde_json::json;
 
 /// A small file system in memory, unmounted when it is dropped.
@@ -79,7 +80,7 @@ async fn node_killed_on_a_full_disk_starts_by_its_ballast_or_asks_for_space() {
     for ballast in [32 << 20, 0] {
         let mut fleet = Fleet::prepare(plan(ballast));
         let Some(disk) = SmallDisk::mount(&fleet.data_dir(1), 128) else {
-            println!("SKIPPED, NOTHING WAS PROVED: mounting a tmpfs is not allowed here");
+            skip("the right to mount a tmpfs");
             return;
         };
         fleet.start_node(1);
@@ -135,7 +136,7 @@ async fn with_small_disks(small: &[usize]) -> Option<(Fleet, Vec<SmallDisk>)> {
     let mut disks = Vec::new();
     for id in small {
         let Some(disk) = SmallDisk::mount(&fleet.data_dir(*id), 48) else {
-            println!("SKIPPED, NOTHING WAS PROVED: mounting a tmpfs is not allowed here");
+            skip("the right to mount a tmpfs");
             return None;
         };
         disks.push(disk);
@@ -318,7 +319,7 @@ async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
         let image = fleet.dir().join(format!("{id}.img"));
         let at = fleet.dir().join(format!("disk-{id}"));
         let Some(disk) = LoopDisk::mount(&at, &image) else {
-            println!("SKIPPED, NOTHING WAS PROVED: mounting a loop device is not allowed here");
+            skip("the right to mount a loop device, and mkfs.ext4");
             return;
         };
         fleet.set_on(id, "node.data_dir", at.join("data").display());
@@ -332,7 +333,7 @@ async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
     let leader = fleet.leader_of("ticket").await;
     let disk = &disks[leader - 1];
     if !disk.hang() {
-        println!("SKIPPED, NOTHING WAS PROVED: freezing a file system is not allowed here");
+        skip("the right to freeze a file system");
         return;
     }
     let hung = tokio::time::Instant::now();

@@ -27,7 +27,7 @@ impl Browser {
         // If the test is killed, the driver must not keep its output pipe open.
         command.stderr(Stdio::null());
         let Ok(driver) = command.stdout(std::fs::File::create(&log).expect("a log")).spawn() else {
-            eprintln!("SKIPPED: chromedriver is not installed");
+            crate::skip::skip("chromedriver");
             return None;
         };
         let mut browser = Browser { driver, port: 0, session: "/session".to_owned(), profile };
