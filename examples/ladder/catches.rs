@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use holdfast::planted::table::NamedFault;
 
+use crate::known::KnownTest;
 use crate::report::{Catch, Row};
 use crate::rungs::{SUITES, Suite};
 use crate::suites::{Failure, Outcome, Runner};
 use crate::{OUT, Options, Progress};
 
-const KNOWN: &str = include_str!("known.txt");
 /// The time limit of a run without a fault.
 const BASELINE_MAX: Duration = Duration::from_secs(1_800);
 /// A run with a fault may take this many times as long as its baseline, plus [`MARGIN`].
@@ -20,8 +20,10 @@ const MARGIN: Duration = Duration::from_secs(300);
 
 pub(crate) struct Ladder<'a> {
     progress: &'a Progress,
+    /// The tests to try first.
+    known: Vec<KnownTest>,
+    /// The suites to climb if those miss.
     suites: Vec<Suite>,
-    always_climbs: bool,
     runner: Runner,
     /// The duration of each suite or test without a fault; `None` if it did not pass.
     baselines: BTreeMap<String, Option<Duration>>,
@@ -30,12 +32,18 @@ pub(crate) struct Ladder<'a> {
 }
 
 impl<'a> Ladder<'a> {
-    pub(crate) fn new(progress: &'a Progress, options: &Options) -> Ladder<'a> {
-        let rungs = options.from..=options.to;
+    pub(crate) fn new(
+        progress: &'a Progress,
+        options: &Options,
+        mut known: Vec<KnownTest>,
+    ) -> Ladder<'a> {
+        let is_wanted = |suite: &Suite| (options.from..=options.to).contains(&suite.rung);
+        known.retain(|test| is_wanted(&test.suite) && !options.climb);
+        let suites = if options.sample.is_some() { &[] } else { SUITES };
         Ladder {
             progress,
-            suites: SUITES.iter().copied().filter(|suite| rungs.contains(&suite.rung)).collect(),
-            always_climbs: options.climb,
+            known,
+            suites: suites.iter().copied().filter(is_wanted).collect(),
             runner: Runner::new(options.old_binary.clone()),
             baselines: BTreeMap::new(),
             broken: Vec::new(),
@@ -45,7 +53,7 @@ impl<'a> Ladder<'a> {
     /// Tries the fault's known tests, then every suite from the lowest rung.
     pub(crate) fn catch(&mut self, fault: NamedFault) -> Result<Row, String> {
         let began = Instant::now();
-        let mut catch = if self.always_climbs { None } else { self.try_known(fault)? };
+        let mut catch = self.try_known(fault)?;
         for suite in self.suites.clone() {
             if catch.is_none() {
                 catch = self.attempt(fault, suite, None)?;
@@ -55,15 +63,10 @@ impl<'a> Ladder<'a> {
     }
 
     fn try_known(&mut self, fault: NamedFault) -> Result<Option<Catch>, String> {
-        for mut columns in KNOWN.lines().map(str::split_whitespace) {
-            if columns.next() != Some(fault.name) {
-                continue;
-            }
-            let name = columns.next();
-            let suite = self.suites.iter().copied().find(|suite| Some(suite.name) == name);
-            let Some(suite) = suite else { continue };
+        let known: Vec<_> = self.known.iter().copied().filter(|it| it.fault == fault).collect();
+        for KnownTest { suite, function, .. } in known {
             // libtest matches substrings, so the function's name selects it in any module.
-            if let Some(catch) = self.attempt(fault, suite, columns.next())? {
+            if let Some(catch) = self.attempt(fault, suite, function)? {
                 return Ok(Some(catch));
             }
             self.progress.print(&format!("{fault}: known.txt names {}, which missed", suite.name));

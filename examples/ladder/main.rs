@@ -3,6 +3,7 @@
 //! ```text
 //! make ladder                                  # every fault, known tests first
 //! make ladder ARGS="--only no-sync,key-dropped"
+//! make ladder ARGS="--sample 4 --seed 7"       # a few that share one build
 //! make ladder ARGS="--climb --to 6 --json"     # whole suites, without the partition suite
 //! ```
 //!
@@ -15,10 +16,12 @@
 //! The exit code is 0 if every fault is caught and nothing failed without a fault.
 
 mod catches;
+mod known;
 mod report;
 mod rungs;
 mod suites;
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -39,6 +42,12 @@ struct Options {
     /// Only these faults, separated by commas (see --list).
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<String>,
+    /// Only this many faults, whose known tests share one unoptimised build. They never climb.
+    #[arg(long, value_name = "N", conflicts_with_all = ["only", "climb"])]
+    sample: Option<NonZeroUsize>,
+    /// The seed that chooses the sample.
+    #[arg(long, default_value_t = 0, requires = "sample")]
+    seed: u64,
     /// The first rung.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
     from: u8,
@@ -109,14 +118,18 @@ fn list() {
 }
 
 fn run(options: &Options) -> Result<bool, String> {
-    let faults = chosen(&options.only)?;
+    let known = known::tests()?;
+    let faults = match options.sample {
+        Some(count) => known::sample(&known, count.get(), options.seed),
+        None => chosen(&options.only)?,
+    };
     if std::env::var_os(VARIABLE).is_some() {
         return Err(format!("{VARIABLE} is set: a suite must first pass without a fault"));
     }
     let progress = Progress::new(faults.len() as u64);
     let out = PathBuf::from(OUT);
     std::fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
-    let mut ladder = Ladder::new(&progress, options);
+    let mut ladder = Ladder::new(&progress, options, known);
     let mut rows: Vec<Row> = Vec::new();
     for fault in faults {
         let row = ladder.catch(fault)?;
