@@ -4,14 +4,22 @@
 CARGO ?= cargo
 .DEFAULT_GOAL := help
 .PHONY: help build fmt fix lint test test-long test-all sim escrow jepsen-fast ladder fuzz fuzz-bytes tidy docs verify demo bench generated
-.PHONY: scripts clients monitoring examples
+.PHONY: scripts clients monitoring examples api pin-api released-source audit
 .NOTPARALLEL:
+
+# The last released commit. Its API, data and clients must keep working.
+RELEASED = c3fe07b
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
 LONG = checkpoint_power:: targets:: drills::
 # Many tests wait for timers or for other processes, so twice as many run as there are cores.
 RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
 TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_THREADS)
+# Runs tests that may skip themselves (tests/skip), then lists and counts those that did. A caller's
+# SKIP_LOG gets the list too.
+COUNTING_SKIPS = log=$$(mktemp); SKIP_LOG=$$log $(1); code=$$?; \
+	tee -a "$${SKIP_LOG:-/dev/null}" <"$$log"; echo "skipped tests: $$(wc -l <"$$log")"; \
+	rm "$$log"; exit $$code
 # A separate, optimised build: the feature puts every node on the simulator's runtime.
 SIM_TEST = $(CARGO) test --workspace --features holdfast/sim --config tests/simulation/profile.toml
 
@@ -31,13 +39,13 @@ fix: ## format, and repair what clippy can
 
 lint: ## clippy, for the real and for the simulated build
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation -- -D warnings
+	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation --test api -- -D warnings
 
 test: ## the everyday tests: every law, and real clusters whose leader is killed
 	$(TEST) $(addprefix --skip ,escrow:: $(LONG))
 
 test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
-	$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG)
+	$(call COUNTING_SKIPS,$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG))
 
 # More seeds: examples/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
@@ -47,6 +55,25 @@ escrow: ## the exhaustive model check of transfers, in the simulator's build; AR
 	$(SIM_TEST) --test ledger escrow:: $(ARGS)
 
 test-all: test test-long sim escrow ## every test
+
+api: ## compile a program that uses the whole public API of the last release; part of `make test`
+	$(CARGO) test --workspace --test api
+
+released-source:
+	@git cat-file -e '$(RELEASED)^{commit}' || \
+		{ echo "this clone lacks the release $(RELEASED): run git fetch --unshallow" >&2; exit 2; }
+	@[ "$$(cat target/released/commit 2>/dev/null)" = $(RELEASED) ] || { \
+		rm -rf target/released && mkdir -p target/released/source && \
+		git archive $(RELEASED) | tar -x -C target/released/source && \
+		echo $(RELEASED) >target/released/commit; }
+
+pin-api: released-source ## write that program again, after RELEASED has changed
+	python3 tests/api/generate/pin.py target/released/source tests/api/released.pin
+
+audit: ## check the dependencies for advisories; needs cargo-audit and GitHub, or ARGS="--db DIR --no-fetch"
+	@$(CARGO) audit --version >/dev/null 2>&1 || \
+		{ echo "cargo-audit is missing: run cargo install --locked cargo-audit" >&2; exit 2; }
+	$(CARGO) audit $(ARGS)
 
 # Real processes, partitions, power cuts: see jepsen/README.md for the requirements.
 jepsen-fast: ## inject faults into a cluster for four minutes and check its history; ARGS="…" is passed on
