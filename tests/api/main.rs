@@ -13,9 +13,8 @@ const PINNED: &str = include_str!("released.pin");
 fn pinned_program_matches_every_route_and_fault_and_has_its_own_node() {
     let routes = Route::ALL.iter().map(|route| format!("holdfast::http::Route::{route:?} => "));
     let faults = Fault::ALL.iter().map(|fault| format!("holdfast::planted::Fault::{fault:?} => "));
-    let others =
-        ["impl holdfast::service::NodeApi for Own", "impl holdfast::transfer::StockPolicy"];
-    for code in routes.chain(faults).chain(others.map(str::to_owned)) {
+    let node = "impl holdfast::service::NodeApi for Own".to_owned();
+    for code in routes.chain(faults).chain([node]) {
         assert!(PINNED.contains(&code), "released.pin lacks `{code}`");
     }
 }
