@@ -1,7 +1,8 @@
 //! Counts buyers' attempts in a table of fixed size.
 //!
 //! A buyer's minute begins with the first attempt. A collision evicts the earlier buyer, whose
-//! count starts again, so the table never refuses too early.
+//! count starts again, so the table never refuses too early. A count belongs to one leadership:
+//! every leader counts from zero, also one that has led before.
 
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroU32;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::throttled::{LimitPolicy, Throttled};
-use crate::ledger::{HoldId, NameRef};
+use crate::ledger::{HoldId, LeaderId, NameRef};
 
 /// The number of counters: 7 MiB, allocated on first use.
 const COUNTERS: usize = 1 << 17;
@@ -28,6 +29,15 @@ pub(crate) enum AttemptKind {
     OfCart(HoldId),
     /// Does not count, but is refused if an attempt would be.
     Probe,
+}
+
+/// The scope of one count.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(crate) struct AttemptScope<'a> {
+    pub item: NameRef<'a>,
+    pub buyer: &'a str,
+    /// This node's leadership of the buyer's shard.
+    pub leadership: Option<LeaderId>,
 }
 
 #[derive(Default)]
@@ -50,14 +60,13 @@ pub(super) struct BuyerAttempts {
 impl BuyerAttempts {
     pub(super) fn count(
         &self,
-        item: NameRef<'_>,
-        buyer: &str,
+        scope: AttemptScope<'_>,
         attempt: AttemptKind,
         quota: u32,
         now: Duration,
     ) -> Result<(), Throttled> {
         let all = self.counters.get_or_init(|| (0..COUNTERS).map(|_| Mutex::default()).collect());
-        let buyer = self.hasher.hash_one((item, buyer));
+        let buyer = self.hasher.hash_one(scope);
         let cart = match attempt {
             AttemptKind::OfCart(cart) => NonZeroU32::new(self.hasher.hash_one(cart) as u32 | 1),
             AttemptKind::Single | AttemptKind::Probe => None,
@@ -91,8 +100,8 @@ mod tests {
     #[test]
     fn cart_counts_once_and_probe_never() {
         let (table, item) = (BuyerAttempts::default(), NameRef { tenant: "", item: "cap" });
-        let passes =
-            |attempt, s| table.count(item, "ann", attempt, 3, Duration::from_secs(s)).is_ok();
+        let scope = AttemptScope { item, buyer: "ann", leadership: None };
+        let passes = |attempt, s| table.count(scope, attempt, 3, Duration::from_secs(s)).is_ok();
         let cart = |sequence| AttemptKind::OfCart(HoldId { sequence, ..HoldId::default() });
         for _ in 0..5 {
             assert!(passes(AttemptKind::Probe, 0) && passes(cart(1), 0) && passes(cart(2), 0));

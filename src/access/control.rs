@@ -9,15 +9,15 @@ use parking_lot::RwLock;
 
 use super::anonymous::AnonymousCallers;
 use super::audit::AuditQueue;
-use super::buyers::{AttemptKind, BuyerAttempts};
+use super::buyers::{AttemptKind, AttemptScope, BuyerAttempts};
 use super::secret::{self, Entropy};
 use super::survey::{AccessReport, AccessSurvey};
 use super::tenant::{InFlightPermit, Priority, Tenant};
 use super::throttled::Throttled;
 use crate::clock::WallClock;
 use crate::collect::CollectTree;
+use crate::ledger::UnixMs;
 use crate::ledger::access::{AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState};
-use crate::ledger::{NameRef, UnixMs};
 use crate::planted::{Fault, planted};
 use crate::runtime::{self, Instant, suspend};
 
@@ -354,11 +354,10 @@ impl AccessControl {
     /// Counts a buyer's attempt against `quota` per minute.
     pub(crate) fn count_attempt(
         &self,
-        item: NameRef<'_>,
-        buyer: &str,
+        scope: AttemptScope<'_>,
         attempt: AttemptKind,
         quota: u32,
     ) -> Result<(), Throttled> {
-        self.buyers.count(item, buyer, attempt, quota, self.uptime())
+        self.buyers.count(scope, attempt, quota, self.uptime())
     }
 }

@@ -14,7 +14,7 @@ mod survey;
 mod tenant;
 mod throttled;
 
-pub(crate) use buyers::AttemptKind;
+pub(crate) use buyers::{AttemptKind, AttemptScope};
 pub use control::AccessControl;
 pub(crate) use control::{Denial, LocalAccess, Principal};
 pub(crate) use survey::AccessReport;

@@ -60,7 +60,8 @@ impl ShardHandle {
     #[inline]
     pub(crate) fn count_refusal(&self, question: &Question, reply: &mut Reply) {
         if let (Question::Command(command), Outcome::Answered(answer)) = (question, &reply.outcome)
-            && let Some(over) = self.quotas.throttle_buyer(command, || refuses_new_attempt(answer))
+            && let Some(over) =
+                self.quotas.throttle_buyer(command, &self.fence, || refuses_new_attempt(answer))
         {
             *reply = over;
         }
@@ -70,7 +71,7 @@ impl ShardHandle {
     /// several times. Returns the refusal above the limit.
     fn count_attempt(&self, question: &Question) -> Option<Reply> {
         let Question::Command(command) = question else { return None };
-        self.quotas.throttle_buyer(command, || {
+        self.quotas.throttle_buyer(command, &self.fence, || {
             let state = self.replica.read();
             let key = flight_key(&state.ledger, command.scope());
             let foreseen = command.foreseen_by(&state.ledger);

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use super::fence::Fence;
 use super::not_admitted::NotAdmitted;
 use super::question::{Outcome, Reply};
-use crate::access::{AccessControl, AttemptKind, LimitPolicy, Throttled};
+use crate::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
 use crate::ledger::cart::{CartRole, LinePart, is_line_key};
 use crate::ledger::{Answer, HoldRefusal, LeaderId, Ledger, PlaceRef, Precheck, Refusal};
 use crate::raft::PackedCommand;
@@ -47,13 +48,16 @@ impl Quotas {
     pub(super) fn throttle_buyer(
         &self,
         command: &PackedCommand,
+        fence: &Fence,
         counts: impl FnOnce() -> bool,
     ) -> Option<Reply> {
         let (access, place) = (self.active()?, command.placing()?);
         let buyer = place.buyer?;
         let quota = access.limits_of(place.name.tenant).buyer_attempts_per_minute?;
         let attempt = attempt_of(place).filter(|it| *it == AttemptKind::Probe || counts())?;
-        access.count_attempt(place.name, buyer, attempt, quota.get()).err().map(refusal)
+        let leadership = fence.leadership().map(|leadership| leadership.id);
+        let scope = AttemptScope { item: place.name, buyer, leadership };
+        access.count_attempt(scope, attempt, quota.get()).err().map(refusal)
     }
 }
 
