@@ -16,7 +16,7 @@ use super::removal::RemovalDelay;
 use super::retention::{EventLoss, complete_after, kept_by_each, loss_warning};
 use super::scan::{EventEncoder, EventScanner, ScanOutcome, ScanRequest};
 use crate::ledger::events::{EventCursor, EventPosition};
-use crate::ledger::{NodeId, ShardId};
+use crate::ledger::{NodeId, ROSTER_SHARD, ShardId};
 use crate::planted::{Fault, planted};
 use crate::routing::Router;
 use crate::runtime::{self, Instant};
@@ -277,10 +277,11 @@ impl EventFeed {
     pub(crate) async fn delays_removal(&self, operation: u64, leaving: NodeId) -> bool {
         let (members, router) = (self.spans_of_members(SPANS_TIMEOUT).await, &self.peers.router);
         let loss = EventLoss::without(&members, leaving, router.shards().len());
-        let mut removal = self.removal.lock();
-        removal.take_if(|delay| delay.operation != operation);
-        let begin = || RemovalDelay::begin(operation);
-        !loss.is_empty() && removal.get_or_insert_with(begin).lasts(&loss, router)
+        let led = router.shard(ROSTER_SHARD).and_then(|shard| shard.group.leadership());
+        let (leadership, now) = (led.map(|leadership| leadership.id), runtime::now());
+        let mut last = self.removal.lock();
+        !loss.is_empty()
+            && RemovalDelay::resume(&mut last, operation, leadership, now).lasts(&loss, router)
     }
 
     /// Returns the oldest cursor that each answering member can serve without the others.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::retention::EventLoss;
-use crate::ledger::ROSTER_SHARD;
+use crate::ledger::{LeaderId, ROSTER_SHARD};
 use crate::routing::Router;
 use crate::runtime::{self, Instant};
 
@@ -19,15 +19,24 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 /// The delay of one operation, as this node has seen it. A new leader of shard 0 begins it again.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RemovalDelay {
-    pub(super) operation: u64,
+    operation: u64,
+    leadership: Option<LeaderId>,
     began: Instant,
     /// The last time at which a new member had yet to install its first checkpoint.
     grace_from: Instant,
 }
 
 impl RemovalDelay {
-    pub(super) fn begin(operation: u64) -> RemovalDelay {
-        RemovalDelay { operation, began: runtime::now(), grace_from: runtime::now() }
+    /// Returns the delay in `last`, begun anew unless it is of this operation and leadership. While
+    /// another node led, this one did not watch the new members, so its grace may be over too soon.
+    pub(super) fn resume(
+        last: &mut Option<RemovalDelay>,
+        operation: u64,
+        leadership: Option<LeaderId>,
+        now: Instant,
+    ) -> &mut RemovalDelay {
+        last.take_if(|delay| (delay.operation, delay.leadership) != (operation, leadership));
+        last.get_or_insert(RemovalDelay { operation, leadership, began: now, grace_from: now })
     }
 
     /// Returns whether the removal must still wait.
@@ -40,5 +49,26 @@ impl RemovalDelay {
             shard.replica.read().ledger.webhooks().any(|hook| loss.expires(&hook.progress.cursor))
         });
         now - self.began < DELAY_MAX && (now - self.grace_from < GRACE || stops_a_webhook)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::NodeId;
+
+    #[test]
+    fn delay_begins_again_when_leadership_returns() {
+        crate::raft::fixtures::run(async {
+            let (start, mut last) = (runtime::now(), None);
+            let at = |seconds| start + Duration::from_secs(seconds);
+            for (now_s, operation, term, began_s) in
+                [(0, 1, 2, 0), (9, 1, 2, 0), (10, 1, 4, 10), (11, 1, 4, 10), (12, 2, 4, 12)]
+            {
+                let leadership = Some(LeaderId { term, node: NodeId(1) });
+                let delay = RemovalDelay::resume(&mut last, operation, leadership, at(now_s));
+                assert_eq!([delay.began, delay.grace_from], [at(began_s); 2], "at {now_s} s");
+            }
+        });
     }
 }
