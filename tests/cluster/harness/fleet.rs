@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::command::{command, holdfast};
+use super::command::{command, finish};
 use super::process::{NodeProcess, free_addresses, read_log};
 use super::turn::Turn;
 use super::view::{Digests, NodeView, ShardView};
@@ -236,7 +236,10 @@ impl Fleet {
         let plan = self.dir().join(plan_file).display().to_string();
         let shards = self.plan.shards.to_string();
         let nodes = urls.join(",");
-        holdfast(&["cluster", "init", "--nodes", &nodes, "--shards", &shards, "--plan", &plan])
+        let mut init =
+            command(&["cluster", "init", "--nodes", &nodes, "--shards", &shards, "--plan", &plan]);
+        // The command also asks the node at this address, which defaults to a fixed local port.
+        finish(init.env("HOLDFAST_URL", self.url(1)))
     }
 
     /// The command line that runs one node.
