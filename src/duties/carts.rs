@@ -12,9 +12,10 @@ use tokio::sync::watch;
 
 use crate::ledger::cart::{LineRef, RecordAddress};
 use crate::ledger::{Answer, Command, HoldView, ShardId};
+use crate::planted::Bug;
 use crate::routing::Router;
 use crate::runtime;
-use crate::shard::{Addressed, Consistency, Hop, Outcome, Reply, ShardHandle};
+use crate::shard::{Addressed, Consistency, FirstLeadership, Hop, Outcome, Reply, ShardHandle};
 
 /// The interval between checks for ended carts.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -35,7 +36,8 @@ impl CartSettlement {
     /// Runs on the shard's runtime until the node stops.
     pub(crate) async fn run(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) {
         let mut task = CartSettlement { shard, router, after: None };
-        while !*stop.borrow() {
+        let mut first = FirstLeadership::under(Bug::SettlementEnds);
+        while !*stop.borrow() && !first.has_ended(&task.shard) {
             let carts = if task.shard.leads() { task.next_carts() } else { Vec::new() };
             let has_progressed = !carts.is_empty() && task.settle(carts).await;
             if !has_progressed || task.after.is_none() {

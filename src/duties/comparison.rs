@@ -18,11 +18,11 @@ use tokio::sync::watch;
 use super::config::MaintenanceConfig;
 use crate::collect::CollectTree;
 use crate::ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 use crate::raft::DigestMismatch;
 use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{FenceCause, Reply, ShardHandle};
+use crate::shard::{FenceCause, FirstLeadership, Reply, ShardHandle};
 
 /// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -103,7 +103,8 @@ impl Comparison {
 
     /// Compares until the node stops.
     pub async fn run(mut self) {
-        while !*self.stop.borrow() {
+        let mut first = FirstLeadership::under(Bug::ComparisonEnds);
+        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             if let Some(accusation) = self.shard.replica().take_accusation() {
                 self.verify_accusation(accusation).await;
             }

@@ -9,9 +9,10 @@ use tokio::sync::watch;
 use crate::ledger::draw::NUMBER_RANGE;
 use crate::ledger::envelope::Enveloped;
 use crate::ledger::{Command, ItemNumber, SetMark};
+use crate::planted::Bug;
 use crate::routing::Router;
 use crate::runtime;
-use crate::shard::ShardHandle;
+use crate::shard::{FirstLeadership, ShardHandle};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,7 +26,8 @@ pub(crate) async fn raise_marks(
     stop: watch::Receiver<bool>,
 ) {
     let mut cursor = ItemNumber(0);
-    while !*stop.borrow() {
+    let mut first = FirstLeadership::under(Bug::RaisingEnds);
+    while !*stop.borrow() && !first.has_ended(&shard) {
         if shard.leads() {
             let deadline = runtime::now() + COMMAND_TIMEOUT;
             let propose = |command| router.command_on(shard.shard(), command, deadline);

@@ -10,9 +10,10 @@ use tokio::sync::watch;
 use super::checkpoints::CheckpointSchedule;
 use super::config::MaintenanceConfig;
 use crate::ledger::{Answer, Command, LeaderId};
+use crate::planted::Bug;
 use crate::routing::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Outcome, ShardHandle};
+use crate::shard::{FirstLeadership, Outcome, ShardHandle};
 
 /// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -71,7 +72,8 @@ impl Maintenance {
     }
 
     async fn poll_loop(mut self) {
-        while !*self.stop.borrow() {
+        let mut first = FirstLeadership::under(Bug::ExpiryEnds);
+        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             let began = runtime::now();
             let swept_to_the_limit = self.advance_time().await;
             self.move_leadership().await;

@@ -27,9 +27,10 @@ use crate::ledger::{
     LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, RosterNode, RosterRole,
     UnixMs,
 };
+use crate::planted::Bug;
 use crate::raft::{Member, MemberChange, Membership};
 use crate::runtime::{self, Instant};
-use crate::shard::{ShardHandle, millis};
+use crate::shard::{FirstLeadership, ShardHandle, millis};
 
 /// The interval between comparisons of the membership with the roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -178,7 +179,8 @@ impl Reconciler {
 
     /// Reconciles the shard's membership until the node stops.
     pub async fn run(mut self) {
-        while !*self.stop.borrow() {
+        let mut first = FirstLeadership::under(Bug::ReconcilingEnds);
+        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             // This runs without a fresh quorum too: the moved member may be the missing vote.
             self.resign_if_member_moved().await;
             if self.shard.leads() {

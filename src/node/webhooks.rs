@@ -20,6 +20,7 @@ use crate::ledger::envelope::Enveloped;
 use crate::ledger::events::EventCursor;
 use crate::ledger::webhooks::WebhookId;
 use crate::ledger::{ROSTER_SHARD, UnixMs, WebhookReached};
+use crate::planted::Bug;
 use crate::routing::Router;
 use crate::runtime::{self, Instant, JoinHandle};
 use crate::shard::ShardHandle;
@@ -69,7 +70,9 @@ impl WebhookDuty {
         let mut tasks: BTreeMap<WebhookId, JoinHandle<()>> = BTreeMap::new();
         let mut poll_at = runtime::now();
         while let Some(controller) = controller.upgrade() {
-            tasks.retain(|_, task| task.now_or_never().is_none());
+            tasks.retain(|_, task| {
+                Bug::WebhookStaysStopped.is_planted() || task.now_or_never().is_none()
+            });
             let feed = controller.running().map(|running| {
                 for id in led_webhooks(&running) {
                     let host = || self.host(&controller, &running);
@@ -132,7 +135,8 @@ impl LeaderHost {
     /// Reads a webhook. The flag is whether the leadership fence vouches for it: a new or cut-off
     /// leader may not know of its removal.
     fn assignment(&self, id: WebhookId) -> Option<(Assignment, bool)> {
-        if *self.stop.borrow() || !self.shard.is_leader() {
+        let is_deposed = !self.shard.is_leader() && !Bug::WebhookKeepsPause.is_planted();
+        if *self.stop.borrow() || is_deposed {
             return None;
         }
         let state = self.shard.replica.read();

@@ -14,6 +14,20 @@ faults! {
     // State that is derived at load.
 
     // Leadership that returns to a process.
+    WebhookStaysStopped "webhook-stays-stopped" "12: a sender that has ended never starts again",
+    WebhookKeepsPause "webhook-keeps-pause" "12: a sender keeps its backoff while another leads",
+    ExpiryEnds "expiry-ends" "7: a node expires holds only in its first leadership",
+    RaisingEnds "raising-ends" "8: a node raises marks only in its first leadership",
+    SettlementEnds "settlement-ends" "9: a node ends carts' lines only in its first leadership",
+    DeliveryEnds "delivery-ends" "1: a node informs other shards only in its first leadership",
+    BalancingEnds "balancing-ends" "4: a node distributes stock only in its first leadership",
+    ReconcilingEnds "reconciling-ends" "8: a node drives operations only in its first leadership",
+    ComparisonEnds "comparison-ends" "1: a node compares replicas only in its first leadership",
+    AttemptsKept "attempts-kept" "8: a returning leader refuses buyers by its old counts",
+    HoldCountKept "hold-count-kept" "8: a returning leader trusts its old count of holds",
+    LostClaimsKept "lost-claims-kept" "6: the keys and units of a discarded entry stay in flight",
+    QueuedSeatsKept "queued-seats-kept" "8: seats stay claimed when a leader rejects its queue",
+    PullKept "pull-kept" "4: a pull that ends with its leadership still counts as running",
 
     // Guards and limits at every door.
 

@@ -22,7 +22,7 @@ use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
 use super::question::{Outcome, Reply};
 use crate::ledger::{Answer, Demand, LeaderId, PauseReason, UnixMs};
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::runtime::{self, Instant, suspend};
 
@@ -330,7 +330,9 @@ impl Batcher {
             let Some(entry) = self.proposed.remove(at) else { return };
             for AdmittedCommand { ask, claim } in entry.commands {
                 self.answer_from_receipt(&ask);
-                self.gate.settle(&claim);
+                if !Bug::LostClaimsKept.is_planted() {
+                    self.gate.settle(&claim);
+                }
             }
         }
     }

@@ -27,7 +27,7 @@ use crate::ledger::{
     Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
     Prefetched, Query, Receipt, Refusal, SchemaVersion, Scope, ShardId,
 };
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 use crate::raft::{AppliedState, Group, PackedCommand, Replica};
 use crate::storage::LogPosition;
 
@@ -372,7 +372,9 @@ impl Gate {
     pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
         let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
         for AdmittedCommand { ask, claim } in queued {
-            self.named.release(&claim);
+            if !Bug::QueuedSeatsKept.is_planted() {
+                self.named.release(&claim);
+            }
             for waiting in self.in_flight.give_back(&claim, &self.filter) {
                 self.answer(&waiting, Reply::paused(reason));
             }

@@ -12,6 +12,7 @@ use super::question::{Outcome, Reply};
 use crate::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
 use crate::ledger::cart::{CartRole, LinePart, is_line_key};
 use crate::ledger::{Answer, HoldRefusal, LeaderId, Ledger, PlaceRef, Precheck, Refusal};
+use crate::planted::Bug;
 use crate::raft::PackedCommand;
 use crate::runtime::{self, Instant};
 
@@ -56,6 +57,7 @@ impl Quotas {
         let quota = access.limits_of(place.name.tenant).buyer_attempts_per_minute?;
         let attempt = attempt_of(place).filter(|it| *it == AttemptKind::Probe || counts())?;
         let leadership = fence.leadership().map(|leadership| leadership.id);
+        let leadership = leadership.filter(|_| !Bug::AttemptsKept.is_planted());
         let scope = AttemptScope { item: place.name, buyer, leadership };
         access.count_attempt(scope, attempt, quota.get()).err().map(refusal)
     }
@@ -117,6 +119,7 @@ impl HoldEstimates {
     ) -> Option<Reply> {
         let tenant = command.placing()?.name.tenant;
         let quota = access.limits_of(tenant).holds?.get();
+        let leader = leader.filter(|_| !Bug::HoldCountKept.is_planted());
         let valid_for = Some((leader, access.generation()));
         if self.valid_for != valid_for {
             *self = HoldEstimates { valid_for, tenants: BTreeMap::new() };

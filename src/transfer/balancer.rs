@@ -12,8 +12,9 @@ use tokio::sync::watch;
 use super::exchange::StockExchange;
 use super::spreading::Spreading;
 use crate::ledger::{BucketRef, ShardId};
+use crate::planted::Bug;
 use crate::runtime::{self, Instant};
-use crate::shard::ShardHandle;
+use crate::shard::{FirstLeadership, ShardHandle};
 
 /// The interval at which a leader checks its shard's buckets.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -48,7 +49,8 @@ impl Balancer {
 
     /// Balances until the node stops.
     pub async fn run(mut self) {
-        while !*self.stop.borrow() {
+        let mut first = FirstLeadership::under(Bug::BalancingEnds);
+        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             if self.shard.leads() {
                 self.poll();
             }

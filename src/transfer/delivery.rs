@@ -18,8 +18,9 @@ use crate::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
     ItemCursor, ItemRef, Refusal, SettleStock, ShardId,
 };
+use crate::planted::Bug;
 use crate::runtime::{self, Instant};
-use crate::shard::ShardHandle;
+use crate::shard::{FirstLeadership, ShardHandle};
 
 /// The interval at which a leader checks for duties.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -114,7 +115,8 @@ impl Delivery {
 
     /// Delivers until the node stops.
     pub async fn run(mut self) {
-        while !*self.stop.borrow() {
+        let mut first = FirstLeadership::under(Bug::DeliveryEnds);
+        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             self.scan.advance(&self.shard, &self.exchange);
             if self.shard.leads() {
                 self.poll().await;

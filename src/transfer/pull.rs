@@ -14,6 +14,7 @@ use super::levels::{LevelSurvey, free_for, pair_of};
 use super::policy::Supply;
 use super::waiters::{QueueSummary, StockWaiters};
 use crate::ledger::{AcceptStock, Answer, BucketRef, Command, Level, SettleStock, ShardId};
+use crate::planted::Bug;
 use crate::routing::{BucketRequest, BucketResponse, Pull, SpreadLayout, TransferRequest};
 use crate::runtime::{self, Instant};
 
@@ -169,7 +170,7 @@ struct PullGuard {
 
 impl Drop for PullGuard {
     fn drop(&mut self) {
-        if !self.is_over {
+        if !self.is_over && !Bug::PullKept.is_planted() {
             self.waiters.abandon_pull(self.bucket);
         }
     }

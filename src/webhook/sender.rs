@@ -16,7 +16,7 @@ use crate::feed::{EventPage, FeedError, FeedQuery};
 use crate::ledger::events::{EventCursor, EventFilter, EventKinds};
 use crate::ledger::webhooks::{WebhookProgress, WebhookRecord, WebhookSpec, WebhookTrouble};
 use crate::ledger::{UnixMs, WebhookReached};
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 use crate::runtime::Instant;
 use crate::runtime::random::SplitMix64;
 
@@ -85,8 +85,8 @@ impl WebhookSender {
     pub(crate) async fn step(&mut self, host: &dyn SenderHost, job: &Assignment) -> Duration {
         let (hook, now) = (&job.hook, host.now());
         // The webhook was changed, or another leader has got further.
-        if hook.generation != self.generation || !self.progress.cursor.covers(&hook.progress.cursor)
-        {
+        let is_behind = !self.progress.cursor.covers(&hook.progress.cursor);
+        if hook.generation != self.generation || is_behind && !Bug::WebhookKeepsPause.is_planted() {
             *self = WebhookSender::new(hook, now);
         }
         if now >= self.report_at && self.has_news(job) {

@@ -12,6 +12,7 @@ mod formats;
 mod harness;
 mod identity;
 mod layout;
+mod leadership;
 mod machine;
 mod monitoring;
 mod race;

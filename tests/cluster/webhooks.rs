@@ -16,25 +16,25 @@ const PUT: &str = "PUT /v1/webhooks/orders";
 const GET: &str = "GET /v1/webhooks/orders";
 const DELETE: &str = "DELETE /v1/webhooks/orders";
 
-struct Receiver {
+pub(crate) struct Receiver {
     listener: TcpListener,
-    url: String,
+    pub(crate) url: String,
 }
 
 /// A request that waits for its response.
-struct Posted {
+pub(crate) struct Posted {
     stream: BufReader<TcpStream>,
     headers: BTreeMap<String, String>,
     body: String,
 }
 
 impl Receiver {
-    async fn start() -> Receiver {
+    pub(crate) async fn start() -> Receiver {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         Receiver { url: format!("http://{}", listener.local_addr().expect("bound")), listener }
     }
 
-    async fn next(&self) -> Posted {
+    pub(crate) async fn next(&self) -> Posted {
         let accepted = tokio::time::timeout(SOON, self.listener.accept()).await.expect("a request");
         let mut stream = BufReader::new(accepted.expect("a connection").0);
         let (mut headers, mut line, mut body) = (BTreeMap::new(), String::new(), String::new());
@@ -60,7 +60,7 @@ impl Posted {
     }
 
     /// Responds with a status line and perhaps headers. Returns the request's events.
-    async fn respond(mut self, head: &str) -> Vec<Value> {
+    pub(crate) async fn respond(mut self, head: &str) -> Vec<Value> {
         let response = format!("HTTP/1.1 {head}\r\nconnection: close\r\n\r\nprivate words");
         self.stream.write_all(response.as_bytes()).await.expect("the node waits");
         serde_json::from_str(&self.body).expect("an array")

@@ -14,6 +14,7 @@ mod draw;
 mod events;
 mod expiry;
 mod handover;
+mod leadership;
 mod lifecycle;
 mod membership;
 mod quorum;
