@@ -190,6 +190,20 @@ impl Front {
         Ok(self.still_lags(&origin, deadline).await)
     }
 
+    /// Asks a leader, and waits briefly until the local replica knows all that the leader knew.
+    /// Returns whether it does. `shard` is that of [`Question::query`].
+    pub(crate) async fn catch_up_with_leader(
+        &self,
+        query: Query,
+        shard: Option<ShardId>,
+        deadline: Instant,
+    ) -> Result<bool, HttpError> {
+        let reply =
+            self.forward(Question::query(query, shard), Consistency::Leader, deadline).await;
+        let (_, origin) = map_found(reply)?;
+        Ok(!self.still_lags(&origin, deadline).await)
+    }
+
     /// Waits until the local replica has reached `origin`, so that a read may continue there.
     pub(super) async fn reach(&self, origin: &Origin, deadline: Instant) -> Result<(), HttpError> {
         let Some(commit) = origin.commit else { return Ok(()) };

@@ -36,9 +36,9 @@ pub(crate) async fn check(
     deadline: Instant,
 ) -> Result<(), HttpError> {
     // The extension itself gets the other half of the time.
-    let deadline = deadline - time_between(runtime::now(), deadline) / 2;
-    let query = Query::Hold { id: extend.hold, tenant: extend.tenant.clone() };
-    let reply = front.forward(Question::query(query, None), Consistency::Leader, deadline).await;
+    let until = halfway_to(deadline);
+    let question = Question::query(hold_query(extend), None);
+    let reply = front.forward(question, Consistency::Leader, until).await;
     let Ok((Found::Hold(cart), origin)) = map_found(reply) else { return Ok(()) };
     let sites = cart.lines().into_iter().map(|line| line.site).collect::<Vec<_>>();
     let item_of = |at: usize| {
@@ -49,8 +49,8 @@ pub(crate) async fn check(
         return Ok(());
     }
     let items: BTreeSet<_> = (0..sites.len()).map(item_of).collect_tree();
-    let Some((item, reason)) = first_paused(front, items, deadline).await else { return Ok(()) };
-    if is_decided_without_entry(front, extend, &origin, deadline).await {
+    let Some((item, reason)) = first_paused(front, items, until).await else { return Ok(()) };
+    if is_decided_without_entry(front, extend, &origin, halfway_to(deadline)).await {
         return Ok(());
     }
     let line = (0..sites.len()).position(|at| item_of(at) == item).unwrap_or_default();
@@ -95,6 +95,14 @@ async fn is_decided_without_entry(
 ) -> bool {
     let command = Command::Extend(extend.clone());
     let is_decided = |ledger: &Ledger| matches!(ledger.foresee(&command), Precheck::Answer(_));
-    !front.still_lags(origin, deadline).await
+    front.catch_up_with_leader(hold_query(extend), None, deadline).await.unwrap_or(false)
         && origin.commit.and_then(|at| front.read_local(at.shard, is_decided)) == Some(true)
+}
+
+fn hold_query(extend: &Extend) -> Query {
+    Query::Hold { id: extend.hold, tenant: extend.tenant.clone() }
+}
+
+fn halfway_to(deadline: Instant) -> Instant {
+    deadline - time_between(runtime::now(), deadline) / 2
 }

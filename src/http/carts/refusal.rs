@@ -8,11 +8,11 @@ use crate::collect::CollectTree;
 use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::holds::shortage::{self, StockEstimate, StockRequest};
-use crate::http::problem::{HttpError, Origin, map_answer, map_found, validation};
+use crate::http::problem::{HttpError, Origin, map_answer, validation};
 use crate::ledger::cart::{CartOrder, CartStep, LineRefusal, OrderedHold};
 use crate::ledger::{Answer, ItemName, PlaceRef, Placement, Query, Refusal};
 use crate::runtime::Instant;
-use crate::shard::{Consistency, Outcome, Question, Reply};
+use crate::shard::{Consistency, Outcome, Reply};
 
 /// Returns the failure that a single placement would get for this refusal.
 pub(super) async fn of_hold(
@@ -97,7 +97,8 @@ pub(super) async fn reviewed(
         let parts: Vec<_> = parts.collect();
         // A stale replica must not make a caller give up.
         if obstacle(front, name, &parts).is_some()
-            && has_caught_up(front, name, deadline).await
+            && let Ok(true) =
+                front.catch_up_with_leader(Query::Item(name.clone()), None, deadline).await
             && let Some(why) = obstacle(front, name, &parts)
         {
             let detail = format!("The cart cannot be completed because of `{}`. {why}", name.item);
@@ -106,14 +107,6 @@ pub(super) async fn reviewed(
         }
     }
     failure
-}
-
-/// Waits until the local replica of an item's home shard knows all that its leader knows now.
-async fn has_caught_up(front: &Front, name: &ItemName, deadline: Instant) -> bool {
-    let question = Question::query(Query::Item(name.clone()), None);
-    let reply = front.forward(question, Consistency::Leader, deadline).await;
-    let Ok((_, Origin { commit: Some(commit), .. })) = map_found(reply) else { return false };
-    front.catch_up(commit, deadline).await
 }
 
 /// Explains why the local replicas can never grant a cart's parts for one item.

@@ -5,6 +5,7 @@
 //! that are left for it. A retry cannot repeat that choice, so it continues from its key's receipt.
 
 use super::{StepOrigins, drive, order, pause};
+use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::holds::keys;
 use crate::http::problem::advice::unknown_as_late;
@@ -13,7 +14,7 @@ use crate::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
 use crate::ledger::seats::UnitIds;
 use crate::ledger::{Answer, Found, HoldRefusal, ItemName, Placement, Query, Receipt, Refusal};
 use crate::runtime::Instant;
-use crate::shard::{Consistency, Question};
+use crate::shard::Consistency;
 
 /// How often units are chosen while other buyers take them first. Then the ledger chooses.
 const CHOICES_MAX: usize = 3;
@@ -88,12 +89,10 @@ async fn serving_order(
     hall: &ItemName,
     deadline: Instant,
 ) -> Option<Vec<(Option<usize>, UnitIds)>> {
-    let question = Question::query(Query::Item(hall.clone()), None);
-    let origin = Origin::of(&front.forward(question, Consistency::Leader, deadline).await);
     // An outdated choice is only refused, so a replica that still lags may make it.
-    front.still_lags(&origin, deadline).await;
+    front.catch_up_with_leader(Query::Item(hall.clone()), None, deadline).await.ok()?;
     let key = Query::Receipt(order.cart.place.asked().key_scope().owned());
-    front.read_local(origin.commit?.shard, |ledger| {
+    front.read_local(home_among(hall.borrowed(), &front.node.shards()), |ledger| {
         let is_placed = matches!(ledger.query(&key), Found::Receipt(Receipt::Committed(_)));
         let parts = order.parts().skip(is_placed.into()).filter(|(_, it)| it.place.name == *hall);
         let (lines, wishes): (Vec<_>, Vec<_>) = parts.map(|(line, it)| (line, it.wish())).unzip();

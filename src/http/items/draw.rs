@@ -1,6 +1,7 @@
 //! Draw routes: read a draw or a buyer's number, set the value, and reveal the key.
 
 use axum::http::StatusCode;
+use futures_util::future::join_all;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -114,10 +115,12 @@ pub(super) async fn check_addition(
         return Err(HttpError::new(ProblemKind::NotServing, detail));
     }
     let (shards, at) = (spread::shards_of(&item), ItemRef { home: item.home, item: item.number });
-    let read = front.find_in(call, &shards, &Query::Levels(at), Consistency::Leader).await?;
+    let deadline = call.deadline()?;
+    let catch_up = |shard| front.catch_up_with_leader(Query::Levels(at), Some(shard), deadline);
+    let caught_up = join_all(shards.iter().copied().map(catch_up)).await;
     let mut uses = Vec::with_capacity(shards.len());
-    for (shard, (_, origin)) in shards.into_iter().zip(read) {
-        if front.still_lags(&origin, call.deadline()?).await {
+    for (shard, has_caught_up) in shards.into_iter().zip(caught_up) {
+        if !has_caught_up? {
             return Err(HttpError::late_read());
         }
         uses.push(front.read_local(shard, |ledger| ledger.use_of(at)).unwrap_or_default());
