@@ -351,6 +351,11 @@ impl AccessControl {
         self.limits_placements.load(Ordering::Relaxed)
     }
 
+    /// Returns whether a tenant limits the attempts of its buyers.
+    pub(crate) fn limits_attempts(&self, tenant: &str) -> bool {
+        self.limits_placements() && self.limits_of(tenant).buyer_attempts_per_minute.is_some()
+    }
+
     /// Counts a buyer's attempt against `quota` per minute.
     pub(crate) fn count_attempt(
         &self,

@@ -14,8 +14,8 @@ use super::not_admitted::NotAdmitted;
 use super::quotas::refuses_new_attempt;
 use crate::ledger::draw::{DrawRef, DrawStock, RAISE_EVERY_MS};
 use crate::ledger::{
-    Answer, Command, Confirm, Found, HoldState, HoldView, ItemRef, NameRef, Precheck, Query,
-    Refusal, ShardId,
+    Answer, Confirm, Found, HoldState, HoldView, ItemRef, NameRef, Precheck, Query, Refusal,
+    ShardId,
 };
 use crate::planted::{Fault, planted};
 use crate::raft::{AppliedState, PackedCommand, Replica};
@@ -152,8 +152,7 @@ impl DrawAdmission {
 /// needs no check: a hall has one bucket, so the ledger gives it a draw only before its first hold.
 fn reacquisition(command: &PackedCommand) -> Option<&Confirm> {
     let PackedCommand::Other(other) = command else { return None };
-    let Command::Confirm(confirm) = &**other else { return None };
-    confirm.reacquire.then_some(confirm)
+    other.reacquisition()
 }
 
 /// Returns the confirm's hold if the next entry would find it expired.

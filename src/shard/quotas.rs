@@ -38,9 +38,8 @@ impl Quotas {
 
     /// Returns whether the command is a placement whose tenant limits buyers' attempts.
     pub(super) fn limits_buyer(&self, command: &PackedCommand) -> bool {
-        self.active().zip(command.placing()).is_some_and(|(access, place)| {
-            access.limits_of(place.name.tenant).buyer_attempts_per_minute.is_some()
-        })
+        let placing = self.0.get().zip(command.placing());
+        placing.is_some_and(|(access, place)| access.limits_attempts(place.name.tenant))
     }
 
     /// Counts a placement against its buyer's rate, and returns the refusal if it is above it.

@@ -96,7 +96,7 @@ pub(super) async fn survey(
         open_by: front.access.now().max(opens_at.unwrap_or_default()),
     };
     // Only a line's leader knows the buyer's attempts. Its 429 must not use up the cart's key.
-    let is_limited = limits_attempts(front, order);
+    let is_limited = front.access.limits_attempts(name.tenant);
     for (at, line) in order.lines.iter().enumerate() {
         let found = match local_site(front, &shards, line) {
             Some(found) => Ok(found),
@@ -115,13 +115,6 @@ pub(super) async fn survey(
         }
     }
     Ok(survey)
-}
-
-/// Returns whether the order's tenant limits the attempts of its buyers.
-pub(super) fn limits_attempts(front: &Front, order: &CartOrder) -> bool {
-    let tenant = &order.cart.place.name.tenant;
-    front.access.limits_placements()
-        && front.access.limits_of(tenant).buyer_attempts_per_minute.is_some()
 }
 
 fn is_sold_out(ledger: &Ledger, cart: &OrderedHold) -> bool {

@@ -69,7 +69,8 @@ pub(super) async fn counted(
     (at, refusal): LineRefusal,
     deadline: Instant,
 ) -> LineRefusal {
-    if order::limits_attempts(front, order) && Throttled::in_refusal(&refusal).is_none() {
+    let is_limited = front.access.limits_attempts(&order.cart.place.name.tenant);
+    if is_limited && Throttled::in_refusal(&refusal).is_none() {
         let reply = send(front, vec![order.attempt(at)], Consistency::Leader, deadline).await.pop();
         if let Some(Outcome::Answered(Answer::Refused(over))) = reply.map(|reply| reply.outcome)
             && Throttled::in_refusal(&over).is_some()

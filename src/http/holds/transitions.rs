@@ -13,8 +13,8 @@ use crate::shard::{Outcome, Reply};
 
 /// Returns a copy of the command if [`conclude`] needs it.
 pub(crate) fn subject_of(command: &Command) -> Option<Box<Command>> {
-    let reacquires = matches!(command, Command::Confirm(confirm) if confirm.reacquire);
-    (reacquires || matches!(command, Command::Extend(_))).then(|| Box::new(command.clone()))
+    let is_needed = command.reacquisition().is_some() || matches!(command, Command::Extend(_));
+    is_needed.then(|| Box::new(command.clone()))
 }
 
 /// Maps the reply to an operation on a hold. Lookups end at `deadline`.

@@ -23,6 +23,14 @@ pub struct Confirm {
     pub reference: Option<String>,
 }
 
+impl Command {
+    /// Returns the command if it is a confirm that may take stock again and names no units.
+    pub(crate) fn reacquisition(&self) -> Option<&Confirm> {
+        let Command::Confirm(confirm) = self else { return None };
+        confirm.reacquire.then_some(confirm)
+    }
+}
+
 impl Handler for Confirm {
     type Plan = Transition;
 
