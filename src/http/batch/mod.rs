@@ -240,7 +240,7 @@ async fn results(
             PendingResult::Other(action, subject) => {
                 let decided =
                     transitions::conclude(front, action, subject.as_deref(), reply(), deadline);
-                result_of(action, decided.await)
+                result_of(action, decided.await.map(|it| (it.answer, it.origin)))
             }
             PendingResult::Failed(action, failure) => {
                 reply();

@@ -46,19 +46,18 @@ pub(super) async fn place(front: &Front, call: &HttpCall, order: CartOrder) -> H
         }
         CartOutcome::Known(cart) => return replay(front, cart, origin, deadline).await,
         CartOutcome::Refused(why) => {
-            refusal::of_hold(front, &order.cart, why, origin, deadline).await
+            Box::pin(refusal::of_cart(front, &order, why, origin, deadline)).await
         }
         CartOutcome::LineRefused { refused, cart: None } => {
             let refused = refusal::counted(front, &order, refused, deadline).await;
-            refusal::of_refused_line(front, &order, refused, &origins, deadline).await
+            Box::pin(refusal::of_refused_line(front, &order, refused, &origins, deadline)).await
         }
         CartOutcome::LineRefused { refused, cart: Some(cart) } => {
             lines::settle(front, &cart, deadline).await;
-            let failure = refusal::of_refused_line(front, &order, refused, &origins, deadline);
-            refusal::with_key_used_up(failure.await)
+            refusal::of_released_cart(front, &order, refused, &origins, deadline).await
         }
     };
-    Err(Box::pin(refusal::reviewed(front, &order, failure, deadline)).await)
+    Err(failure)
 }
 
 /// Answers a call whose key has a cart that is complete or has ended.

@@ -7,33 +7,26 @@ use crate::access::Throttled;
 use crate::collect::CollectTree;
 use crate::http::backend::home_among;
 use crate::http::front::Front;
-use crate::http::holds::shortage::{self, StockEstimate, StockRequest};
+use crate::http::holds::shortage::{self, StockEstimate, StockOutlook, StockRequest};
 use crate::http::problem::{HttpError, Origin, map_answer, validation};
 use crate::ledger::cart::{CartOrder, CartStep, LineRefusal, OrderedHold};
 use crate::ledger::{Answer, ItemName, PlaceRef, Placement, Query, Refusal};
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Outcome, Reply};
 
-/// Returns the failure that a single placement would get for this refusal.
-pub(super) async fn of_hold(
+/// Returns the failure of a cart that its own item refused.
+pub(super) async fn of_cart(
     front: &Front,
-    hold: &OrderedHold,
+    order: &CartOrder,
     refusal: Refusal,
     origin: Origin,
     deadline: Instant,
 ) -> HttpError {
-    let mut failure = match map_answer(Reply::bare(Outcome::Answered(Answer::Refused(refusal)))) {
-        Ok(answer) => HttpError::unexpected(&answer),
-        Err(failure) => failure.with_origin(origin),
-    };
-    let request = StockRequest::Place(hold.place.asked(), &hold.options);
-    if shortage::needs_review(front, request, &failure) {
-        shortage::review(front, request, &mut failure, shortage::review_deadline(deadline)).await;
-    }
-    failure
+    let (failure, outlook) = of_hold(front, &order.cart, refusal, origin, deadline).await;
+    reviewed(front, order, failure, (&order.cart, outlook), deadline).await
 }
 
-/// Returns the failure of a refused line.
+/// Returns the failure of a cart that a line refused before anything was taken.
 pub(super) async fn of_refused_line(
     front: &Front,
     order: &CartOrder,
@@ -41,11 +34,51 @@ pub(super) async fn of_refused_line(
     origins: &StepOrigins,
     deadline: Instant,
 ) -> HttpError {
-    let own = [CartStep::Probe(at), CartStep::Line(at)];
-    let origin = origins.iter().rfind(|(step, _)| own.contains(step)).map(|(_, origin)| *origin);
     let line = &order.lines[at];
-    let failure = of_hold(front, line, refusal, origin.unwrap_or_default(), deadline).await;
-    of_line(failure, at, &line.place.name.item)
+    let (failure, outlook) = of_hold(front, line, refusal, origin_of(at, origins), deadline).await;
+    let failure = of_line(failure, at, &line.place.name.item);
+    reviewed(front, order, failure, (line, outlook), deadline).await
+}
+
+/// Returns the failure of a cart that was placed, and released because a line was refused.
+pub(super) async fn of_released_cart(
+    front: &Front,
+    order: &CartOrder,
+    (at, refusal): LineRefusal,
+    origins: &StepOrigins,
+    deadline: Instant,
+) -> HttpError {
+    let line = &order.lines[at];
+    let (failure, _) = of_hold(front, line, refusal, origin_of(at, origins), deadline).await;
+    with_key_used_up(of_line(failure, at, &line.place.name.item))
+}
+
+/// Returns the failure that a single placement would get for this refusal.
+async fn of_hold(
+    front: &Front,
+    hold: &OrderedHold,
+    refusal: Refusal,
+    origin: Origin,
+    deadline: Instant,
+) -> (HttpError, StockOutlook) {
+    let mut failure = match map_answer(Reply::bare(Outcome::Answered(Answer::Refused(refusal)))) {
+        Ok(answer) => HttpError::unexpected(&answer),
+        Err(failure) => failure.with_origin(origin),
+    };
+    let request = StockRequest::Place(hold.place.asked(), &hold.options);
+    if !shortage::needs_review(front, request, &failure) {
+        return (failure, StockOutlook::Unknown);
+    }
+    let deadline = shortage::review_deadline(deadline);
+    let outlook = shortage::review(front, request, &mut failure, deadline).await;
+    (failure, outlook)
+}
+
+/// Returns the origin of a line's last answer.
+fn origin_of(line: usize, origins: &StepOrigins) -> Origin {
+    let own = [CartStep::Probe(line), CartStep::Line(line)];
+    let last = origins.iter().rfind(|(step, _)| own.contains(step));
+    last.map(|(_, origin)| *origin).unwrap_or_default()
 }
 
 /// Marks a problem as that of a line, with the members `line` and `item`.
@@ -82,25 +115,27 @@ pub(super) async fn counted(
 }
 
 /// Withdraws the invitation to retry if the cart's parts for any item can never be granted.
-pub(super) async fn reviewed(
+async fn reviewed(
     front: &Front,
     order: &CartOrder,
     mut failure: HttpError,
+    (refused, outlook): (&OrderedHold, StockOutlook),
     deadline: Instant,
 ) -> HttpError {
     if !shortage::invites_retry(&failure.problem) {
         return failure;
     }
     let deadline = shortage::review_deadline(deadline);
+    let estimated = (outlook != StockOutlook::Unknown).then_some(refused);
     let names: BTreeSet<_> = order.parts().map(|(_, part)| &part.place.name).collect_tree();
     for name in names {
         let parts = order.parts().map(|(_, part)| part).filter(|part| part.place.name == *name);
         let parts: Vec<_> = parts.collect();
         // A stale replica must not make a caller give up.
-        if obstacle(front, name, &parts).is_some()
+        if obstacle(front, name, &parts, estimated).is_some()
             && let Ok(true) =
                 front.catch_up_with_leader(Query::Item(name.clone()), None, deadline).await
-            && let Some(why) = obstacle(front, name, &parts)
+            && let Some(why) = obstacle(front, name, &parts, estimated)
         {
             let detail = format!("The cart cannot be completed because of `{}`. {why}", name.item);
             (failure.problem.retryable, failure.problem.detail) = (false, detail.into());
@@ -110,8 +145,14 @@ pub(super) async fn reviewed(
     failure
 }
 
-/// Explains why the local replicas can never grant a cart's parts for one item.
-fn obstacle(front: &Front, name: &ItemName, parts: &[&OrderedHold]) -> Option<String> {
+/// Explains why the local replicas can never grant a cart's parts for one item. The part
+/// `estimated` is known to be attainable by itself.
+fn obstacle(
+    front: &Front,
+    name: &ItemName,
+    parts: &[&OrderedHold],
+    estimated: Option<&OrderedHold>,
+) -> Option<String> {
     let (name, shards) = (name.borrowed(), front.node.shards());
     let home = home_among(name, &shards);
     if front.read_local(home, |ledger| ledger.default_region(name).is_none())? {
@@ -123,7 +164,9 @@ fn obstacle(front: &Front, name: &ItemName, parts: &[&OrderedHold]) -> Option<St
         let alike = parts.iter().filter(|it| it.place.region == part.place.region);
         let quantity = alike.map(|it| it.place.quantity).fold(0, u64::saturating_add);
         let sum = (quantity > own.quantity).then_some((PlaceRef { quantity, ..own }, None));
-        for (place, choice) in [(own, part.options.choice.as_ref())].into_iter().chain(sum) {
+        let is_estimated = estimated.is_some_and(|it| std::ptr::eq(it, *part));
+        let alone = (!is_estimated).then_some((own, part.options.choice.as_ref()));
+        for (place, choice) in alone.into_iter().chain(sum) {
             let estimate = StockEstimate::read(front, shard, place, choice);
             if let Some(estimate) = estimate.filter(|it| it.is_unattainable()) {
                 return Some(estimate.explain(None));
@@ -138,7 +181,7 @@ fn obstacle(front: &Front, name: &ItemName, parts: &[&OrderedHold]) -> Option<St
 }
 
 /// Replaces the advice of a line's problem: the key now answers with the released cart.
-pub(super) fn with_key_used_up(mut failure: HttpError) -> HttpError {
+fn with_key_used_up(mut failure: HttpError) -> HttpError {
     let problem = &mut failure.problem;
     let facts: String =
         problem.detail.split_inclusive(". ").filter(|it| !it.contains("same key")).collect();

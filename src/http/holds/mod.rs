@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use axum::http::StatusCode;
 
 use self::shortage::StockRequest;
+use self::transitions::Conclusion;
 use super::carts;
 use super::front::Front;
 use super::items::spread;
@@ -191,9 +192,11 @@ pub(crate) async fn transition(
     let subject = transitions::subject_of(&command);
     let reply = front.submit(call, command).await?;
     let deadline = call.deadline()?;
-    let (answer, origin) =
+    let Conclusion { answer, origin, mut lines } =
         transitions::conclude(front, action, subject.as_deref(), reply, deadline).await?;
-    let lines = carts::lines::settle_answer(front, &answer, deadline).await;
+    if lines.is_none() {
+        lines = carts::lines::settle_answer(front, &answer, deadline).await;
+    }
     respond(action, answer, lines, &origin)
 }
 

@@ -68,32 +68,48 @@ pub(crate) fn needs_review(front: &Front, request: StockRequest<'_>, failure: &H
     !is_plain && options.wait_ms.is_none()
 }
 
+/// The finding of a [`review`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StockOutlook {
+    /// No estimate was made.
+    Unknown,
+    Attainable,
+    /// Enough units are free, and are on their way back to stock.
+    Returning,
+    Unattainable,
+}
+
 /// Corrects `retryable` and the advice of a refusal.
 pub(crate) async fn review(
     front: &Front,
     request: StockRequest<'_>,
     failure: &mut HttpError,
     deadline: Instant,
-) {
-    let Some(commit) = failure.origin.commit else { return };
+) -> StockOutlook {
+    let Some(commit) = failure.origin.commit else { return StockOutlook::Unknown };
     let mut estimate = StockEstimate::of(front, commit.shard, request);
     if estimate.is_none_or(StockEstimate::is_unattainable) {
         // A stale replica must not make a caller give up.
         if !front.catch_up(commit, deadline).await {
-            return;
+            return StockOutlook::Unknown;
         }
         estimate = StockEstimate::of(front, commit.shard, request);
     }
-    let (Some(estimate), problem) = (estimate, &mut *failure.problem) else { return };
+    let Some(estimate) = estimate else { return StockOutlook::Unknown };
+    let problem = &mut *failure.problem;
     if estimate.is_unattainable() {
         let is_short = problem.may_return.is_some() || problem.available_hint.is_some();
         let available = is_short.then(|| problem.available_hint.unwrap_or(0));
         problem.retryable = false;
         problem.detail = estimate.explain(available).into();
+        StockOutlook::Unattainable
     } else if problem.available_hint.is_some_and(|available| available >= estimate.wanted) {
         problem.detail = "Enough units are free, but they are still being returned to stock. \
                           Retry with the same key."
             .into();
+        StockOutlook::Returning
+    } else {
+        StockOutlook::Attainable
     }
 }
 

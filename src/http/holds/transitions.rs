@@ -7,7 +7,7 @@ use super::shortage::{self, StockRequest};
 use crate::http::carts;
 use crate::http::front::Front;
 use crate::http::problem::{HttpError, Origin, map_answer};
-use crate::ledger::{Answer, Command, Extend, Refusal};
+use crate::ledger::{Answer, Command, Extend, HoldView, Refusal};
 use crate::runtime::Instant;
 use crate::shard::{Outcome, Reply};
 
@@ -17,6 +17,14 @@ pub(crate) fn subject_of(command: &Command) -> Option<Box<Command>> {
     is_needed.then(|| Box::new(command.clone()))
 }
 
+/// The answer to an operation on a hold.
+pub(crate) struct Conclusion {
+    pub(crate) answer: Answer,
+    pub(crate) origin: Origin,
+    /// The lines of a cart, if the answer depended on them.
+    pub(crate) lines: Option<Vec<HoldView>>,
+}
+
 /// Maps the reply to an operation on a hold. Lookups end at `deadline`.
 pub(crate) async fn conclude(
     front: &Front,
@@ -24,13 +32,13 @@ pub(crate) async fn conclude(
     subject: Option<&Command>,
     mut reply: Reply,
     deadline: Instant,
-) -> Result<(Answer, Origin), HttpError> {
-    let origin = Origin::of(&reply);
+) -> Result<Conclusion, HttpError> {
+    let (origin, mut lines) = (Origin::of(&reply), None);
     if let Outcome::Answered(answer) = &mut reply.outcome {
         if let Answer::Refused(Refusal::HoldReleased { hold }) = answer
             && hold.is_returned_cart()
         {
-            let lines = Box::pin(carts::lines::settle(front, hold, deadline)).await;
+            lines = Box::pin(carts::lines::settle(front, hold, deadline)).await;
             if carts::lines::may_be_sold(lines.as_deref()) {
                 let hold = hold.clone();
                 *answer = match action == HoldAction::Confirm {
@@ -53,7 +61,7 @@ pub(crate) async fn conclude(
         let deadline = shortage::review_deadline(deadline);
         shortage::review(front, StockRequest::Reacquire(confirm), failure, deadline).await;
     }
-    result
+    result.map(|(answer, origin)| Conclusion { answer, origin, lines })
 }
 
 /// Returns the limit on extensions of a hold whose seats, lines or wait lower it. The handler has
