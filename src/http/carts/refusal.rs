@@ -176,7 +176,10 @@ fn obstacle(
     let wishes: Vec<_> = parts.iter().map(|part| part.wish()).collect();
     let is_hopeless = wishes.len() > 1
         && wishes.iter().any(|wish| wish.choice.is_some())
-        && front.read_local(home, |ledger| ledger.can_never_serve(name, &wishes))?;
+        && front
+            .read_local(home, |it| it.hall_without_holds(name))??
+            .serving_order(&wishes)
+            .is_none();
     is_hopeless.then(|| "Its wishes need the same seats, even if every hold ends.".to_owned())
 }
 

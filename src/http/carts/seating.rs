@@ -12,7 +12,9 @@ use crate::http::problem::advice::unknown_as_late;
 use crate::http::problem::{HttpError, Origin, Success, map_reply};
 use crate::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
 use crate::ledger::seats::UnitIds;
-use crate::ledger::{Answer, Found, HoldRefusal, ItemName, Placement, Query, Receipt, Refusal};
+use crate::ledger::{
+    Answer, Found, HoldRefusal, ItemName, Ledger, Placement, Query, Receipt, Refusal,
+};
 use crate::runtime::Instant;
 use crate::shard::Consistency;
 
@@ -92,11 +94,14 @@ async fn serving_order(
     // An outdated choice is only refused, so a replica that still lags may make it.
     front.catch_up_with_leader(Query::Item(hall.clone()), None, deadline).await.ok()?;
     let key = Query::Receipt(order.cart.place.asked().key_scope().owned());
-    front.read_local(home_among(hall.borrowed(), &front.node.shards()), |ledger| {
+    let read = |ledger: &Ledger| {
         let is_placed = matches!(ledger.query(&key), Found::Receipt(Receipt::Committed(_)));
-        let parts = order.parts().skip(is_placed.into()).filter(|(_, it)| it.place.name == *hall);
-        let (lines, wishes): (Vec<_>, Vec<_>) = parts.map(|(line, it)| (line, it.wish())).unzip();
-        let turns = ledger.serving_order(hall.borrowed(), &wishes)?;
-        Some(turns.into_iter().map(|(at, units)| (lines[at], units)).collect())
-    })?
+        Some((ledger.hall_now(hall.borrowed())?, is_placed))
+    };
+    let home = home_among(hall.borrowed(), &front.node.shards());
+    let (copy, is_placed) = front.read_local(home, read)??;
+    let parts = order.parts().skip(is_placed.into()).filter(|(_, it)| it.place.name == *hall);
+    let (lines, wishes): (Vec<_>, Vec<_>) = parts.map(|(line, it)| (line, it.wish())).unzip();
+    let turns = copy.serving_order(&wishes)?;
+    Some(turns.into_iter().map(|(at, units)| (lines[at], units)).collect())
 }

@@ -162,6 +162,10 @@ impl Section {
         self.record.blocked[position / WORD] |= bit(position);
     }
 
+    pub(super) fn unblock(&mut self, position: usize) {
+        self.record.blocked[position / WORD] &= !bit(position);
+    }
+
     fn word(&self, at: usize) -> &UnitWord {
         self.words.get(at).unwrap_or(&UnitWord { held: 0, sold: 0, holders: None })
     }

@@ -5,7 +5,7 @@
 use super::{HOLD_UNITS_MAX, Hall, Section, UnitChoice, UnitFilter, UnitIds, UnitNumber};
 use crate::ledger::{Ledger, LogIndex, NameRef};
 
-/// The most orders that are tried for one set of wishes. Each try copies the hall's plan.
+/// The most orders that are tried for one set of wishes.
 const ORDERS_MAX: usize = 8;
 
 /// A request for units of one item.
@@ -13,6 +13,23 @@ const ORDERS_MAX: usize = 8;
 pub(crate) struct UnitWish<'a> {
     pub(crate) choice: Option<&'a UnitChoice>,
     pub(crate) quantity: u64,
+}
+
+/// A copy of a hall's sections in which taken units are blocked. A search in it needs no lock on
+/// the ledger.
+#[derive(Debug)]
+pub(crate) struct HallCopy(Vec<Section>);
+
+impl HallCopy {
+    /// Returns an order in which all wishes are met, as each wish's index and units.
+    pub(crate) fn serving_order(self, wishes: &[UnitWish<'_>]) -> Option<Vec<(usize, UnitIds)>> {
+        let mut hall = Hall::of(self.0)?;
+        let order = hall.block_for_all(wishes)?;
+        let ids = |units: Vec<UnitNumber>| {
+            UnitIds(units.iter().map(|unit| hall.id_of(*unit)).collect::<Vec<_>>().join("\n"))
+        };
+        Some(order.into_iter().map(|(at, units)| (at, ids(units))).collect())
+    }
 }
 
 impl Hall {
@@ -46,18 +63,15 @@ impl Hall {
 
     /// Finds an order in which all wishes are met: the given one, or else one that begins with the
     /// named units and the wishes that were left without. Returns each wish's index and units.
-    fn serving_order(
-        &self,
-        wishes: &[UnitWish<'_>],
-        held_is_taken: bool,
-    ) -> Option<Vec<(usize, Vec<UnitNumber>)>> {
+    fn block_for_all(&mut self, wishes: &[UnitWish<'_>]) -> Option<Vec<(usize, Vec<UnitNumber>)>> {
         let mut order: Vec<usize> = (0..wishes.len()).collect();
         for _ in 0..ORDERS_MAX {
-            let sections = self.sections.iter().map(|it| it.with_taken_blocked(held_is_taken));
-            let mut copy = Hall::of(sections.collect())?;
             let served: Vec<_> =
-                order.iter().map_while(|at| Some((*at, copy.block_for(wishes[*at])?))).collect();
+                order.iter().map_while(|at| Some((*at, self.block_for(wishes[*at])?))).collect();
             let Some(&unmet) = order.get(served.len()) else { return Some(served) };
+            for (_, units) in &served {
+                self.change(units, LogIndex(0), Section::unblock);
+            }
             let is_named = |at: usize| matches!(wishes[at].choice, Some(UnitChoice::Named(_)));
             let priority = |at: &usize| (!is_named(*at), *at != unmet);
             if order.is_sorted_by_key(priority) {
@@ -88,24 +102,18 @@ impl Hall {
 }
 
 impl Ledger {
-    /// Returns an order in which a hall can meet all wishes now, as each wish's index and units.
-    pub(crate) fn serving_order(
-        &self,
-        name: NameRef<'_>,
-        wishes: &[UnitWish<'_>],
-    ) -> Option<Vec<(usize, UnitIds)>> {
-        let hall = self.hall(self.named(name)?.0)?;
-        let ids = |units: Vec<UnitNumber>| {
-            UnitIds(units.iter().map(|unit| hall.id_of(*unit)).collect::<Vec<_>>().join("\n"))
-        };
-        let order = hall.serving_order(wishes, true)?;
-        Some(order.into_iter().map(|(at, units)| (at, ids(units))).collect())
+    /// Copies an item's hall with the units that are free now.
+    pub(crate) fn hall_now(&self, name: NameRef<'_>) -> Option<HallCopy> {
+        self.copy_hall(name, true)
     }
 
-    /// Returns whether the item is a hall that cannot meet all wishes even when every hold has
-    /// ended.
-    pub(crate) fn can_never_serve(&self, name: NameRef<'_>, wishes: &[UnitWish<'_>]) -> bool {
-        let hall = self.named(name).and_then(|(key, _)| self.hall(key));
-        hall.is_some_and(|hall| hall.serving_order(wishes, false).is_none())
+    /// Copies an item's hall with the units that are free once every hold has ended.
+    pub(crate) fn hall_without_holds(&self, name: NameRef<'_>) -> Option<HallCopy> {
+        self.copy_hall(name, false)
+    }
+
+    fn copy_hall(&self, name: NameRef<'_>, held_is_taken: bool) -> Option<HallCopy> {
+        let sections = self.hall(self.named(name)?.0)?.sections.iter();
+        Some(HallCopy(sections.map(|it| it.with_taken_blocked(held_is_taken)).collect()))
     }
 }
