@@ -94,14 +94,17 @@ fn describe(policy: LimitPolicy) -> (&'static str, &'static str, &'static str) {
     }
 }
 
+/// Says which limit is reached.
+pub(crate) fn limit_reached(Throttled { policy, quota, .. }: Throttled) -> String {
+    let (_, unit, _) = describe(policy);
+    format!("The limit of {quota} {unit} is reached; nothing was taken.")
+}
+
 impl From<Throttled> for HttpError {
     fn from(throttled: Throttled) -> HttpError {
         let Throttled { policy, quota, wait_s } = throttled;
-        let (name, unit, _) = describe(policy);
-        let detail = format!(
-            "The limit of {quota} {unit} is reached; nothing was taken. Retry with the same key \
-             in {wait_s} s."
-        );
+        let (name, ..) = describe(policy);
+        let detail = format!("{} Retry with the same key in {wait_s} s.", limit_reached(throttled));
         let mut failure = HttpError::new(TOO_MANY_REQUESTS, detail).with_reason(name);
         (failure.problem.limit, failure.throttled) = (Some(quota), Some(Box::new(throttled)));
         failure

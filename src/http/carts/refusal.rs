@@ -8,6 +8,7 @@ use crate::collect::CollectTree;
 use crate::http::backend::home_among;
 use crate::http::front::Front;
 use crate::http::holds::shortage::{self, StockEstimate, StockOutlook, StockRequest};
+use crate::http::problem::refusals::without_retry_advice;
 use crate::http::problem::{HttpError, Origin, map_answer, validation};
 use crate::ledger::cart::{CartOrder, CartStep, LineRefusal, OrderedHold};
 use crate::ledger::{Answer, ItemName, PlaceRef, Placement, Query, Refusal};
@@ -49,8 +50,24 @@ pub(super) async fn of_released_cart(
     deadline: Instant,
 ) -> HttpError {
     let line = &order.lines[at];
-    let (failure, _) = of_hold(front, line, refusal, origin_of(at, origins), deadline).await;
-    with_key_used_up(of_line(failure, at, &line.place.name.item))
+    let cause = without_retry_advice(&refusal);
+    let (mut failure, outlook) =
+        of_hold(front, line, refusal, origin_of(at, origins), deadline).await;
+    // The key now answers with the released cart, so the line's own advice is wrong.
+    let cause = match outlook {
+        StockOutlook::Unknown | StockOutlook::Attainable => cause,
+        StockOutlook::Returning => Some(shortage::RETURNING.into()),
+        StockOutlook::Unattainable => None,
+    };
+    if let Some(cause) = cause {
+        failure.problem.detail = cause;
+    }
+    let mut failure = of_line(failure, at, &line.place.name.item);
+    let problem = &mut *failure.problem;
+    let advice = "The cart was released; a new attempt needs a fresh key.";
+    problem.detail = format!("{} {advice}", problem.detail).into();
+    (problem.retryable, problem.retry_same_key) = (false, false);
+    failure
 }
 
 /// Returns the failure that a single placement would get for this refusal.
@@ -181,15 +198,4 @@ fn obstacle(
             .serving_order(&wishes)
             .is_none();
     is_hopeless.then(|| "Its wishes need the same seats, even if every hold ends.".to_owned())
-}
-
-/// Replaces the advice of a line's problem: the key now answers with the released cart.
-fn with_key_used_up(mut failure: HttpError) -> HttpError {
-    let problem = &mut failure.problem;
-    let facts: String =
-        problem.detail.split_inclusive(". ").filter(|it| !it.contains("same key")).collect();
-    let advice = "The cart was released; a new attempt needs a fresh key.";
-    problem.detail = format!("{} {advice}", facts.trim_end()).into();
-    (problem.retryable, problem.retry_same_key) = (false, false);
-    failure
 }

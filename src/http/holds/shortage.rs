@@ -21,6 +21,10 @@ use crate::runtime::{self, Instant};
 /// The longest that a response waits for the local replica to reach the state that refused it.
 const CATCH_UP_MAX: Duration = Duration::from_millis(200);
 
+/// Describes [`StockOutlook::Returning`].
+pub(crate) const RETURNING: &str =
+    "Enough units are free, but they are still being returned to stock.";
+
 /// A request that takes stock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum StockRequest<'a> {
@@ -104,9 +108,7 @@ pub(crate) async fn review(
         problem.detail = estimate.explain(available).into();
         StockOutlook::Unattainable
     } else if problem.available_hint.is_some_and(|available| available >= estimate.wanted) {
-        problem.detail = "Enough units are free, but they are still being returned to stock. \
-                          Retry with the same key."
-            .into();
+        problem.detail = format!("{RETURNING} Retry with the same key.").into();
         StockOutlook::Returning
     } else {
         StockOutlook::Attainable

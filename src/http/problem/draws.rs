@@ -32,14 +32,16 @@ pub(crate) const ALREADY_DRAWN: ProblemType = ProblemType {
                   its commitment with a new source.",
 };
 
+pub(super) fn why_not_admitted(refusal: NotAdmitted) -> &'static str {
+    match refusal.number {
+        Some(_) => "The draw has not reached this buyer.",
+        None => "The draw has no value yet, so it admits nobody.",
+    }
+}
+
 impl From<NotAdmitted> for HttpError {
     fn from(refusal: NotAdmitted) -> HttpError {
-        let detail = match refusal.number {
-            Some(_) => "The draw has not reached this buyer. Retry later with the same key.",
-            None => {
-                "The draw has no value yet, so it admits nobody. Retry later with the same key."
-            }
-        };
+        let detail = [why_not_admitted(refusal), " Retry later with the same key."].concat();
         HttpError { not_admitted: Some(Box::new(refusal)), ..HttpError::new(NOT_ADMITTED, detail) }
     }
 }

@@ -1,9 +1,15 @@
 //! Maps the refusals of the ledger and the gate to problems.
 
-use super::{HttpError, not_found, validation};
+use std::borrow::Cow;
+
+use super::{HttpError, draws, not_found, validation};
+use crate::access::Throttled;
 use crate::api::{self, Problem, ProblemKind as K};
-use crate::http::response;
-use crate::ledger::{HoldState, HoldView, Refusal, UnixMs};
+use crate::http::{access, response};
+use crate::ledger::{HoldRefusal, HoldState, HoldView, Refusal, UnixMs};
+use crate::shard::NotAdmitted;
+
+const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
 
 /// Returns the problem for a refusal.
 pub(crate) fn refusal(refused: Refusal) -> Problem {
@@ -81,20 +87,41 @@ pub(crate) fn refusal(refused: Refusal) -> Problem {
     }
 }
 
-fn sold_out(may_return: bool) -> Problem {
-    let detail = if may_return {
-        "Nothing is left now, but held units may come back. A later retry may use the same key."
+/// Returns the detail of a refused placement without its advice to retry with the same key, or
+/// `None` if it has no such advice.
+pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str>> {
+    if let Some(throttled) = Throttled::in_refusal(refused) {
+        Some(access::problems::limit_reached(throttled).into())
+    } else if let Some(excluded) = NotAdmitted::within(refused) {
+        Some(draws::why_not_admitted(excluded).into())
+    } else if let Refusal::InsufficientStock { available } = refused {
+        Some(why_insufficient(*available).into())
+    } else if let Refusal::ItemPaused { reason } = refused {
+        Some(why_paused(reason.word()).into())
     } else {
-        "Nothing is left, and nothing is held that could come back."
+        let with_empty_list = HoldRefusal::SoldOutWithList { may_return: true, waiting: 0 };
+        let may_return = *refused == Refusal::SoldOut { may_return: true }
+            || HoldRefusal::within(refused) == Some(with_empty_list);
+        may_return.then_some(MAY_RETURN.into())
+    }
+}
+
+fn sold_out(may_return: bool) -> Problem {
+    let detail: Cow<'static, str> = if may_return {
+        [MAY_RETURN, " A later retry may use the same key."].concat().into()
+    } else {
+        "Nothing is left, and nothing is held that could come back.".into()
     };
     let problem = Problem::new(K::SoldOut, detail);
     Problem { may_return: Some(may_return), retryable: may_return, ..problem }
 }
 
+fn why_insufficient(available: u64) -> String {
+    units_are(available) + " available now: fewer than requested, or stock is in transit."
+}
+
 fn insufficient_stock(available: u64) -> Problem {
-    let detail = units_are(available)
-        + " available now: fewer than requested, or stock is in transit. Ask for fewer, or retry \
-           with the same key.";
+    let detail = why_insufficient(available) + " Ask for fewer, or retry with the same key.";
     Problem { available_hint: Some(available), ..Problem::new(K::InsufficientStock, detail) }
 }
 
