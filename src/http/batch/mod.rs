@@ -33,6 +33,26 @@ use crate::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
 
 /// `POST /v1/holds:batch`
 pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
+    match parse(call) {
+        Ok(batch) => execute(front, call, batch).await,
+        Err(failure) => {
+            // It has no operations to count, but it is a call like any malformed single request.
+            front.charge(call, 1, Priority::Ordinary)?;
+            Err(failure)
+        }
+    }
+}
+
+/// A request that is a list of operations.
+struct ParsedBatch {
+    parsed: Vec<ParsedOperation>,
+    packer: Packer,
+    /// Whether [`plain_parser`] read it. It then has only plain names and no quoted keys.
+    is_plain: bool,
+    deadline: Instant,
+}
+
+fn parse(call: &HttpCall) -> Result<ParsedBatch, HttpError> {
     call.query(&[])?;
     let tenant = call.tenant()?;
     let deadline = call.deadline()?;
@@ -40,7 +60,7 @@ pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
         && let Some(packer) = plain_parser::read(&call.body, tenant)
     {
         let parsed = std::iter::repeat_with(|| ParsedOperation::Place).take(packer.len()).collect();
-        return execute(front, call, parsed, packer, true, deadline).await;
+        return Ok(ParsedBatch { parsed, packer, is_plain: true, deadline });
     }
     if call.body.trim_ascii_start().first() == Some(&b'[') {
         return Err(HttpError::invalid("body", "must be an object, as in {\"operations\": [...]}"));
@@ -54,7 +74,7 @@ pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
         return Err(HttpError::new(ProblemKind::TooLarge, detail));
     }
     let (parsed, packer) = read_all(operations, tenant);
-    execute(front, call, parsed, packer, false, deadline).await
+    Ok(ParsedBatch { parsed, packer, is_plain: false, deadline })
 }
 
 /// Parses every operation and packs the placements.
@@ -67,16 +87,9 @@ pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<ParsedOp
     (parsed.collect(), packer)
 }
 
-/// Submits the operations and writes the results. A plain batch has only plain names and no quoted
-/// keys.
-async fn execute(
-    front: &Front,
-    call: &HttpCall,
-    parsed: Vec<ParsedOperation>,
-    packer: Packer,
-    is_plain: bool,
-    deadline: Instant,
-) -> HandlerResult {
+/// Submits the operations and writes the results.
+async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerResult {
+    let ParsedBatch { parsed, packer, is_plain, deadline } = batch;
     let is_finish = |operation: &ParsedOperation| match operation {
         ParsedOperation::Other(action, _) => *action != HoldAction::Return,
         ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
