@@ -13,8 +13,8 @@ use super::problem::{HttpError, Origin, map_answer, map_found, map_reply};
 use super::request::HttpCall;
 use crate::api::ProblemKind;
 use crate::ledger::{
-    Answer, Command, CommitPoint, Found, ItemName, ItemView, Ledger, NameRef, Query, SchemaVersion,
-    ShardId, home_shard,
+    Answer, Command, CommitPoint, Found, ItemName, ItemView, Ledger, NameRef, Query, ShardId,
+    home_shard,
 };
 use crate::raft::PackedCommand;
 use crate::runtime::{self, Instant};
@@ -68,11 +68,6 @@ impl Front {
         call: &HttpCall,
         command: Command,
     ) -> Result<Reply, HttpError> {
-        let since = command.since();
-        // Most commands exist in every schema version.
-        if since > SchemaVersion::FIRST {
-            Box::pin(self.require_schema("this change", since, call.deadline()?)).await?;
-        }
         self.propose(call, Question::from(command)).await
     }
 
@@ -92,7 +87,9 @@ impl Front {
 
     /// Returns whether a command needs no [`Front::prepare`]. True for nearly all of them.
     pub(crate) fn is_prepared(&self, command: &PackedCommand) -> bool {
-        keys::is_ready(self, command) && extension::of_possible_cart(self, command).is_none()
+        self.missing_schema(command).is_none()
+            && keys::is_ready(self, command)
+            && extension::of_possible_cart(self, command).is_none()
     }
 
     /// Runs the checks that one shard's ledger cannot make.
@@ -105,6 +102,9 @@ impl Front {
         command: &mut PackedCommand,
         deadline: Instant,
     ) -> Result<(), HttpError> {
+        if let Some(since) = self.missing_schema(command) {
+            self.require_schema("this change", since, deadline).await?;
+        }
         keys::prepare(self, command, deadline).await?;
         let Some(extend) = extension::of_possible_cart(self, command) else { return Ok(()) };
         extension::check(self, extend, deadline).await

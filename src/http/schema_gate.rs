@@ -7,6 +7,7 @@ use super::problem::HttpError;
 use crate::api::ProblemKind;
 use crate::ledger::SchemaVersion;
 use crate::printable::is_printable;
+use crate::raft::PackedCommand;
 use crate::runtime::Instant;
 
 impl Front {
@@ -38,6 +39,13 @@ impl Front {
         }
         let feature = "a name or key with `/` or with characters beyond ASCII";
         self.require_schema(feature, SchemaVersion::WIDE_NAMES, deadline).await
+    }
+
+    /// Returns the schema version that a command needs, unless this node knows that it is active.
+    pub(super) fn missing_schema(&self, command: &PackedCommand) -> Option<SchemaVersion> {
+        let PackedCommand::Other(other) = command else { return None };
+        // Most commands exist in every schema version.
+        Some(other.since()).filter(|it| *it > SchemaVersion::FIRST && *it > self.node.schema())
     }
 
     /// Refuses `feature` unless the cluster has reached the schema version `since`.
