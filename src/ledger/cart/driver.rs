@@ -83,10 +83,11 @@ impl CartOrder {
         cart.cart().is_some_and(|part| part.terms.request == self.seated_hash())
     }
 
-    /// Returns a probe of a line under the caller's key. Unlike [`OrderedHold::probe`], it is the
-    /// buyer's attempt on the line's item if it is refused.
+    /// Returns a probe of a line that, unlike [`OrderedHold::probe`], is the buyer's attempt on the
+    /// line's item if it is refused. It avoids the caller's key, which may have a receipt there.
     pub(crate) fn attempt(&self, line: usize) -> Command {
-        self.lines[line].command(&self.cart.place.key, CartRole::Probe { request: self.hash() })
+        let request = self.hash();
+        self.lines[line].command(&format!("attempt-{request:016x}"), CartRole::Probe { request })
     }
 }
 
