@@ -54,6 +54,8 @@ pub(super) struct Bookkeeping {
     pub(super) swept: u32,
     /// Holds that expired since the ledger was loaded.
     pub(super) expired: u64,
+    /// Holds that batch placement has made since the ledger was loaded.
+    pub(super) placed_in_runs: u64,
     /// Whether the answers of the current entry are discarded.
     pub(super) unanswered: bool,
     /// A reusable buffer with one element per command.
@@ -92,6 +94,7 @@ impl Bookkeeping {
             sweeps_left: SWEPT_FOR_COMMANDS_MAX,
             swept: 0,
             expired: 0,
+            placed_in_runs: 0,
             unanswered: false,
             prefetched: Vec::new(),
             slot_order: SlotOrder::default(),

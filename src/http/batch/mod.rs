@@ -96,6 +96,7 @@ async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerR
     };
     let priority = if parsed.iter().all(is_finish) { Priority::Urgent } else { Priority::Ordinary };
     let _in_flight = front.charge(call, parsed.len(), priority)?;
+    front.counts.batch(is_plain);
     let places = packer.finish();
     let mut next = places.iter();
     let (mut requests, mut pending) =

@@ -36,6 +36,9 @@ pub(crate) struct HttpCounters {
     pub routes: Vec<RouteCounters>,
     pub unrouted: [AtomicU64; STATUSES.len()],
     pub in_flight: AtomicI64,
+    /// The executed batches that each parser has read.
+    pub plain_batches: AtomicU64,
+    pub general_batches: AtomicU64,
     pub connections: Connections,
 }
 
@@ -53,6 +56,11 @@ impl HttpCounters {
     pub(crate) fn begin(&self, route: Route, arrived: Instant) -> RequestTimer<'_> {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         RequestTimer { counts: self, route, arrived }
+    }
+
+    pub(crate) fn batch(&self, is_plain: bool) {
+        let batches = if is_plain { &self.plain_batches } else { &self.general_batches };
+        batches.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a request that matched no route.

@@ -56,6 +56,12 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
             replica_metrics(scrape, shard);
             traffic_metrics(scrape, shard);
             ledger_metrics(scrape, shard);
+            let in_runs = front.read_local(shard.shard, Ledger::placed_in_runs).unwrap_or_default();
+            scrape.counter(
+                "run_grants",
+                "Holds placed in runs since the ledger was loaded",
+                in_runs,
+            );
             let waiting = front.read_local(shard.shard, Ledger::waiting_figures);
             waiting_metrics(scrape, waiting.unwrap_or_default());
             cart_metrics(scrape, front, shard);
@@ -93,6 +99,8 @@ fn http_metrics(m: &mut Scrape, http: &HttpCounters) {
     m.by("route", &durations, |m, times| {
         m.histogram("http_request_duration_seconds", "Time from head to response", times);
     });
+    let batches = [("plain", load(&http.plain_batches)), ("general", load(&http.general_batches))];
+    m.by("parser", &batches, |m, count| m.counter("http_batches", "Batches, by parser", *count));
     let in_flight = http.in_flight.load(Ordering::Relaxed).max(0).unsigned_abs();
     m.gauge("http_requests_in_flight", "Requests in progress", in_flight);
     m.gauge("http_connections", "Open connections", http.connections.open() as u64);

@@ -110,6 +110,11 @@ struct PlacementRun<'a> {
 }
 
 impl Ledger {
+    /// Returns how many holds the fast path has made since the ledger was loaded.
+    pub(crate) fn placed_in_runs(&self) -> u64 {
+        self.books.placed_in_runs
+    }
+
     /// Applies an entry's commands: placements in runs where possible, all others one by one.
     pub(in crate::ledger) fn apply_commands(
         &mut self,
@@ -209,6 +214,7 @@ impl Ledger {
         }
         if run.sold.1 > 0 {
             bucket.add_run_totals(&run, books);
+            books.placed_in_runs = books.placed_in_runs.saturating_add(run.sold.1);
         }
         let count = slot_order.len();
         books.slot_order = slot_order;
