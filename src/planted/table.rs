@@ -30,6 +30,21 @@ faults! {
     PullKept "pull-kept" "4: a pull that ends with its leadership still counts as running",
 
     // Guards and limits at every door.
+    PlainBatchUnlimited "plain-batch-unlimited" "5: the plain parser takes a batch of any size",
+    TemplateUnchecked "template-unchecked" "3: a template's key and buyer skip their rule",
+    GeneralBatchIsOneCall "general-batch-is-one-call" "5: a general batch counts as one call",
+    MalformedBatchIsFree "malformed-batch-is-free" "5: a malformed batch is not counted",
+    BatchSkipsSchema "batch-skips-schema" "5: a batch's transitions skip the schema gate",
+    RunSkipsWindow "run-skips-window" "2: a run of placements ignores the sale window",
+    RunNeedsNoBuyer "run-needs-no-buyer" "4: a run lets a hold without a buyer pass a draw",
+    LocalRefusalIsFree "local-refusal-is-free" "5: the leader's own refusal is no attempt",
+    ForwardedRefusalIsFree "forwarded-refusal-is-free" "5: a forwarded refusal is no attempt",
+    CartSkipsWindow "cart-skips-window" "2: a cart's own item ignores its sale window",
+    LineSkipsLimit "line-skips-limit" "4: a cart's line ignores the buyer's limit",
+    LineIsNoHold "line-is-no-hold" "5: a line is not counted against the tenant's holds",
+    KnownKeyPolls "known-key-polls" "5: a refused line is free if its item knows the key",
+    WaitSkipsLimit "wait-skips-limit" "4: a placement with a wait ignores the buyer's limit",
+    ReacquireSkipsWindow "reacquire-skips-window" "2: a reacquire ignores the sale window",
 
     // The states between the writes of one command.
 

@@ -14,7 +14,7 @@ use crate::feed::EventFeed;
 use crate::ledger::{Command, NodeId, ShardId};
 use crate::membership::{Coordinator, Reconciler};
 use crate::peer::Network;
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 use crate::raft::PackedCommand;
 use crate::routing::{
     MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, no_such_shard,
@@ -87,7 +87,9 @@ impl Service {
             && let Some(mut reply) = handle.answer_from_memory(&question, consistency)
             && !is_misrouted(&reply)
         {
-            handle.count_refusal(&question, &mut reply);
+            if !Bug::LocalRefusalIsFree.is_planted() {
+                handle.count_refusal(&question, &mut reply);
+            }
             let asked = Addressed { shard, question, consistency };
             return self.exchange.wait_if_dry(asked, reply, deadline).await;
         }
@@ -155,7 +157,9 @@ impl Service {
         if questions.len() == 1
             && let Some(mut reply) = self.router.answer_from_memory(&questions[0])
         {
-            handle.count_refusal(&questions[0].question, &mut reply);
+            if !Bug::ForwardedRefusalIsFree.is_planted() {
+                handle.count_refusal(&questions[0].question, &mut reply);
+            }
             return vec![self.exchange.wait_if_dry(questions.remove(0), reply, deadline).await];
         }
         let mut routed = self.router.ask_local(questions, deadline).await;

@@ -116,7 +116,9 @@ impl HoldEstimates {
         ledger: &Ledger,
         leader: Option<LeaderId>,
     ) -> Option<Reply> {
-        let tenant = command.placing()?.name.tenant;
+        let is_counted =
+            |it: &PlaceRef<'_>| !(Bug::LineIsNoHold.is_planted() && is_line_key(it.key));
+        let tenant = command.placing().filter(is_counted)?.name.tenant;
         let quota = access.limits_of(tenant).holds?.get();
         let leader = leader.filter(|_| !Bug::HoldCountKept.is_planted());
         let valid_for = Some((leader, access.generation()));

@@ -27,6 +27,7 @@ use crate::access::Priority;
 use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, ProblemKind};
 use crate::collect::CollectTree;
 use crate::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
+use crate::planted::Bug;
 use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::runtime::Instant;
 use crate::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
@@ -35,6 +36,7 @@ use crate::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
 pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
     match parse(call) {
         Ok(batch) => execute(front, call, batch).await,
+        Err(failure) if Bug::MalformedBatchIsFree.is_planted() => Err(failure),
         Err(failure) => {
             // It has no operations to count, but it is a call like any malformed single request.
             front.charge(call, 1, Priority::Ordinary)?;
@@ -95,7 +97,8 @@ async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerR
         ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
     };
     let priority = if parsed.iter().all(is_finish) { Priority::Urgent } else { Priority::Ordinary };
-    let _in_flight = front.charge(call, parsed.len(), priority)?;
+    let calls = if !is_plain && Bug::GeneralBatchIsOneCall.is_planted() { 1 } else { parsed.len() };
+    let _in_flight = front.charge(call, calls, priority)?;
     front.counts.batch(is_plain);
     let places = packer.finish();
     let mut next = places.iter();
@@ -164,6 +167,7 @@ async fn prepare(front: &Front, requests: &mut Vec<Request>) -> Failed {
     for (at, Request { question, deadline, .. }) in requests.iter_mut().enumerate() {
         if let Question::Command(command) = question
             && !front.is_prepared(command)
+            && !(Bug::BatchSkipsSchema.is_planted() && keys::is_ready(front, command))
         {
             work.push(async move { Some((at, front.prepare(command, *deadline).await.err()?)) });
         }

@@ -7,6 +7,7 @@ use crate::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
 use crate::http::holds::NOTE_BYTES_MAX;
 use crate::http::request::fields::is_text;
 use crate::ledger::{NameRef, PlaceRef};
+use crate::planted::Bug;
 use crate::printable::{below, equal};
 use crate::raft::Packer;
 
@@ -36,7 +37,8 @@ pub(crate) fn read(body: &[u8], tenant: &str) -> Option<Packer> {
     }
     parser.take(b'}')?;
     let is_all = parser.text[parser.at..].bytes().all(is_space);
-    (is_all && packer.len() <= BATCH_OPERATIONS_MAX).then_some(packer)
+    let fits = packer.len() <= BATCH_OPERATIONS_MAX || Bug::PlainBatchUnlimited.is_planted();
+    (is_all && fits).then_some(packer)
 }
 
 fn is_space(byte: u8) -> bool {
@@ -139,7 +141,8 @@ impl<'a> PlainParser<'a> {
         let Template { before, between, after, is_key_first } = template.as_ref()?;
         let id = |text: &'a str| {
             let (id, rest) = text.split_at(plain_length(text.as_bytes())?);
-            api::check_id(id.as_bytes()).is_ok().then_some((id, rest))
+            let is_id = api::check_id(id.as_bytes()).is_ok() || Bug::TemplateUnchecked.is_planted();
+            is_id.then_some((id, rest))
         };
         let (first, rest) = id(self.text[self.at..].strip_prefix(before)?)?;
         let (second, rest) = id(rest.strip_prefix(between)?)?;

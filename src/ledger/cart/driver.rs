@@ -15,7 +15,7 @@ use crate::ledger::{
     Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Place, PlaceOptions,
     PlaceRef, Placement, Refusal, UnixMs,
 };
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 
 /// A placement as the caller wrote it: the cart's own, or a line.
 #[derive(Debug, Clone)]
@@ -87,7 +87,9 @@ impl CartOrder {
     /// line's item if it is refused. It avoids the caller's key, which may have a receipt there.
     pub(crate) fn attempt(&self, line: usize) -> Command {
         let request = self.hash();
-        self.lines[line].command(&format!("attempt-{request:016x}"), CartRole::Probe { request })
+        let own = format!("attempt-{request:016x}");
+        let key = if Bug::KnownKeyPolls.is_planted() { &self.cart.place.key } else { &own };
+        self.lines[line].command(key, CartRole::Probe { request })
     }
 }
 

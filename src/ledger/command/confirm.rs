@@ -102,7 +102,9 @@ impl Confirm {
             }
             RecordStatus::Expired => {
                 ledger.check_on_sale(hold.item, hold.location.region)?;
-                ledger.check_sale_window(hold.item)?;
+                if !Bug::ReacquireSkipsWindow.is_planted() {
+                    ledger.check_sale_window(hold.item)?;
+                }
                 check_buyer(hold.item, record.buyer)?;
                 let rules = if ledger.has_v4_rules() { *hold.item.rules } else { record.rules };
                 let parts = sell_units()?;

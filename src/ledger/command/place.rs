@@ -5,6 +5,7 @@
 
 use super::prelude::*;
 use crate::ledger::bucket::HOUR_MS;
+use crate::ledger::cart::is_line_key;
 use crate::ledger::hold::buyer_limit::check_buyer;
 use crate::ledger::hold::grant::{KeyLocation, new_hold};
 use crate::ledger::hold::transitions::HoldRef;
@@ -192,7 +193,10 @@ impl Ledger {
         }
         check_buyer(item, buyer)?;
         self.check_on_sale(item, location.region)?;
-        self.check_sale_window(item)?;
+        if !(Bug::CartSkipsWindow.is_planted() && options.cart.is_some() && !is_line_key(place.key))
+        {
+            self.check_sale_window(item)?;
+        }
         if options.wait_ms.is_some() {
             self.check_counted(location.item)?;
         }
@@ -200,7 +204,9 @@ impl Ledger {
         if let Some(wait_ms) = options.wait_ms {
             return self.plan_wait(place, wait_ms, (location, item, bucket));
         }
-        let demand = self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
+        let skips_limit = Bug::LineSkipsLimit.is_planted() && is_line_key(place.key);
+        let limit = item.rules.limit.filter(|_| !skips_limit);
+        let demand = self.grant(location, bucket, buyer, limit, place.quantity)?;
         let mut plan = PlacePlan::new(location, demand);
         match units {
             UnitPlan::Counted => {}

@@ -9,4 +9,4 @@ pub(super) use crate::ledger::validate::{
     units_in_words,
 };
 pub(super) use crate::ledger::*;
-pub(super) use crate::planted::{Fault, planted};
+pub(super) use crate::planted::{Bug, Fault, planted};

@@ -18,7 +18,7 @@ use crate::ledger::{
     Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
     Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,
 };
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 
 /// The maximum number of placements in a run.
 const RUN_MAX: usize = 1_024;
@@ -278,9 +278,10 @@ impl Ledger {
         let region = item.region(first.region)?;
         let mut buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
         let (bucket, None) = (buckets.next()?, buckets.next()) else { return None };
-        self.check_on_sale(item, region.ordinal)
-            .and_then(|()| self.check_sale_window(item))
-            .ok()?;
+        self.check_on_sale(item, region.ordinal).ok()?;
+        if !Bug::RunSkipsWindow.is_planted() {
+            self.check_sale_window(item).ok()?;
+        }
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
         // The general path sets the retention timer for the first hold, and handles earmarks,
         // waiting lists and named units.
@@ -299,7 +300,8 @@ impl Ledger {
             first,
             bucket: bucket.key,
             limit: item.rules.limit,
-            buyer_required: item.record.definition.buyer_required() || item.draw_rules().is_some(),
+            buyer_required: item.record.definition.buyer_required()
+                || (item.draw_rules().is_some() && !Bug::RunNeedsNoBuyer.is_planted()),
             template: RecordTemplate::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),

@@ -9,7 +9,7 @@ use crate::ledger::validate::{Checked, invalid, refuse, require};
 use crate::ledger::{
     Answer, Demand, HoldRefusal, Ledger, PlacePlan, PlaceRef, Refusal, WaitingRules,
 };
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 
 impl Ledger {
     /// Plans a placement with `wait_ms` for an item that is on sale.
@@ -23,7 +23,8 @@ impl Ledger {
         let now = self.books.now.0;
         let mut wait = HoldWait { wait_ms, offered_at: None, ticket: 0 };
         let mut plan = PlacePlan::new(location, Demand::default());
-        match self.grant(location, bucket, place.buyer, item.rules.limit, place.quantity) {
+        let limit = item.rules.limit.filter(|_| !Bug::WaitSkipsLimit.is_planted());
+        match self.grant(location, bucket, place.buyer, limit, place.quantity) {
             Ok(demand) => (plan.demand, wait.offered_at) = (demand, Some(now)),
             Err(answer) if lacks_units(&answer) => {
                 let list = self.books.waiting.lists.get(&bucket.key);

@@ -10,6 +10,7 @@ mod dashboard;
 mod deletion;
 mod disk;
 mod doctor;
+mod doors;
 mod draw;
 mod events;
 mod expiry;
