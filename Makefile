@@ -80,6 +80,11 @@ jepsen-fast: ## inject faults into a cluster for four minutes and check its hist
 	$(CARGO) build --release --workspace
 	$(CARGO) run --release --package holdfast-jepsen -- run --profile fast $(ARGS)
 
+.PHONY: porcupine
+porcupine: ## build the Porcupine model and try it on two histories; needs Go 1.22 and its module proxy
+	$(CARGO) build --package holdfast-jepsen
+	jepsen/porcupine/check "$(or $(CARGO_TARGET_DIR),target)/debug/holdfast-jepsen"
+
 # Tries each bug's known test first: see examples/ladder. ARGS=--climb runs whole suites, for hours.
 ladder: ## enable each planted bug and report the test that catches it; ARGS="…" is passed on
 	$(CARGO) run --package holdfast --features planted --example ladder -- $(ARGS)

@@ -1,3 +1,5 @@
 module holdfast/porcupine
 
 go 1.22
+
+require github.com/anishathalye/porcupine v1.3.0
