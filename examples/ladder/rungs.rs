@@ -57,6 +57,7 @@ pub(crate) const SUITES: &[Suite] = &[
         "freshness",
         "--profile thin --seconds 20 --faults slow-hand-over --workloads freshness",
     ),
+    partition("waiting", "--profile thin --seconds 20 --faults none --workloads waiting"),
     partition("slow-network", "--profile thin --seconds 20 --faults delay-spike"),
     Suite {
         build: Build::Mixed,

@@ -176,6 +176,7 @@ impl Process {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum HoldState {
+    Waiting,
     Held,
     Sold,
     Released,
@@ -226,7 +227,7 @@ pub(crate) struct HoldRow {
     pub(crate) facts: HoldFacts,
 }
 
-/// The members of a hold that only seats and carts have.
+/// The members of a hold that only seats, carts and waits have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HoldFacts {
@@ -237,6 +238,13 @@ pub(crate) struct HoldFacts {
     /// The cart of a line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cart: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) wait_ms: Option<u64>,
+    /// The hold's `offered_at`, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) offered_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ahead: Option<u64>,
 }
 
 /// A line as its cart shows it.
@@ -269,6 +277,7 @@ value! {
     hold: String;
     quantity: u64;
     ttl_ms: u64;
+    wait_ms: u64;
     reacquire: bool;
     /// The seats to hold, sell or return.
     units: Vec<String>;
@@ -280,6 +289,7 @@ value! {
     /// The definition of a new item.
     total: u64;
     limit: u64;
+    waiting_max: u64;
     seats: u64;
     buckets: u64;
     regions: serde_json::Value;

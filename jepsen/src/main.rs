@@ -10,13 +10,14 @@
 //! observer, prober, starvation          measurements
 //! recorder, history, export             the history
 //! check/, model                         the checkers
-//! verdict, timeline/                    the reports
+//! verdict, coverage, timeline/          the reports
 //! ```
 
 mod check;
 mod client;
 mod cluster;
 mod consumer;
+mod coverage;
 mod delay;
 mod disk;
 mod export;
@@ -161,6 +162,7 @@ async fn start(run: Run) -> ExitCode {
     let quiet = run.quiet;
     let run_plan = run::RunPlan {
         secure: run.secure,
+        no_skips: run.no_skips,
         profile,
         seed,
         isolation,

@@ -103,6 +103,9 @@ pub(crate) struct Run {
     /// Require TLS on both ports and a token on every call
     #[arg(long)]
     pub(crate) secure: bool,
+    /// Fail if a fault or workload cannot run here, instead of reporting it as SKIPPED
+    #[arg(long)]
+    pub(crate) no_skips: bool,
     /// Print the verdict as JSON on stdout instead of a table
     #[arg(long)]
     pub(crate) json: bool,

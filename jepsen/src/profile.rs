@@ -22,6 +22,8 @@ pub(crate) struct Floors {
     pub(crate) leader_changes: u64,
     /// Proven membership changes.
     pub(crate) member_changes: u64,
+    /// Holds that got their units after waiting, if the workload `waiting` runs.
+    pub(crate) offers: u64,
     /// The greatest share of operations whose outcome may stay unknown.
     pub(crate) unresolved_per_million: u64,
     /// The greatest share of items that the search may leave undecided.
@@ -63,6 +65,7 @@ const FLOORS: Floors = Floors {
     kinds: 8,
     leader_changes: 5,
     member_changes: 4,
+    offers: 20,
     unresolved_per_million: 1_000,
     undecided_percent: 2,
 };
@@ -100,6 +103,7 @@ pub(crate) fn all() -> Vec<Profile> {
             kinds: 2,
             leader_changes: 1,
             member_changes: 0,
+            offers: 1,
             ..FLOORS
         },
         ..usual.clone()

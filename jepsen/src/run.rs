@@ -12,6 +12,7 @@ use crate::check;
 use crate::client::Timeouts;
 use crate::cluster::{Cluster, ClusterPlan, Isolation};
 use crate::consumer::Consumer;
+use crate::coverage::{self, Coverage};
 use crate::disk::DiskKind;
 use crate::final_phase;
 use crate::group::ClientGroup;
@@ -59,6 +60,8 @@ pub(crate) struct RunPlan {
     /// The faults named on the command line. Empty selects the default set.
     pub(crate) faults: Vec<Fault>,
     pub(crate) no_faults: bool,
+    /// Whether a fault or workload that cannot run fails the run.
+    pub(crate) no_skips: bool,
     pub(crate) quiet: bool,
 }
 
@@ -98,11 +101,11 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     let mut cluster = Cluster::bootstrap(plan).await?;
     let mut nemesis = Nemesis::new(Rng::new(run_plan.seed, "nemesis"), Arc::clone(&recorder));
     nemesis.now = Arc::clone(&now);
-    let mut skipped = Vec::new();
-    let mut schedule = Schedule::plan(run_plan, &cluster, &mut nemesis, &mut skipped);
+    let mut coverage = Coverage::default();
+    let mut schedule = Schedule::plan(run_plan, &cluster, &mut nemesis, &mut coverage.skipped);
     let monitor = Monitor::start(&run_plan.scratch, Arc::clone(&recorder));
     let worked =
-        work(run_plan, &mut cluster, &mut nemesis, &mut schedule, &recorder, &mut skipped).await;
+        work(run_plan, &mut cluster, &mut nemesis, &mut schedule, &recorder, &mut coverage).await;
     cluster.end().await;
     display.abort();
     let monitored = monitor.stop();
@@ -111,6 +114,9 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     let figures = verdict::count(&history, &report);
     let mut floors = verdict::floors(&figures, &report, &run_plan.profile.floors);
     floors.extend(schedule.floors(&nemesis));
+    floors.extend(coverage.floors(&history, &report, &run_plan.profile.floors));
+    floors.extend(run_plan.no_skips.then(|| coverage::tools_floor(&nemesis.scores)));
+    coverage.skipped.extend(unproven_faults(&nemesis, &cluster));
     let harness = worked.and(monitored).err().or(nemesis.broken.clone());
     let run_report = RunReport {
         verdict: verdict::decide(&report, &floors, harness.as_deref()),
@@ -120,7 +126,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
         nodes: run_plan.profile.nodes,
         isolation: describe_isolation(run_plan.isolation, &cluster),
         binaries: run_plan.binaries.iter().map(|path| path.display().to_string()).collect(),
-        skipped,
+        skipped: coverage.skipped,
         figures,
         floors,
         faults: fault_counts(&nemesis),
@@ -165,6 +171,16 @@ fn fault_counts(nemesis: &Nemesis) -> BTreeMap<String, FaultCount> {
     nemesis.scores.iter().map(count).collect()
 }
 
+/// Describes the kinds of faults that were tried and never took effect.
+fn unproven_faults(nemesis: &Nemesis, cluster: &Cluster) -> Vec<String> {
+    let unproven = nemesis.reasons.iter().filter(|(fault, _)| {
+        nemesis.scores[*fault].effective == 0 && fault.lacks(cluster).is_none()
+    });
+    unproven
+        .map(|(fault, why)| format!("fault {}: never took effect: {why}", fault.name()))
+        .collect()
+}
+
 /// Runs the workloads, the faults and the final phase.
 async fn work(
     run_plan: &RunPlan,
@@ -172,7 +188,7 @@ async fn work(
     nemesis: &mut Nemesis,
     schedule: &mut Schedule,
     recorder: &Arc<Recorder>,
-    skipped: &mut Vec<String>,
+    coverage: &mut Coverage,
 ) -> Result<(), String> {
     // The racers, the prober and the final reader are numbered after the workloads' clients.
     let clients = run_plan.profile.clients() + 2 + RUNNERS;
@@ -197,7 +213,12 @@ async fn work(
         items = race::prepare(&mut reader, has_seats).await;
         race(run_plan, cluster, nemesis, &mut prober, items.clone(), runners).await;
     }
-    let groups = supported_workloads(run_plan, &mut reader, has_seats, skipped).await?;
+    let groups =
+        supported_workloads(run_plan, &mut reader, has_seats, &mut coverage.skipped).await?;
+    if run_plan.no_skips {
+        coverage.require_all()?;
+    }
+    coverage.workloads = groups.iter().map(|(workload, _)| *workload).collect();
     let watching = tokio::spawn(Observer::new(&cluster.roster, Arc::clone(recorder)).watch());
     let mut running = Clients {
         context: context.clone(),
@@ -230,7 +251,7 @@ async fn work(
         final_phase::phase(&mut reader, &running.context, &mut observer, &items, &nemesis.now)
             .await;
     if level.is_none() {
-        skipped.extend(consumer.finish(recorder).await);
+        coverage.skipped.extend(consumer.finish(recorder).await);
     }
     nemesis.restart_exited(cluster);
     match (late, level) {
@@ -273,7 +294,7 @@ async fn supported_workloads(
             skipped.push(format!("workload {name}: this version of Holdfast has no such call"));
             continue;
         }
-        if workload.has_seats() && !has_seats {
+        if workload.needs_new_schema() && !has_seats {
             let (name, version) = (workload.name(), hall::SCHEMA_VERSION);
             skipped.push(format!("workload {name}: needs schema version {version} on every node"));
             continue;

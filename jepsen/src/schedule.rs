@@ -54,14 +54,15 @@ impl Schedule {
                 run_plan.faults.contains(&fault)
             } else {
                 fits(fault, run_plan.profile.faults_for)
+                    && run_plan.profile.nodes >= fault.nodes_min()
             };
-            if !wanted {
+            if !wanted || run_plan.no_faults {
                 continue;
             }
             if let Some(why) = fault.lacks(cluster) {
                 nemesis.skip(fault, &why);
                 skipped.push(format!("fault {}: {why}", fault.name()));
-            } else if !run_plan.no_faults && !fault.changes_build() {
+            } else if !fault.changes_build() {
                 pool.push(fault);
             }
         }

@@ -1,5 +1,6 @@
 //! The verdict on a run, as JSON and as a table.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
@@ -63,6 +64,12 @@ impl Floor {
     pub(crate) fn at_least(name: &'static str, wanted: u64, got: u64) -> Floor {
         Floor { name, wanted: format!(">= {wanted}"), got: got.to_string(), met: got >= wanted }
     }
+
+    /// Returns a floor that is met if nothing was `found`.
+    pub(crate) fn none(name: &'static str, found: &[impl Borrow<str>]) -> Floor {
+        let got = if found.is_empty() { "none".to_owned() } else { found.join(", ") };
+        Floor { name, wanted: "none".to_owned(), got, met: found.is_empty() }
+    }
 }
 
 /// The counts for one kind of fault.
@@ -116,7 +123,8 @@ pub(crate) struct RunReport {
     pub(crate) isolation: String,
     /// The builds under test, in the order of `--binary`.
     pub(crate) binaries: Vec<String>,
-    /// Faults and workloads that this machine or build does not support.
+    /// Faults and workloads that this machine or build does not support, and faults that never
+    /// took effect.
     pub(crate) skipped: Vec<String>,
     pub(crate) figures: Figures,
     pub(crate) floors: Vec<Floor>,
@@ -205,6 +213,7 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
         .into_iter()
         .filter(|property| !Property::OF_FAULTS.contains(property) && !lacks_verb(property))
         .filter(|property| report.carts > 0 || !Property::OF_CARTS.contains(property))
+        .filter(|property| report.offers > 0 || !Property::OF_WAITS.contains(property))
         .filter(|property| report.properties.get(property).is_none_or(|o| o.checked == 0))
         .map(Property::name)
         .collect();
@@ -232,12 +241,7 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
             report.unread.len().to_string(),
             report.unread.is_empty(),
         ),
-        most(
-            "properties never put to the test",
-            "none".to_owned(),
-            if vacuous.is_empty() { "none".to_owned() } else { vacuous.join(", ") },
-            vacuous.is_empty(),
-        ),
+        Floor::none("properties never put to the test", &vacuous),
         most(
             "time limits missed while starved",
             "<= 0".to_owned(),
@@ -268,7 +272,9 @@ impl RunReport {
         let mut out = String::new();
         let f = &self.figures;
         let label = self.verdict.label().to_uppercase();
-        let _ = writeln!(out, "verdict  {label}  (profile {}, seed {})", self.profile, self.seed);
+        let (profile, seed, skipped) = (&self.profile, self.seed, self.skipped.len());
+        let _ =
+            writeln!(out, "verdict  {label}  (profile {profile}, seed {seed}, {skipped} skipped)");
         if let Some(why) = &self.harness {
             let _ = writeln!(out, "the suite could not do its work: {why}");
         }

@@ -147,6 +147,9 @@ fn definition(input: &Value) -> Json {
     if let Some(limit) = input.limit {
         members.insert("limit_per_buyer".to_owned(), json!(limit));
     }
+    if let Some(max) = input.waiting_max {
+        members.insert("waiting".to_owned(), json!({"max": max}));
+    }
     if let Some(buckets) = input.buckets {
         members.insert("buckets".to_owned(), json!(buckets));
     }
@@ -172,7 +175,8 @@ pub(crate) fn placement_body(input: &Value) -> Json {
     body.insert("quantity".to_owned(), json!(input.quantity));
     body.insert("reference".to_owned(), json!(input.key));
     let choice = [("units", json!(input.units)), ("adjacent", json!(input.adjacent))];
-    for (name, value) in choice.into_iter().chain([("lines", json!(input.lines))]) {
+    let options = [("lines", json!(input.lines)), ("wait_ms", json!(input.wait_ms))];
+    for (name, value) in choice.into_iter().chain(options) {
         if !value.is_null() {
             body.insert(name.to_owned(), value);
         }
@@ -327,6 +331,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
 pub(crate) fn row(body: &Json) -> Option<HoldRow> {
     let text = |name: &str| body[name].as_str().map(str::to_owned);
     let state = match body["state"].as_str()? {
+        "waiting" => HoldState::Waiting,
         "held" => HoldState::Held,
         "sold" => HoldState::Sold,
         "released" => HoldState::Released,
@@ -345,7 +350,10 @@ pub(crate) fn row(body: &Json) -> Option<HoldRow> {
         placed_at: unix_ms(&body["placed_at"])?,
         expires_at: unix_ms(&body["expires_at"])?,
         revision: body["revision"].as_u64()?,
-        facts: HoldFacts::deserialize(body).ok()?,
+        facts: HoldFacts {
+            offered_ms: unix_ms(&body["offered_at"]),
+            ..HoldFacts::deserialize(body).ok()?
+        },
     })
 }
 

@@ -53,6 +53,8 @@ faults! {
     // Features that meet.
 
     // The partition suite.
+    SmallWaitFirst "small-wait-first" "13: a small wait passes an older one that the units cover",
+    OfferEntryLate "offer-entry-late" "13: released or returned units idle until the next entry",
     Placeholder "placeholder" "1: keeps the table from being empty",
 }
 

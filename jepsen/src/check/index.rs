@@ -31,11 +31,15 @@ pub(crate) struct ItemHistory<'a> {
     pub(crate) has_seats: bool,
     /// Whether its holds are carts and lines.
     pub(crate) has_carts: bool,
+    /// Whether holds may wait for it.
+    pub(crate) has_list: bool,
     pub(crate) ttl_ms: u64,
     /// The item's operations, as positions in [`HistoryIndex::ops`].
     pub(crate) ops: Vec<usize>,
     /// The leader's final list of holds.
     pub(crate) last: Option<&'a [HoldRow]>,
+    /// The log index of that list.
+    pub(crate) last_index: Option<u64>,
     /// Each replica's final list of holds.
     pub(crate) replicas: Vec<(u64, &'a [HoldRow])>,
 }
@@ -43,7 +47,7 @@ pub(crate) struct ItemHistory<'a> {
 impl ItemHistory<'_> {
     /// Returns whether the sequential model of one counter covers the item.
     pub(crate) fn is_one_counter(&self) -> bool {
-        !self.spread && !self.has_seats && !self.has_carts
+        !self.spread && !self.has_seats && !self.has_carts && !self.has_list
     }
 }
 
@@ -115,6 +119,7 @@ impl<'a> HistoryIndex<'a> {
         item.has_seats = input.seats.is_some();
         item.has_carts = workload == Some(Workload::Carts.name());
         item.limit = input.limit;
+        item.has_list = input.waiting_max.is_some();
         item.ttl_ms = input.ttl_ms.unwrap_or(LONG_MS);
         item.timed = item.ttl_ms < LONG_MS;
         item.spread = spread || input.buckets.is_some() || input.regions.is_some();
@@ -129,6 +134,7 @@ impl<'a> HistoryIndex<'a> {
             let item = self.items.entry(name).or_default();
             if done.value.note.is_none() && !local {
                 item.last = Some(rows);
+                item.last_index = done.commit.map(|commit| commit.index);
             } else if done.value.note.is_none() {
                 item.replicas.push((done.node.unwrap_or(0), rows));
             }
@@ -206,10 +212,11 @@ impl Observation<'_> {
     /// ranks higher.
     pub(crate) fn rank(&self) -> (u64, u8) {
         let rank = match self.row.state {
-            HoldState::Held => 0,
-            HoldState::Expired => 1,
-            HoldState::Sold => 2,
-            HoldState::Released | HoldState::Returned => 3,
+            HoldState::Waiting => 0,
+            HoldState::Held => 1,
+            HoldState::Expired => 2,
+            HoldState::Sold => 3,
+            HoldState::Released | HoldState::Returned => 4,
         };
         (self.row.revision, rank)
     }
@@ -218,8 +225,9 @@ impl Observation<'_> {
 /// Returns whether a hold can get from state `before` to state `after`.
 pub(crate) fn may_become(before: HoldState, after: HoldState) -> bool {
     match before {
-        HoldState::Held => true,
-        HoldState::Expired => after != HoldState::Held,
+        HoldState::Waiting => true,
+        HoldState::Held => after != HoldState::Waiting,
+        HoldState::Expired => !matches!(after, HoldState::Waiting | HoldState::Held),
         HoldState::Sold => matches!(after, HoldState::Sold | HoldState::Returned),
         HoldState::Released => after == HoldState::Released,
         HoldState::Returned => after == HoldState::Returned,

@@ -19,6 +19,7 @@ mod stock;
 mod time;
 mod units;
 mod verbs;
+mod waiting;
 
 use std::collections::BTreeMap;
 
@@ -68,10 +69,15 @@ pub(crate) enum Property {
     MapMatchesHolds,
     CartIsWhole,
     LinesFollowCart,
+    OffersInOrder,
+    NewcomersComeLast,
+    NoUnitIdles,
+    AheadIsExact,
+    OneKeyOneWait,
 }
 
 impl Property {
-    pub(crate) const ALL: [Property; 33] = [
+    pub(crate) const ALL: [Property; 38] = [
         Property::OneKeyOneHold,
         Property::RefusedLeftNothing,
         Property::VoidIsFinal,
@@ -105,6 +111,11 @@ impl Property {
         Property::MapMatchesHolds,
         Property::CartIsWhole,
         Property::LinesFollowCart,
+        Property::OffersInOrder,
+        Property::NewcomersComeLast,
+        Property::NoUnitIdles,
+        Property::AheadIsExact,
+        Property::OneKeyOneWait,
     ];
 
     /// Properties that only certain faults exercise.
@@ -128,6 +139,15 @@ impl Property {
 
     /// Properties that only runs with carts exercise.
     pub(crate) const OF_CARTS: [Property; 2] = [Property::CartIsWhole, Property::LinesFollowCart];
+
+    /// Properties that only runs with waiting lists exercise.
+    pub(crate) const OF_WAITS: [Property; 5] = [
+        Property::OffersInOrder,
+        Property::NewcomersComeLast,
+        Property::NoUnitIdles,
+        Property::AheadIsExact,
+        Property::OneKeyOneWait,
+    ];
 
     /// The property as a sentence.
     pub(crate) fn sentence(self) -> &'static str {
@@ -176,6 +196,11 @@ impl Property {
             Property::MapMatchesHolds => "every replica's map shows the seats of the final holds",
             Property::CartIsWhole => "a cart is held with all its lines, or keeps nothing",
             Property::LinesFollowCart => "every line ends after its cart, and as its cart does",
+            Property::OffersInOrder => "units go to the longest wait among those that they cover",
+            Property::NewcomersComeLast => "a newcomer gets no units that cover a waiting hold",
+            Property::NoUnitIdles => "no entry leaves units free that cover a waiting hold",
+            Property::AheadIsExact => "`ahead` counts the holds that have waited longer",
+            Property::OneKeyOneWait => "a key waits once, as long as it asked, for one offer",
             Property::Linearizable => "an order of the operations explains every answer",
         }
     }
@@ -241,6 +266,8 @@ pub(crate) struct Report {
     /// The carts that clients asked for, and those that were sold.
     pub(crate) carts: u64,
     pub(crate) carts_sold: u64,
+    /// The holds that got their units after waiting for them.
+    pub(crate) offers: u64,
 }
 
 impl Report {
@@ -278,6 +305,7 @@ pub(crate) fn judge(history: &History) -> Report {
     verbs::check(&indexed, &mut report);
     seats::check(&indexed, &mut report);
     carts::check(&indexed, &times, &mut report);
+    waiting::check(&indexed, &mut report);
     replay::check(&indexed, &mut report);
     replicas::check(&indexed, &mut report);
     members::check(&indexed, &mut report);

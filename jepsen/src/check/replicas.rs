@@ -51,8 +51,13 @@ fn digests(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-/// Returns the fields that must be equal on all replicas. Expiry depends on the time of the read.
-fn shape(row: &HoldRow) -> (&str, HoldState, u64, u64, u64) {
+/// Returns the fields that must be equal on all replicas. Expiry depends on the time of the read,
+/// and a hold that waits in the leader's list `last` may get its units before a replica is read.
+fn shape<'a>(row: &'a HoldRow, last: &[HoldRow]) -> (&'a str, HoldState, u64, u64, u64) {
+    let waits = |other: &HoldRow| other.state == HoldState::Waiting && other.id == row.id;
+    if row.facts.wait_ms.is_some() && last.iter().any(waits) {
+        return (&row.id, HoldState::Waiting, row.quantity, row.sold, 0);
+    }
     let state = if row.state == HoldState::Expired { HoldState::Held } else { row.state };
     (&row.id, state, row.quantity, row.sold, row.revision)
 }
@@ -61,10 +66,10 @@ fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::ReplicasAgree);
     for (name, item) in &indexed.items {
         let Some(last) = item.last else { continue };
-        let mut wanted: Vec<_> = last.iter().map(shape).collect();
+        let mut wanted: Vec<_> = last.iter().map(|row| shape(row, last)).collect();
         wanted.sort_unstable();
         for (node, rows) in &item.replicas {
-            let mut found: Vec<_> = rows.iter().map(shape).collect();
+            let mut found: Vec<_> = rows.iter().map(|row| shape(row, last)).collect();
             found.sort_unstable();
             outcome.expect(found == wanted, || {
                 let missing: Vec<_> = wanted.iter().filter(|row| !found.contains(row)).collect();
@@ -77,8 +82,12 @@ fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
 
 /// Compares the consumer's tables with the final lists. An expiry has a revision only as an event.
 fn consumed(indexed: &HistoryIndex<'_>, report: &mut Report) {
-    fn shapes(rows: &[HoldRow]) -> BTreeSet<(&str, HoldState, u64, u64)> {
-        rows.iter().map(shape).map(|(id, state, units, sold, _)| (id, state, units, sold)).collect()
+    fn shapes<'a>(
+        rows: &'a [HoldRow],
+        last: &[HoldRow],
+    ) -> BTreeSet<(&'a str, HoldState, u64, u64)> {
+        let shapes = rows.iter().map(|row| shape(row, last));
+        shapes.map(|(id, state, units, sold, _)| (id, state, units, sold)).collect()
     }
     let values = indexed.events.iter().map(|event| &event.value);
     let tables: BTreeMap<_, _> = values
@@ -87,7 +96,8 @@ fn consumed(indexed: &HistoryIndex<'_>, report: &mut Report) {
         .collect();
     for (name, item) in indexed.items.iter().filter(|_| !tables.is_empty()) {
         let Some(last) = item.last else { continue };
-        let (found, wanted) = (shapes(tables.get(name).copied().unwrap_or_default()), shapes(last));
+        let table = tables.get(name).copied().unwrap_or_default();
+        let (found, wanted) = (shapes(table, last), shapes(last, last));
         report.of(Property::ReplicasAgree).expect(found == wanted, || {
             let differing: Vec<_> = found.symmetric_difference(&wanted).collect();
             format!("the consumer of events differs on {name}: {differing:?}")

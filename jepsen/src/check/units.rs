@@ -39,12 +39,15 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
         if indexed.items[name].has_carts {
             continue;
         }
+        // A waiting hold has no units, and its deadline is not that of its offer.
+        let mut observations = observations.clone();
+        observations.retain(|observation| observation.row.state != HoldState::Waiting);
         let requests = requests.get(id).map_or(&[][..], Vec::as_slice);
         changes.entry(name).or_default().extend(taken(
             indexed,
             times,
             name,
-            observations,
+            &observations,
             requests,
         ));
     }
@@ -102,7 +105,9 @@ fn taken(
             signed(row.quantity)
         }
         HoldState::Sold => signed(row.sold),
-        HoldState::Released | HoldState::Expired | HoldState::Returned => return Vec::new(),
+        HoldState::Waiting | HoldState::Released | HoldState::Expired | HoldState::Returned => {
+            return Vec::new();
+        }
     };
     least.sort_unstable();
     for known in least.iter().filter(|known| known.time <= from) {

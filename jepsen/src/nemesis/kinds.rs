@@ -107,7 +107,9 @@ impl Fault {
         let images = cluster.nodes.values().all(|node| node.disk.medium == DiskKind::Image);
         let plain = cluster.nodes.values().any(|node| node.disk.medium == DiskKind::Plain);
         match self {
-            Fault::Ring if cluster.plan.nodes < 5 => no("needs five nodes"),
+            _ if cluster.plan.nodes < self.nodes_min() => {
+                Some(format!("needs {} nodes", self.nodes_min()))
+            }
             Fault::Loss if cluster.net.as_ref().is_some_and(|n| n.cutter != Cutter::Nft) => {
                 no("needs nft, which is missing")
             }
@@ -115,13 +117,7 @@ impl Fault {
                 no("needs loop-mounted images, which cannot be made here")
             }
             Fault::DiskFull | Fault::DiskFullLong if plain => no("needs a disk of the node's own"),
-            Fault::SlowDisk
-            | Fault::SlowDiskLeader
-            | Fault::SyncError
-            | Fault::WriteError
-            | Fault::DiskHungLong
-                if !tool::is_installed("strace") =>
-            {
+            _ if self.is_traced() && !tool::is_installed("strace") => {
                 no("needs strace, which is missing")
             }
             Fault::ClockJump | Fault::ClockJumpLeader | Fault::ClockDrift
@@ -142,6 +138,34 @@ impl Fault {
             }
             _ => None,
         }
+    }
+
+    /// Returns the size of the smallest cluster in which the fault makes sense.
+    pub(crate) fn nodes_min(self) -> u64 {
+        if self == Fault::Ring { 5 } else { 3 }
+    }
+
+    /// Returns the tool that the fault needs, if it can be installed and still be unable to work.
+    pub(crate) fn tool(self) -> Option<&'static str> {
+        let tools = [
+            (self.is_traced(), "strace"),
+            (self.is_slow_network(), "NFQUEUE"),
+            (self.family() == Family::Clock, "libfaketime"),
+            (matches!(self, Fault::PowerCut | Fault::PowerCutAll), "loop devices"),
+            (self == Fault::Loss, "nft"),
+        ];
+        tools.into_iter().find_map(|(is_needed, tool)| is_needed.then_some(tool))
+    }
+
+    fn is_traced(self) -> bool {
+        matches!(
+            self,
+            Fault::SlowDisk
+                | Fault::SlowDiskLeader
+                | Fault::SyncError
+                | Fault::WriteError
+                | Fault::DiskHungLong
+        )
     }
 
     /// Returns whether the fault lasts 10 s or more.

@@ -1,6 +1,7 @@
 //! Tests of the checkers: they must accept histories that are valid by construction, and each
 //! property must reject the mutations that break it.
 
+mod coverage;
 mod detection;
 mod mutations;
 mod output;
@@ -8,6 +9,7 @@ mod seats;
 mod spread;
 mod starved;
 mod verbs;
+mod waiting;
 mod world;
 
 use std::collections::BTreeMap;
@@ -28,9 +30,12 @@ const OPERATIONS: u64 = 260;
 #[test]
 fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
     let mut checked: BTreeMap<Property, u64> = BTreeMap::new();
-    for seed in 0..VALID {
+    let histories = (0..VALID).flat_map(|seed| {
         let mut history = world::history(seed, OPERATIONS);
         verbs::append(&mut history, &mut Rng::new(seed, "verbs"));
+        [(seed, history), (seed, waiting::history(&mut Rng::new(seed, "waiting"), None))]
+    });
+    for (seed, history) in histories {
         let report = check::judge(&history);
         let broken = report.broken();
         let why = broken.first().map(|first| &report.properties[first].examples);
@@ -109,6 +114,11 @@ mutation_tests! {
     wrong_map_is_found MapMatchesHolds;
     cart_in_parts_is_found CartIsWhole;
     line_that_leaves_its_cart_is_found LinesFollowCart;
+    offer_out_of_order_is_found OffersInOrder;
+    newcomer_that_passes_the_list_is_found NewcomersComeLast;
+    unit_that_idles_beside_a_wait_is_found NoUnitIdles;
+    wrong_place_in_the_list_is_found AheadIsExact;
+    changed_wait_is_found OneKeyOneWait;
     lost_hold_is_found NothingLost;
     second_end_of_a_hold_is_found HoldEndsOnce;
     confirm_after_expiry_is_found NoConfirmAfterExpiry;

@@ -41,6 +41,11 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::MapMatchesHolds => super::seats::MAP_MUTATIONS.to_vec(),
         Property::CartIsWhole => super::seats::CART_MUTATIONS.to_vec(),
         Property::LinesFollowCart => super::seats::LINE_MUTATIONS.to_vec(),
+        Property::OffersInOrder => vec![super::waiting::ORDER_MUTATION],
+        Property::NewcomersComeLast => vec![super::waiting::NEWCOMER_MUTATION],
+        Property::NoUnitIdles => vec![super::waiting::IDLE_MUTATION],
+        Property::AheadIsExact => vec![super::waiting::AHEAD_MUTATION],
+        Property::OneKeyOneWait => vec![super::waiting::WAIT_MUTATION],
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {
             vec![("a hold is gone", gone), ("a sold hold is held again", undone)]

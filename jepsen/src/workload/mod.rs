@@ -14,6 +14,7 @@ mod retries;
 mod seats;
 mod spread;
 mod storm;
+mod waiting;
 
 use serde_json::json;
 
@@ -42,10 +43,11 @@ pub(crate) enum Workload {
     ReCreate,
     Seats,
     Carts,
+    Waiting,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Workload; 14] = [
+    pub(crate) const ALL: [Workload; 15] = [
         Workload::LastUnit,
         Workload::LifeCycle,
         Workload::Expiry,
@@ -60,6 +62,7 @@ impl Workload {
         Workload::ReCreate,
         Workload::Seats,
         Workload::Carts,
+        Workload::Waiting,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -78,6 +81,7 @@ impl Workload {
             Workload::ReCreate => "re-create",
             Workload::Seats => "seats",
             Workload::Carts => "carts",
+            Workload::Waiting => "waiting",
         }
     }
 
@@ -101,6 +105,7 @@ impl Workload {
             Workload::ReCreate => "an item is sold, deleted and created again under its name",
             Workload::Seats => "named and best seats are held, sold and returned, also in part",
             Workload::Carts => "crossing carts of seats, a counted item and a spread item",
+            Workload::Waiting => "buyers wait for few units, take offers or leave; newcomers try",
         }
     }
 
@@ -108,7 +113,11 @@ impl Workload {
     pub(crate) fn clients(self) -> u64 {
         match self {
             Workload::LastUnit | Workload::LifeCycle => 4,
-            Workload::Expiry | Workload::Retries | Workload::Storm | Workload::Freshness => 3,
+            Workload::Expiry
+            | Workload::Retries
+            | Workload::Storm
+            | Workload::Freshness
+            | Workload::Waiting => 3,
             Workload::ReCreate => 1,
             Workload::Batches
             | Workload::Buckets
@@ -127,8 +136,8 @@ impl Workload {
     }
 
     /// Returns whether it needs [`crate::hall::SCHEMA_VERSION`].
-    pub(crate) fn has_seats(self) -> bool {
-        matches!(self, Workload::Seats | Workload::Carts)
+    pub(crate) fn needs_new_schema(self) -> bool {
+        matches!(self, Workload::Seats | Workload::Carts | Workload::Waiting)
     }
 
     /// Returns the further items that each generation needs.
@@ -144,7 +153,7 @@ impl Workload {
     /// Returns the number of refusals after which the next item is created.
     pub(crate) fn refusals_max(self, generation: u64) -> u64 {
         match self {
-            Workload::Storm => generation,
+            Workload::Storm | Workload::Waiting => generation,
             Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
             Workload::LastUnit | Workload::Batches | Workload::Seats | Workload::Carts => {
                 generation / 3
@@ -182,6 +191,7 @@ impl Workload {
                 Value { total: Some(40), seats: Some(40), ttl_ms: Some(carts::TTL_MS), ..plain }
             }
             Workload::Storm => Value { total: Some(2), ..plain },
+            Workload::Waiting => waiting::definition(plain, generation),
             Workload::Batches => Value { total: Some(60), ..plain },
             Workload::Freshness => Value { total: Some(1_000), ..plain },
             Workload::Operator | Workload::ReCreate => {
@@ -218,6 +228,7 @@ impl Workload {
             Workload::Retries => retries::turn(group, worker, item).await,
             Workload::Seats => Box::pin(seats::turn(group, worker, item)).await,
             Workload::Carts => Box::pin(carts::turn(group, worker, item)).await,
+            Workload::Waiting => Box::pin(waiting::turn(group, worker, item)).await,
             Workload::Storm => storm::turn(group, worker, item).await,
             Workload::Batches => batches::turn(group, worker, item).await,
             Workload::Buckets => spread::turn(group, worker, item, &[]).await,

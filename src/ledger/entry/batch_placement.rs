@@ -145,8 +145,11 @@ impl Ledger {
                 } else if let Some(command) = batch.other(at) {
                     answers.push(command.execute(self));
                 }
+                let is_late = Bug::OfferEntryLate.is_planted() && batch.placing(at).is_none();
                 (at, prefetched) = (at.saturating_add(1), rest);
-                self.serve_changed_lists(at);
+                if !is_late {
+                    self.serve_changed_lists(at);
+                }
             }
         }
         self.books.prefetched = prefetched;

@@ -1,0 +1,65 @@
+//! The parts of a run that were left out or achieved nothing, and the floors that notice them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::check::Report;
+use crate::history::{Action, History};
+use crate::nemesis::{Fault, FaultTally};
+use crate::profile::Floors;
+use crate::verdict::Floor;
+use crate::workload::Workload;
+
+/// The failed attempts that show a tool to be unusable. A single one may be bad timing.
+const FAILED_ATTEMPTS: u64 = 2;
+
+/// The record of what a run could do.
+#[derive(Debug, Default)]
+pub(crate) struct Coverage {
+    /// One line for each part that was left out, with the reason.
+    pub(crate) skipped: Vec<String>,
+    /// The workloads that were started.
+    pub(crate) workloads: Vec<Workload>,
+}
+
+impl Coverage {
+    /// Enforces `--no-skips`, before the faults begin.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a fault or a workload was left out.
+    pub(crate) fn require_all(&self) -> Result<(), String> {
+        if self.skipped.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "--no-skips forbids leaving out {}. See the requirements in jepsen/README.md",
+            self.skipped.join("; ")
+        ))
+    }
+
+    /// Returns the floors for the workloads that were started. A workload whose requests all fail
+    /// would otherwise pass, because its properties are demanded only of runs that reach them.
+    pub(crate) fn floors(&self, history: &History, report: &Report, wanted: &Floors) -> Vec<Floor> {
+        let placements = history.seen(Action::Place).filter(|event| event.value.row.is_some());
+        let active: BTreeSet<_> =
+            placements.filter_map(|event| event.value.workload.as_deref()).collect();
+        let names = self.workloads.iter().map(|workload| workload.name());
+        let idle: Vec<_> = names.filter(|name| !active.contains(name)).collect();
+        let offers = Floor::at_least("offers to waiting holds", wanted.offers, report.offers);
+        let offers = self.workloads.contains(&Workload::Waiting).then_some(offers);
+        offers.into_iter().chain([Floor::none("workloads without a hold", &idle)]).collect()
+    }
+}
+
+/// Returns the floor of `--no-skips` for tools that are installed but not allowed to work.
+pub(crate) fn tools_floor(scores: &BTreeMap<Fault, FaultTally>) -> Floor {
+    let mut by_tool: BTreeMap<&str, FaultTally> = BTreeMap::new();
+    for (fault, score) in scores {
+        let Some(tool) = fault.tool() else { continue };
+        let sum = by_tool.entry(tool).or_default();
+        sum.effective += score.effective;
+        sum.skipped += score.skipped;
+    }
+    by_tool.retain(|_, sum| sum.effective == 0 && sum.skipped >= FAILED_ATTEMPTS);
+    Floor::none("tools that never had an effect", &Vec::from_iter(by_tool.into_keys()))
+}
