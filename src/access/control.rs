@@ -18,7 +18,7 @@ use crate::clock::WallClock;
 use crate::collect::CollectTree;
 use crate::ledger::UnixMs;
 use crate::ledger::access::{AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState};
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 use crate::runtime::{self, Instant, suspend};
 
 /// How long after the start of a successful survey a node accepts changes by token. The promise is
@@ -194,7 +194,10 @@ impl AccessControl {
         }
         let tokens = pages.tokens().map(|one| (one.id.clone(), Arc::new(one.clone())));
         let tokens: BTreeMap<_, _> = tokens.collect_tree();
-        let limits = pages.tenants();
+        let mut limits = pages.tenants();
+        if Bug::TenantLimitsLost.is_planted() && self.table.read().revision == 0 {
+            limits.values_mut().for_each(|limits| limits.holds = None);
+        }
         let limits_placements =
             limits.values().any(|of| of.holds.is_some() || of.buyer_attempts_per_minute.is_some());
         let mut table = self.table.write();

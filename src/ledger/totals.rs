@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::bucket::Bucket;
 use super::item::{ItemKey, StoredItem};
 use super::{BucketRef, Figures, Ledger, UnixMs};
+use crate::planted::Bug;
 
 /// The rank of a bucket; greater is busier. Both parts are coarse, so the ranking rarely changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -181,6 +182,12 @@ impl Ledger {
             totals.count_bucket(bucket, tenant, UnixMs(0));
         }
         self.items.iter().for_each(|(key, item)| totals.count_item(key, item));
+        if Bug::CopyLosesDraw.is_planted() {
+            totals.with_draws.retain(|(home, _)| *home == self.books.shard);
+        }
+        if Bug::SpreadListLost.is_planted() {
+            totals.spread.clear();
+        }
     }
 
     /// Compares the sums with a recount. Skips large ledgers, to keep debug builds usable.

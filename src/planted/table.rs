@@ -12,6 +12,19 @@ faults! {
     #[non_exhaustive]
     Bug:
     // State that is derived at load.
+    CopyLosesDraw "copy-loses-draw" "4: a loaded copy grants to buyers whom its draw excludes",
+    CopyLosesLimit "copy-loses-limit" "4: a loaded copy has no limit for each buyer",
+    CopyLosesWindowTimer "copy-loses-window-timer" "7: a loaded copy misses its sale's opening",
+    CopyLosesDeliveries "copy-loses-deliveries" "1: a loaded copy strands its stock in transit",
+    CopyLosesMoveKeys "copy-loses-move-keys" "3: a loaded copy repeats a manual transfer",
+    CopyLosesCartDebts "copy-loses-cart-debts" "9: a loaded copy never ends its carts' lines",
+    OperationKeysLost "operation-keys-lost" "3: after a load, a confirm's key can be voided",
+    ListTimersLost "list-timers-lost" "7: after a load, an idle shard serves no waiting list",
+    BlocksUncounted "blocks-uncounted" "2: after a load, blocked seats count as available",
+    LoweringEarmarkLost "lowering-earmark-lost" "2: a load puts a lowering's units on sale",
+    ErasureDutyLost "erasure-duty-lost" "3: after a load, a deleted item's copies stay",
+    SpreadListLost "spread-list-lost" "4: after a load, spread items are not rebalanced",
+    TenantLimitsLost "tenant-limits-lost" "4: a restart lifts a tenant's limit of holds",
 
     // Leadership that returns to a process.
     WebhookStaysStopped "webhook-stays-stopped" "12: a sender that has ended never starts again",
@@ -47,6 +60,11 @@ faults! {
     ReacquireSkipsWindow "reacquire-skips-window" "2: a reacquire ignores the sale window",
 
     // The states between the writes of one command.
+    ImportCreatesBare "import-creates-bare" "4: an import creates stock first and rules second",
+    ImportRaisesFirst "import-raises-first" "4: an import sells new units under the old rules",
+    ImportLowersLast "import-lowers-last" "2: an import sells removed units under the new rules",
+    BlocksFollowSeats "blocks-follow-seats" "2: a new section is on sale before its blocks",
+    LimitFollowsStock "limit-follows-stock" "4: a node creates an item first, its limit second",
 
     // Waiting lists, draws and webhooks under faults.
 

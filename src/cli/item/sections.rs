@@ -22,6 +22,7 @@ use crate::cli::output::{Console, escape_controls, progress, rows};
 use crate::cli::request::{edit, item_path, send};
 use crate::client::{CallError, Client};
 use crate::http::HallDraft;
+use crate::planted::Bug;
 
 /// Checking stops after the section that reaches this many errors.
 const ERRORS_MAX: usize = 100;
@@ -81,6 +82,11 @@ impl SectionsArgs {
             let path = section_path(&self.item, name);
             let known = before.list("sections").iter().find(|live| live["section"] == *name);
             let result = match known {
+                None if Bug::BlocksFollowSeats.is_planted() => {
+                    send(client, Method::PUT, &path, Some(&json!({"rows": section["rows"]})))
+                        .await?;
+                    edit(client, &path, &|_| section.clone()).await
+                }
                 None => send(client, Method::PUT, &path, Some(section)).await,
                 Some(_) => edit(client, &path, &|live| keep_blocked(section, live)).await,
             };

@@ -29,6 +29,7 @@ use crate::ledger::{
     Answer, Command, Define, Definition, Found, HoldRules, ItemName, ItemView, Mode, Query,
     RegionPlan, SchemaVersion, SetMode,
 };
+use crate::planted::Bug;
 use crate::shard::Consistency;
 
 /// The size limit of an item's metadata, keys included.
@@ -85,6 +86,11 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
         Box::pin(draw::check_addition(front, call, &name)).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
+    if Bug::LimitFollowsStock.is_planted() && total.is_some() && !define.definition.has_settings() {
+        let mut bare = define.clone();
+        bare.definition.limit_per_buyer = None;
+        front.change(call, spread::define(front, bare)?).await?;
+    }
     let (item, created, origin) = loop {
         // A definition applied during a deletion would vanish. Wait, then create the item again.
         let deleted = match front.change(call, spread::define(front, define.clone())?).await {

@@ -32,7 +32,7 @@ use super::slot::chunk::chunk_of;
 use super::slot::{HoldSlot, chunk};
 use super::waiting::WaitListEntry;
 use super::{BucketRef, RegionOrdinal};
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 
 /// One hour in ms. Records placed in the same hour are forgotten together.
 pub(super) const HOUR_MS: u64 = 3_600_000;
@@ -288,7 +288,7 @@ impl Bucket {
         };
         records.next = records.next.max(sequence.saturating_add(1));
         records.insert_key(fragment, sequence);
-        if record.operations.len() > 0 {
+        if record.operations.len() > 0 && !Bug::OperationKeysLost.is_planted() {
             OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
         }
         self.has_quoted_keys |= record.key.starts_with('"');

@@ -18,7 +18,7 @@ use crate::ledger::{
     BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, SchemaVersion, Settings,
     ShardId,
 };
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 
 fn error<T>(what: impl Into<String>) -> Result<T, LoadError> {
     Err(LoadError(what.into()))
@@ -123,6 +123,9 @@ impl PageLoader {
             self.ledger.names.insert(&record.name, key);
         }
         let mut item = StoredItem::new(record);
+        if Bug::CopyLosesLimit.is_planted() && item.record.home.is_none() {
+            std::sync::Arc::make_mut(&mut item.rules).limit = None;
+        }
         let books = &mut self.ledger.books;
         item.digest_share = books.hash(page, |out| value::encode(&item.record, out));
         books.digest.replace(0, item.digest_share);
@@ -155,8 +158,10 @@ impl PageLoader {
             let name = PageId::of_item(PageKind::Adjustments, key, number);
             books.add_to_digest(name, |out| out.extend_from_slice(bytes));
             let beyond = next.is_some_and(|next| number >= next);
-            let is_duplicate =
-                receipt.is_receipt() && item.keys.insert(receipt.index_key(), number).is_some();
+            let is_lost = Bug::CopyLosesMoveKeys.is_planted() && next.is_none();
+            let is_duplicate = receipt.is_receipt()
+                && !is_lost
+                && item.keys.insert(receipt.index_key(), number).is_some();
             if beyond || is_duplicate {
                 return None;
             }
@@ -277,6 +282,9 @@ impl PageLoader {
         }
         ledger.books.now = meta.now;
         ledger.books.carts.owing.values_mut().for_each(|since| *since = meta.now);
+        if Bug::CopyLosesCartDebts.is_planted() {
+            ledger.books.carts.owing.retain(|at, _| at.0.home == meta.shard);
+        }
         ledger.books.index = meta.index;
         ledger.next_item = meta.next_item;
         let hash = ledger.books.hash(PageId::META, |out| value::encode(&meta, out));
@@ -290,10 +298,15 @@ impl PageLoader {
                 return error(format!("the record of item {} contradicts its home shard", key.1));
             }
         }
-        let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
+        let is_lost = |item: &StoredItem| Bug::ErasureDutyLost.is_planted() && item.record.retired;
+        let items_with_duties =
+            ledger.items.iter().filter(|(_, item)| item.has_duties() && !is_lost(item));
         ledger.books.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
         let keys: Vec<ItemKey> = ledger.items.iter().map(|(key, _)| key).collect();
         for key in keys {
+            if Bug::CopyLosesWindowTimer.is_planted() && key.0 != ledger.books.shard {
+                continue;
+            }
             ledger.schedule_window_event(key);
         }
         earmark(ledger);
@@ -303,7 +316,9 @@ impl PageLoader {
             check_bucket(ledger, key)?;
             ledger.schedule_forgetting(key);
         }
-        ledger.schedule_loaded_lists();
+        if !Bug::ListTimersLost.is_planted() {
+            ledger.schedule_loaded_lists();
+        }
         ledger.books.swept = 0;
         ledger.load_totals();
         ledger.expect_next_entry();
@@ -317,11 +332,15 @@ fn earmark(ledger: &mut Ledger) {
     for bucket in buckets.values_mut() {
         let key = bucket.key;
         let Some(item) = items.get(&(key.home, key.item)) else { continue };
-        if !item.record.retired && in_transit(bucket) > 0 {
+        let is_lost = Bug::CopyLosesDeliveries.is_planted() && item.record.home.is_none();
+        if !item.record.retired && in_transit(bucket) > 0 && !is_lost {
             books.unsettled.insert(key);
         }
         let Some(home) = item.record.home.as_ref().filter(|_| key.bucket.0 == 0) else { continue };
         bucket.earmark = home.lowering.as_ref().map_or(0, |lowering| lowering.units);
+        if Bug::LoweringEarmarkLost.is_planted() {
+            bucket.earmark = 0;
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::ledger::item::ItemKey;
 use crate::ledger::page::value::{self, encode_value_page};
 use crate::ledger::page::{PageId, PageKind};
 use crate::ledger::{Ledger, LoadError, LogIndex};
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 
 /// The share of an entry's clean-up budget that erasing a section uses, in records.
 const ERASE_COST: usize = 128;
@@ -120,7 +120,7 @@ fn load_hall(
             }
         }
     }
-    bucket.earmark = hall.blocked();
+    bucket.earmark = if Bug::BlocksUncounted.is_planted() { 0 } else { hall.blocked() };
     bucket.hall = Some(Box::new(hall));
     Some(())
 }

@@ -14,6 +14,7 @@ use crate::cli::item::{definition_of, find};
 use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::request::{availability_path, item_path};
 use crate::client::{CallError, Client};
+use crate::planted::Bug;
 
 /// The most attempts at a row whose item changes concurrently or whose write gets no response.
 const ATTEMPTS_MAX: usize = 3;
@@ -140,6 +141,10 @@ async fn obstacle(
 
 async fn create(client: &Client, item: &str, wanted: Value) -> Result<(), CallError> {
     let (path, body) = (item_path(item, ""), without_nulls(wanted));
+    if Bug::ImportCreatesBare.is_planted() {
+        let bare = without_nulls(json!({"total": body["total"], "buckets": body["buckets"]}));
+        client.send(Method::PUT, &path, Some(&bare), None, client.deadline()).await?;
+    }
     client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await.map(drop)
 }
 
@@ -157,7 +162,10 @@ async fn update(
         client.send_if_match(&path, &body, &key, revision, client.deadline()).await
     };
     let total = changes.iter().find(|change| change.field == "total");
-    let is_raise = total.map(|total| total.to.as_u64() > total.from.as_u64());
+    let is_raise = total.map(|total| {
+        (total.to.as_u64() > total.from.as_u64() && !Bug::ImportRaisesFirst.is_planted())
+            || Bug::ImportLowersLast.is_planted()
+    });
     let mut revision = wanted.count("revision");
     let mut definition = definition_of(wanted);
     if is_raise == Some(false) {
