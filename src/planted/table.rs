@@ -23,6 +23,7 @@ faults! {
     BlocksUncounted "blocks-uncounted" "2: after a load, blocked seats count as available",
     LoweringEarmarkLost "lowering-earmark-lost" "2: a load puts a lowering's units on sale",
     ErasureDutyLost "erasure-duty-lost" "3: after a load, a deleted item's copies stay",
+    OldCopyRegainsName "old-copy-regains-name" "3: a load gives a freed name to a leftover copy",
     SpreadListLost "spread-list-lost" "4: after a load, spread items are not rebalanced",
     TenantLimitsLost "tenant-limits-lost" "4: a restart lifts a tenant's limit of holds",
 

@@ -122,6 +122,12 @@ impl PageLoader {
         if !record.retired && self.ledger.names.get(&record.name).is_none_or(|bound| *bound < key) {
             self.ledger.names.insert(&record.name, key);
         }
+        // It took the name for good, even if it was deleted before the older copy was erased.
+        let older = self.ledger.named(record.name.borrowed()).map(|(_, it)| it.record.created_at);
+        let took_name = record.retired && older.is_some_and(|at| at <= record.created_at);
+        if took_name && !Bug::OldCopyRegainsName.is_planted() {
+            self.ledger.names.remove(&record.name);
+        }
         let mut item = StoredItem::new(record);
         if Bug::CopyLosesLimit.is_planted() && item.record.home.is_none() {
             std::sync::Arc::make_mut(&mut item.rules).limit = None;
