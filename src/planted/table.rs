@@ -64,6 +64,7 @@ faults! {
     ImportCreatesBare "import-creates-bare" "4: an import creates stock first and rules second",
     ImportRaisesFirst "import-raises-first" "4: an import sells new units under the old rules",
     ImportLowersLast "import-lowers-last" "2: an import sells removed units under the new rules",
+    ImportOutrunsCopies "import-outruns-copies" "4: an import adds units while a copy is behind",
     BlocksFollowSeats "blocks-follow-seats" "2: a new section is on sale before its blocks",
     LimitFollowsStock "limit-follows-stock" "4: a node creates an item first, its limit second",
 

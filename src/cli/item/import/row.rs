@@ -149,7 +149,7 @@ async fn create(client: &Client, item: &str, wanted: Value) -> Result<(), CallEr
 }
 
 /// Writes a lower total before the rules, because buyers may make it fail. Writes a higher total
-/// after the rules, so that no new unit sells under the old limit or before the new opening time.
+/// once all shards have the rules, so that no new unit sells under the old limit or window.
 async fn update(
     client: &Client,
     item: &str,
@@ -178,9 +178,18 @@ async fn update(
         }
         (revision, definition) = (lowered.count("revision"), definition_of(&lowered));
     }
-    if changes.iter().any(|change| change.field != "total") {
+    // Unchanged rules are written too: an interrupted import may have left them on their way.
+    let awaits_copies = is_raise == Some(true)
+        && wanted["layout"].list("buckets").len() > 1
+        && !Bug::ImportOutrunsCopies.is_planted();
+    if awaits_copies || changes.iter().any(|change| change.field != "total") {
         let path = item_path(item, "");
         let defined = client.put_if_match(&path, &definition, revision, client.deadline()).await?;
+        if awaits_copies && defined.status == 202 {
+            return Err(CallError::Unavailable(format!(
+                "the rules of {item:?} have not reached all its shards, so its total was not raised"
+            )));
+        }
         revision = defined.body.count("revision");
     }
     if is_raise == Some(true) {
