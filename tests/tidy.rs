@@ -7,6 +7,8 @@
 mod cycles;
 #[path = "tidy/names.rs"]
 mod names;
+#[path = "tidy/reads.rs"]
+mod reads;
 #[path = "tidy/source.rs"]
 mod source;
 #[path = "tidy/text.rs"]

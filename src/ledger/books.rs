@@ -67,7 +67,7 @@ pub(super) struct Bookkeeping {
     /// Disables batch placement.
     #[cfg(test)]
     pub(super) one_by_one: bool,
-    scratch: Vec<u8>,
+    pub(super) scratch: Vec<u8>,
 }
 
 impl Bookkeeping {

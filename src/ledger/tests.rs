@@ -38,6 +38,8 @@ mod seats;
 #[cfg(test)]
 mod stock;
 #[cfg(test)]
+mod twins;
+#[cfg(test)]
 mod waiting;
 #[cfg(test)]
 mod waiting_model;

@@ -104,9 +104,9 @@ pub(super) struct Bucket {
     /// Whether a record may have a key in quotes. Only saves lookups.
     pub(super) has_quoted_keys: bool,
     /// The last epoch in which the bucket registered dirty pages. Only an optimisation.
-    tracked_epoch: u32,
+    pub(super) tracked_epoch: u32,
     /// The last epoch in which the counters' page was marked dirty. Only an optimisation.
-    marked_epoch: u32,
+    pub(super) marked_epoch: u32,
 }
 
 /// One record's contribution to the bucket's sums.
