@@ -1,6 +1,7 @@
 //! Tests that take long or check the timers of a node. `make test-long` runs them.
 
 mod access;
+mod between;
 mod carts;
 mod certificates;
 mod clients;
@@ -17,6 +18,7 @@ mod expiry;
 mod handover;
 mod leadership;
 mod lifecycle;
+mod loading;
 mod membership;
 mod quorum;
 mod recover;
