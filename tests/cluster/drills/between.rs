@@ -25,7 +25,7 @@ async fn buyers_beside_any_change_of_an_item_get_nothing_that_its_start_and_end_
             let mut running = counter.start(case.command, &item, &counter.fleet.url(1));
             tokio::select! {
                 () = running.succeeds(case.command) => {}
-                _ = join_all(baseline.forbidden.iter().map(insist)) => unreachable!("buyers never give up"),
+                _ = join_all(baseline.forbidden.iter().map(insist)) => unreachable!(),
             }
         }
     }

@@ -12,7 +12,11 @@ impl Twins {
         for (key, _) in self.running.items.iter() {
             self.agree(key, |it| it.items.get(&key).map(derived_of_item));
         }
-        for key in self.running.buckets.values().map(|bucket| bucket.key) {
+        // A deleted hall keeps the seats of its erased holds until a load. Nothing reads them.
+        let is_read = |it: &&Bucket| {
+            it.hall.is_none() || self.running.live_item((it.key.home, it.key.item)).is_some()
+        };
+        for key in self.running.buckets.values().filter(is_read).map(|bucket| bucket.key) {
             self.agree(key, |it| it.buckets.get(&key).map(derived_of_bucket));
         }
     }

@@ -364,7 +364,7 @@ impl Market {
     /// Adds a section, or changes its blocks and ranks.
     fn set_section(&mut self) {
         let (name, resale) = (self.pick(&["A", "B"]).into(), self.chance(2));
-        let blocked = vec![1 << self.below(16) | 1 << self.below(16)];
+        let blocked = vec![(1 << self.below(16)) | (1 << self.below(16))];
         let mut record = SectionRecord { name, resale, blocked, ..SectionRecord::default() };
         for row in ["1", "2"] {
             let places = RowPlaces::Numbers { first: 1, last: 8, step: 1 };
