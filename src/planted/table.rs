@@ -75,7 +75,6 @@ faults! {
     // The partition suite.
     SmallWaitFirst "small-wait-first" "13: a small wait passes an older one that the units cover",
     OfferEntryLate "offer-entry-late" "13: released or returned units idle until the next entry",
-    Placeholder "placeholder" "1: keeps the table from being empty",
 }
 
 impl Bug {
