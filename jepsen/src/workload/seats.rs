@@ -14,7 +14,7 @@ pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value)
                 worker.finish(Action::Return, on_hold_request(item, &sale.id, "return")).await;
             }
         }
-        _ => buy(group, worker, item).await,
+        _ => Box::pin(buy(group, worker, item)).await,
     }
 }
 
