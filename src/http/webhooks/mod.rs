@@ -19,6 +19,7 @@ use crate::ledger::envelope::Enveloped;
 use crate::ledger::events::{EventCursor, EventKinds};
 use crate::ledger::webhooks::*;
 use crate::ledger::{Ledger, ROSTER_SHARD, RemoveWebhook, SetWebhook, WebhookReply};
+use crate::runtime;
 use crate::webhook::WebhookSecret;
 
 const SECRET_VERSION_MAX: u32 = 1_000_000_000;
@@ -32,7 +33,9 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let node = front.webhooks.get().cloned().unwrap_or_default();
     let uri = node.origins.check(&url).map_err(|rule| HttpError::invalid("url", rule))?;
     let spec = WebhookSpec { tenant, name, url, item, types };
-    let start = resolve_start(front, &spec, after.as_deref()).await?;
+    // The feed waits for leaders and silent members by its own timeouts.
+    let resolving = Box::pin(resolve_start(front, &spec, after.as_deref()));
+    let start = runtime::timeout_at(call.deadline()?, resolving).await.map_err(|_| late())??;
     let cluster_key = front.read_local(ROSTER_SHARD, Ledger::cluster_key).ok_or_else(not_ready)?;
     let generation = u128::from_le_bytes((front.access.random)()) as u64;
     let set = SetWebhook { generation, spec, secret_version, start, moves_cursor: after.is_some() };
@@ -126,6 +129,12 @@ async fn of_tenant(front: &Front, call: &HttpCall) -> Result<Vec<WebhookRecord>,
 
 fn not_ready() -> HttpError {
     HttpError::new(ProblemKind::NotServing, "This node has no current data. Ask another node.")
+}
+
+fn late() -> HttpError {
+    let detail = "The deadline passed before this node could read events; nothing was changed. \
+                  Ask another node, or send a longer Holdfast-Deadline-Ms.";
+    HttpError::new(ProblemKind::DeadlinePassed, detail)
 }
 
 fn too_many() -> HttpError {
