@@ -10,6 +10,7 @@ mod peer;
 #[path = "simulation/mod.rs"]
 mod simulation;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -134,12 +135,30 @@ fn play(name: &str) {
     play_seeds(name, 24);
 }
 
-fn play_seeds(name: &str, seeds: u64) {
-    for seed in 1..=seeds {
+fn play_seeds(name: &str, seeds: u64) -> Vec<Verdict> {
+    let play = |seed| {
         let verdict = stage::scene(name, seed, Trace::new(false)).expect("there is such a scene");
         let (tail, broken) = (verdict.tail.join("\n"), verdict.broken.join("\n  "));
         assert!(verdict.is_clean(), "{tail}\nseed {seed} of {name} breaks:\n  {broken}");
+        verdict
+    };
+    (1..=seeds).map(play).collect()
+}
+
+/// Checks that the runs together counted each of these events at least ten times.
+fn assert_reached(runs: &[Verdict], words: &[&str]) {
+    for word in words {
+        let times: u32 = runs.iter().filter_map(|run| run.orders.get(*word)).map(|it| it.1).sum();
+        assert!(times >= 10, "`{word}` occurred only {times} times");
     }
+}
+
+/// Checks that most kinds of fault took effect, and that operators moved leaders and members.
+fn assert_disturbed(runs: &[Verdict]) {
+    let kinds: BTreeSet<_> = runs.iter().flat_map(|run| run.effects.keys()).collect();
+    assert!(kinds.len() >= 20, "only these faults took effect: {kinds:?}");
+    let took = |word: &str| runs.iter().any(|run| run.orders.get(word).is_some_and(|it| it.1 > 0));
+    assert!(took("leader") && ["drain", "demote", "replace"].into_iter().any(took));
 }
 
 #[test]
@@ -238,6 +257,44 @@ fn one_of_two_crossing_carts_wins() {
 #[test]
 fn lines_end_as_their_carts_do_under_all_faults() {
     play_seeds("carts", number("SIM_CART_SEEDS").unwrap_or(10));
+}
+
+#[test]
+fn waiting_list_serves_in_order_and_leaves_no_unit_idle_under_all_faults() {
+    let runs = play_seeds("waiting", 9);
+    assert_reached(&runs, &["wait", "offer", "lapse", "newcomer", "ahead"]);
+    assert_disturbed(&runs);
+}
+
+#[test]
+fn waiting_list_is_served_before_newcomers_after_an_outage() {
+    assert_reached(&play_seeds("waiting-outage", 6), &["offer", "lapse", "backlog"]);
+}
+
+#[test]
+fn draw_grants_only_below_a_mark_that_never_falls_under_all_faults() {
+    let runs = play_seeds("draws", 9);
+    assert_reached(&runs, &["before the value", "above the mark", "raise"]);
+    assert_reached(&runs, &["grant at home", "grant on a copy"]);
+    assert_disturbed(&runs);
+}
+
+#[test]
+fn webhook_delivers_every_event_in_order_under_all_faults() {
+    let runs = play_seeds("webhooks", 9);
+    assert_reached(&runs, &["delivery", "failed delivery", "late delivery", "lost response"]);
+    assert_reached(&runs, &["too large", "repeated id", "rotation", "compared"]);
+    assert_disturbed(&runs);
+}
+
+#[test]
+fn webhook_resumes_when_its_sender_is_in_step_with_every_shard_again() {
+    play_seeds("webhook-out-of-step", 2);
+}
+
+#[test]
+fn cut_off_leader_posts_nothing_to_a_removed_webhook() {
+    play_seeds("webhook-removal", 2);
 }
 
 #[test]

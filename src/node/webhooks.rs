@@ -103,6 +103,30 @@ impl WebhookDuty {
     }
 }
 
+#[cfg(feature = "sim")]
+impl NodeController {
+    /// Returns the task that sends a simulated node's webhooks. Only `origin` is allowed, and
+    /// `receiver` gets every request.
+    ///
+    /// # Errors
+    ///
+    /// [`NodeError`] if `origin` is invalid.
+    #[doc(hidden)]
+    pub fn simulate_webhooks(
+        self: &Arc<Self>,
+        front: &crate::http::Front,
+        origin: &str,
+        receiver: crate::webhook::SimReceiver,
+    ) -> Result<BoxFuture<'static, ()>, NodeError> {
+        let mut server = ServerConfig::default();
+        server.events.webhook_origins = Some(origin.to_owned());
+        let mut duty = WebhookDuty::configure(&server)?;
+        duty.transport.receiver = Some(receiver);
+        front.webhooks.get_or_init(|| Arc::clone(&duty.webhooks));
+        Ok(Box::pin(duty.run(Arc::downgrade(self))))
+    }
+}
+
 fn led_webhooks(running: &RunningNode) -> Vec<WebhookId> {
     match running.service.router.shard(ROSTER_SHARD).filter(|shard| shard.leads()) {
         Some(shard) => shard.replica.read().ledger.webhooks().map(|hook| hook.id).collect(),
@@ -125,7 +149,13 @@ impl LeaderHost {
     /// Sends until the webhook is removed or this node stops leading.
     async fn serve(self, id: WebhookId) {
         let mut sender = None;
-        while let Some((job, is_current)) = self.assignment(id) {
+        while let Some((mut job, is_current)) = self.assignment(id) {
+            if Bug::NewSenderSkips.is_planted()
+                && sender.is_none()
+                && job.hook.progress.last_status.is_some_and(|status| status < 300)
+            {
+                job.hook.progress.cursor = self.feed.now();
+            }
             let sender = sender.get_or_insert_with(|| WebhookSender::new(&job.hook, self.now()));
             let pause = if is_current { sender.step(&self, &job).await } else { POLL_INTERVAL };
             if pause.is_zero() { runtime::yield_now().await } else { runtime::sleep(pause).await }
@@ -144,7 +174,8 @@ impl LeaderHost {
         let (webhooks, applied) = (state.ledger.webhooks().count() as u64, state.applied);
         drop(state);
         let kept_by_each = self.duty.kept_by_each.lock().clone();
-        let is_current = self.shard.fence.may_answer(applied).is_ok();
+        let is_current =
+            self.shard.fence.may_answer(applied).is_ok() || Bug::DeposedSenderPosts.is_planted();
         Some((Assignment { hook, webhooks, kept_by_each }, is_current))
     }
 }

@@ -69,6 +69,13 @@ faults! {
     LimitFollowsStock "limit-follows-stock" "4: a node creates an item first, its limit second",
 
     // Waiting lists, draws and webhooks under faults.
+    BacklogForgotten "backlog-forgotten" "13: offers beyond one entry's budget are not resumed",
+    LapsedWaitBlocks "lapsed-wait-blocks" "13: a wait that ran out in an outage blocks its list",
+    RestartedNodeAdmits "restarted-node-admits" "8: a node without a time base admits every buyer",
+    NewLeaderSkipsDraw "new-leader-skips-draw" "8: a leader that may not refuse yet ignores a draw",
+    NewSenderSkips "new-sender-skips" "12: a new leader resumes a healthy webhook at the present",
+    ElectionStopsWebhook "election-stops-webhook" "12: a sender gives up if a shard has no leader",
+    DeposedSenderPosts "deposed-sender-posts" "12: a cut-off leader posts to a removed webhook",
 
     // Features that meet.
 

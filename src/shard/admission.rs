@@ -17,7 +17,7 @@ use crate::ledger::{
     Answer, Confirm, Found, HoldState, HoldView, ItemRef, NameRef, Precheck, Query, Refusal,
     ShardId,
 };
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 use crate::raft::{AppliedState, PackedCommand, Replica};
 use crate::runtime::{self, Instant};
 
@@ -104,6 +104,9 @@ impl DrawAdmission {
             return Some(Exclusion { answer: answer.clone(), far_on: None });
         }
         let now = clock.time();
+        if now.is_none() && Bug::RestartedNodeAdmits.is_planted() {
+            return None;
+        }
         let wait_ms = |number| mark.least_wait_ms(number, now.unwrap_or(clock.ledger.now()));
         let retry_after_ms = number.map_or(RAISE_EVERY_MS, wait_ms).max(WAIT_MS_MIN);
         let available = stock.free();

@@ -280,7 +280,9 @@ impl Gate {
             Err(reason) => GateDecision::Reply(Reply::paused(reason)),
         };
         let foreseen = foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger));
-        if let Some(exclusion) = self.admission.exclude(command, &foreseen, state) {
+        if let Some(exclusion) = self.admission.exclude(command, &foreseen, state)
+            && !(Bug::NewLeaderSkipsDraw.is_planted() && self.fence.may_answer(applied).is_err())
+        {
             return self.reply_from_memory(exclusion.answer, applied);
         }
         match foreseen {

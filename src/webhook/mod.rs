@@ -17,6 +17,8 @@ mod trouble;
 pub(crate) use origins::AllowedOrigins;
 pub(crate) use sender::{Assignment, POLL_INTERVAL, SenderHost, WebhookSender};
 pub(crate) use signature::WebhookSecret;
+#[cfg(feature = "sim")]
+pub(crate) use transport::SimReceiver;
 pub(crate) use transport::{PostOutcome, WebhookTransport};
 pub(crate) use trouble::{NO_AUTHORITIES, WebhookState};
 

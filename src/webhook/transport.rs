@@ -40,17 +40,39 @@ pub(crate) enum PostOutcome {
     },
 }
 
-#[derive(Debug, Clone)]
-pub(crate) struct WebhookTransport(Pool);
+/// The simulator's model of a receiver. It is called as an attempt starts, and yields the head of
+/// the response, or `None` if the connection fails.
+#[cfg(feature = "sim")]
+pub(crate) type SimReceiver = std::sync::Arc<
+    dyn Fn(Request<Bytes>) -> futures_util::future::BoxFuture<'static, Option<http::Response<()>>>
+        + Send
+        + Sync,
+>;
+
+#[derive(Clone)]
+pub(crate) struct WebhookTransport {
+    pool: Pool,
+    /// Takes the place of the pool.
+    #[cfg(feature = "sim")]
+    pub(crate) receiver: Option<SimReceiver>,
+}
 
 impl WebhookTransport {
     pub(crate) fn trusting(authorities: Credentials) -> WebhookTransport {
         let connector = Connector::with_timeouts(authorities, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT);
-        WebhookTransport(connector.into_pool(IDLE_TIMEOUT))
+        WebhookTransport {
+            pool: connector.into_pool(IDLE_TIMEOUT),
+            #[cfg(feature = "sim")]
+            receiver: None,
+        }
     }
 
     pub(crate) async fn post(&self, request: Request<Bytes>, now: UnixMs) -> PostOutcome {
-        let sent = self.0.request(request.map(Full::new));
+        #[cfg(feature = "sim")]
+        if let Some(receiver) = &self.receiver {
+            return post_to_model(receiver, request, now).await;
+        }
+        let sent = self.pool.request(request.map(Full::new));
         let (head, body) = match runtime::timeout(ATTEMPT_TIMEOUT, sent).await {
             Ok(Ok(response)) => response.into_parts(),
             Ok(Err(error)) => return classify(&error),
@@ -64,6 +86,19 @@ impl WebhookTransport {
         let retry_after = retry_after(&head.headers, now).unwrap_or_default();
         PostOutcome::Response { status: head.status, retry_after }
     }
+}
+
+#[cfg(feature = "sim")]
+async fn post_to_model(model: &SimReceiver, request: Request<Bytes>, now: UnixMs) -> PostOutcome {
+    let trouble = match runtime::timeout(ATTEMPT_TIMEOUT, model(request)).await {
+        Ok(Some(head)) => {
+            let retry_after = retry_after(head.headers(), now).unwrap_or_default();
+            return PostOutcome::Response { status: head.status(), retry_after };
+        }
+        Ok(None) => WebhookTrouble::NoConnection,
+        Err(runtime::Elapsed) => WebhookTrouble::NoResponse,
+    };
+    PostOutcome::Failed { trouble, cause: "simulated".to_owned() }
 }
 
 /// Reads `Retry-After`, in seconds or as a date (RFC 9110 §10.2.3). A date counts from the

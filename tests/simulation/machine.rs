@@ -162,6 +162,9 @@ impl World {
                 self.trace.say_of(machine.id, format!("is open (life {number})"));
                 let front =
                     Front::new(Arc::new(NodeHandle(Arc::clone(&office))), http::Limits::default());
+                if self.plan.sends_webhooks {
+                    self.send_webhooks(at, &life, &office, &front);
+                }
                 let mut node = machine.node.lock();
                 (node.open, node.failures) = (Some((office, http::router(&front))), 0);
                 drop(node);

@@ -188,6 +188,8 @@ pub(crate) struct Plan {
     pub(crate) schema: u16,
     /// The only machine that may lose its pages, log or disk, so that good copies remain.
     pub(crate) victim: usize,
+    /// Whether the nodes run their senders of webhooks, against the model in `receiver.rs`.
+    pub(crate) sends_webhooks: bool,
 }
 
 /// Returns an independent random stream for each purpose.
@@ -255,6 +257,7 @@ impl Plan {
             segment_bytes: one_of(rng, &[1 << 20, 64 << 10]),
             log_queue_max: Config::default().log.queue_max,
             schema: first_schema(seed),
+            sends_webhooks: false,
         };
         plan.leave_out(cut);
         plan
@@ -294,6 +297,7 @@ impl Plan {
             segment_bytes: 1 << 20,
             log_queue_max: Config::default().log.queue_max,
             schema: first_schema(seed),
+            sends_webhooks: false,
         }
     }
 

@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 24] = [
+pub(crate) const SCENES: [(&str, Scene); 30] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -52,6 +52,12 @@ pub(crate) const SCENES: [(&str, Scene); 24] = [
     ("missed-upgrade", super::recreation::missed_upgrade),
     ("late-vote", super::late_vote::scene),
     ("far-regions", super::far_regions::scene),
+    ("waiting", super::waiting::scene),
+    ("waiting-outage", super::waiting::outage),
+    ("draws", super::draws::scene),
+    ("webhooks", super::webhooks::scene),
+    ("webhook-out-of-step", super::webhooks::out_of_step),
+    ("webhook-removal", super::webhooks::removal),
 ];
 
 /// Plays a scene by its name.

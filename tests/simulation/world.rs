@@ -17,6 +17,7 @@ use super::cut::Cut;
 use super::judge::Judge;
 use super::machine::Machine;
 use super::plan::{Kind, Plan, stream};
+use super::receiver::Endpoint;
 use super::stock::Stocks;
 use super::trace::Trace;
 
@@ -32,6 +33,8 @@ pub(crate) struct World {
     pub(crate) tally: Tally,
     /// The founding members.
     pub(crate) members: Mutex<Vec<serde_json::Value>>,
+    /// The receiver of webhooks, by path.
+    pub(crate) endpoints: Mutex<BTreeMap<String, Endpoint>>,
     rng: Mutex<SmallRng>,
     faults_over: AtomicBool,
     /// After the healing, no call is delayed or lost.
@@ -72,6 +75,7 @@ impl World {
             wire,
             tally: Tally::default(),
             members: Mutex::default(),
+            endpoints: Mutex::default(),
             faults_over: AtomicBool::new(false),
             healed: AtomicBool::new(false),
         })

@@ -178,6 +178,13 @@ impl Ledger {
         self.draw_in(ItemRef { home, item }, stored)
     }
 
+    /// Shows the simulator an item's mark. It is 0 before the value, and on a copy.
+    #[cfg(feature = "sim")]
+    #[doc(hidden)]
+    pub fn mark_for_test(&self, name: NameRef<'_>) -> Option<u64> {
+        self.draw_named(name).map(|draw| draw.mark().level)
+    }
+
     pub(crate) fn draw_of(&self, item: ItemRef) -> Option<DrawRef<'_>> {
         self.draw_in(item, self.items.get(&(item.home, item.item))?)
     }

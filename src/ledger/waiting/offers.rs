@@ -14,7 +14,7 @@ use crate::ledger::bucket::Bucket;
 use crate::ledger::record::RecordStatus;
 use crate::ledger::slot::chunk::chunk_of;
 use crate::ledger::{BucketRef, Ledger, Mode};
-use crate::planted::{Fault, planted};
+use crate::planted::{Bug, Fault, planted};
 
 /// The greatest budget of an entry, in steps. Part of the log format.
 const STEPS_MAX: u32 = 2_048;
@@ -116,6 +116,9 @@ impl Ledger {
             && self.check_sale_window(item).is_ok()
         {
             let is_live = hold.ends_at > now || planted(Fault::LapsedWaitServed);
+            if !is_live && Bug::LapsedWaitBlocks.is_planted() {
+                return None;
+            }
             return Some(if is_live { ListStep::Offer(hold) } else { ListStep::End(hold) });
         }
         list.first_to_end().filter(|hold| hold.ends_at <= now).map(ListStep::End)
@@ -124,7 +127,7 @@ impl Ledger {
     /// Returns the earliest time at which the list can have work without a command.
     fn next_visit(&self, key: BucketRef) -> Option<u64> {
         let now = self.books.now.0;
-        if self.next_step(key).is_some() {
+        if self.next_step(key).is_some() && !Bug::BacklogForgotten.is_planted() {
             return Some(now);
         }
         let ends_at = self.books.waiting.lists.get(&key)?.first_to_end().map(|hold| hold.ends_at);
