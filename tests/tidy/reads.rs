@@ -5,8 +5,8 @@ use super::{fault, sources};
 
 /// The file that compares the reads.
 const COMPARED_IN: &str = "src/ledger/tests/twins/reads.rs";
-/// It reads only the settings.
-const EXCUSED: [&str; 1] = ["key_names"];
+/// These read only the settings, count since the load, or serve only tests.
+const EXCUSED: [&str; 3] = ["key_names", "placed_in_runs", "mark_for_test"];
 
 /// Returns the offset and name of each `&self` method of `Ledger` that other rooms can call.
 fn reads(code: &str) -> Vec<(usize, &str)> {

@@ -62,6 +62,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         // Counted since the load.
         pages: _,
         expired: _,
+        placed_in_runs: _,
         // Of one entry only, or a switch.
         touched_buckets: _,
         touched_items: _,

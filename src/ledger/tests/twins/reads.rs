@@ -4,7 +4,7 @@
 //!
 //! | result | after a load |
 //! |---|---|
-//! | the counts of expiries, offers, lapses and dirty pages | start at 0 |
+//! | the counts of expiries, offers, lapses, runs and dirty pages | start at 0 |
 //! | the age of a cart's debt | starts at 0 |
 //! | the order of the busiest items | ignores earlier activity |
 //! | a seat map's revision | counts every section as changed |
@@ -173,7 +173,10 @@ impl Twins {
             self.agree(&unit, |it| it.hold_of_unit(name, &unit));
         }
         let wishes = [3, 2].map(|quantity| UnitWish { choice: None, quantity });
-        self.agree(name, |it| (it.serving_order(name, &wishes), it.can_never_serve(name, &wishes)));
+        self.agree(name, |it| {
+            let halls = [it.hall_now(name), it.hall_without_holds(name)];
+            halls.map(|hall| hall?.serving_order(&wishes))
+        });
     }
 
     fn compare_hold(&self, hold: &HoldView) {
