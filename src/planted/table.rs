@@ -78,6 +78,9 @@ faults! {
     DeposedSenderPosts "deposed-sender-posts" "12: a cut-off leader posts to a removed webhook",
 
     // Features that meet.
+    WaitSkipsDraw "wait-skips-draw" "2: a placement that may wait needs no admission by the draw",
+    OfferSkipsWindow "offer-skips-window" "7: a waiting hold gets units outside the sale window",
+    RecoverySkipsCopies "recovery-skips-copies" "9: a recovery mends carts only on home shards",
 
     // The partition suite.
     SmallWaitFirst "small-wait-first" "13: a small wait passes an older one that the units cover",

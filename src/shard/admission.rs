@@ -64,6 +64,10 @@ impl DrawAdmission {
             return None;
         }
         if let Some(place) = command.placing() {
+            let may_wait = || place.detach_options().is_some_and(|it| it.1.wait_ms.is_some());
+            if Bug::WaitSkipsDraw.is_planted() && may_wait() {
+                return None;
+            }
             return self.exclude_buyer(place.name, place.buyer, foreseen, state);
         }
         let hold = lapsed_hold(reacquisition(command)?, state)?;

@@ -28,3 +28,4 @@ mod tls;
 mod total;
 mod waiting;
 mod webhooks;
+mod workload;

@@ -10,6 +10,7 @@ use crate::collect::CollectTree;
 use crate::ledger::{
     Batch, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger, LogIndex, Release,
 };
+use crate::planted::Bug;
 
 /// The key and the note of the operations that a recovery performs.
 const RECOVERY: &str = "holdfast recover";
@@ -82,6 +83,7 @@ impl Ledger {
     fn unfinished_records(&self) -> Vec<RecordAddress> {
         let mut keys: Vec<_> = self.books.carts.unfinished.keys().map(|(key, _)| *key).collect();
         keys.dedup();
+        keys.retain(|key| key.home == self.books.shard || !Bug::RecoverySkipsCopies.is_planted());
         let buckets = keys.iter().filter_map(|key| self.buckets.get(key));
         let records = buckets.flat_map(|bucket| bucket.records());
         records.filter(|(_, it)| CartShare::of(it) != CartShare::default()).map(|it| it.0).collect()

@@ -113,7 +113,7 @@ impl Ledger {
         }
         if let Some(hold) = list.first_covered_by(bucket.sellable(now))
             && self.check_on_sale(item, bucket.stock.region).is_ok()
-            && self.check_sale_window(item).is_ok()
+            && (self.check_sale_window(item).is_ok() || Bug::OfferSkipsWindow.is_planted())
         {
             let is_live = hold.ends_at > now || planted(Fault::LapsedWaitServed);
             if !is_live && Bug::LapsedWaitBlocks.is_planted() {

@@ -15,6 +15,7 @@ mod doors;
 mod draw;
 mod events;
 mod expiry;
+mod features;
 mod handover;
 mod leadership;
 mod lifecycle;

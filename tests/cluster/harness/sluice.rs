@@ -20,12 +20,15 @@ const LENGTH_AT: std::ops::Range<usize> = 16..20;
 /// The bytes after a frame's body.
 const TRAILER_BYTES: usize = 4;
 
+/// The shards that are cut, each for one node or for all.
+type Cuts = BTreeSet<(u16, Option<u64>)>;
+
 /// The proxies of a cluster. Dropping them cuts every connection.
 ///
 /// They run on their own thread, because a test blocks its thread while a command runs.
 #[derive(Debug)]
 pub(crate) struct Sluices {
-    shut: watch::Sender<BTreeSet<u16>>,
+    shut: watch::Sender<Cuts>,
 }
 
 impl Sluices {
@@ -50,23 +53,27 @@ impl Sluices {
     /// Cuts a shard's current and future connections.
     pub(crate) fn shut(&self, shard: u16) {
         self.shut.send_modify(|shut| {
-            shut.insert(shard);
+            shut.insert((shard, None));
+        });
+    }
+
+    /// Cuts a shard's current and future connections from and to one node.
+    pub(crate) fn isolate(&self, node: usize, shard: u16) {
+        self.shut.send_modify(|shut| {
+            shut.insert((shard, Some(node as u64)));
         });
     }
 
     /// Lets a shard's connections through again.
     pub(crate) fn open(&self, shard: u16) {
         self.shut.send_modify(|shut| {
-            shut.remove(&shard);
+            shut.remove(&(shard, None));
         });
     }
 }
 
 /// Serves until the test has ended.
-fn serve_all(
-    ports: Vec<(std::net::TcpListener, SocketAddr)>,
-    mut shut: watch::Receiver<BTreeSet<u16>>,
-) {
+fn serve_all(ports: Vec<(std::net::TcpListener, SocketAddr)>, mut shut: watch::Receiver<Cuts>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("an event loop").block_on(async {
         let mut serving = JoinSet::new();
@@ -79,7 +86,7 @@ fn serve_all(
     });
 }
 
-async fn serve(listener: TcpListener, node: SocketAddr, shut: watch::Receiver<BTreeSet<u16>>) {
+async fn serve(listener: TcpListener, node: SocketAddr, shut: watch::Receiver<Cuts>) {
     let mut connections = JoinSet::new();
     while let Ok((caller, _)) = listener.accept().await {
         let shut = shut.clone();
@@ -94,7 +101,7 @@ async fn serve(listener: TcpListener, node: SocketAddr, shut: watch::Receiver<BT
 async fn carry(
     mut caller: TcpStream,
     node: SocketAddr,
-    mut shut: watch::Receiver<BTreeSet<u16>>,
+    mut shut: watch::Receiver<Cuts>,
 ) -> std::io::Result<()> {
     let mut hello = vec![0; HEADER_BYTES];
     caller.read_exact(&mut hello).await?;
@@ -107,7 +114,10 @@ async fn carry(
     caller.set_nodelay(true)?;
     callee.set_nodelay(true)?;
     let cut = async {
-        let is_shut = |shut: &BTreeSet<u16>| said.shard.is_some_and(|one| shut.contains(&one.0));
+        let ends = [None, Some(said.from.node.0), Some(said.to.0)];
+        let is_shut = |shut: &Cuts| {
+            said.shard.is_some_and(|one| ends.iter().any(|end| shut.contains(&(one.0, *end))))
+        };
         // An error means that the proxies were dropped, which also ends the connection.
         let _ = shut.wait_for(is_shut).await;
     };
