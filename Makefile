@@ -159,6 +159,29 @@ test-consumers: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run thos
 	$(if $(BINARY),,$(CARGO) build)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
+.PHONY: test-released
+RELEASED_TEST = $(CARGO) test --workspace --test cluster -- --ignored released::
+
+# The release shares the compiled dependencies. Its own package has today's name and version, so
+# only another profile keeps their files apart; its programs go to a directory of their own.
+target/released/holdfast: | released-source
+	SOURCE_COMMIT=$(RELEASED) $(CARGO) build --locked --manifest-path target/released/source/Cargo.toml \
+		--workspace --bin holdfast --example client_driver --target-dir target/released \
+		--config 'build.build-dir="$(abspath $(or $(CARGO_TARGET_DIR),target))"' \
+		--config profile.dev.package.holdfast.codegen-units=17 \
+		--config profile.dev.package.holdfast.incremental=false
+	cp target/released/debug/holdfast $@
+
+# The released cases use today's conftest.py, which starts the nodes and with CI=true fails a skip.
+test-released: released-source $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
+	@[ -x target/released/holdfast ] || $(MAKE) target/released/holdfast
+	$(RELEASED_TEST) --list | grep ': test$$'
+	$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") \
+		HOLDFAST_RELEASED_BINARY="$(abspath target/released/holdfast)" $(RELEASED_TEST)
+	npx tsc --project target/released/source/clients/typescript
+	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" PYTHONPATH="$(CURDIR)" \
+		$(PYTHON_BIN)/pytest --quiet --noconftest -p conftest target/released/source/clients/tests
+
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast --test tidy
 

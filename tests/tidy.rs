@@ -383,6 +383,9 @@ fn unwraps(file: &Source) -> Vec<String> {
         .collect()
 }
 
+/// The only file that may ignore a test. `make test-released` builds its input and runs it.
+const RUN_BY_ITS_OWN_TARGET: &str = "tests/cluster/released.rs";
+
 fn unfinished_work(file: &Source) -> Vec<String> {
     let mut faults = Vec::new();
     for name in ["todo", "unimplemented", "dbg"] {
@@ -393,7 +396,7 @@ fn unfinished_work(file: &Source) -> Vec<String> {
         }
     }
     for at in words(&file.code, "ignore") {
-        if file.code[..at].trim_end().ends_with("#[") {
+        if file.code[..at].trim_end().ends_with("#[") && file.path != RUN_BY_ITS_OWN_TARGET {
             faults.push(fault(
                 file,
                 at,

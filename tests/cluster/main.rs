@@ -17,6 +17,7 @@ mod leadership;
 mod machine;
 mod monitoring;
 mod race;
+mod released;
 mod retry;
 mod retryable;
 mod seat_verbs;

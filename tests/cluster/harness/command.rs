@@ -1,5 +1,6 @@
 //! The binary under test, as people run it.
 
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use parking_lot::Mutex;
@@ -21,11 +22,21 @@ impl Finished {
     }
 }
 
-/// Builds a command for the binary under test, isolated from this process's environment.
-/// `HOLDFAST_CLUSTER_BINARY` names another binary than the one built with the tests.
-pub(crate) fn command(arguments: &[&str]) -> Command {
+/// Returns the binary under test. `HOLDFAST_CLUSTER_BINARY` names another binary than the one built
+/// with the tests.
+pub(crate) fn binary() -> PathBuf {
     let named = std::env::var_os("HOLDFAST_CLUSTER_BINARY");
-    let mut command = Command::new(named.unwrap_or_else(|| env!("CARGO_BIN_EXE_holdfast").into()));
+    named.unwrap_or_else(|| env!("CARGO_BIN_EXE_holdfast").into()).into()
+}
+
+/// Builds a command for the binary under test, isolated from this process's environment.
+pub(crate) fn command(arguments: &[&str]) -> Command {
+    command_of(&binary(), arguments)
+}
+
+/// Builds a [`command`] for any build.
+pub(super) fn command_of(binary: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(binary);
     for (name, _) in std::env::vars() {
         if name.starts_with("HOLDFAST_") {
             command.env_remove(name);

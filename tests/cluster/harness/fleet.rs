@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::command::{command, finish};
+use super::command::{binary, command_of, finish};
 use super::process::{NodeProcess, free_addresses, read_log};
 use super::turn::Turn;
 use super::view::{Digests, NodeView, ShardView};
@@ -72,6 +72,7 @@ struct Place {
     http: SocketAddr,
     peer: SocketAddr,
     dir: PathBuf,
+    binary: PathBuf,
     child: Option<NodeProcess>,
     /// Configuration of this node alone.
     set: Vec<(String, String)>,
@@ -158,6 +159,7 @@ impl Fleet {
             http: free[0],
             peer: free[1],
             dir: dir.path().join(format!("n{id}")),
+            binary: binary(),
             child: None,
             set: Vec::new(),
             environment: Vec::new(),
@@ -209,6 +211,11 @@ impl Fleet {
         self.places[id - 1].set.push((key.to_owned(), value.to_string()));
     }
 
+    /// Sets the build of one node, for its next start. That of node 1 also founds the cluster.
+    pub(crate) fn binary_on(&mut self, id: usize, binary: PathBuf) {
+        self.places[id - 1].binary = binary;
+    }
+
     /// Sets a variable of one node's environment, for its next start.
     pub(crate) fn environment_on(&mut self, id: usize, name: &str, value: impl ToString) {
         self.places[id - 1].environment.push((name.to_owned(), value.to_string()));
@@ -236,10 +243,9 @@ impl Fleet {
         let plan = self.dir().join(plan_file).display().to_string();
         let shards = self.plan.shards.to_string();
         let nodes = urls.join(",");
-        let mut init =
-            command(&["cluster", "init", "--nodes", &nodes, "--shards", &shards, "--plan", &plan]);
+        let init = ["cluster", "init", "--nodes", &nodes, "--shards", &shards, "--plan", &plan];
         // The command also asks the node at this address, which defaults to a fixed local port.
-        finish(init.env("HOLDFAST_URL", self.url(1)))
+        finish(command_of(&self.places[0].binary, &init).env("HOLDFAST_URL", self.url(1)))
     }
 
     /// The command line that runs one node.
@@ -272,7 +278,7 @@ impl Fleet {
         assert!(place.child.is_none(), "node {id} runs already");
         fs::create_dir_all(&place.dir).expect("a directory for a node");
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        let mut serve = command(&arguments);
+        let mut serve = command_of(&place.binary, &arguments);
         if let Some(limits) = place.open_files {
             serve = super::command::with_open_files(&serve, limits);
         }
