@@ -76,9 +76,8 @@ audit: ## check the dependencies for advisories; needs cargo-audit and GitHub, o
 	$(CARGO) audit $(ARGS)
 
 # Real processes, partitions, power cuts: see jepsen/README.md for the requirements.
-jepsen-fast: ## inject faults into a cluster for four minutes and check its history; ARGS="…" is passed on
-	$(CARGO) build --release --workspace
-	$(CARGO) run --release --package holdfast-jepsen -- run --profile fast $(ARGS)
+jepsen-fast: build ## inject faults into a cluster for four minutes and check its history; ARGS="…" is passed on
+	$(or $(CARGO_TARGET_DIR),target)/release/holdfast-jepsen run --profile fast $(ARGS)
 
 .PHONY: porcupine
 porcupine: ## build the Porcupine model and try it on two histories; needs Go 1.22 and its module proxy
