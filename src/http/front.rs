@@ -200,7 +200,10 @@ impl Front {
         };
         call.body = match read_body(&self.limits, &call.parts, body).await {
             Ok(body) => body,
-            Err(failure) => return failure.into_response(&call.parts.uri),
+            Err(failure) => {
+                self.count_unread(route, call);
+                return failure.into_response(&call.parts.uri);
+            }
         };
         // A slow body must not outlast its sender's rights.
         if self.must_authorize_again(call)

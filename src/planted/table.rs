@@ -48,6 +48,7 @@ faults! {
     TemplateUnchecked "template-unchecked" "3: a template's key and buyer skip their rule",
     GeneralBatchIsOneCall "general-batch-is-one-call" "5: a general batch counts as one call",
     MalformedBatchIsFree "malformed-batch-is-free" "5: a malformed batch is not counted",
+    UnreadBatchIsFree "unread-batch-is-free" "5: a batch that is too large counts as no call",
     BatchSkipsSchema "batch-skips-schema" "5: a batch's transitions skip the schema gate",
     RunSkipsWindow "run-skips-window" "2: a run of placements ignores the sale window",
     RunNeedsNoBuyer "run-needs-no-buyer" "4: a run lets a hold without a buyer pass a draw",

@@ -17,6 +17,7 @@ use crate::http::request::HttpCall;
 use crate::http::route::Route;
 use crate::http::server::visitor::Visitor;
 use crate::ledger::access::Scopes;
+use crate::planted::Bug;
 use crate::runtime;
 
 /// A token is checked again if its body takes longer, because the lease may have ended.
@@ -139,6 +140,15 @@ impl Front {
         self.authorize(route, call)?;
         // A batch is counted once its operations are known.
         if route == Route::BatchHolds { Ok(None) } else { self.charge(call, 1, route.priority()) }
+    }
+
+    /// Counts a batch whose body could not be read as one call. [`Front::admit`] has counted any
+    /// other request.
+    pub(crate) fn count_unread(&self, route: Route, call: &HttpCall) {
+        if route == Route::BatchHolds && !Bug::UnreadBatchIsFree.is_planted() {
+            // Above the limit too, the response names the body's fault and closes the connection.
+            self.charge(call, 1, Priority::Ordinary).ok();
+        }
     }
 
     /// Counts operations against the tenant's limits. Keep the permit until they are answered.

@@ -59,11 +59,13 @@ async fn each_operation_is_one_call(shop: &mut Shop) {
         expect_calls(shop, !door.is_forwarded, 0, began, &name).await;
     }
     for line in ["POST /v1/items/lamp/holds", BATCH] {
-        for is_forwarded in [false, true] {
-            let began = start_rate(shop).await;
-            let malformed = shop.call(line).key("k").json(json!({"operations": 1}));
-            assert_eq!(shop.send(is_forwarded, &malformed).await.status, 422);
-            expect_calls(shop, is_forwarded, 1, began, &format!("malformed {line}")).await;
+        for (operations, status) in [(json!(1), 422), (json!("x".repeat(1 << 20)), 413)] {
+            let refused = shop.call(line).key("k").json(json!({"operations": operations}));
+            for is_forwarded in [false, true] {
+                let began = start_rate(shop).await;
+                assert_eq!(shop.send(is_forwarded, &refused).await.status, status);
+                expect_calls(shop, is_forwarded, 1, began, &format!("{status} at {line}")).await;
+            }
         }
     }
 }
