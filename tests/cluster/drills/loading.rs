@@ -13,13 +13,14 @@ use crate::draw;
 use crate::harness::{Answer, Fleet, Metrics, Plan, SOON, wait_for};
 
 /// Members that change with time or leadership.
-const PASSING: [&str; 12] = [
+const PASSING: [&str; 13] = [
     "expires_in_ms",
     "as_of",
     "applied",
     "mark",
     "retry_after_ms",
     "next",
+    "more",
     "cursor",
     "leads",
     "votes",
