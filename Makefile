@@ -86,7 +86,7 @@ porcupine: ## build the Porcupine model and try it on two histories; needs Go 1.
 
 # Tries each bug's known test first: see examples/ladder. ARGS=--climb runs whole suites, for hours.
 ladder: ## enable each planted bug and report the test that catches it; ARGS="…" is passed on
-	$(CARGO) run --package holdfast --features planted --example ladder -- $(ARGS)
+	$(CARGO) run --package holdfast --example ladder -- $(ARGS)
 
 # Needs Python 3 with venv, and a package index for its first run; reports if either is missing.
 fuzz: ## fuzz a cluster's HTTP interface for five minutes; ARGS="--seconds 3600 --seed 7"
