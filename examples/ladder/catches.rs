@@ -35,15 +35,13 @@ impl<'a> Ladder<'a> {
     pub(crate) fn new(
         progress: &'a Progress,
         options: &Options,
-        mut known: Vec<KnownTest>,
+        known: Vec<KnownTest>,
     ) -> Ladder<'a> {
-        let is_wanted = |suite: &Suite| (options.from..=options.to).contains(&suite.rung);
-        known.retain(|test| is_wanted(&test.suite) && !options.climb);
         let suites = if options.sample.is_some() { &[] } else { SUITES };
         Ladder {
             progress,
             known,
-            suites: suites.iter().copied().filter(is_wanted).collect(),
+            suites: suites.iter().copied().filter(|suite| options.has_rung_of(*suite)).collect(),
             runner: Runner::new(options.old_binary.clone()),
             baselines: BTreeMap::new(),
             broken: Vec::new(),

@@ -71,6 +71,12 @@ struct Options {
     list: bool,
 }
 
+impl Options {
+    fn has_rung_of(&self, suite: rungs::Suite) -> bool {
+        (self.from..=self.to).contains(&suite.rung)
+    }
+}
+
 /// A progress bar on a terminal, and one line for each event elsewhere.
 pub(crate) struct Progress(ProgressBar);
 
@@ -118,11 +124,15 @@ fn list() {
 }
 
 fn run(options: &Options) -> Result<bool, String> {
-    let known = known::tests()?;
+    let mut known = known::tests()?;
+    known.retain(|test| options.has_rung_of(test.suite) && !options.climb);
     let faults = match options.sample {
         Some(count) => known::sample(&known, count.get(), options.seed),
         None => chosen(&options.only)?,
     };
+    if faults.is_empty() {
+        return Err("these rungs have no known test in an unoptimised build".to_owned());
+    }
     if std::env::var_os(VARIABLE).is_some() {
         return Err(format!("{VARIABLE} is set: a suite must first pass without a fault"));
     }
