@@ -17,6 +17,9 @@ use crate::rungs::{Build, Suite};
 const REPORT_MAX: Duration = Duration::from_secs(45);
 /// Lines of output that may wait to be read.
 const LINES_MAX: usize = 1 << 16;
+/// Prefixes of the variables that `cargo run` sets. Build scripts watch them, so a cargo that
+/// inherited them would compile everything again, and so would the next one without them.
+const SET_BY_CARGO_RUN: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR", "SOURCE_COMMIT"];
 
 /// The result of one run of a suite.
 #[derive(Debug)]
@@ -103,6 +106,11 @@ impl Runner {
 /// Runs cargo and returns the executable that it built for a target of this kind.
 fn cargo(args: &str, kind: &str) -> Result<PathBuf, String> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    for (name, _) in std::env::vars_os() {
+        if SET_BY_CARGO_RUN.iter().any(|start| name.to_string_lossy().starts_with(start)) {
+            command.env_remove(name);
+        }
+    }
     command.args(args.split(' ')).args(["--quiet", "--message-format=json-render-diagnostics"]);
     let output =
         command.stderr(Stdio::inherit()).output().map_err(|error| format!("cargo: {error}"))?;
