@@ -115,7 +115,7 @@ scripts: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## lint and type-c
 	npx tsc --project examples/draw
 	npx tsc --project examples/load
 	npx tsc --project clients/typescript --noEmit
-	npx tsc --project src/http/dashboard
+	npx tsc --project src/server/http/dashboard
 
 clients: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the clients' shared cases and examples/draw on a real cluster, and certificates by openssl
 	$(CARGO) build --workspace --bins --example client_driver

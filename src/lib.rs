@@ -37,66 +37,20 @@
 //! # }
 //! ```
 //!
-//! # Map of the code
+//! # Other modules
 //!
-//! All other modules are the node's own. A node is a ledger with adapters around it: Raft orders
-//! the commands, the write-ahead log stores that order, and sled stores the ledger's pages. A
-//! request runs from [`http`] through [`service`], [`routing`] and [`shard`] to [`raft`].
-//!
-//! A module imports only from rows below its own; `tests/tidy.rs` enforces this.
-//!
-//! | module | job |
-//! |---|---|
-//! | [`cli`] | the command line |
-//! | `offline` | `doctor` and `recover`, on the data directories of stopped nodes |
-//! | [`node`] | assembles, watches and stops one node |
-//! | [`http`] | routes, handlers, metrics and OpenAPI |
-//! | [`service`] | the entrance for requests from HTTP and from other nodes |
-//! | [`duties`] | expiry, checkpoints, leader placement and replica comparison |
-//! | [`feed`] | reads events for consumers |
-//! | [`membership`] | adds, drains and removes nodes |
-//! | [`transfer`] | moves stock to dry buckets and proves that an item is sold out |
-//! | [`routing`] | finds a request's shard and forwards it to the leader |
-//! | [`shard`] | one Raft group's gate, batcher and leadership fence |
-//! | [`raft`] | the adapter to openraft |
-//! | `trace` | OpenTelemetry traces of sampled requests |
-//! | [`storage`], [`peer`], [`client`] | log and checkpoints; node connections; client library |
-//! | [`access`] | a node's tokens, tenants and rate limits |
-//! | [`clock`] | the wall clock |
-//! | [`ledger`] | the deterministic state machine: items, holds and buckets |
-//! | [`api`], [`codec`], [`config`] | JSON types; binary encoding; configuration |
-//! | `tls` | certificates and encrypted connections |
-//! | [`runtime`] | tasks and timers, real or simulated |
-//! | [`planted`], [`printable`], `collect` | injected faults; safe text; sorted collections |
-//!
-//! [`steward`] and the `compat.rs` files only keep deprecated names working.
+//! [`cli`] runs the command line. [`node`] starts a node inside another program. That module and
+//! the rest are the released interface of the engine: they keep working, but do not follow its new
+//! features. The engine itself is the hidden module `server`, which promises nothing.
 
-pub mod access;
 pub mod api;
 pub mod cli;
 pub mod client;
-pub mod clock;
-pub mod codec;
-mod collect;
-pub mod config;
-pub mod duties;
-pub mod feed;
-pub mod http;
-pub mod ledger;
-pub mod membership;
-pub mod node;
-pub mod offline;
-pub mod peer;
-pub mod planted;
-pub mod printable;
-pub mod raft;
-pub mod routing;
-pub mod runtime;
-pub mod service;
-pub mod shard;
-pub mod steward;
-pub mod storage;
-mod tls;
-mod trace;
-pub mod transfer;
-mod webhook;
+mod compat;
+#[doc(hidden)]
+pub mod server;
+
+pub use compat::{
+    access, clock, codec, config, duties, feed, http, ledger, membership, node, offline, peer,
+    planted, printable, raft, routing, runtime, service, shard, steward, storage, transfer,
+};

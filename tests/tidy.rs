@@ -70,12 +70,12 @@ const BESIDE: [(&str, &str, &str); 2] = [
 
 /// Crates that only these places of `src/` may name.
 const CRATES: [(&str, &[&str]); 6] = [
-    ("openraft", &["src/raft/"]),
-    ("openraft_rt", &["src/raft/", "src/runtime.rs", "src/runtime/"]),
-    ("openraft_rt_tokio", &["src/raft/", "src/runtime.rs", "src/runtime/"]),
-    ("openraft_rt_sim", &["src/raft/", "src/runtime.rs", "src/runtime/"]),
-    ("sled", &["src/storage/"]),
-    ("axum", &["src/http/"]),
+    ("openraft", &["src/server/raft/"]),
+    ("openraft_rt", &["src/server/raft/", "src/server/runtime.rs", "src/server/runtime/"]),
+    ("openraft_rt_tokio", &["src/server/raft/", "src/server/runtime.rs", "src/server/runtime/"]),
+    ("openraft_rt_sim", &["src/server/raft/", "src/server/runtime.rs", "src/server/runtime/"]),
+    ("sled", &["src/server/storage/"]),
+    ("axum", &["src/server/http/"]),
 ];
 
 /// Names that say nothing about what is inside.
@@ -93,24 +93,29 @@ const LONG_FUNCTIONS: [(&str, &str); 0] = [];
 
 /// Calls that only these places of `src/` may make, and what the others do instead.
 const CALLS: [(&str, &[&str], &str); 10] = [
-    ("SystemTime::now", &["src/clock.rs"], "ask the WallClock that you were given"),
-    ("Timestamp::now", &["src/clock.rs"], "ask the WallClock that you were given"),
-    ("Zoned::now", &["src/clock.rs"], "ask the WallClock that you were given"),
+    ("SystemTime::now", &["src/server/clock.rs"], "ask the WallClock that you were given"),
+    ("Timestamp::now", &["src/server/clock.rs"], "ask the WallClock that you were given"),
+    ("Zoned::now", &["src/server/clock.rs"], "ask the WallClock that you were given"),
     ("Instant::now", REAL_CLOCK, "call crate::runtime::now"),
     ("tokio::spawn", REAL_TIME, "call crate::runtime::spawn"),
     ("tokio::task", REAL_TIME, "call crate::runtime::spawn or yield_now"),
     ("tokio::time", REAL_TIME, "call crate::runtime::sleep or timeout"),
     ("task::spawn", REAL_TIME, "call crate::runtime::spawn"),
     ("spawn_blocking", REAL_TIME, "give the work to a thread that owns it, in storage/"),
-    ("thread::sleep", &["src/cli/", "src/storage/"], "call crate::runtime::sleep"),
+    ("thread::sleep", &["src/cli/", "src/server/storage/"], "call crate::runtime::sleep"),
 ];
 
 /// Files that never run in the simulator: they own sockets, terminals and processes.
-const REAL_TIME: &[&str] = &["src/runtime.rs", "src/runtime/", "src/http/serve", "src/cli/"];
+const REAL_TIME: &[&str] =
+    &["src/server/runtime.rs", "src/server/runtime/", "src/server/http/serve", "src/cli/"];
 
 /// Files that may read the machine's monotonic clock: those, and the wait for sled's file lock.
-const REAL_CLOCK: &[&str] =
-    &["src/runtime.rs", "src/http/serve", "src/cli/", "src/storage/pages/sled_store.rs"];
+const REAL_CLOCK: &[&str] = &[
+    "src/server/runtime.rs",
+    "src/server/http/serve",
+    "src/cli/",
+    "src/server/storage/pages/sled_store.rs",
+];
 
 /// Parts of `std` with side effects, which the ledger may not use.
 const WORLDLY: [&str; 7] = ["time", "fs", "io", "net", "env", "thread", "process"];
@@ -664,34 +669,59 @@ fn finds(rule: fn(&Source) -> Vec<String>, path: &str, text: &str, count: usize)
 #[test]
 fn import_that_climbs_is_noticed() {
     let rule = imports_that_climb;
-    finds(rule, "src/shard/gate.rs", "use crate::http::Router;", 1);
-    finds(rule, "src/duties/mod.rs", "use crate::transfer::Delivery;", 1);
-    finds(rule, "src/routing/router.rs", "use crate::transfer::StockExchange;", 1);
-    finds(rule, "src/node/mod.rs", "use crate::offline::recover;", 1);
-    finds(rule, "src/shard/compat.rs", "pub use crate::service::Service as Router;", 0);
-    finds(rule, "src/shard/gate.rs", "use crate::{ledger::{Ledger, http}, node::Node, raft};", 1);
-    finds(rule, "src/ledger/bucket.rs", "fn f() -> crate::codec::CodecError {}", 1);
-    finds(rule, "src/storage/log.rs", "fn f(p: crate::peer::Peer) {}", 1);
-    finds(rule, "src/shard/gate.rs", "use crate::nowhere::X;", 1);
+    finds(rule, "src/server/shard/gate.rs", "use crate::http::Router;", 1);
+    finds(rule, "src/server/duties/mod.rs", "use crate::transfer::Delivery;", 1);
+    finds(rule, "src/server/routing/router.rs", "use crate::transfer::StockExchange;", 1);
+    finds(rule, "src/server/node/mod.rs", "use crate::offline::recover;", 1);
+    finds(rule, "src/server/shard/compat.rs", "pub use crate::service::Service as Router;", 0);
+    finds(
+        rule,
+        "src/server/shard/gate.rs",
+        "use crate::{ledger::{Ledger, http}, node::Node, raft};",
+        1,
+    );
+    finds(rule, "src/server/ledger/bucket.rs", "fn f() -> crate::codec::CodecError {}", 1);
+    finds(rule, "src/server/storage/log.rs", "fn f(p: crate::peer::Peer) {}", 1);
+    finds(rule, "src/server/shard/gate.rs", "use crate::nowhere::X;", 1);
     finds(rule, "src/attic.rs", "fn f() {}", 1);
-    finds(rule, "src/codec.rs", "use super::node::Node;", 1);
-    finds(rule, "src/http/items.rs", "use super::super::node::Node;", 1);
-    finds(rule, "src/http/items.rs", "use super::problem::Problem;\nuse crate::shard::Gate;", 0);
-    finds(rule, "src/clock.rs", "use crate::ledger::UnixMs;", 0);
-    finds(rule, "src/ledger/mod.rs", "// crate::http\nconst A: &str = \"crate::http::x\";", 0);
-    finds(rule, "src/codec.rs", "#[cfg(test)]\nmod tests { use super::*; use crate::node::N; }", 0);
+    finds(rule, "src/server/codec.rs", "use super::node::Node;", 1);
+    finds(rule, "src/server/http/items.rs", "use super::super::node::Node;", 1);
+    finds(
+        rule,
+        "src/server/http/items.rs",
+        "use super::problem::Problem;\nuse crate::shard::Gate;",
+        0,
+    );
+    finds(rule, "src/server/clock.rs", "use crate::ledger::UnixMs;", 0);
+    finds(
+        rule,
+        "src/server/ledger/mod.rs",
+        "// crate::http\nconst A: &str = \"crate::http::x\";",
+        0,
+    );
+    finds(
+        rule,
+        "src/server/codec.rs",
+        "#[cfg(test)]\nmod tests { use super::*; use crate::node::N; }",
+        0,
+    );
     finds(rule, "src/lib.rs", "use crate::node::Node;", 0);
 }
 
 #[test]
 fn library_out_of_place_is_noticed() {
-    finds(crates_out_of_place, "src/shard/gate.rs", "use openraft::Raft;", 1);
-    finds(crates_out_of_place, "src/raft/mod.rs", "use sled::Db;", 1);
-    finds(crates_out_of_place, "src/node.rs", "use axum as web;", 1);
-    finds(crates_out_of_place, "src/node.rs", "fn f() { openraft_rt_sim::SimRuntime::new() }", 1);
-    finds(crates_out_of_place, "src/runtime.rs", "use openraft_rt::Instant;", 0);
-    finds(crates_out_of_place, "src/runtime.rs", "use openraft::Raft;", 1);
-    finds(crates_out_of_place, "src/raft/mod.rs", "use openraft::Raft; // sled, axum", 0);
+    finds(crates_out_of_place, "src/server/shard/gate.rs", "use openraft::Raft;", 1);
+    finds(crates_out_of_place, "src/server/raft/mod.rs", "use sled::Db;", 1);
+    finds(crates_out_of_place, "src/server/node.rs", "use axum as web;", 1);
+    finds(
+        crates_out_of_place,
+        "src/server/node.rs",
+        "fn f() { openraft_rt_sim::SimRuntime::new() }",
+        1,
+    );
+    finds(crates_out_of_place, "src/server/runtime.rs", "use openraft_rt::Instant;", 0);
+    finds(crates_out_of_place, "src/server/runtime.rs", "use openraft::Raft;", 1);
+    finds(crates_out_of_place, "src/server/raft/mod.rs", "use openraft::Raft; // sled, axum", 0);
 }
 
 #[test]
@@ -703,49 +733,74 @@ fn judge_that_names_the_judged_is_noticed() {
 
 #[test]
 fn name_that_says_nothing_is_noticed() {
-    finds(banned_names, "src/http/utils.rs", "", 1);
+    finds(banned_names, "src/server/http/utils.rs", "", 1);
     finds(banned_names, "tests/common/mod.rs", "", 1);
     finds(banned_names, "src/lib.rs", "pub mod helpers;", 1);
     finds(banned_names, "src/lib.rs", "mod types { }", 1);
-    finds(banned_names, "src/http/problem.rs", "use std::fmt; // mod util;\nmod problem;", 0);
+    finds(
+        banned_names,
+        "src/server/http/problem.rs",
+        "use std::fmt; // mod util;\nmod problem;",
+        0,
+    );
 }
 
 #[test]
 fn size_that_is_outgrown_is_noticed() {
     let long = "fn f() {}\n".repeat(FILE_LINES_MAX + 1);
-    finds(files_too_long, "src/node.rs", &long, 1);
-    finds(files_too_long, "src/node.rs", &long[10..], 0);
-    finds(files_too_long, "src/node.rs", &format!("#[cfg(test)]\nmod tests {{\n{long}}}\n"), 0);
-    finds(files_too_long, "src/node/tests.rs", &long, 0);
+    finds(files_too_long, "src/server/node.rs", &long, 1);
+    finds(files_too_long, "src/server/node.rs", &long[10..], 0);
+    finds(
+        files_too_long,
+        "src/server/node.rs",
+        &format!("#[cfg(test)]\nmod tests {{\n{long}}}\n"),
+        0,
+    );
+    finds(files_too_long, "src/server/node/tests.rs", &long, 0);
 
-    finds(lines_too_wide, "src/node.rs", &"é".repeat(COLUMNS_MAX), 0);
-    finds(lines_too_wide, "src/node.rs", &"é".repeat(COLUMNS_MAX + 1), 1);
+    finds(lines_too_wide, "src/server/node.rs", &"é".repeat(COLUMNS_MAX), 0);
+    finds(lines_too_wide, "src/server/node.rs", &"é".repeat(COLUMNS_MAX + 1), 1);
 
     let body = |lines: usize| format!("fn f() {{\n{}}}\n", "a();\n".repeat(lines - 2));
-    finds(functions_too_long, "src/node.rs", &body(FUNCTION_LINES_MAX), 0);
-    finds(functions_too_long, "src/node.rs", &body(FUNCTION_LINES_MAX + 1), 1);
-    finds(functions_too_long, "src/node.rs", &format!("trait T {{ fn g(); {} }}", body(200)), 1);
-    finds(functions_too_long, "src/node.rs", &format!("fn g(x: [u8; 2]) {}", &body(101)[6..]), 1);
+    finds(functions_too_long, "src/server/node.rs", &body(FUNCTION_LINES_MAX), 0);
+    finds(functions_too_long, "src/server/node.rs", &body(FUNCTION_LINES_MAX + 1), 1);
+    finds(
+        functions_too_long,
+        "src/server/node.rs",
+        &format!("trait T {{ fn g(); {} }}", body(200)),
+        1,
+    );
+    finds(
+        functions_too_long,
+        "src/server/node.rs",
+        &format!("fn g(x: [u8; 2]) {}", &body(101)[6..]),
+        1,
+    );
 }
 
 #[test]
 fn file_without_first_words_is_noticed() {
-    finds(missing_first_words, "src/node.rs", "use std::fmt;", 1);
-    finds(missing_first_words, "src/node.rs", "// A comment.", 1);
-    finds(missing_first_words, "src/node.rs", "//! The node.", 0);
+    finds(missing_first_words, "src/server/node.rs", "use std::fmt;", 1);
+    finds(missing_first_words, "src/server/node.rs", "// A comment.", 1);
+    finds(missing_first_words, "src/server/node.rs", "//! The node.", 0);
 }
 
 #[test]
 fn unwrap_in_shipped_code_is_noticed() {
-    finds(unwraps, "src/node.rs", "fn f() { g()\n  .unwrap(); }", 1);
-    finds(unwraps, "src/node.rs", "fn f() { g().unwrap_or(1); h.expect(\"1 is 1\") }", 0);
-    finds(unwraps, "src/node.rs", "// g().unwrap()\n#[cfg(test)] mod tests { g().unwrap() }", 0);
-    finds(unwraps, "src/node.rs", "const A: char = '\"'; fn f() { g().unwrap() } // \"", 1);
-    finds(unwraps, "src/node.rs", "#[cfg(not(test))]\nfn f() { g().unwrap() }", 1);
-    finds(unwraps, "src/node.rs", "const A: &str = r#\"\"g().unwrap()\"#;", 0);
+    finds(unwraps, "src/server/node.rs", "fn f() { g()\n  .unwrap(); }", 1);
+    finds(unwraps, "src/server/node.rs", "fn f() { g().unwrap_or(1); h.expect(\"1 is 1\") }", 0);
     finds(
         unwraps,
-        "src/node.rs",
+        "src/server/node.rs",
+        "// g().unwrap()\n#[cfg(test)] mod tests { g().unwrap() }",
+        0,
+    );
+    finds(unwraps, "src/server/node.rs", "const A: char = '\"'; fn f() { g().unwrap() } // \"", 1);
+    finds(unwraps, "src/server/node.rs", "#[cfg(not(test))]\nfn f() { g().unwrap() }", 1);
+    finds(unwraps, "src/server/node.rs", "const A: &str = r#\"\"g().unwrap()\"#;", 0);
+    finds(
+        unwraps,
+        "src/server/node.rs",
         "/* /* */ g().unwrap() */ fn f<'a>(x: &'a str) { x.unwrap() }",
         1,
     );
@@ -753,51 +808,61 @@ fn unwrap_in_shipped_code_is_noticed() {
 
 #[test]
 fn unfinished_work_is_noticed() {
-    finds(unfinished_work, "src/node.rs", "fn f() { todo!(\"later\") }", 1);
+    finds(unfinished_work, "src/server/node.rs", "fn f() { todo!(\"later\") }", 1);
     finds(unfinished_work, "tests/a.rs", "fn f() { unimplemented!(); dbg!(1) }", 2);
     finds(unfinished_work, "tests/a.rs", "#[test]\n#[ignore = \"slow\"]\nfn f() {}", 1);
-    finds(unfinished_work, "src/node.rs", "// todo!()\nfn f(todo: u8) { ignore(\"dbg!()\") }", 0);
+    finds(
+        unfinished_work,
+        "src/server/node.rs",
+        "// todo!()\nfn f(todo: u8) { ignore(\"dbg!()\") }",
+        0,
+    );
 }
 
 #[test]
 fn call_out_of_place_is_noticed() {
     let rule = calls_out_of_place;
-    finds(rule, "src/shard/gate.rs", "let t = SystemTime::now();", 1);
-    finds(rule, "src/shard/gate.rs", "let t = std::time::Instant::now();", 1);
-    finds(rule, "src/shard/gate.rs", "tokio::spawn(f); tokio::time::sleep(d).await;", 2);
-    finds(rule, "src/shard/gate.rs", "use tokio::{net::TcpStream, time::sleep, spawn};", 2);
-    finds(rule, "src/raft/mod.rs", "std::thread::sleep(d); rt.spawn_blocking(f);", 2);
-    finds(rule, "src/clock.rs", "let t = SystemTime::now();", 0);
-    finds(rule, "src/http/serve.rs", "tokio::spawn(f);", 0);
-    finds(rule, "src/shard/gate.rs", "use tokio::sync::mpsc; crate::runtime::spawn(f);", 0);
+    finds(rule, "src/server/shard/gate.rs", "let t = SystemTime::now();", 1);
+    finds(rule, "src/server/shard/gate.rs", "let t = std::time::Instant::now();", 1);
+    finds(rule, "src/server/shard/gate.rs", "tokio::spawn(f); tokio::time::sleep(d).await;", 2);
+    finds(rule, "src/server/shard/gate.rs", "use tokio::{net::TcpStream, time::sleep, spawn};", 2);
+    finds(rule, "src/server/raft/mod.rs", "std::thread::sleep(d); rt.spawn_blocking(f);", 2);
+    finds(rule, "src/server/clock.rs", "let t = SystemTime::now();", 0);
+    finds(rule, "src/server/http/serve.rs", "tokio::spawn(f);", 0);
+    finds(rule, "src/server/shard/gate.rs", "use tokio::sync::mpsc; crate::runtime::spawn(f);", 0);
 }
 
 #[test]
 fn impure_ledger_is_noticed() {
     let rule = impurities_of_the_ledger;
-    finds(rule, "src/ledger/slot.rs", "use std::time::Duration;", 1);
-    finds(rule, "src/ledger/slot.rs", "use std::{fmt, fs::File, sync::Arc, time};", 2);
-    finds(rule, "src/ledger/slot.rs", "static A: std::sync::Mutex<u8> = f();", 1);
-    finds(rule, "src/ledger/slot.rs", "use std::sync::Arc;", 0);
-    finds(rule, "src/ledger/slot.rs", "async fn f(x: f64) { HashMap::new() }", 3);
-    finds(rule, "src/ledger/slot.rs", "use std::collections::BTreeMap; // async f64", 0);
-    finds(rule, "src/shard/gate.rs", "use std::time::Duration;", 0);
+    finds(rule, "src/server/ledger/slot.rs", "use std::time::Duration;", 1);
+    finds(rule, "src/server/ledger/slot.rs", "use std::{fmt, fs::File, sync::Arc, time};", 2);
+    finds(rule, "src/server/ledger/slot.rs", "static A: std::sync::Mutex<u8> = f();", 1);
+    finds(rule, "src/server/ledger/slot.rs", "use std::sync::Arc;", 0);
+    finds(rule, "src/server/ledger/slot.rs", "async fn f(x: f64) { HashMap::new() }", 3);
+    finds(rule, "src/server/ledger/slot.rs", "use std::collections::BTreeMap; // async f64", 0);
+    finds(rule, "src/server/shard/gate.rs", "use std::time::Duration;", 0);
 }
 
 #[test]
 fn unbounded_channel_is_noticed() {
-    finds(unbounded_channels, "src/node.rs", "let (a, b) = mpsc::unbounded_channel();", 1);
-    finds(unbounded_channels, "src/node.rs", "let (a, b) = std::sync::mpsc::channel();", 1);
-    finds(unbounded_channels, "src/node.rs", "let (a, b) = mpsc::channel::<Vec<u8>>();", 1);
-    finds(unbounded_channels, "src/node.rs", "mpsc::channel(8); oneshot::channel();", 0);
-    finds(unbounded_channels, "src/node.rs", "mpsc::channel::<u8>(n()); fn channel() {}", 0);
+    finds(unbounded_channels, "src/server/node.rs", "let (a, b) = mpsc::unbounded_channel();", 1);
+    finds(unbounded_channels, "src/server/node.rs", "let (a, b) = std::sync::mpsc::channel();", 1);
+    finds(unbounded_channels, "src/server/node.rs", "let (a, b) = mpsc::channel::<Vec<u8>>();", 1);
+    finds(unbounded_channels, "src/server/node.rs", "mpsc::channel(8); oneshot::channel();", 0);
+    finds(unbounded_channels, "src/server/node.rs", "mpsc::channel::<u8>(n()); fn channel() {}", 0);
 }
 
 #[test]
 fn sleep_in_a_test_is_noticed() {
     finds(sleeps_in_tests, "tests/http_holds.rs", "std::thread::sleep(d);", 1);
-    finds(sleeps_in_tests, "src/node.rs", "#[cfg(test)]\nmod tests { fn f() { sleep(d) } }", 1);
-    finds(sleeps_in_tests, "src/node.rs", "fn f() { crate::runtime::sleep(d) }", 0);
+    finds(
+        sleeps_in_tests,
+        "src/server/node.rs",
+        "#[cfg(test)]\nmod tests { fn f() { sleep(d) } }",
+        1,
+    );
+    finds(sleeps_in_tests, "src/server/node.rs", "fn f() { crate::runtime::sleep(d) }", 0);
     finds(sleeps_in_tests, "tests/simulation.rs", "runtime::sleep(d);", 0);
 }
 
@@ -813,8 +878,8 @@ fn place_on_one_machine_is_noticed() {
 fn key_without_effect_is_noticed() {
     let toml = "# x = 1\n[http]\nlisten = 1\nadvertise = 1\nbatch_max = 1\nthreads = 0\n";
     let files = [
-        Source::new("src/config/keys.rs", "fn f(c: &C) { c.batch_max }"),
-        Source::new("src/node.rs", "fn f(c: &C) { c.http.listen; c.http.advertised() }"),
+        Source::new("src/server/config/keys.rs", "fn f(c: &C) { c.batch_max }"),
+        Source::new("src/server/node.rs", "fn f(c: &C) { c.http.listen; c.http.advertised() }"),
         Source::new("src/cli/mod.rs", "fn f(threads: u8) { threads }"),
     ];
     let faults = keys_without_effect(toml, &files, &[]);

@@ -23,7 +23,7 @@ pub use nodes::*;
 pub use problem::*;
 pub use time::*;
 
-use crate::printable::is_printable;
+use crate::server::printable::is_printable;
 
 /// Names the tenant while no authentication is configured; `default` when absent.
 pub const HEADER_TENANT: &str = "holdfast-tenant";

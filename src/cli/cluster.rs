@@ -25,9 +25,9 @@ use super::request::send;
 use super::{CliError, GlobalArgs};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
-use crate::collect::CollectTree;
-use crate::config::{self, NodeConfig};
-use crate::runtime::{now, sleep};
+use crate::server::collect::CollectTree;
+use crate::server::config::{self, NodeConfig};
+use crate::server::runtime::{now, sleep};
 
 const UPGRADE: &str = "/admin/v1/cluster/upgrade";
 /// The interval between polls of a new cluster.
@@ -218,7 +218,7 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, CliE
             // An empty node may have no view yet.
             Err(CallError::Refused(problem)) if problem.status == 404 => None,
             Err(CallError::Unavailable(last))
-                if last.contains("not-serving") && !last.contains(crate::http::LOADING) =>
+                if last.contains("not-serving") && !last.contains(crate::server::http::LOADING) =>
             {
                 None
             }

@@ -6,11 +6,11 @@ use clap::Args;
 
 use super::output::format::{bar, counted, size, trouble};
 use super::{CliError, GlobalArgs};
-use crate::offline::doctor::{
+use crate::server::offline::doctor::{
     DatabaseFacts, DatabaseState, DirectoryKind, IdentityFacts, InspectOptions, Inspection,
     LogFacts, LogVerdict, Severity, inspect,
 };
-use crate::storage::DataDirError;
+use crate::server::storage::DataDirError;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

@@ -11,8 +11,8 @@ use super::output::{Console, cell};
 use super::serve::stop_signal;
 use super::{CliError, GlobalArgs};
 use crate::client::{CallError, Client, path_segment};
-use crate::ledger::events::{EventCursor, EventKinds};
-use crate::runtime::sleep;
+use crate::server::ledger::events::{EventCursor, EventKinds};
+use crate::server::runtime::sleep;
 
 /// The longest wait of a request, in ms: half of the client's timeout for an attempt.
 const WAIT_MS: u64 = 1_000;

@@ -20,7 +20,7 @@ use super::json::read_file;
 use super::output::Console;
 use super::output::progress::spinner;
 use super::{CliError, GlobalArgs, cluster};
-use crate::runtime::{now, sleep};
+use crate::server::runtime::{now, sleep};
 use process::{NodeProcess, free_addresses, read_log};
 
 /// The default HTTP port of node 1. Further nodes count up.
@@ -348,7 +348,7 @@ mod tests {
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let ports = NodePorts { http: at(7301), peer: at(7302) };
         let text = node_config(&ports, Path::new("/d/\"quoted\" dir"), 2);
-        let config = crate::config::Config::from_parts(Some(&text), [], []).expect("valid");
+        let config = crate::server::config::Config::from_parts(Some(&text), [], []).expect("valid");
         assert_eq!(config.http.listen, ports.http);
         assert_eq!(config.peer.listen, ports.peer);
         assert_eq!(config.cluster.shards, 2);

@@ -45,8 +45,8 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::client::{CallError, Client, ClientConfig};
-use crate::ledger::{SchemaRange, SchemaVersion};
-use crate::runtime;
+use crate::server::ledger::{SchemaRange, SchemaVersion};
+use crate::server::runtime;
 use error::CliError;
 use output::{Console, is_interactive};
 

@@ -1,6 +1,6 @@
 //! Parsers for flag values that several commands share.
 
-use crate::ledger::QUANTITY_MAX;
+use crate::server::ledger::QUANTITY_MAX;
 
 /// Parses a quantity: 1 to 2^53 − 1.
 pub(super) fn quantity(text: &str) -> Result<u64, String> {

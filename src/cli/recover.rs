@@ -13,9 +13,9 @@ use super::output::format::listed;
 use super::output::prompt;
 use super::{CliError, GlobalArgs};
 use crate::api::Timestamp;
-use crate::clock::WallClock;
-use crate::collect::CollectTree;
-use crate::offline::recover::{
+use crate::server::clock::WallClock;
+use crate::server::collect::CollectTree;
+use crate::server::offline::recover::{
     ClusterRecovery, RecoverError, RecoverOverrides, RecoveredShard, RecoveryPlan, Voters,
 };
 
@@ -68,7 +68,7 @@ pub(super) struct Recover {
 impl From<RecoverError> for CliError {
     fn from(error: RecoverError) -> CliError {
         match error {
-            RecoverError::Dir(crate::storage::DataDirError::InUse { .. }) => {
+            RecoverError::Dir(crate::server::storage::DataDirError::InUse { .. }) => {
                 CliError::Unavailable(format!("{error}. Stop that node first"))
             }
             RecoverError::Dir(_) | RecoverError::Words(_) => CliError::Usage(error.to_string()),

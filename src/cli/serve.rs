@@ -17,8 +17,8 @@ use super::credentials::CredentialArgs;
 use super::output::is_interactive;
 use super::parse::pair;
 use crate::client::Credentials;
-use crate::config::{Config, LogFormat, LogLevel, NodeConfig};
-use crate::node::Node;
+use crate::server::config::{Config, LogFormat, LogLevel, NodeConfig};
+use crate::server::node::Node;
 
 /// The longest `--stop-delay-ms`: ten minutes, as for `http.drain_ms`.
 const STOP_DELAY_MS_MAX: u64 = 600_000;
@@ -73,7 +73,7 @@ impl Serve {
             .map_err(|e| CliError::Usage(e.to_string()))?;
         allocator::configure(&config.base);
         init_logging(&config.base)?;
-        crate::node::install_panic_hook();
+        crate::server::node::install_panic_hook();
         let ca = ca.or_else(|| config.server.peer.tls_ca.clone());
         let mut join = None;
         if let Some(token) = self.token.filter(|_| !self.join.is_empty()) {
@@ -123,7 +123,7 @@ fn run_node(
     stop_delay: Duration,
 ) -> Result<(), CliError> {
     super::block_on(async {
-        if let Some(confession) = crate::planted::confession() {
+        if let Some(confession) = crate::server::planted::confession() {
             eprintln!("{confession}");
         }
         // An absolute path in the log reveals a start in the wrong working directory.
@@ -178,7 +178,7 @@ async fn stop_after(delay: Duration, node: Node) {
     if !delay.is_zero() {
         node.announce_shutdown();
         tracing::info!(?delay, "still serving while load balancers remove this node");
-        if let Ok(end) = crate::runtime::timeout(delay, node.failed()).await {
+        if let Ok(end) = crate::server::runtime::timeout(delay, node.failed()).await {
             tracing::error!(why = end.why, "the node failed while it was stopping");
         }
     }

@@ -21,8 +21,8 @@ use super::output::format::{bar, listed, size, span, trouble};
 use super::output::{Console, cell, schema_range, table, width};
 use super::{CliError, GlobalArgs};
 use crate::client::CallError;
-use crate::offline::recover::members_in;
-use crate::runtime::sleep;
+use crate::server::offline::recover::members_in;
+use crate::server::runtime::sleep;
 use poll::{ClusterPoll, is_stale, stale_trouble};
 use strays::address_of;
 

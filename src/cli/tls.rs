@@ -9,10 +9,10 @@ use serde_json::json;
 use super::CliError;
 use super::output::Console;
 use crate::api::Timestamp;
-use crate::clock::WallClock;
-use crate::tls::TlsError;
-use crate::tls::authority::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
-use crate::tls::x509::Validity;
+use crate::server::clock::WallClock;
+use crate::server::tls::TlsError;
+use crate::server::tls::authority::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
+use crate::server::tls::x509::Validity;
 
 /// The most names in one certificate, which has to fit into a handshake.
 const HOSTS_MAX: usize = 100;

@@ -10,9 +10,9 @@ use super::json::JsonFields;
 use super::output::{cell, rows};
 use super::request::send;
 use super::{CliError, GlobalArgs};
-use crate::access::secret;
 use crate::client::{CallError, path_segment};
-use crate::ledger::access::Scopes;
+use crate::server::access::secret;
+use crate::server::ledger::access::Scopes;
 
 const TOKENS: &str = "/admin/v1/tokens";
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 use super::CallError;
-use crate::collect::CollectTree;
+use crate::server::collect::CollectTree;
 
 /// The most routes (items) with a hint. One more clears the cache.
 const HINTS_MAX: usize = 4_096;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::runtime::random::SplitMix64;
+use crate::server::runtime::random::SplitMix64;
 
 pub(super) struct ClientRng {
     state: Option<SplitMix64>,

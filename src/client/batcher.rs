@@ -23,7 +23,7 @@ use super::request::ClientRequest;
 use super::retry::{AttemptDeadline, GRACE};
 use super::{Client, Failure, Incoming, Problem};
 use crate::api::BATCH_OPERATIONS_MAX;
-use crate::runtime::{Instant, now, spawn, timeout, timeout_at, yield_now};
+use crate::server::runtime::{Instant, now, spawn, timeout, timeout_at, yield_now};
 
 /// With this many requests in flight, a batch waits for one of them and grows meanwhile.
 const WINDOW: usize = 8;

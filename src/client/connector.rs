@@ -16,8 +16,8 @@ use tokio::sync::Semaphore;
 use tower::{BoxError, Service};
 
 use super::Credentials;
-use crate::runtime::{now, timeout_at};
-use crate::tls::{self, stream::MaybeTls};
+use crate::server::runtime::{now, timeout_at};
+use crate::server::tls::{self, stream::MaybeTls};
 
 /// The time allowed for opening a TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);

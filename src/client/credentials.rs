@@ -8,8 +8,8 @@ use std::sync::{Arc, LazyLock};
 use http::HeaderValue;
 
 use super::CallError;
-use crate::tls::pem::PemFile;
-use crate::tls::{self, TlsError};
+use crate::server::tls::pem::PemFile;
+use crate::server::tls::{self, TlsError};
 
 /// The size limit of a token, in bytes. It leaves room for the tokens of a proxy.
 const TOKEN_BYTES_MAX: usize = 4_096;
@@ -134,7 +134,7 @@ mod tests {
 
     use super::*;
     use crate::client::{Client, ClientConfig, Failure, Incoming, Outgoing, Transport};
-    use crate::runtime::Instant;
+    use crate::server::runtime::Instant;
 
     /// Records requests. Node `a` redirects to `http://b:1`, and node `c` requires TLS.
     #[derive(Default)]

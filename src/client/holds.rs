@@ -18,8 +18,8 @@ use super::request::ClientRequest;
 use super::retry::RetryOutcome;
 use super::returned::{ReviewedRefusal, is_cart, may_be_sold};
 use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
-use crate::planted::{Fault, planted};
-use crate::runtime::{Instant, now};
+use crate::server::planted::{Fault, planted};
+use crate::server::runtime::{Instant, now};
 
 /// The most time that a placement reserves for its void.
 const VOID_RESERVE_MAX: Duration = Duration::from_secs(1);

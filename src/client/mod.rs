@@ -51,8 +51,8 @@ pub use waiting::{Joining, WaitingHold};
 
 pub use crate::api::{Hold, HoldState, PlaceHold as NewHold};
 
-use crate::clock::WallClock;
-use crate::runtime::{Instant, now};
+use crate::server::clock::WallClock;
+use crate::server::runtime::{Instant, now};
 use addresses::NodeAddresses;
 use backoff::ClientRng;
 use batcher::CallBatcher;

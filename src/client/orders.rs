@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::holds::{PlaceCall, RawHold};
 use super::{Changed, Client, Hold, Placing, Step};
-use crate::runtime::Instant;
+use crate::server::runtime::Instant;
 
 /// The units to take from one item.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

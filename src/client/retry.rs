@@ -17,7 +17,7 @@ use super::request::ClientRequest;
 use super::transport::header;
 use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
 use crate::api;
-use crate::runtime::{Instant, now, sleep};
+use crate::server::runtime::{Instant, now, sleep};
 
 /// The most consecutive redirects that are followed without a backoff.
 const REDIRECTS_MAX: u32 = 3;

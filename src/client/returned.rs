@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::Value;
 
 use super::{Client, Problem, path_segment};
-use crate::runtime::Instant;
+use crate::server::runtime::Instant;
 
 /// The meaning of a refusal, once a returned hold in it has been read.
 pub(super) enum ReviewedRefusal {

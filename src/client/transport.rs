@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Full, Limited};
 
 use super::connector::{Connector, Pool};
 use super::{CallError, Credentials};
-use crate::runtime::{Instant, timeout_at};
+use crate::server::runtime::{Instant, timeout_at};
 
 /// The largest response body, in bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -148,7 +148,10 @@ fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     // In TLS 1.3 a server's refusal arrives after the handshake, as the error of a read.
     let words = |cause: &(dyn std::error::Error + 'static)| {
-        cause.downcast_ref().and_then(crate::tls::rejection).unwrap_or_else(|| cause.to_string())
+        cause
+            .downcast_ref()
+            .and_then(crate::server::tls::rejection)
+            .unwrap_or_else(|| cause.to_string())
     };
     causes.map(words).collect::<Vec<_>>().join(": ")
 }

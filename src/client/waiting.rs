@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::holds::RawHold;
 use super::{Client, NewHold, PlaceCall, Placing};
 use crate::api::{TTL_MS_MAX, Timestamp};
-use crate::runtime::Instant;
+use crate::server::runtime::Instant;
 
 /// The outcome of a placement that may wait.
 #[derive(Debug, Clone, PartialEq)]

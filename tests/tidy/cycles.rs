@@ -79,11 +79,11 @@ fn files_of_layered_rooms_have_no_import_cycle() {
 #[test]
 fn cycle_between_rooms_is_noticed() {
     let cycle = |path| {
-        let clock = Source::new("src/clock.rs", "use crate::runtime;");
+        let clock = Source::new("src/server/clock.rs", "use crate::runtime;");
         find_cycle(imports_between_rooms(&[clock, Source::new(path, "use crate::clock::Clock;")]))
     };
-    assert_eq!(cycle("src/runtime/life.rs").as_deref(), Some("clock -> runtime -> clock"));
-    assert_eq!(cycle("src/runtime/compat.rs"), None);
+    assert_eq!(cycle("src/server/runtime/life.rs").as_deref(), Some("clock -> runtime -> clock"));
+    assert_eq!(cycle("src/server/runtime/compat.rs"), None);
 }
 
 #[test]
@@ -97,10 +97,10 @@ fn cycle_between_files_is_noticed() {
         ("c.rs", "#[cfg(test)]\nmod tests { use crate::shard::a::A; }", None),
     ] {
         let files = [
-            Source::new("src/shard/a.rs", "use super::b::B;"),
-            Source::new("src/shard/b.rs", "use super::c::C;"),
-            Source::new("src/shard/compat.rs", "use super::A;"),
-            Source::new(&format!("src/shard/{path}"), text),
+            Source::new("src/server/shard/a.rs", "use super::b::B;"),
+            Source::new("src/server/shard/b.rs", "use super::c::C;"),
+            Source::new("src/server/shard/compat.rs", "use super::A;"),
+            Source::new(&format!("src/server/shard/{path}"), text),
         ];
         assert_eq!(find_cycle(imports_within("shard", &files)).as_deref(), expected, "{text}");
     }
@@ -117,8 +117,8 @@ fn hidden_imports(file: &Source, compat: &Source) -> Vec<String> {
 
 #[test]
 fn no_import_hides_behind_a_deprecated_path() {
-    let compat = &sources(&["src/shard/compat.rs"])[0];
-    let sample = Source::new("src/routing/a.rs", "use crate::shard::{Router, ShardHandle};");
+    let compat = &sources(&["src/server/shard/compat.rs"])[0];
+    let sample = Source::new("src/server/routing/a.rs", "use crate::shard::{Router, ShardHandle};");
     assert_eq!(hidden_imports(&sample, compat), ["Router"]);
     for file in LAYERED_ROOMS.iter().flat_map(|room| sources(&[&format!("src/{room}/")])) {
         let hidden = hidden_imports(&file, compat);

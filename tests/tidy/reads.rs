@@ -4,7 +4,7 @@ use super::source::{Source, closing, words};
 use super::{fault, sources};
 
 /// The file that compares the reads.
-const COMPARED_IN: &str = "src/ledger/tests/twins/reads.rs";
+const COMPARED_IN: &str = "src/server/ledger/tests/twins/reads.rs";
 /// These read only the settings, count since the load, or serve only tests.
 const EXCUSED: [&str; 3] = ["key_names", "placed_in_runs", "mark_for_test"];
 
@@ -32,7 +32,7 @@ fn uncompared(file: &Source, compared: &str) -> Vec<String> {
 
 #[test]
 fn every_read_of_the_ledger_is_compared_after_a_load() {
-    let files = sources(&["src/ledger/"]);
+    let files = sources(&["src/server/ledger/"]);
     let compared = &files.iter().find(|file| file.path == COMPARED_IN).expect("the test").code;
     let faults: Vec<_> = files.iter().flat_map(|file| uncompared(file, compared)).collect();
     assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
@@ -41,7 +41,8 @@ fn every_read_of_the_ledger_is_compared_after_a_load() {
 #[test]
 fn uncompared_read_is_noticed() {
     let count = |method: &str| {
-        let file = Source::new("src/ledger/a.rs", &format!("impl Ledger {{\n{method} {{}}\n}}"));
+        let file =
+            Source::new("src/server/ledger/a.rs", &format!("impl Ledger {{\n{method} {{}}\n}}"));
         uncompared(&file, "it.old()").len()
     };
     assert_eq!(count("pub(crate) fn new<'a>(\n&self)"), 1);

@@ -63,9 +63,9 @@ fn doc_comments_name_their_subject() {
 #[test]
 fn sentence_without_a_subject_is_noticed() {
     let rule = sentences_without_a_subject;
-    finds(rule, "src/node.rs", "//! What was written last.", 1);
-    finds(rule, "src/node.rs", "    /// A cache. Whoever asks gets it.", 1);
-    finds(rule, "src/node.rs", "/// Returns what the peer sent. Whole frames only.", 0);
+    finds(rule, "src/server/node.rs", "//! What was written last.", 1);
+    finds(rule, "src/server/node.rs", "    /// A cache. Whoever asks gets it.", 1);
+    finds(rule, "src/server/node.rs", "/// Returns what the peer sent. Whole frames only.", 0);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use self::ExchangeError::Unanswered;
-use crate::tls::stream::MaybeTls;
+use crate::server::tls::stream::MaybeTls;
 
 /// The size limit of a response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;

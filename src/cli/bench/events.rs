@@ -19,7 +19,7 @@ use crate::cli::latency::Latencies;
 use crate::cli::output::format::millis;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Client, NewHold, path_segment};
-use crate::runtime::{Instant, now, sleep};
+use crate::server::runtime::{Instant, now, sleep};
 
 /// The pause between two marked placements.
 const PROBE_PAUSE: Duration = Duration::from_millis(7);

@@ -23,7 +23,7 @@ use super::timeline::{SelloutTimer, Timeline};
 use super::{Bench, Workload, on_thread};
 use crate::cli::CliError;
 use crate::client::Client;
-use crate::runtime::{Instant, now, spawn};
+use crate::server::runtime::{Instant, now, spawn};
 use worker::Worker;
 
 /// The parameters of a load.

@@ -13,7 +13,7 @@ use crate::cli::output::progress::spinner;
 use crate::cli::request::availability_path;
 use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{NewHold, Placing};
-use crate::runtime::{now, sleep};
+use crate::server::runtime::{now, sleep};
 
 /// How long a restart may take.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(120);

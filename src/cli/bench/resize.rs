@@ -24,7 +24,7 @@ use crate::cli::output::table;
 use crate::cli::request::{availability_path, leader_of_commit, send};
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::CallError;
-use crate::runtime::{now, sleep};
+use crate::server::runtime::{now, sleep};
 
 /// The time limit of the load, which covers all phases.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1_800);

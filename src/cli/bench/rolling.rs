@@ -24,7 +24,7 @@ use crate::cli::output::progress::spinner;
 use crate::cli::output::table;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Client, Placing};
-use crate::runtime::{Instant, now, sleep, spawn, timeout};
+use crate::server::runtime::{Instant, now, sleep, spawn, timeout};
 
 /// How long a buyer tries to place one unit, including retries.
 const BUYER_TIMEOUT_MS: u64 = 10_000;

@@ -20,8 +20,8 @@ use super::{Bench, Workload};
 use crate::cli::output::format::grouped;
 use crate::cli::output::progress::spinner;
 use crate::cli::{CliError, GlobalArgs};
-use crate::http;
-use crate::runtime::{now, sleep};
+use crate::server::http;
+use crate::server::runtime::{now, sleep};
 
 /// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(250);

@@ -25,7 +25,7 @@ use crate::cli::output::format::millis;
 use crate::cli::request::item_path;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Changed, Client, HoldOrder, NewHold, Selection, Step, path_segment};
-use crate::runtime::{now, sleep};
+use crate::server::runtime::{now, sleep};
 
 /// The seats of a hall whose map or memory is measured.
 const ARENA_SEATS: u64 = 50_000;

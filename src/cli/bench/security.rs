@@ -14,7 +14,7 @@ use crate::cli::json::JsonFields;
 use crate::cli::tls::valid_for;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Client, Credentials, is_https};
-use crate::tls::authority::{self, CA_CERT, NODE_CERT, NODE_KEY};
+use crate::server::tls::authority::{self, CA_CERT, NODE_CERT, NODE_KEY};
 
 /// A private temporary directory, removed on drop.
 pub(super) struct SecretsDir(PathBuf);

@@ -20,7 +20,7 @@ use crate::cli::local_cluster::{LocalCluster, LocalSpec};
 use crate::cli::request::{TrialItem, create_trial_item, item_path, send};
 use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{Client, Credentials, NewHold};
-use crate::collect::CollectTree;
+use crate::server::collect::CollectTree;
 
 /// The cluster under test and the item that it sells.
 pub(super) struct Testbed<'a> {

@@ -21,7 +21,7 @@ use super::testbed::Testbed;
 use super::{Bench, Workload, run, security};
 use crate::cli::output::progress::bar;
 use crate::cli::{CliError, GlobalArgs};
-use crate::runtime::{now, sleep, timeout};
+use crate::server::runtime::{now, sleep, timeout};
 
 /// The time for which a load may start requests.
 const TURN: Duration = Duration::from_millis(250);

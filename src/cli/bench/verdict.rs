@@ -16,7 +16,7 @@ use crate::cli::output::progress::bar;
 use crate::cli::request::for_each_listed;
 use crate::cli::{CliError, audit};
 use crate::client::{CallError, Client, path_segment};
-use crate::runtime::sleep;
+use crate::server::runtime::sleep;
 
 /// The most holds that are looked up one by one.
 const LOOKUPS_MAX: usize = 2_000;

@@ -19,7 +19,7 @@ use crate::cli::output::progress;
 use crate::cli::request::{availability_path, create_trial_item, item_path};
 use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{Client, NewHold};
-use crate::runtime::{now, sleep};
+use crate::server::runtime::{now, sleep};
 
 /// The callers whose latency is measured. More would measure their own queue.
 const PROBES: usize = 4;

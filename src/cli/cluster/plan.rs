@@ -54,7 +54,7 @@ pub(super) fn load_or_create(
 mod tests {
     use super::super::{existing_cluster, settings};
     use super::*;
-    use crate::config::Cluster;
+    use crate::server::config::Cluster;
 
     #[test]
     fn an_interrupted_init_goes_on_with_the_offer_that_it_made() {

@@ -17,10 +17,10 @@ use crate::cli::output::table;
 use crate::cli::request::{availability_path, create_trial_item, item_path, leader_of_commit};
 use crate::cli::{CliError, audit};
 use crate::client::Client;
-use crate::clock::WallClock;
-use crate::ledger::draw::Numbering;
-use crate::runtime::{now, sleep};
-use crate::shard::time_between;
+use crate::server::clock::WallClock;
+use crate::server::ledger::draw::Numbering;
+use crate::server::runtime::{now, sleep};
+use crate::server::shard::time_between;
 
 /// The time from the announcement to the opening, in which to open the dashboard.
 const OPENS_AFTER_MS: u64 = 5_000;

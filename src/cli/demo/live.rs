@@ -10,7 +10,7 @@ use crate::cli::CliError;
 use crate::cli::local_cluster::LocalCluster;
 use crate::cli::request::{create_trial_item, item_path};
 use crate::client::{Client, NewHold, Placing};
-use crate::runtime::{now, sleep, spawn, timeout};
+use crate::server::runtime::{now, sleep, spawn, timeout};
 
 /// Each item's name, units and buyers a second. The items sell out one after the other.
 const ITEMS: [(&str, u32, u32); 4] = [

@@ -18,7 +18,7 @@ use crate::cli::output::progress::{bar, spinner};
 use crate::cli::request::{availability_path, create_trial_item};
 use crate::cli::{CliError, audit};
 use crate::client::{Changed, Hold, NewHold, Placing, Step};
-use crate::runtime::{Instant, now, sleep};
+use crate::server::runtime::{Instant, now, sleep};
 
 /// Number of concurrent buyers.
 const CONCURRENCY: usize = 64;

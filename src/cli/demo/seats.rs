@@ -18,7 +18,7 @@ use crate::cli::output::{is_interactive, members};
 use crate::cli::request::create_trial_item;
 use crate::cli::{CliError, audit};
 use crate::client::{Changed, HoldOrder, Selection};
-use crate::runtime::{now, sleep};
+use crate::server::runtime::{now, sleep};
 
 /// Number of concurrent buyers.
 const CONCURRENCY: usize = 16;

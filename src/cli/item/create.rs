@@ -16,7 +16,7 @@ use crate::cli::output::{Console, cell};
 use crate::cli::parse::total_units;
 use crate::cli::request::{item_path, repeatable};
 use crate::client::{CallError, Client};
-use crate::collect::CollectTree;
+use crate::server::collect::CollectTree;
 
 /// The JSON pointer of each rule in a definition, and its flag.
 const RULES: [(&str, &str); 10] = [

@@ -15,8 +15,8 @@ use crate::cli::output::{Console, cell, members, rows, table};
 use crate::cli::parse::quantity;
 use crate::cli::request::{item_path, repeatable, with_key};
 use crate::client::Client;
-use crate::collect::CollectTree;
-use crate::runtime::{now, sleep};
+use crate::server::collect::CollectTree;
+use crate::server::runtime::{now, sleep};
 
 /// The interval between polls of a change in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -21,8 +21,8 @@ use crate::cli::output::format::counted;
 use crate::cli::output::{Console, escape_controls, progress, rows};
 use crate::cli::request::{edit, item_path, send};
 use crate::client::{CallError, Client};
-use crate::http::HallDraft;
-use crate::planted::Bug;
+use crate::server::http::HallDraft;
+use crate::server::planted::Bug;
 
 /// Checking stops after the section that reaches this many errors.
 const ERRORS_MAX: usize = 100;

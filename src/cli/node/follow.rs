@@ -13,7 +13,7 @@ use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, is_interactive, members, rows};
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{CallError, Client, WAS_REMOVED};
-use crate::runtime::{now, sleep};
+use crate::server::runtime::{now, sleep};
 
 /// The interval between polls of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -196,12 +196,14 @@ fn shown_steps(response: &Value, steps: &[Value]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::NodeId;
+    use crate::server::ledger::NodeId;
 
     #[test]
     fn removed_node_confirms_only_its_own_removal() {
-        let why =
-            format!("this node takes no part: {}", crate::membership::removal_message(NodeId(3)));
+        let why = format!(
+            "this node takes no part: {}",
+            crate::server::membership::removal_message(NodeId(3))
+        );
         let says = |last: Value| confirms_removal(&why, &last);
         assert!(says(json!({"kind": "remove", "node": 3})));
         assert!(says(json!({"kind": "replace", "node": 4, "replaces": 3})));

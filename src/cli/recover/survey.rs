@@ -14,11 +14,11 @@ use crate::cli::output::format::listed;
 use crate::cli::status::discovery;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Outgoing, Problem, Tcp, Transport};
-use crate::collect::CollectTree;
-use crate::http::LOADING;
-use crate::ledger::NodeId;
-use crate::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
-use crate::runtime::now;
+use crate::server::collect::CollectTree;
+use crate::server::http::LOADING;
+use crate::server::ledger::NodeId;
+use crate::server::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
+use crate::server::runtime::now;
 
 /// How long a peer port may take to answer.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -221,7 +221,7 @@ async fn may_be_locked(transport: &Tcp, http_addr: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::offline::recover::Voters;
+    use crate::server::offline::recover::Voters;
 
     fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().copied().map(NodeId).collect()

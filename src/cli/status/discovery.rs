@@ -10,7 +10,7 @@ use crate::cli::GlobalArgs;
 use crate::cli::credentials::CredentialArgs;
 use crate::cli::json::JsonFields;
 use crate::client::CallError;
-use crate::collect::CollectTree;
+use crate::server::collect::CollectTree;
 
 /// The most addresses that one search asks: several times the largest cluster.
 const ADDRESSES_MAX: usize = 256;

@@ -15,7 +15,7 @@ use super::{VIEW_TIMEOUT_MS, warning};
 use crate::cli::json::JsonFields;
 use crate::cli::{CommandLine, GlobalArgs};
 use crate::client::CallError;
-use crate::collect::CollectTree;
+use crate::server::collect::CollectTree;
 
 /// A node's response to `GET /admin/v1/cluster`.
 #[derive(Debug, Clone)]

@@ -134,7 +134,7 @@ async fn dashboard_shows_a_draw_and_a_waiting_list() {
 #[tokio::test]
 async fn forecast_needs_a_steady_minute() {
     let Some(browser) = Browser::start().await else { return };
-    let pace = include_str!("../../../src/http/dashboard/pace.js").replace("export ", "");
+    let pace = include_str!("../../../src/server/http/dashboard/pace.js").replace("export ", "");
     for (seconds, sold, expected) in [
         (60, "10 * s", json!(70_000)),
         (59, "10 * s", json!(null)),

@@ -16,7 +16,7 @@ use crate::cli::bench::request::{field, scan_results, slug_of};
 use crate::cli::bench::routes::BuyerRoutes;
 use crate::cli::bench::tally::{KeyRange, LoadTally};
 use crate::client::Client;
-use crate::runtime::{Instant, now, sleep, timeout};
+use crate::server::runtime::{Instant, now, sleep, timeout};
 
 /// How long a response may take before the outcome counts as unknown.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -20,7 +20,7 @@ use crate::cli::json::JsonFields;
 use crate::cli::output::format::millis;
 use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{HoldOrder, Selection};
-use crate::runtime::{now, sleep};
+use crate::server::runtime::{now, sleep};
 
 const BUYERS: u64 = 10_000;
 const SEATS: u64 = 100;

@@ -14,8 +14,8 @@ use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::request::for_each_listed;
 use crate::client::Client;
-use crate::ledger::draw::Numbering;
-use crate::runtime::{Instant, now};
+use crate::server::ledger::draw::Numbering;
+use crate::server::runtime::{Instant, now};
 
 /// The lifetime of a hold: short, so that abandoned holds expire during the demo.
 pub(super) const TTL_MS: u64 = 6_000;

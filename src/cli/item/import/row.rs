@@ -14,7 +14,7 @@ use crate::cli::item::{definition_of, find};
 use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::request::{availability_path, item_path};
 use crate::client::{CallError, Client};
-use crate::planted::Bug;
+use crate::server::planted::Bug;
 
 /// The most attempts at a row whose item changes concurrently or whose write gets no response.
 const ATTEMPTS_MAX: usize = 3;

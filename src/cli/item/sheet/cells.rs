@@ -1,6 +1,6 @@
 //! The spelling of names and numbers in a stock list. Errors are sentences without their subject.
 
-use crate::http::NameRule;
+use crate::server::http::NameRule;
 
 /// Spreadsheets evaluate a cell that begins with one of these.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::cells;
 use crate::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
 use crate::cli::json::JsonFields;
-use crate::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
-use crate::ledger::HoldRules;
+use crate::server::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
+use crate::server::ledger::HoldRules;
 
 /// The columns that an export adds. An import only compares them.
 pub(in crate::cli) const STOCK_COLUMNS: [&str; 3] = ["available", "held", "sold"];

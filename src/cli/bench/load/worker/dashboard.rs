@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::Worker;
 use crate::cli::bench::tally::LoadTally;
-use crate::runtime::{now, sleep_until};
+use crate::server::runtime::{now, sleep_until};
 
 /// The page's polls, in `http/dashboard/main.js`: one a second, every second one with the cluster.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use super::Worker;
 use crate::cli::bench::tally::KeyRange;
 use crate::client::{Client, Placing};
-use crate::runtime::now;
+use crate::server::runtime::now;
 
 impl Worker {
     /// Places single units through a shared client until the load is over.

@@ -1,0 +1,3 @@
+//! The rule for names.
+
+pub use crate::server::printable::{below, equal, is_printable};

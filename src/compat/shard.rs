@@ -1,0 +1,28 @@
+//! One shard's leader, its requests and its replies.
+
+pub use crate::server::shard::{
+    Abstaining, AgreedClock, Consistency, DigestStatus, FenceCause, Histogram, Hop, Outcome,
+    Question, Reply, Request, Role, ShardHandle, ShardLimits, ShardStatus, Traffic, open_shard,
+};
+
+// Earlier names and paths.
+pub use crate::server::membership::{
+    Admission, ClusterView as Sight, JoinClaim as Claim, MemberStatus as Standing, NodeReport,
+    Order, OrderError as Rejected, OrderOutcome as Ordered, OrderPlan as Plan, ReplicaReport,
+    RuleViolation as Rule, StartedOperation as Ruling, StepView, describe_step as step_words,
+    enter_step as enter, member_spec as spec, member_status as standing, next_step,
+    operation_name as kind_word, plan, progress, quorum, step_status as standing_of, steps_of,
+    token_of,
+};
+pub use crate::server::routing::{
+    FORWARD_FRAME, LeaderPreference as Turns, MemberSpec, Rank, TransferRequest as Asked,
+    uuid_bytes, uuid_hex,
+};
+pub use crate::server::service::{
+    Adopt, Adopted, ClockStatus, ForwardConversation, JoinGrant as Admitted, Lobby, LogStatus,
+    NodeApi as Desk, NodeStatus, SchemaStatus, Service as Router, Timers,
+};
+pub use crate::server::shard::{FenceCause as Bar, ShardHandle as ShardService};
+pub use crate::server::transfer::{
+    Donor, StockPolicy, StockTraffic, Supply, TransferLimits as ThirstLimits,
+};

@@ -1,0 +1,57 @@
+//! The only reader of wall time.
+//!
+//! A node reads the [`WallClock`] that it was given, so tests and the simulator can skew it.
+//! `shard` derives ledger time from this clock; the ledger never reads it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use crate::server::ledger::UnixMs;
+
+/// The system's wall clock, with an optional offset for tests.
+#[derive(Clone, Debug, Default)]
+pub struct WallClock {
+    /// Added to the system clock, or to virtual time in the simulator.
+    offset_ms: Option<Arc<AtomicI64>>,
+}
+
+impl WallClock {
+    /// Returns the machine's wall clock.
+    pub fn system() -> WallClock {
+        WallClock::default()
+    }
+
+    /// Returns a clock that shows the machine's time plus `offset_ms` milliseconds, which the
+    /// caller may change while it runs.
+    pub fn with_offset(offset_ms: Arc<AtomicI64>) -> WallClock {
+        WallClock { offset_ms: Some(offset_ms) }
+    }
+
+    /// Returns milliseconds since 1970, UTC; zero for a clock set before 1970.
+    pub fn now(&self) -> UnixMs {
+        let offset_ms = self.offset_ms.as_ref().map_or(0, |offset| offset.load(Ordering::Relaxed));
+        UnixMs(base_ms().saturating_add_signed(offset_ms))
+    }
+}
+
+/// Returns the machine's Unix time in ns, for traces.
+pub(crate) fn unix_ns() -> u64 {
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    u64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Returns Unix time in ms. The simulator counts virtual time from a fixed date.
+fn base_ms() -> u64 {
+    #[cfg(feature = "sim")]
+    {
+        /// 2026-01-01T00:00:00Z, the day on which every simulated run begins.
+        const SIM_EPOCH_MS: u64 = 1_767_225_600_000;
+        SIM_EPOCH_MS + crate::server::runtime::since_start_ms()
+    }
+    #[cfg(not(feature = "sim"))]
+    {
+        use std::time::{SystemTime, UNIX_EPOCH};
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    }
+}

@@ -1,0 +1,59 @@
+//! Raises the marks of a shard's draws. All state is in the log, so any leader continues.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::watch;
+
+use crate::server::ledger::draw::NUMBER_RANGE;
+use crate::server::ledger::envelope::Enveloped;
+use crate::server::ledger::{Command, ItemNumber, SetMark};
+use crate::server::planted::Bug;
+use crate::server::routing::Router;
+use crate::server::runtime;
+use crate::server::shard::{FirstLeadership, ShardHandle};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most draws that one poll examines, to keep the read lock short.
+const DRAWS_PER_POLL: usize = 512;
+
+/// Raises marks while this node leads the shard, until the node stops.
+pub(crate) async fn raise_marks(
+    shard: ShardHandle,
+    router: Arc<Router>,
+    stop: watch::Receiver<bool>,
+) {
+    let mut cursor = ItemNumber(0);
+    let mut first = FirstLeadership::under(Bug::RaisingEnds);
+    while !*stop.borrow() && !first.has_ended(&shard) {
+        if shard.leads() {
+            let deadline = runtime::now() + COMMAND_TIMEOUT;
+            let propose = |command| router.command_on(shard.shard(), command, deadline);
+            // A later poll repeats a command that fails.
+            join_all(due_commands(&shard, &mut cursor).into_iter().map(propose)).await;
+        }
+        runtime::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the raises that are due among the next draws, and advances the cursor.
+fn due_commands(shard: &ShardHandle, cursor: &mut ItemNumber) -> Vec<Command> {
+    let state = shard.replica.read();
+    let draws: Vec<_> = state.ledger.draws_after(*cursor).take(DRAWS_PER_POLL).collect();
+    *cursor = draws.get(DRAWS_PER_POLL - 1).map_or(ItemNumber(0), |last| last.item.item);
+    let mut commands = Vec::new();
+    for draw in draws {
+        let mark = draw.mark();
+        if mark.level == NUMBER_RANGE || !draw.is_on_sale() {
+            continue;
+        }
+        // This node has seen no stamp since its start. One entry gives it a time base.
+        let Some(now) = state.time() else { return vec![Command::Advance] };
+        let stock = shard.admission.stock(draw);
+        let raise = |to| SetMark { item: draw.item, from: mark.level, to, taken: stock.taken() };
+        commands.extend(mark.next(stock, now).and_then(|to| raise(to).wrap().ok()));
+    }
+    commands
+}

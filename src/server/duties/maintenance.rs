@@ -1,0 +1,167 @@
+//! Expires holds, moves leadership to the preferred node, and runs the checkpoint schedule.
+//!
+//! The task never changes the ledger directly: it only proposes commands.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::checkpoints::CheckpointSchedule;
+use super::config::MaintenanceConfig;
+use crate::server::ledger::{Answer, Command, LeaderId};
+use crate::server::planted::Bug;
+use crate::server::routing::Router;
+use crate::server::runtime::{self, Instant};
+use crate::server::shard::{FirstLeadership, Outcome, ShardHandle};
+
+/// The interval between checks for work.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The timeout for committing an entry that advances time.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The maintenance task. Every node runs one per shard.
+pub struct Maintenance {
+    shard: ShardHandle,
+    router: Arc<Router>,
+    config: MaintenanceConfig,
+    stop: watch::Receiver<bool>,
+    tenure: Tenure,
+    /// The last leadership for which this task advanced time.
+    timed: Option<LeaderId>,
+}
+
+/// Tracks the time since the last leadership change or handover attempt.
+#[derive(Debug, Clone, Copy)]
+struct Tenure {
+    led: Option<LeaderId>,
+    since: Instant,
+}
+
+impl Tenure {
+    /// Returns whether the tenure has exceeded `lasts`. Every leadership change restarts it.
+    fn is_over(&mut self, led: Option<LeaderId>, now: Instant, lasts: Duration) -> bool {
+        if self.led != led {
+            *self = Tenure { led, since: now };
+        }
+        now - self.since > lasts
+    }
+}
+
+impl Maintenance {
+    /// Creates the task, which must run on the shard's runtime.
+    pub(crate) fn for_shard(
+        shard: ShardHandle,
+        router: Arc<Router>,
+        config: MaintenanceConfig,
+        stop: watch::Receiver<bool>,
+    ) -> Maintenance {
+        let tenure = Tenure { led: None, since: runtime::now() };
+        Maintenance { shard, router, config, stop, tenure, timed: None }
+    }
+
+    /// Maintains the shard until the node stops.
+    pub async fn run(self) {
+        let group = self.shard.group().clone();
+        let schedule = CheckpointSchedule::new(group.clone(), self.config, self.stop.clone());
+        tokio::select! {
+            biased;
+            _ = futures_util::future::join(schedule.run(), self.poll_loop()) => {}
+            () = group.request_held_appends() => {}
+        }
+    }
+
+    async fn poll_loop(mut self) {
+        let mut first = FirstLeadership::under(Bug::ExpiryEnds);
+        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
+            let began = runtime::now();
+            let swept_to_the_limit = self.advance_time().await;
+            self.move_leadership().await;
+            if !swept_to_the_limit {
+                runtime::sleep(POLL_INTERVAL).await;
+            } else if self.shard.replica().read().ledger.has_list_backlog() {
+                // Offers are costly. Without a rest, the slowest replica would fall ever further
+                // behind, and so would the requests that wait for it.
+                runtime::sleep((runtime::now() - began).min(POLL_INTERVAL)).await;
+            } else {
+                runtime::yield_now().await;
+            }
+        }
+    }
+
+    /// Advances ledger time when a hold is due, or a sale opens or closes. Returns whether more
+    /// holds may be due.
+    async fn advance_time(&mut self) -> bool {
+        if !self.shard.leads() {
+            return false;
+        }
+        let due = {
+            let state = self.shard.replica().read();
+            [state.ledger.next_due(), state.ledger.next_turn()].into_iter().flatten().min()
+        };
+        let leader = self.shard.group().leadership().map(|leadership| leadership.id);
+        let wanted = match (due, self.shard.ledger_time()) {
+            (None, _) => false,
+            (Some(due), Some(now)) => due <= now,
+            // This node has seen no stamp since its start. One entry gives it a time base.
+            (Some(_), None) => self.timed != leader,
+        };
+        if !wanted {
+            return false;
+        }
+        self.timed = leader;
+        let deadline = runtime::now() + COMMAND_TIMEOUT;
+        let reply = self.router.command_on(self.shard.shard(), Command::Advance, deadline).await;
+        matches!(reply.outcome, Outcome::Answered(Answer::Advanced { swept }) if swept > 0)
+    }
+
+    /// Hands leadership to the preferred node once that node has caught up. A new leadership,
+    /// elected or moved by an operator, stays for at least `prefer_every`.
+    async fn move_leadership(&mut self) {
+        let own = self.config.own;
+        let led = self.shard.group().leadership().map(|leadership| leadership.id);
+        let rested = self.tenure.is_over(led, runtime::now(), self.config.prefer_every);
+        let Some(preferred) = self.router.preferred(self.shard.shard()) else { return };
+        self.shard.prefer(preferred);
+        if own == preferred || !rested || !self.shard.leads() {
+            return;
+        }
+        if !self.shard.could_lead(own, preferred) {
+            return;
+        }
+        self.tenure.since = runtime::now();
+        if let Err(why) = self.shard.hand_over(own, Some(preferred)).await {
+            tracing::info!(shard = %self.shard.shard(), to = %preferred, %why, "handover failed");
+            return;
+        }
+        self.shard.count_homecoming();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::ledger::NodeId;
+
+    /// An operator's handover must not be undone at once just because the task has long been idle.
+    #[test]
+    fn leadership_that_has_just_come_stays_as_long_as_one_that_was_moved() {
+        crate::server::raft::fixtures::run(async {
+            let (at, minute) = (runtime::now(), Duration::from_secs(60));
+            let led = |term| Some(LeaderId { term, node: NodeId(1) });
+            let mut tenure = Tenure { led: None, since: at };
+            for (after_s, led, over) in [
+                (70, None, true),
+                (71, led(2), false),
+                (131, led(2), false),
+                (132, led(2), true),
+                (133, led(4), false),
+                (193, led(4), false),
+                (194, led(4), true),
+            ] {
+                let judged = tenure.is_over(led, at + Duration::from_secs(after_s), minute);
+                assert_eq!(judged, over, "after {after_s} s");
+            }
+        });
+    }
+}

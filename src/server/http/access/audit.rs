@@ -1,0 +1,70 @@
+//! The audit log: a line in the node's log at once, and a record in shard 0 soon after.
+
+use axum::response::Response;
+
+use super::bodies::{ActionBody, ActionList};
+use super::policy::Permission;
+use crate::server::access::AccessControl;
+use crate::server::http::front::Front;
+use crate::server::http::request::{HttpCall, digits};
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::route::Route;
+use crate::server::ledger::NodeId;
+use crate::server::ledger::access::{ACTION_TEXT_BYTES_MAX, ActionRecord};
+
+/// A response extension: a handler's description of its change. Bodies are never recorded,
+/// because some contain secrets.
+#[derive(Debug, Clone)]
+pub(crate) struct AuditDetail(pub String);
+
+/// Records a call. Refused calls reach only the node's log, at a limited rate, so that they cannot
+/// push real actions out of the ledger.
+pub(super) fn record(access: &AccessControl, route: Route, call: &HttpCall, response: &Response) {
+    let (principal, status) = (&call.clearance.principal, response.status());
+    let is_refused = !call.clearance.is_granted
+        || matches!(status.as_u16(), 401 | 429)
+        || (route.permission() == Permission::Public && !status.is_success());
+    if is_refused && (principal.is_anonymous() || !access.audit.admits_refusal(access.uptime())) {
+        return;
+    }
+    // The query of a successful call has only known parameters.
+    let query = call.parts.uri.query().filter(|_| status.is_success());
+    let detail = response.extensions().get::<AuditDetail>().map(|detail| &*detail.0).or(query);
+    let has_tenant = matches!(route.permission(), Permission::Tenant(_));
+    let action = ActionRecord {
+        at: access.now(),
+        node: NodeId::default(),
+        serial: 0,
+        actor: principal.actor().to_owned(),
+        tenant: call.tenant().ok().filter(|_| has_tenant).map(str::to_owned),
+        call: printable(&format!("{} {}", route.method(), call.parts.uri.path())),
+        status: status.as_u16(),
+        detail: printable(detail.unwrap_or_default()),
+    };
+    let line = serde_json::to_string(&ActionBody::new(None, &action)).unwrap_or_default();
+    tracing::info!(target: "audit", "{line}");
+    if !is_refused {
+        access.audit.push(action);
+    }
+}
+
+/// Shortens text to the stored length and removes control characters.
+fn printable(text: &str) -> String {
+    let fits = |(at, char): &(usize, char)| at + char.len_utf8() <= ACTION_TEXT_BYTES_MAX;
+    text.char_indices().take_while(fits).map(|(_, char)| char).filter(|c| !c.is_control()).collect()
+}
+
+/// `GET /admin/v1/actions`
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["limit", "cursor"])?;
+    let limit = parameters.limit()?;
+    let before = parameters.text("cursor").map_or(Some(u64::MAX), |text| digits(text.as_bytes()));
+    let before = before
+        .ok_or_else(|| parameters.wrong("cursor", "the `next_cursor` of the previous page"))?;
+    let mut actions: Vec<ActionBody> = front.read_access(|access| {
+        let page = access.actions().filter(|(number, _)| *number < before).take(limit as usize + 1);
+        page.map(|(number, action)| ActionBody::new(Some(number), action)).collect()
+    })?;
+    let last = response::truncate_page(&mut actions, limit).and_then(|last| last.number);
+    response::ok(&ActionList { actions, next_cursor: last.map(|number| number.to_string()) })
+}

@@ -1,0 +1,61 @@
+//! `/admin/v1/access`: the cluster's access mode, and each node's state.
+
+use super::bodies::{AccessStatus, AnonymousBody, ModeBody, ModeName, NodeAccess};
+use super::problems::{MISSING, UNAUTHENTICATED};
+use crate::server::http::front::Front;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::SetAccess;
+
+/// `GET /admin/v1/access`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let survey = front.survey(true, call.deadline()?).await;
+    let mark = front.access.mark();
+    let mut status = AccessStatus {
+        mode: mark.into(),
+        revision: mark.revision,
+        nodes: Vec::new(),
+        silent_nodes: survey.lacking(|_| true).iter().map(|node| node.0).collect(),
+        anonymous_callers: Vec::new(),
+    };
+    for (node, report) in survey.reports {
+        let Some(report) = report else { continue };
+        status.nodes.push(NodeAccess {
+            node: node.0,
+            mode: report.known.into(),
+            revision: report.applied,
+            current: report.is_current,
+            api_tls: report.has_api_tls,
+            peer_tls: report.requires_peer_tls,
+        });
+        status.anonymous_callers.extend(report.anonymous.into_iter().map(|one| AnonymousBody {
+            node: node.0,
+            address: one.address.map(|address| address.to_string()),
+            tenant: one.tenant,
+            user_agent: one.user_agent,
+            calls: one.calls,
+            last_at: response::time(one.last_at),
+        }));
+    }
+    response::ok(&status)
+}
+
+/// `PUT /admin/v1/access`
+pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let mode = match &*call.fields()?.parse(|fields| fields.required().text("mode", 16))? {
+        "open" => ModeName::Open,
+        "required" => ModeName::Required,
+        _ => return Err(HttpError::invalid("mode", "must be `open` or `required`")),
+    };
+    let required = mode == ModeName::Required;
+    if required && call.clearance.principal.is_anonymous() {
+        let detail = "Send this call with an `operate` token or this node's operator token \
+                      (`--token-file`), to show that you will not be locked out.";
+        return Err(HttpError::new(UNAUTHENTICATED, detail).with_reason(MISSING));
+    }
+    let detail = serde_json::to_string(&ModeBody { mode }).unwrap_or_default();
+    front.set_access(call, SetAccess::Mode { required }, detail).await
+}

@@ -1,0 +1,79 @@
+//! The permission that each route needs. A new route does not compile until it is listed here.
+
+use crate::server::access::{Principal, Priority};
+use crate::server::http::route::Route;
+use crate::server::ledger::access::Scopes;
+
+/// The permission that a route needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Permission {
+    Public,
+    /// This scope, for the request's tenant.
+    Tenant(Scopes),
+    /// This scope, in a token for all tenants.
+    Cluster(Scopes),
+}
+
+impl Permission {
+    /// Checks a token's scopes. The error describes the token that would be accepted.
+    pub(super) fn check(self, principal: &Principal) -> Result<(), String> {
+        let Some(token) = principal.token() else { return Ok(()) };
+        let (scope, reach) = match self {
+            Permission::Tenant(scope) if !token.scopes.contains(scope) => (scope, ""),
+            Permission::Cluster(scope)
+                if !token.scopes.contains(scope) || token.tenant.is_some() =>
+            {
+                (scope, " for all tenants")
+            }
+            Permission::Public | Permission::Tenant(_) | Permission::Cluster(_) => return Ok(()),
+        };
+        Err(format!("This call needs a token with the scope `{}`{reach}.", scope.names().concat()))
+    }
+}
+
+impl Route {
+    pub(crate) fn permission(self) -> Permission {
+        use Route::*;
+        match self {
+            // A join carries its own token in the body.
+            Livez | Readyz | Index | ProblemIndex | ProblemPage | OpenApi | Join => {
+                Permission::Public
+            }
+            ListItems | ReadItem | Availability | Audit | ReadLayout | ReadItemOperation
+            | ListTransfers | SoldOut | ListHolds | ReadHold | ReadReceipt | ListAdjustments
+            | ListStock | ListEvents | ReadSelf | ReadSection | ListSections | ReadUnits
+            | ReadDraw | ListWebhooks | ReadWebhook => Permission::Tenant(Scopes::READ),
+            PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
+            | VoidKey => Permission::Tenant(Scopes::SELL),
+            PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
+            | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
+            | RemoveWebhook => Permission::Tenant(Scopes::CONFIGURE),
+            Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
+            | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions => {
+                Permission::Cluster(Scopes::READ)
+            }
+            Adopt | Begin | AcceptInvitation | AcceptAdmission | AddNode | RemoveNode
+            | PromoteNode | DemoteNode | DrainNode | UndrainNode | ReplaceNode | Upgrade
+            | MoveLeader | CheckpointShard | CancelOperation | CreateToken | RevokeToken
+            | ResumeToken | PutTenant | PutAccess => Permission::Cluster(Scopes::OPERATE),
+        }
+    }
+
+    pub(crate) fn is_change(self) -> bool {
+        self.method() != "GET"
+    }
+
+    /// Returns whether the route belongs in the audit log.
+    pub(super) fn is_administrative(self) -> bool {
+        self.is_change() && self.permission() != Permission::Tenant(Scopes::SELL)
+    }
+
+    pub(super) fn priority(self) -> Priority {
+        use Route::{ConfirmHold, ExtendHold, PauseItem, ReleaseHold, VoidKey};
+        if matches!(self, ConfirmHold | ExtendHold | ReleaseHold | VoidKey | PauseItem) {
+            Priority::Urgent
+        } else {
+            Priority::Ordinary
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads the access state, changes it, and waits until the nodes enforce a change.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+
+use super::audit::AuditDetail;
+use super::bodies::AccessChange;
+use crate::api::ProblemKind;
+use crate::server::access::AccessSurvey;
+use crate::server::http::front::Front;
+use crate::server::http::problem::{HttpError, Origin};
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::access::{AccessPages, TENANTS_MAX, TOKENS_MAX};
+use crate::server::ledger::envelope::Enveloped;
+use crate::server::ledger::{AccessReply, ROSTER_SHARD, SetAccess};
+use crate::server::runtime::{self, Instant};
+use crate::server::service::SURVEY_TIMEOUT;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(15);
+/// The wait for all nodes, after which a quorum is enough.
+const WAIT_FOR_ALL: Duration = Duration::from_secs(1);
+
+impl Front {
+    /// Reads this node's replica, so that it works without a quorum.
+    pub(super) fn read_access<T>(&self, read: impl Fn(&AccessPages) -> T) -> Result<T, HttpError> {
+        let found = self.read_local(ROSTER_SHARD, |ledger| read(ledger.access()));
+        found.ok_or_else(|| self.not_serving())
+    }
+
+    pub(super) async fn survey(&self, with_anonymous: bool, deadline: Instant) -> AccessSurvey {
+        self.node.survey_access(with_anonymous, deadline.min(runtime::now() + SURVEY_TIMEOUT)).await
+    }
+
+    /// Commits a change and waits for the nodes. The flag is whether a quorum has confirmed it.
+    pub(super) async fn propagate(
+        &self,
+        call: &HttpCall,
+        change: SetAccess,
+    ) -> Result<(AccessChange, bool), HttpError> {
+        let (answer, _) = self.change(&call.without_redirect(), change.wrap()?).await?;
+        let reply = SetAccess::reply(&answer).ok_or_else(|| HttpError::unexpected(&answer))?;
+        let (revision, deadline, begun) = (revision_of(reply)?, call.deadline()?, runtime::now());
+        loop {
+            let survey = self.survey(false, deadline).await;
+            let is_everywhere =
+                survey.lacking(|node| node.enforces(revision) && node.is_current).is_empty();
+            let (is_confirmed, now) = (survey.confirms(revision), runtime::now());
+            if (is_confirmed && (is_everywhere || now >= begun + WAIT_FOR_ALL))
+                || now + 4 * POLL_INTERVAL >= deadline
+                || survey.reports.is_empty()
+            {
+                let pending = survey.lacking(|node| node.enforces(revision));
+                let pending_nodes = pending.iter().map(|node| node.0).collect();
+                return Ok((AccessChange { revision, pending_nodes }, is_confirmed));
+            }
+            runtime::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Commits a change. Responds with 200 if every node enforces it, or 202 if a quorum does.
+    pub(super) async fn set_access(
+        &self,
+        call: &HttpCall,
+        change: SetAccess,
+        detail: String,
+    ) -> HandlerResult {
+        let (done, is_confirmed) = self.propagate(call, change).await?;
+        let mut response = if is_confirmed {
+            let is_everywhere = done.pending_nodes.is_empty();
+            let status = if is_everywhere { StatusCode::OK } else { StatusCode::ACCEPTED };
+            response::json(status, &done, &Origin::default())
+        } else {
+            let detail = "The change is stored, but no majority of the nodes has confirmed that \
+                          it is enforced. Repeat the call.";
+            HttpError::new(ProblemKind::OutcomeUnknown, detail).into_response(&call.parts.uri)
+        };
+        response.extensions_mut().insert(AuditDetail(detail));
+        Ok(response)
+    }
+}
+
+fn revision_of(reply: AccessReply) -> Result<u64, HttpError> {
+    let (reason, detail) = match reply {
+        AccessReply::Done(revision) => return Ok(revision),
+        AccessReply::NoSuchToken => {
+            return Err(HttpError::new(ProblemKind::NotFound, "There is no token with this id."));
+        }
+        AccessReply::TokenRevoked => {
+            ("token-revoked", "The token was revoked, which is final. Create a new one.".to_owned())
+        }
+        AccessReply::TooManyTokens => {
+            ("too-many-tokens", format!("The limit is {TOKENS_MAX} tokens. Revoke one first."))
+        }
+        AccessReply::TooManyTenants => {
+            ("too-many-tenants", format!("At most {TENANTS_MAX} tenants can have limits."))
+        }
+    };
+    Err(HttpError::new(ProblemKind::ClusterRefused, detail).with_reason(reason))
+}

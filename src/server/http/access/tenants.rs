@@ -1,0 +1,46 @@
+//! Tenant routes. A tenant needs no creation: every name is one, without limits at first.
+
+use std::num::NonZero;
+
+use super::bodies::{LimitsBody, TenantBody, TenantList};
+use crate::server::http::front::Front;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::SetAccess;
+use crate::server::ledger::access::{AccessPages, TenantLimits, TenantRecord};
+
+/// The highest rate that can be set.
+const RATE_MAX: u32 = 10_000_000;
+
+/// `GET /admin/v1/tenants`
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let known = front.read_access(AccessPages::tenants)?.into_iter();
+    let tenants = known.map(|(tenant, limits)| TenantBody { tenant, limits: limits.into() });
+    response::ok(&TenantList { tenants: tenants.collect() })
+}
+
+/// `GET /admin/v1/tenants/{tenant}`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let tenant = call.id_in_path(3, "tenant")?;
+    let limits =
+        front.read_access(AccessPages::tenants)?.remove(&tenant).unwrap_or_default().into();
+    response::ok(&TenantBody { tenant, limits })
+}
+
+/// `PUT /admin/v1/tenants/{tenant}`
+pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (name, mut fields) = (call.id_in_path(3, "tenant")?, call.fields()?);
+    let mut rate = |name| fields.integer(name, 1, RATE_MAX).and_then(NonZero::new);
+    let limits = TenantLimits {
+        calls_per_second: rate("calls_per_second"),
+        buyer_attempts_per_minute: rate("buyer_attempts_per_minute"),
+        holds: fields.units("holds").and_then(NonZero::new),
+        hide_positions: fields.flag("hide_positions"),
+    };
+    fields.finish()?;
+    let detail = serde_json::to_string(&LimitsBody::from(limits)).unwrap_or_default();
+    front.set_access(call, SetAccess::Tenant(TenantRecord { name, limits }), detail).await
+}

@@ -1,0 +1,96 @@
+//! Token routes: create, list, revoke, resume, and a caller's view of itself.
+
+use axum::http::StatusCode;
+
+use super::audit::AuditDetail;
+use super::bodies::{CallerBody, CreatedToken, TokenBody, TokenList, TokenRequest};
+use crate::server::access::secret;
+use crate::server::http::front::Front;
+use crate::server::http::problem::{HttpError, Origin};
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::access::{Scopes, TokenRecord, TokenState};
+use crate::server::ledger::{SetAccess, UnixMs};
+
+const NAME_BYTES_MAX: usize = 128;
+/// The longest finite lifetime: 3,660 days.
+const VALID_MS_MAX: u64 = 3_660 * 86_400_000;
+
+/// `POST /admin/v1/tokens`
+pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let request = read_request(call)?;
+    if request.all_tenants == request.tenant.is_some() {
+        return Err(HttpError::invalid("tenant", "must be given, or else `all_tenants`, not both"));
+    }
+    let add = |all: Scopes, name: &String| Some(all.with(Scopes::named(name)?));
+    let scopes = request.scopes.iter().try_fold(Scopes::READ, add).ok_or_else(|| {
+        HttpError::invalid("scopes", format!("must be among {}", Scopes::ALL.names().join(", ")))
+    })?;
+    let ((token, id, hash), now) = (secret::new_token(&*front.access.random), front.access.now());
+    let reach = request.tenant.as_ref().map_or("all tenants".into(), |it| format!("tenant {it}"));
+    let detail = format!("token {id}: {} for {reach}", scopes.names().join(", "));
+    let record = TokenRecord {
+        id,
+        hash,
+        name: request.name,
+        tenant: request.tenant,
+        scopes,
+        created_at: now,
+        created_by: call.clearance.principal.actor().to_owned(),
+        expires_at: request.valid_ms.map(|ms| UnixMs(now.0.saturating_add(ms))),
+        state: TokenState::Active,
+    };
+    let about = TokenBody::new(&record, now);
+    // The secret cannot be shown again, so it is returned even if few nodes have the token yet.
+    let (change, _) = front.propagate(call, SetAccess::CreateToken(record)).await?;
+    let created = CreatedToken { token, about, pending_nodes: change.pending_nodes };
+    let mut response = response::json(StatusCode::CREATED, &created, &Origin::default());
+    response::set_caching(&mut response, "no-store");
+    response.extensions_mut().insert(AuditDetail(detail));
+    Ok(response)
+}
+
+fn read_request(call: &HttpCall) -> Result<TokenRequest, HttpError> {
+    let mut fields = call.fields()?;
+    let scopes = fields.required().list("scopes").unwrap_or_default().into_iter();
+    let request = TokenRequest {
+        name: fields.required().text("name", NAME_BYTES_MAX).unwrap_or_default().into_owned(),
+        tenant: fields.id("tenant"),
+        all_tenants: fields.flag("all_tenants"),
+        scopes: scopes.map(|scope| scope.into_text().unwrap_or_default().into_owned()).collect(),
+        valid_ms: fields.integer("valid_ms", 1, VALID_MS_MAX),
+    };
+    fields.finish_with(Some(request))
+}
+
+/// `GET /admin/v1/tokens`
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let show = |token: &TokenRecord| TokenBody::new(token, front.access.now());
+    response::ok(&TokenList { tokens: front.read_access(|all| all.tokens().map(show).collect())? })
+}
+
+/// `DELETE /admin/v1/tokens/{token}` and `POST /admin/v1/tokens/{token}/resume`
+pub(crate) async fn set_state(front: &Front, call: &HttpCall, state: TokenState) -> HandlerResult {
+    call.query(&[])?;
+    let id = call.id_in_path(3, "token")?;
+    front.set_access(call, SetAccess::TokenState { id, state }, String::new()).await
+}
+
+/// `GET /v1/self`
+pub(crate) async fn caller(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    call.deadline()?;
+    let (principal, tenant) = (&call.clearance.principal, call.tenant()?);
+    let token = principal.token();
+    response::ok(&CallerBody {
+        id: principal.actor().to_owned(),
+        name: token.map(|token| token.name.clone()),
+        tenant: tenant.to_owned(),
+        all_tenants: principal.tenant().is_none(),
+        scopes: token.map_or(Scopes::ALL, |token| token.scopes).names(),
+        expires_at: token.and_then(|token| token.expires_at).map(response::time),
+        limits: front.access.limits_of(tenant).into(),
+    })
+}

@@ -1,0 +1,181 @@
+//! The requests that make a node a member: the steps of `cluster init` and of a join.
+
+use std::borrow::Cow;
+
+use crate::api::{self, ProblemKind};
+use crate::server::http::front::Front;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::request::fields::Fields;
+use crate::server::http::request::json::Json;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::access::AccessMark;
+use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion, Settings};
+use crate::server::membership::JoinClaim;
+use crate::server::routing::{MemberSpec, uuid_hex};
+use crate::server::service::Adopt;
+
+/// The most members that `begin` accepts.
+const MEMBERS_MAX: usize = 64;
+
+/// The longest address, region or token, in bytes.
+const TEXT_BYTES_MAX: usize = 255;
+
+/// `POST /admin/v1/adopt`
+pub(crate) async fn adopt(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let offer = call.fields()?.parse(read_offer)?;
+    response::ok(&front.node.adopt(offer).await.map_err(refused)?)
+}
+
+fn read_offer(fields: &mut Fields<'_>) -> Option<Adopt> {
+    let cluster_id = fields.required().hex16("cluster_id");
+    let node = fields.required().units("node");
+    let settings = fields.required().object("settings", read_settings).flatten();
+    Some(Adopt { cluster_id: uuid_hex(&cluster_id?), node: NodeId(node?), settings: settings? })
+}
+
+fn read_settings(fields: &mut Fields<'_>) -> Option<Settings> {
+    let shards = fields.required().integer("shards", 1, 256);
+    let tag_key = fields.required().hex16("tag_key");
+    let slots = fields.required().integer("slots", 1, 4_096);
+    let sweep_max = fields.required().integer("sweep_max", 1, 100_000);
+    let receipts = fields.required().units("receipt_retention_ms");
+    let sold = fields.required().units("sold_retention_ms");
+    Some(Settings {
+        shards: shards?,
+        tag_key: tag_key?,
+        slots: slots?,
+        sweep_max: sweep_max?,
+        receipt_retention_ms: receipts?,
+        sold_retention_ms: sold?,
+    })
+}
+
+/// `POST /admin/v1/begin`
+pub(crate) async fn begin(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let mut fields = call.fields()?;
+    let listed = fields.required().list("members").unwrap_or_default();
+    fields.reject_unread();
+    let members = read_members(&mut fields, listed);
+    fields.finish()?;
+    let begun = api::Begun { members: members.len() as u64 };
+    front.node.begin(members).await.map_err(refused)?;
+    response::ok(&begun)
+}
+
+fn read_members<'a>(fields: &mut Fields<'a>, listed: Vec<Json<'a>>) -> Vec<MemberSpec> {
+    if listed.len() > MEMBERS_MAX || (listed.is_empty() && fields.is_valid()) {
+        fields.reject("members", format!("must be a list of 1 to {MEMBERS_MAX} entries"));
+    }
+    let mut members: Vec<MemberSpec> = Vec::new();
+    for (at, member) in listed.into_iter().take(MEMBERS_MAX).enumerate() {
+        if let Some(Some(member)) = fields.nested(&format!("members.{at}"), member, read_member) {
+            if members.iter().any(|known| known.node == member.node) {
+                fields.reject(&format!("members.{at}.node"), "must be unique among the members");
+            }
+            members.push(member);
+        }
+    }
+    members
+}
+
+fn read_member(fields: &mut Fields<'_>) -> Option<MemberSpec> {
+    let node = fields.required().units("node");
+    let log_uuid = fields.required().hex16("log_uuid");
+    let mut address = |name: &str| fields.required().address(name, TEXT_BYTES_MAX);
+    let (peer_addr, http_addr) = (address("peer_addr"), address("http_addr"));
+    let region = fields.required().text("region", TEXT_BYTES_MAX).map(Cow::into_owned);
+    Some(MemberSpec {
+        node: NodeId(node?),
+        log_uuid: uuid_hex(&log_uuid?),
+        peer_addr: peer_addr?,
+        http_addr: http_addr?,
+        region: region?,
+    })
+}
+
+fn refused(why: String) -> HttpError {
+    HttpError::new(ProblemKind::ClusterRefused, why)
+}
+
+/// An [`api::Joined`] with the mark that keeps the new node closed until it has caught up.
+#[derive(serde::Serialize)]
+struct JoinedBody {
+    #[serde(flatten)]
+    joined: api::Joined,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access: Option<AccessMark>,
+}
+
+/// `POST /admin/v1/join`
+pub(crate) async fn join(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let claim = call.fields()?.parse(read_claim)?;
+    let admitted = front.node.admit(claim, call.deadline()?).await?;
+    let settings = admitted.settings;
+    let members = admitted.admission.members.into_iter().map(|member| api::Member {
+        node: member.node.0,
+        log_uuid: member.log_uuid,
+        peer_addr: member.peer_addr,
+        http_addr: member.http_addr,
+        region: member.region,
+    });
+    let joined = api::Joined {
+        cluster_id: uuid_hex(&admitted.cluster_id),
+        node: admitted.admission.node.0,
+        operation: admitted.admission.operation,
+        settings: api::ClusterSettings {
+            shards: settings.shards,
+            tag_key: uuid_hex(&settings.tag_key),
+            slots: settings.slots,
+            sweep_max: settings.sweep_max,
+            receipt_retention_ms: settings.receipt_retention_ms,
+            sold_retention_ms: settings.sold_retention_ms,
+        },
+        members: members.collect(),
+    };
+    let access = front.access.is_in_use().then(|| front.access.mark());
+    response::ok(&JoinedBody { joined, access })
+}
+
+fn read_claim(fields: &mut Fields<'_>) -> Option<JoinClaim> {
+    let log_uuid = fields.required().hex16("log_uuid");
+    let token = fields.required().text("token", TEXT_BYTES_MAX);
+    let region = fields.required().text("region", TEXT_BYTES_MAX);
+    let peer_addr = fields.required().address("peer_addr", TEXT_BYTES_MAX);
+    let http_addr = fields.required().address("http_addr", TEXT_BYTES_MAX);
+    // Builds that know only the first schema version omit this field.
+    let newest = fields.integer("schema_newest", 1, u16::MAX).map(SchemaVersion);
+    Some(JoinClaim {
+        token: token?.into_owned(),
+        log_uuid: log_uuid?,
+        peer_addr: peer_addr?,
+        http_addr: http_addr?,
+        region: region?.into_owned(),
+        reads: SchemaRange::up_to(newest.unwrap_or_default()),
+    })
+}
+
+/// `POST /admin/v1/invitation`
+pub(crate) async fn invitation(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let token = call.fields()?.parse(|fields| fields.required().text("token", TEXT_BYTES_MAX))?;
+    response::ok(&front.node.accept_invitation(token.into_owned()).await.map_err(refused)?)
+}
+
+/// `POST /admin/v1/admission`
+pub(crate) async fn admission(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let mut fields = call.fields()?;
+    let offer = read_offer(&mut fields);
+    let listed = fields.required().list("members").unwrap_or_default();
+    // The body is the cluster's response, to which later builds may add fields.
+    fields.ignore_unread();
+    let members = read_members(&mut fields, listed);
+    fields.finish_with(offer)?;
+    let body = serde_json::from_slice(&call.body).map_err(|error| refused(error.to_string()))?;
+    front.node.accept_admission(body).await.map_err(refused)?;
+    response::ok(&api::Begun { members: members.len() as u64 })
+}

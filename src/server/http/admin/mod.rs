@@ -1,0 +1,168 @@
+//! The operator routes under `/admin/v1`. This file reports the cluster and its digests.
+
+pub(super) mod bootstrap;
+pub(super) mod nodes;
+
+use super::front::Front;
+use super::health::{self, troubles};
+use super::problem::HttpError;
+use super::request::HttpCall;
+use super::response::{self, HandlerResult};
+use crate::api::{self, ProblemKind};
+use crate::server::ledger::{NodeId, SchemaRange};
+use crate::server::routing::MemberSpec;
+use crate::server::service::{LogStatus, NodeStatus};
+use crate::server::shard::{Role, ShardStatus};
+
+/// An [`api::Cluster`] with a warning that is not a trouble: it must not fail `holdfast status`.
+#[derive(serde::Serialize)]
+struct ClusterBody {
+    #[serde(flatten)]
+    cluster: api::Cluster,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    open_on_public_address: bool,
+}
+
+/// `GET /admin/v1/cluster`
+pub(crate) async fn cluster(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let status = front.node.status();
+    let mut cluster = view(&status);
+    cluster.troubles.extend(health::certificates::troubles(front, &status));
+    let open_on_public_address = front.access.is_open_on_public_address();
+    response::ok(&ClusterBody { cluster, open_on_public_address })
+}
+
+/// Returns how many more nodes may fail before some shard loses its quorum.
+pub(super) fn failures_tolerated(status: &NodeStatus) -> u64 {
+    let tolerated = |shard: &ShardStatus| match shard.leader {
+        Some(_) if shard.failed.is_none() => {
+            let alive = shard.voters.iter().filter(|voter| answers(status, **voter)).count();
+            alive.saturating_sub(shard.voters.len() / 2 + 1)
+        }
+        Some(_) | None => 0,
+    };
+    status.shards.iter().map(tolerated).min().unwrap_or(0) as u64
+}
+
+fn view(status: &NodeStatus) -> api::Cluster {
+    api::Cluster {
+        cluster_id: status.cluster_id.clone(),
+        node: status.node.0,
+        name: status.name.clone(),
+        http_addr: status.http_addr.clone(),
+        data_dir: status.data_dir.clone(),
+        nodes: status.members.iter().map(|member| node(member, status)).collect(),
+        shards: status.shards.iter().map(shard).collect(),
+        failures_tolerated: failures_tolerated(status),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        schema: api::Schema { active: status.schema.active.0, reads: range(status.schema.reads) },
+        disk: disk(&status.log),
+        clock: api::NodeClock {
+            agrees: status.clocks.agrees,
+            wild: status.clocks.wild,
+            offset_ms_max: status.clocks.offset_ms_max,
+        },
+        timers: api::NodeTimers {
+            heartbeat_ms: status.timers.heartbeat,
+            election_min_ms: status.timers.election_min,
+            election_max_ms: status.timers.election_max,
+            pause_after_ms: status.timers.pause_after,
+        },
+        troubles: troubles::troubles(status),
+        wall_clock: response::time(status.wall_clock),
+        uptime_ms: status.uptime_ms,
+        stopped: status.stopped.clone(),
+    }
+}
+
+/// Converts a range of schema versions to its API type.
+pub(crate) fn range(reads: SchemaRange) -> api::SchemaRange {
+    api::SchemaRange { oldest: reads.oldest.0, newest: reads.newest.0 }
+}
+
+fn disk(log: &LogStatus) -> api::NodeDisk {
+    api::NodeDisk {
+        free_bytes: log.disk_free_bytes,
+        total_bytes: log.disk_total_bytes,
+        floor_bytes: log.disk_floor_bytes,
+        full: log.disk_full,
+        ballast_released: log.ballast_released,
+        waits_for_room_ms: log.waits_for_room_ms,
+        log_failed: log.failed.clone(),
+        oldest_unsynced_ms: log.oldest_unsynced_ms,
+        sync_p50_us: log.sync_p50_us,
+        sync_p99_us: log.sync_p99_us,
+    }
+}
+
+/// Returns whether a node has responded recently and has not been silent since.
+fn answers(status: &NodeStatus, node: NodeId) -> bool {
+    let responded = status.clocks.offset_ms.iter().any(|(other, _)| *other == node);
+    node == status.node || (responded && !status.clocks.silent.contains(&node))
+}
+
+fn node(member: &MemberSpec, status: &NodeStatus) -> api::Node {
+    let leads = |shard: &&ShardStatus| shard.leader.is_some_and(|l| l.node == member.node);
+    let lags =
+        status.shards.iter().filter(|shard| shard.role == Role::Leader).filter_map(|shard| {
+            let (_, matched) = shard.matched.iter().find(|(node, _)| *node == member.node)?;
+            Some(shard.last_log.0.saturating_sub(matched.0))
+        });
+    let offset = status.clocks.offset_ms.iter().find(|(node, _)| *node == member.node);
+    api::Node {
+        clock_offset_ms: offset.map(|(_, ms)| *ms),
+        id: member.node.0,
+        http_addr: member.http_addr.clone(),
+        peer_addr: member.peer_addr.clone(),
+        region: member.region.clone(),
+        answers: answers(status, member.node),
+        leads: status.shards.iter().filter(leads).map(|shard| shard.shard.0).collect(),
+        lag: lags.max(),
+    }
+}
+
+/// Returns the API name of a role.
+pub(crate) fn role_name(role: Role) -> &'static str {
+    match role {
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Candidate => "candidate",
+        Role::Learner => "learner",
+        Role::Stopped => "stopped",
+    }
+}
+
+fn shard(shard: &ShardStatus) -> api::Shard {
+    api::Shard {
+        shard: shard.shard.0,
+        role: role_name(shard.role).to_owned(),
+        leader: shard.leader.map(|leader| leader.node.0),
+        preferred: shard.preferred.map(|node| node.0),
+        term: shard.term,
+        voters: shard.voters.iter().map(|node| node.0).collect(),
+        learners: shard.learners.iter().map(|node| node.0).collect(),
+        last_log: shard.last_log.0,
+        applied: shard.applied.0,
+        quorum_age_ms: shard.quorum_age_ms,
+        checkpoint_age_ms: shard.checkpoint_age_ms,
+        paused: shard.paused.map(|reason| reason.word().to_owned()),
+        failed: shard.failed.clone(),
+    }
+}
+
+/// `GET /admin/v1/digest`
+pub(crate) async fn digest(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let status = front.node.status();
+    if status.shards.is_empty() {
+        return Err(HttpError::new(ProblemKind::NotServing, health::not_serving_detail(&status)));
+    }
+    let shards = status.shards.into_iter().map(|shard| api::Digest {
+        shard: shard.shard.0,
+        applied: shard.applied.0,
+        digest: shard.digest,
+        ledger_now: response::time(shard.ledger_now),
+    });
+    response::ok(&api::Digests { node: status.node.0, shards: shards.collect() })
+}

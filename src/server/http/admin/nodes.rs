@@ -1,0 +1,303 @@
+//! Membership routes: nodes, operations, leadership transfers and checkpoints.
+//!
+//! The handlers only parse requests and format results. The node runs the preflight checks.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+
+use crate::api::{self, ProblemKind as K};
+use crate::server::http::admin;
+use crate::server::http::front::Front;
+use crate::server::http::problem::{HttpError, Origin, not_found};
+use crate::server::http::request::HttpCall;
+use crate::server::http::request::fields::Fields;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::{
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, RosterNode, RosterRole,
+    ShardId,
+};
+use crate::server::membership::{
+    ClusterView, Order, OrderError, OrderOutcome, OrderPlan, describe_step, progress,
+};
+use crate::server::runtime;
+
+impl From<OrderError> for HttpError {
+    fn from(rejected: OrderError) -> HttpError {
+        const NOT_FOUND: [&str; 3] = ["node-is-known", "operation-is-known", "shard-is-known"];
+        match rejected {
+            OrderError::Rule(rule) => {
+                let kind =
+                    if NOT_FOUND.contains(&rule.name) { K::NotFound } else { K::ClusterRefused };
+                HttpError::new(kind, rule.words).with_reason(rule.name)
+            }
+            OrderError::Unavailable(detail) => HttpError::new(K::NotServing, detail),
+            OrderError::Unknown(detail) => HttpError::new(K::OutcomeUnknown, detail),
+        }
+    }
+}
+
+/// Returns the number in `/admin/v1/<collection>/{number}`. Anything else there is a 404.
+fn number<T: std::str::FromStr>(call: &HttpCall, noun: &str) -> Result<T, HttpError> {
+    call.id_in_path(3, noun)?.parse().map_err(|_| not_found(noun).into())
+}
+
+/// Reads the lifetime of a join token: one second to one week, and one hour by default.
+fn token_lifetime(fields: &mut Fields<'_>) -> Duration {
+    Duration::from_millis(fields.integer("valid_ms", 1_000, 604_800_000).unwrap_or(3_600_000))
+}
+
+/// `GET /admin/v1/nodes`
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let cluster = front.node.sight(call.deadline()?).await?;
+    let nodes = cluster.roster.nodes.iter().map(|(node, seat)| node_of(*node, seat, &cluster));
+    let list = api::NodeList {
+        schema_version: cluster.schema.0,
+        nodes: nodes.collect(),
+        operations: operations_of(&cluster),
+    };
+    response::ok(&list)
+}
+
+/// `GET /admin/v1/operations`
+pub(crate) async fn operations(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let cluster = front.node.sight(call.deadline()?).await?;
+    response::ok(&api::OperationList { operations: operations_of(&cluster) })
+}
+
+/// `GET /admin/v1/operations/{id}`
+pub(crate) async fn operation(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let id: u64 = number(call, "operation")?;
+    let cluster = front.node.sight(call.deadline()?).await?;
+    let operation = cluster.roster.operations.get(&id).ok_or_else(|| not_found("operation"))?;
+    response::ok(&operation_of(id, operation, &cluster))
+}
+
+/// `GET /admin/v1/shards`
+pub(crate) async fn shards(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let cluster = front.node.sight(call.deadline()?).await?;
+    let known = front.node.status().shards;
+    let shards = cluster.all_shards().map(|shard| {
+        let preferred = known.iter().find(|it| it.shard == shard).and_then(|it| it.preferred);
+        shard_of(shard, preferred, &cluster)
+    });
+    response::ok(&api::ShardList { shards: shards.collect() })
+}
+
+/// `POST /admin/v1/nodes`
+pub(crate) async fn add(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["dry_run"])?;
+    let mut fields = call.optional_fields()?;
+    let learner = fields.flag("learner");
+    let valid = token_lifetime(&mut fields);
+    let region = fields.id("region");
+    let order = fields.finish_with(Some(Order::Add { learner, valid, region }))?;
+    submit(front, call, order, parameters.flag("dry_run")?).await
+}
+
+/// `POST /admin/v1/nodes/{id}/replace`
+pub(crate) async fn replace(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["dry_run"])?;
+    let node = NodeId(number(call, "node")?);
+    let valid = call.optional_fields()?.parse(|fields| Some(token_lifetime(fields)))?;
+    submit(front, call, Order::Replace { node, valid }, parameters.flag("dry_run")?).await
+}
+
+/// `POST /admin/v1/nodes/{id}/promote`, `/demote`, `/drain`, `/undrain`, `DELETE …/{id}`
+pub(crate) async fn change(front: &Front, call: &HttpCall, kind: OperationKind) -> HandlerResult {
+    let node = NodeId(number(call, "node")?);
+    let shrinks = matches!(kind, OperationKind::Demote | OperationKind::Remove);
+    let known: &[&'static str] = if shrinks { &["dry_run", "allow_fewer"] } else { &["dry_run"] };
+    let parameters = call.query(known)?;
+    let fewer = parameters.flag("allow_fewer")?;
+    let order = match kind {
+        OperationKind::Promote => Order::Promote { node },
+        OperationKind::Demote => Order::Demote { node, fewer },
+        OperationKind::Drain => Order::Drain { node },
+        OperationKind::Undrain => Order::Undrain { node },
+        OperationKind::Add
+        | OperationKind::AddLearner
+        | OperationKind::Replace
+        | OperationKind::Remove => Order::Remove { node, fewer },
+    };
+    submit(front, call, order, parameters.flag("dry_run")?).await
+}
+
+/// `POST /admin/v1/operations/{id}/cancel`
+pub(crate) async fn cancel(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let operation = number(call, "operation")?;
+    submit(front, call, Order::Cancel { operation }, false).await
+}
+
+/// `POST /admin/v1/shards/{shard}/leader`
+pub(crate) async fn move_leader(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["dry_run"])?;
+    let shard = ShardId(number(call, "shard")?);
+    let to = call.optional_fields()?.parse(|fields| Some(fields.units("node").map(NodeId)))?;
+    submit(front, call, Order::Transfer { shard, to }, parameters.flag("dry_run")?).await
+}
+
+/// `POST /admin/v1/shards/{shard}/checkpoint`
+pub(crate) async fn checkpoint(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["dry_run"])?;
+    let order = Order::Checkpoint { shard: ShardId(number(call, "shard")?) };
+    submit(front, call, order, parameters.flag("dry_run")?).await
+}
+
+/// `POST /admin/v1/cluster/upgrade`
+pub(crate) async fn upgrade(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["dry_run"])?;
+    submit(front, call, Order::Upgrade, parameters.flag("dry_run")?).await
+}
+
+async fn submit(front: &Front, call: &HttpCall, order: Order, dry_run: bool) -> HandlerResult {
+    let deadline = call.deadline()?;
+    let ordered = runtime::timeout_at(deadline, front.node.order(order, dry_run, deadline)).await;
+    let ordered = ordered.map_err(|runtime::Elapsed| {
+        let detail = "The change may have been accepted. Check /admin/v1/operations.";
+        HttpError::new(K::OutcomeUnknown, detail)
+    })?;
+    match ordered? {
+        OrderOutcome::Planned(OrderPlan { steps, warnings }) => {
+            response::ok(&api::NodePlan { steps, warnings })
+        }
+        OrderOutcome::Done(done) => response::ok(&api::NodeDone { done }),
+        OrderOutcome::Begun(ruling) => {
+            let operation = ruling.sight.roster.operations.get(&ruling.id);
+            let operation = operation.map(|one| operation_of(ruling.id, one, &ruling.sight));
+            let change = api::NodeChange {
+                operation: operation.unwrap_or_default(),
+                warnings: ruling.plan.warnings,
+                token: ruling.token,
+            };
+            let mut response = response::json(StatusCode::ACCEPTED, &change, &Origin::default());
+            response::set_location(&mut response, format!("/admin/v1/operations/{}", ruling.id));
+            Ok(response)
+        }
+    }
+}
+
+fn node_of(node: NodeId, seat: &RosterNode, cluster: &ClusterView) -> api::NodeSeat {
+    let leader_is = |shard: &ShardId| cluster.leader(*shard).is_some_and(|(lead, _)| lead == node);
+    let votes_in = |shard: &ShardId| {
+        let leader = cluster.leader(*shard).map(|(_, replica)| replica);
+        leader.is_some_and(|one| one.voters.iter().any(|set| set.contains(&node)))
+    };
+    let is_in = |shard: &ShardId| {
+        cluster.leader(*shard).is_some_and(|(_, replica)| replica.members.contains(&node))
+    };
+    let leads: Vec<u16> = cluster.all_shards().filter(leader_is).map(|shard| shard.0).collect();
+    let votes: Vec<u16> = cluster.all_shards().filter(votes_in).map(|shard| shard.0).collect();
+    let state = match seat.role {
+        RosterRole::Invited => "invited",
+        RosterRole::Learner if !cluster.all_shards().all(|shard| is_in(&shard)) => "joining",
+        RosterRole::Learner => "learner",
+        RosterRole::Voter if votes.len() < usize::from(cluster.shards) => "promoting",
+        RosterRole::Voter if seat.drained && !leads.is_empty() => "draining",
+        RosterRole::Voter if seat.drained => "drained",
+        RosterRole::Voter => "voter",
+        RosterRole::Leaving => "leaving",
+        RosterRole::Removed => "removed",
+    };
+    api::NodeSeat {
+        id: node.0,
+        state: state.to_owned(),
+        http_addr: seat.http_addr.clone(),
+        peer_addr: seat.peer_addr.clone(),
+        region: seat.region.clone(),
+        answers: cluster.is_alive(node),
+        lag: cluster.all_shards().filter_map(|shard| cluster.lag(shard, node)).max(),
+        leads,
+        votes,
+        since: response::time(seat.since),
+        reads_schema: cluster.reads_of(node).map(admin::range),
+    }
+}
+
+fn operations_of(cluster: &ClusterView) -> Vec<api::NodeOperation> {
+    let all = cluster.roster.operations.iter();
+    all.map(|(id, operation)| operation_of(*id, operation, cluster)).collect()
+}
+
+fn step_name(step: OperationStep) -> &'static str {
+    match step {
+        OperationStep::AwaitMachine => "await-machine",
+        OperationStep::Learn => "learn",
+        OperationStep::CatchUp => "catch-up",
+        OperationStep::Promote => "promote",
+        OperationStep::HandOver => "hand-over",
+        OperationStep::Demote => "demote",
+        OperationStep::Forget => "forget",
+        OperationStep::Tell => "tell",
+        OperationStep::End => "end",
+    }
+}
+
+fn operation_of(id: u64, operation: &NodeOperation, cluster: &ClusterView) -> api::NodeOperation {
+    let state = match operation.state {
+        OperationState::Waiting => "waiting",
+        OperationState::Queued => "queued",
+        OperationState::Running => "running",
+        OperationState::Done => "done",
+        OperationState::Cancelled => "cancelled",
+    };
+    let steps = progress(operation, cluster).into_iter();
+    let steps = steps.map(|view| api::OperationStep {
+        step: step_name(view.step).to_owned(),
+        title: describe_step(view.step).to_owned(),
+        state: match (view.done, view.step == operation.step) {
+            // The current step counts as running until the operation moves on.
+            (true | false, true) if !operation.state.has_ended() => "running",
+            (true, true | false) => "done",
+            (false, true | false) => "to-come",
+        }
+        .to_owned(),
+        detail: view.detail,
+    });
+    api::NodeOperation {
+        id,
+        kind: crate::server::membership::operation_name(operation.kind).to_owned(),
+        node: operation.node.0,
+        replaces: operation.replaces.map(|node| node.0),
+        state: state.to_owned(),
+        steps: steps.collect(),
+        note: operation.note.clone(),
+        begun_at: response::time(operation.begun_at),
+        changed_at: response::time(operation.changed_at),
+        token_expires_at: operation
+            .ticket
+            .filter(|_| operation.state == OperationState::Waiting)
+            .map(|ticket| response::time(ticket.expires_at)),
+    }
+}
+
+fn shard_of(shard: ShardId, preferred: Option<NodeId>, cluster: &ClusterView) -> api::ShardMembers {
+    let leader = cluster.leader(shard);
+    let replicas = cluster.told.iter().filter_map(|(node, report)| {
+        let replica = report.replica(shard)?;
+        Some(api::ReplicaOf {
+            node: node.0,
+            applied: replica.applied.0,
+            checkpoint: replica.checkpoint.0,
+        })
+    });
+    let mut shown = api::ShardMembers {
+        shard: shard.0,
+        leader: leader.map(|(node, _)| node.0),
+        preferred: preferred.map(|node| node.0),
+        replicas: replicas.collect(),
+        ..api::ShardMembers::default()
+    };
+    if let Some((_, one)) = leader {
+        let votes = |node: &u64| one.voters.iter().any(|set| set.contains(&NodeId(*node)));
+        (shown.voters, shown.learners) = one.members.iter().map(|node| node.0).partition(votes);
+        shown.changing = one.voters.len() > 1 || !one.settled;
+        shown.committed = one.committed.0;
+    }
+    shown
+}

@@ -1,0 +1,172 @@
+//! Serialises the grants of a batch directly into the response body.
+//!
+//! A batch holds up to a thousand grants that share most of their fields. A test checks that the
+//! output equals the serialisation of [`crate::api::OperationResult`] byte for byte.
+
+use std::sync::Arc;
+
+use crate::api::Timestamp;
+use crate::server::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
+
+/// Serialises grants and caches the fragments that consecutive grants share.
+#[derive(Debug, Default)]
+pub(crate) struct GrantWriter {
+    item: (String, Vec<u8>),
+    /// By shard, because a batch over many items alternates between their log entries.
+    entries: [CachedEntry; 16],
+}
+
+#[derive(Debug, Default)]
+struct CachedEntry {
+    terms: Option<CachedTerms>,
+    commit: (Option<CommitPoint>, Vec<u8>),
+}
+
+/// The serialised terms of the previous hold.
+#[derive(Debug)]
+struct CachedTerms {
+    of: Arc<HoldTerms>,
+    written: Vec<u8>,
+}
+
+impl CachedTerms {
+    fn new(of: &Arc<HoldTerms>) -> CachedTerms {
+        let mut out = b",\"region\":".to_vec();
+        text(&of.region, &mut out);
+        out.extend_from_slice(b",\"placed_at\":\"");
+        out.extend_from_slice(Timestamp(of.placed_at.0).to_string().as_bytes());
+        out.extend_from_slice(b"\",\"expires_at\":\"");
+        out.extend_from_slice(Timestamp(of.expires_at.0).to_string().as_bytes());
+        out.extend_from_slice(b"\",\"expires_in_ms\":");
+        number(of.expires_at.0.saturating_sub(of.placed_at.0), &mut out);
+        out.extend_from_slice(b",\"extends_left\":");
+        number(u64::from(of.extends_left), &mut out);
+        out.extend_from_slice(b",\"revision\":");
+        number(of.revision, &mut out);
+        CachedTerms { of: Arc::clone(of), written: out }
+    }
+
+    fn matches(&self, terms: &Arc<HoldTerms>) -> bool {
+        Arc::ptr_eq(&self.of, terms) || self.of == *terms
+    }
+}
+
+impl GrantWriter {
+    /// Writes the result of a placement that made a hold.
+    pub(crate) fn write(
+        &mut self,
+        place: PlaceRef<'_>,
+        placed: &Placed,
+        commit: Option<&CommitPoint>,
+        out: &mut Vec<u8>,
+    ) {
+        let (item, written) = &mut self.item;
+        if item != place.name.item {
+            place.name.item.clone_into(item);
+            written.clear();
+            written.extend_from_slice(b"\",\"item\":");
+            text(item, written);
+            written.extend_from_slice(b",\"state\":\"held\",\"quantity\":");
+        }
+        out.extend_from_slice(b"{\"status\":201,\"hold\":{\"id\":\"");
+        out.extend_from_slice(placed.id.text().as_bytes());
+        out.extend_from_slice(written);
+        number(place.quantity, out);
+        out.extend_from_slice(b",\"sold\":0");
+        if let Some(buyer) = place.buyer {
+            out.extend_from_slice(b",\"buyer\":");
+            text(buyer, out);
+        }
+        let shard = commit.map_or(0, |commit| usize::from(commit.shard.0)) % self.entries.len();
+        let entry = &mut self.entries[shard];
+        let known = entry.terms.take().filter(|terms| terms.matches(&placed.terms));
+        let terms = entry.terms.insert(known.unwrap_or_else(|| CachedTerms::new(&placed.terms)));
+        out.extend_from_slice(&terms.written);
+        if let Some(reference) = place.reference {
+            out.extend_from_slice(b",\"reference\":");
+            text(reference, out);
+        }
+        out.push(b'}');
+        if let Some(commit) = commit {
+            if entry.commit.0.as_ref() != Some(commit) {
+                entry.commit = (Some(*commit), format!(",\"commit\":\"{commit}\"").into_bytes());
+            }
+            out.extend_from_slice(&entry.commit.1);
+        }
+        out.push(b'}');
+    }
+}
+
+fn number(value: u64, out: &mut Vec<u8>) {
+    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+}
+
+fn text(value: &str, out: &mut Vec<u8>) {
+    if value.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\') {
+        serde_json::to_writer(out, value).expect("writing to a Vec cannot fail");
+        return;
+    }
+    out.push(b'"');
+    out.extend_from_slice(value.as_bytes());
+    out.push(b'"');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::OperationResult;
+    use crate::server::http::response;
+    use crate::server::ledger::{HoldId, LeaderId, LogIndex, NameRef, NodeId, ShardId, UnixMs};
+
+    #[test]
+    fn a_grant_is_written_as_its_result_serialises() {
+        let name = NameRef { tenant: "t", item: "say \"ticket\\1\"" };
+        let plain = PlaceRef {
+            name,
+            region: None,
+            buyer: None,
+            key: "k",
+            quantity: 1,
+            ttl_ms: None,
+            reference: None,
+        };
+        let escaped = PlaceRef {
+            quantity: (1 << 53) - 1,
+            buyer: Some("b\\\""),
+            reference: Some("für Ännchen \u{1f3ab} \"q\""),
+            ..plain
+        };
+        let terms = HoldTerms {
+            region: "eu \"west\"".into(),
+            placed_at: UnixMs(1_777_628_800_123),
+            expires_at: UnixMs(1_777_629_400_123),
+            extends_left: 12,
+            revision: 10,
+        };
+        let id = HoldId { sequence: 17, ..HoldId::default() };
+        let later = HoldTerms { expires_at: UnixMs(1_777_629_400_124), ..terms.clone() };
+        let [placed, later] = [terms, later].map(|terms| Placed { id, terms: Arc::new(terms) });
+        let leader = LeaderId { term: 7, node: NodeId(3) };
+        let commit = CommitPoint { shard: ShardId(2), leader, index: LogIndex(99) };
+        let mut writer = GrantWriter::default();
+        for (place, placed, commit) in [
+            (plain, &placed, Some(commit)),
+            (escaped, &later, None),
+            (escaped, &placed, Some(commit)),
+        ] {
+            let result = OperationResult {
+                status: 201,
+                hold: Some(response::hold(placed.view(place))),
+                problem: None,
+                commit: commit.map(|commit| commit.to_string()),
+                replayed: false,
+            };
+            let mut written = Vec::new();
+            writer.write(place, placed, commit.as_ref(), &mut written);
+            assert_eq!(
+                String::from_utf8(written).expect("JSON is UTF-8"),
+                serde_json::to_string(&result).expect("our own types serialise")
+            );
+        }
+    }
+}

@@ -1,0 +1,386 @@
+//! `holds:batch`: up to 1,000 independent operations, with one result each, in order.
+//!
+//! The whole batch fails only if its body is not a list of operations or is too long. An invalid
+//! operation gets its own 400 or 422 and does not affect the others.
+
+mod grant_writer;
+mod plain_parser;
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use futures_util::future::join_all;
+
+use self::grant_writer::GrantWriter;
+use super::front::Front;
+use super::holds::shortage::{self, StockRequest};
+use super::holds::{
+    HoldAction, HoldResult, PlaceFields, classify, keys, receipts, transition_command, transitions,
+};
+use super::problem::{HttpError, Origin, advice, map_answer, not_found};
+use super::request::fields::Fields;
+use super::request::json::Json;
+use super::request::{HttpCall, explain};
+use super::response::bodies::WithHold;
+use super::response::{self, HandlerResult};
+use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, ProblemKind};
+use crate::server::access::Priority;
+use crate::server::collect::CollectTree;
+use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
+use crate::server::planted::Bug;
+use crate::server::raft::{PackedCommand, PackedPlaces, Packer, packed};
+use crate::server::runtime::Instant;
+use crate::server::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
+
+/// `POST /v1/holds:batch`
+pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
+    match parse(call) {
+        Ok(batch) => execute(front, call, batch).await,
+        Err(failure) if Bug::MalformedBatchIsFree.is_planted() => Err(failure),
+        Err(failure) => {
+            // It has no operations to count, but it is a call like any malformed single request.
+            front.charge(call, 1, Priority::Ordinary)?;
+            Err(failure)
+        }
+    }
+}
+
+/// A request that is a list of operations.
+struct ParsedBatch {
+    parsed: Vec<ParsedOperation>,
+    packer: Packer,
+    /// Whether [`plain_parser`] read it. It then has only plain names and no quoted keys.
+    is_plain: bool,
+    deadline: Instant,
+}
+
+fn parse(call: &HttpCall) -> Result<ParsedBatch, HttpError> {
+    call.query(&[])?;
+    let tenant = call.tenant()?;
+    let deadline = call.deadline()?;
+    if call.is_json()?
+        && let Some(packer) = plain_parser::read(&call.body, tenant)
+    {
+        let parsed = std::iter::repeat_with(|| ParsedOperation::Place).take(packer.len()).collect();
+        return Ok(ParsedBatch { parsed, packer, is_plain: true, deadline });
+    }
+    if call.body.trim_ascii_start().first() == Some(&b'[') {
+        return Err(HttpError::invalid("body", "must be an object, as in {\"operations\": [...]}"));
+    }
+    let operations = call.fields()?.parse(|fields| fields.required().list("operations"))?;
+    if operations.len() > BATCH_OPERATIONS_MAX {
+        let detail = format!(
+            "The batch has {} operations; the limit is {BATCH_OPERATIONS_MAX}. Split it.",
+            operations.len()
+        );
+        return Err(HttpError::new(ProblemKind::TooLarge, detail));
+    }
+    let (parsed, packer) = read_all(operations, tenant);
+    Ok(ParsedBatch { parsed, packer, is_plain: false, deadline })
+}
+
+/// Parses every operation and packs the placements.
+pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<ParsedOperation>, Packer) {
+    let mut packer = Packer::default();
+    let parsed = operations.into_iter().map(|operation| {
+        read(operation, tenant, &mut packer)
+            .unwrap_or_else(|failure| ParsedOperation::Invalid(Box::new(failure)))
+    });
+    (parsed.collect(), packer)
+}
+
+/// Submits the operations and writes the results.
+async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerResult {
+    let ParsedBatch { parsed, packer, is_plain, deadline } = batch;
+    let is_finish = |operation: &ParsedOperation| match operation {
+        ParsedOperation::Other(action, _) => *action != HoldAction::Return,
+        ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
+    };
+    let priority = if parsed.iter().all(is_finish) { Priority::Urgent } else { Priority::Ordinary };
+    let calls = if !is_plain && Bug::GeneralBatchIsOneCall.is_planted() { 1 } else { parsed.len() };
+    let _in_flight = front.charge(call, calls, priority)?;
+    front.counts.batch(is_plain);
+    let places = packer.finish();
+    let mut next = places.iter();
+    let (mut requests, mut pending) =
+        (Vec::with_capacity(parsed.len()), Vec::with_capacity(parsed.len()));
+    let mut voids = Vec::new();
+    for operation in parsed {
+        let (command, result) = match operation {
+            ParsedOperation::Place => {
+                let place = next.next().expect("one was packed for each place");
+                (PackedCommand::Place(place), PendingResult::Place)
+            }
+            ParsedOperation::Other(action, command) => {
+                if let Command::Void(void) = &*command {
+                    voids.push((requests.len(), void.scope.clone()));
+                }
+                let pending = PendingResult::Other(action, transitions::subject_of(&command));
+                (packed(*command), pending)
+            }
+            ParsedOperation::Invalid(failure) => {
+                pending.push(PendingResult::Invalid(failure));
+                continue;
+            }
+        };
+        let question = Question::Command(command);
+        let consistency = Consistency::Leader;
+        requests.push(Request { question, deadline, consistency, hop: Hop::Forward });
+        pending.push(result);
+    }
+    let mut failed = if is_plain { Failed::new() } else { prepare(front, &mut requests).await };
+    let count = requests.len();
+    let mut replies: Vec<Reply> =
+        if requests.is_empty() { Vec::new() } else { front.node.ask_many(requests).await };
+    if replies.len() != count {
+        return Err(HttpError::unexpected(&replies.len()));
+    }
+    // Placeholders keep the indexes of the other replies.
+    for at in failed.keys() {
+        replies.insert(*at, Reply { outcome: Outcome::Late, commit: None, leader: None });
+    }
+    complete_voids(front, voids, &mut replies, &mut failed, deadline).await;
+    if !failed.is_empty() {
+        let sent = pending.iter_mut().filter(|one| !matches!(one, PendingResult::Invalid(_)));
+        for (at, one) in sent.enumerate() {
+            if let Some(failure) = failed.remove(&at) {
+                let action = if let PendingResult::Other(action, _) = one {
+                    *action
+                } else {
+                    HoldAction::Place
+                };
+                *one = PendingResult::Failed(action, Box::new(failure));
+            }
+        }
+    }
+    let deadline = shortage::review_deadline(deadline);
+    let body = results(front, pending, &places, replies, &call.body, deadline).await;
+    Ok(response::json_bytes(StatusCode::OK, body, &Origin::default()))
+}
+
+/// Failures that replace replies, by the index of their request.
+type Failed = BTreeMap<usize, HttpError>;
+
+/// Runs [`Front::prepare`] for the requests that need it, and removes the ones that fail.
+async fn prepare(front: &Front, requests: &mut Vec<Request>) -> Failed {
+    let mut work = Vec::new();
+    for (at, Request { question, deadline, .. }) in requests.iter_mut().enumerate() {
+        if let Question::Command(command) = question
+            && !front.is_prepared(command)
+            && !(Bug::BatchSkipsSchema.is_planted() && keys::is_ready(front, command))
+        {
+            work.push(async move { Some((at, front.prepare(command, *deadline).await.err()?)) });
+        }
+    }
+    let failed: Failed = join_all(work).await.into_iter().flatten().collect_tree();
+    for at in failed.keys().rev() {
+        requests.remove(*at);
+    }
+    failed
+}
+
+/// Runs [`keys::complete_void`] for each void that found no hold.
+async fn complete_voids(
+    front: &Front,
+    voids: Vec<(usize, KeyScope)>,
+    replies: &mut [Reply],
+    failed: &mut Failed,
+    deadline: Instant,
+) {
+    let mut work = Vec::new();
+    for (at, scope) in voids {
+        if let Outcome::Answered(Answer::Voided { replayed }) = replies[at].outcome {
+            let origin = Origin::of(&replies[at]);
+            work.push(async move {
+                (at, keys::complete_void(front, &scope, &origin, replayed, deadline).await)
+            });
+        }
+    }
+    for (at, completed) in join_all(work).await {
+        match completed {
+            Ok(None) => {}
+            Ok(Some(reply)) => replies[at] = reply,
+            Err(failure) => drop(failed.insert(at, failure)),
+        }
+    }
+}
+
+/// The result of parsing one operation.
+pub(super) enum ParsedOperation {
+    /// A placement; its data is in the packer.
+    Place,
+    Other(HoldAction, Box<Command>),
+    Invalid(Box<HttpError>),
+}
+
+/// The state that is needed to write an operation's result.
+enum PendingResult {
+    Place,
+    /// Carries the result of [`transitions::subject_of`].
+    Other(HoldAction, Option<Box<Command>>),
+    /// The failure replaces the reply.
+    Failed(HoldAction, Box<HttpError>),
+    Invalid(Box<HttpError>),
+}
+
+/// Writes [`crate::api::BatchResults`].
+async fn results(
+    front: &Front,
+    pending: Vec<PendingResult>,
+    places: &PackedPlaces,
+    replies: Vec<Reply>,
+    body: &[u8],
+    deadline: Instant,
+) -> Vec<u8> {
+    /// The approximate size of a serialised grant.
+    const GRANT_BYTES: usize = 384;
+    let mut out = Vec::with_capacity(pending.len().saturating_mul(GRANT_BYTES).saturating_add(32));
+    let (mut grants, mut replies) = (GrantWriter::default(), replies.into_iter());
+    let mut places = places.asked();
+    let mut sent = explain::BatchExplainer::of(body);
+    out.extend_from_slice(b"{\"results\":[");
+    for (at, pending) in pending.into_iter().enumerate() {
+        if at > 0 {
+            out.push(b',');
+        }
+        let mut reply = || replies.next().expect("one reply for each question, counted");
+        let mut result = match pending {
+            PendingResult::Place => {
+                let reply = reply();
+                let place = places.next().expect("one was packed for each place");
+                if let Outcome::Answered(Answer::Placed(placed)) = &reply.outcome {
+                    let place = place.detach_options().map_or(place, |(plain, _)| plain);
+                    grants.write(place, placed, reply.commit.as_deref(), &mut out);
+                    continue;
+                }
+                placement_result(front, place, reply, deadline).await
+            }
+            PendingResult::Other(action, subject) => {
+                let decided =
+                    transitions::conclude(front, action, subject.as_deref(), reply(), deadline);
+                result_of(action, decided.await.map(|it| (it.answer, it.origin)))
+            }
+            PendingResult::Failed(action, failure) => {
+                reply();
+                if action == HoldAction::Place {
+                    places.next();
+                }
+                failed(action, *failure)
+            }
+            PendingResult::Invalid(failure) => refused(*failure),
+        };
+        if let Some(problem) = &mut result.body.problem {
+            sent.complete(problem, at);
+        }
+        result.merge_problem();
+        serde_json::to_writer(&mut out, &result).expect("our own types serialise");
+    }
+    out.extend_from_slice(b"]}");
+    out
+}
+
+/// Parses one operation. A placement goes straight into the packer.
+fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOperation, HttpError> {
+    let mut fields = Fields::of(json, "operation")?;
+    let action = match fields.text("op", 16).as_deref() {
+        Some("place") => HoldAction::Place,
+        Some("extend") => HoldAction::Extend,
+        Some("confirm") => HoldAction::Confirm,
+        Some("release") => HoldAction::Release,
+        Some("return") => HoldAction::Return,
+        Some("void") => HoldAction::Void,
+        Some(_) | None => {
+            let rule = "must be place, extend, confirm, release, return or void";
+            return Err(HttpError::invalid("op", rule));
+        }
+    };
+    let has_key = fields.has("key");
+    let key = fields.id_text("key").unwrap_or_default();
+    if action == HoldAction::Place {
+        let item = fields.required().id_text("item").unwrap_or_default();
+        if fields.list("lines").is_some() {
+            fields
+                .reject("lines", "cannot be used in a batch: place a cart with a call of its own");
+        }
+        let placement = PlaceFields::read(&mut fields);
+        let placement = finish(fields, has_key, placement)?;
+        let place = placement.of(NameRef { tenant, item: &item }, &key);
+        packer.add(placement.options.attach(place, &mut String::new()));
+        return Ok(ParsedOperation::Place);
+    }
+    let (tenant, key) = (tenant.to_owned(), key.into_owned());
+    let command = if action == HoldAction::Void {
+        receipts::void_scope(&mut fields, tenant, key).map(|scope| Command::Void(Void { scope }))
+    } else if let Some(Ok(hold)) = fields.required().text("hold", 256).map(|text| text.parse()) {
+        Some(transition_command(action, &mut fields, hold, tenant, key))
+    } else if fields.is_valid() && has_key {
+        // A malformed hold id is a 404, as it is in the path of a single request.
+        return Err(not_found("hold").into());
+    } else {
+        // The transition's own fields were not read, and may well be valid.
+        fields.ignore_unread();
+        None
+    };
+    Ok(ParsedOperation::Other(action, Box::new(finish(fields, has_key, command)?)))
+}
+
+/// Ends the reading of an operation. If only the key is missing, that has its own problem type.
+fn finish<T>(mut fields: Fields<'_>, has_key: bool, value: Option<T>) -> Result<T, HttpError> {
+    if !has_key {
+        fields.reject_unread();
+        if fields.is_valid() {
+            let detail = "The operation needs `key`: a fresh one for each decision, and the same \
+                          one on every retry.";
+            return Err(HttpError::new(ProblemKind::KeyMissing, detail));
+        }
+        fields.reject("key", "is required");
+    }
+    fields.finish_with(value)
+}
+
+/// Returns the result of a placement, after checking whether a refused one can ever succeed.
+async fn placement_result(
+    front: &Front,
+    place: PlaceRef<'_>,
+    reply: Reply,
+    deadline: Instant,
+) -> WithHold<OperationResult> {
+    let mut decided = map_answer(reply);
+    if let Err(failure) = &mut decided {
+        let (place, options) = place.detach_options().unwrap_or((place, Default::default()));
+        let request = StockRequest::Place(place, &options);
+        if shortage::needs_review(front, request, failure) {
+            shortage::review(front, request, failure, deadline).await;
+        }
+    }
+    result_of(HoldAction::Place, decided)
+}
+
+fn result_of(
+    action: HoldAction,
+    decided: Result<(Answer, Origin), HttpError>,
+) -> WithHold<OperationResult> {
+    let (answer, origin) = match decided {
+        Ok(decided) => decided,
+        Err(failure) => return failed(action, failure),
+    };
+    match classify(action, answer) {
+        Ok(HoldResult { status, hold, replayed }) => {
+            let (status, commit) = (status.as_u16(), origin.commit.map(|at| at.to_string()));
+            WithHold::new(OperationResult { status, commit, replayed, ..Default::default() }, hold)
+        }
+        Err(failure) => failed(action, failure.with_origin(origin)),
+    }
+}
+
+fn failed(action: HoldAction, mut failure: HttpError) -> WithHold<OperationResult> {
+    advice::advise(&mut failure.problem, action);
+    refused(failure)
+}
+
+fn refused(failure: HttpError) -> WithHold<OperationResult> {
+    let commit = failure.origin.commit.map(|at| at.to_string());
+    let (status, problem) = (failure.problem.status, Some(failure.problem));
+    let result = OperationResult { status, problem, commit, ..Default::default() };
+    WithHold::refused(result, failure.members, failure.not_admitted)
+}

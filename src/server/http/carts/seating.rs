@@ -1,0 +1,107 @@
+//! Places a cart that has several wishes for one hall, so that none takes the units of another.
+//!
+//! This node finds an order that meets them all in its replica, and sends the lines in that order.
+//! The cart's own units are always taken first. If their turn is later, the cart names the units
+//! that are left for it. A retry cannot repeat that choice, so it continues from its key's receipt.
+
+use super::{StepOrigins, drive, order, pause};
+use crate::server::http::backend::home_among;
+use crate::server::http::front::Front;
+use crate::server::http::holds::keys;
+use crate::server::http::problem::advice::unknown_as_late;
+use crate::server::http::problem::{HttpError, Origin, Success, map_reply};
+use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
+use crate::server::ledger::seats::UnitIds;
+use crate::server::ledger::{
+    Answer, Found, HoldRefusal, ItemName, Ledger, Placement, Query, Receipt, Refusal,
+};
+use crate::server::runtime::Instant;
+use crate::server::shard::Consistency;
+
+/// How often units are chosen while other buyers take them first. Then the ledger chooses.
+const CHOICES_MAX: usize = 3;
+
+/// Runs attempts until one is not refused because of this node's own choice.
+pub(super) async fn place(
+    front: &Front,
+    order: &CartOrder,
+    deadline: Instant,
+) -> Result<(CartOutcome, StepOrigins), HttpError> {
+    let mut choices = 0..CHOICES_MAX;
+    loop {
+        let (receipt, origin) = receipt(front, order, deadline).await?;
+        let mut driver = CartDriver::new(order, order::survey(front, order, deadline).await?);
+        let is_new = receipt == Some(Receipt::Unknown) && choices.next().is_some();
+        let mut is_seated = false;
+        if let Some(Receipt::Committed(hold)) = receipt
+            && order.was_seated_as(&hold)
+        {
+            let replay = Answer::Hold { hold, replayed: true };
+            if let Some(outcome) = driver.advance(CartStep::Cart, replay) {
+                return Ok((outcome, vec![(CartStep::Cart, origin)]));
+            }
+        }
+        for hall in order.contested_items() {
+            let turns = serving_order(front, order, hall, deadline).await.unwrap_or_default();
+            driver.reorder(&turns.iter().filter_map(|(line, _)| *line).collect::<Vec<_>>());
+            let own_later = turns.into_iter().skip(1).find(|(line, _)| line.is_none());
+            if let Some((_, units)) = own_later.filter(|_| is_new) {
+                driver.seat(units);
+                is_seated = true;
+            }
+        }
+        let (outcome, origins) = drive(front, order, driver, deadline).await?;
+        let CartOutcome::Refused(why) = &outcome else { return Ok((outcome, origins)) };
+        // A copy of this request, or another buyer, has come between the choice and the placement.
+        let is_overtaken = (is_new && matches!(why, Refusal::KeyReused { .. }))
+            || (is_seated
+                && matches!(HoldRefusal::within(why), Some(HoldRefusal::UnitsTaken { .. })));
+        if !is_overtaken {
+            return Ok((outcome, origins));
+        }
+    }
+}
+
+/// Returns the receipt of the cart's key once no request with it is in flight, or `None` if the
+/// item does not exist.
+async fn receipt(
+    front: &Front,
+    order: &CartOrder,
+    deadline: Instant,
+) -> Result<(Option<Receipt>, Origin), HttpError> {
+    loop {
+        let scope = order.cart.place.asked().key_scope().owned();
+        let reply = keys::look_up(front, scope, Consistency::Leader, deadline).await;
+        match map_reply(unknown_as_late(reply))? {
+            (Success::Found(Found::Receipt(receipt)), origin) => {
+                return Ok((Some(receipt), origin));
+            }
+            (Success::Found(_) | Success::Answer(_), origin) => return Ok((None, origin)),
+            (Success::InFlight, _) if pause(deadline).await => {}
+            (Success::InFlight, _) => return Err(HttpError::unknown()),
+        }
+    }
+}
+
+/// Returns the cart's parts for one hall in an order that meets them all, each as its line's number
+/// and its units. The cart's own part counts only until it is placed.
+async fn serving_order(
+    front: &Front,
+    order: &CartOrder,
+    hall: &ItemName,
+    deadline: Instant,
+) -> Option<Vec<(Option<usize>, UnitIds)>> {
+    // An outdated choice is only refused, so a replica that still lags may make it.
+    front.catch_up_with_leader(Query::Item(hall.clone()), None, deadline).await.ok()?;
+    let key = Query::Receipt(order.cart.place.asked().key_scope().owned());
+    let read = |ledger: &Ledger| {
+        let is_placed = matches!(ledger.query(&key), Found::Receipt(Receipt::Committed(_)));
+        Some((ledger.hall_now(hall.borrowed())?, is_placed))
+    };
+    let home = home_among(hall.borrowed(), &front.node.shards());
+    let (copy, is_placed) = front.read_local(home, read)??;
+    let parts = order.parts().skip(is_placed.into()).filter(|(_, it)| it.place.name == *hall);
+    let (lines, wishes): (Vec<_>, Vec<_>) = parts.map(|(line, it)| (line, it.wish())).unzip();
+    let turns = copy.serving_order(&wishes)?;
+    Some(turns.into_iter().map(|(at, units)| (lines[at], units)).collect())
+}

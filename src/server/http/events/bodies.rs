@@ -1,0 +1,155 @@
+//! Events as JSON, in the format of CloudEvents 1.0.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::api::{self, Timestamp};
+use crate::server::feed::EventSource;
+use crate::server::http::response;
+use crate::server::http::response::bodies::{HoldBody, ItemBody};
+use crate::server::ledger::events::{EventCursor, EventData, LedgerEvent};
+
+/// A page of events.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct EventList {
+    /// The `after` of the next request. It moves on even without events.
+    next: String,
+    /// False if the page reaches this node's newest change.
+    more: bool,
+    /// The events, in order for each hold, bucket and item.
+    events: Vec<EventBody>,
+}
+
+/// One change, as a CloudEvent.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Event)]
+struct EventBody {
+    /// Always `1.0`.
+    specversion: &'static str,
+    /// Unique within `source`, and the same on every node.
+    id: String,
+    /// Names the cluster.
+    source: String,
+    /// `hold.` and waiting, gathering, placed, extended, confirmed, released, expired or returned;
+    /// `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
+    #[serde(rename = "type")]
+    kind: &'static str,
+    /// The item.
+    subject: String,
+    /// The ledger time of the change.
+    time: Timestamp,
+    data: EventState,
+}
+
+/// The state after a change. The greater (`revision`, `step`) is the newer state.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+enum EventState {
+    Hold(Box<HoldEvent>),
+    Stock(StockEvent),
+    Item(Box<ItemEvent>),
+}
+
+/// A hold after a change.
+#[derive(Serialize, ToSchema)]
+struct HoldEvent {
+    #[serde(flatten)]
+    #[schema(value_type = api::Hold)]
+    hold: HoldBody,
+    /// Only in `hold.returned`: the units that came back with this event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    returned: Option<u64>,
+    /// The number of the event within its revision.
+    step: u32,
+}
+
+/// A bucket's figures after a log entry.
+#[derive(Serialize, ToSchema)]
+struct StockEvent {
+    /// The item.
+    item: String,
+    /// The item's number. A recreated item has a new one.
+    number: u64,
+    /// The bucket.
+    bucket: u16,
+    /// The bucket's region.
+    region: String,
+    /// Units that are neither held nor sold.
+    available: u64,
+    /// Units in holds that have not ended.
+    held: u64,
+    /// Units sold.
+    sold: u64,
+    /// The log index of the change.
+    revision: u64,
+    /// The number of the event within its revision.
+    step: u32,
+}
+
+/// An item after a log entry.
+#[derive(Serialize, ToSchema)]
+struct ItemEvent {
+    /// The item.
+    item: String,
+    /// The item's number. A recreated item has a new one.
+    number: u64,
+    /// The item as `GET /v1/items/{item}` shows it, or last showed it.
+    #[schema(value_type = api::Item)]
+    definition: ItemBody,
+    /// The log index of the change.
+    revision: u64,
+    /// The number of the event within its revision.
+    step: u32,
+}
+
+/// Appends an event as one line of JSON.
+pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mut Vec<u8>) {
+    let LedgerEvent { kind, index: revision, step, time, item, data } = event;
+    let data = match data {
+        EventData::Hold { view, returned } => {
+            EventState::Hold(Box::new(HoldEvent { hold: (*view).into(), returned, step }))
+        }
+        EventData::Stock { bucket, region, available, held, sold } => {
+            EventState::Stock(StockEvent {
+                item: item.to_owned(),
+                number: bucket.item.0,
+                bucket: bucket.bucket.0,
+                region: region.to_owned(),
+                available,
+                held,
+                sold,
+                revision,
+                step,
+            })
+        }
+        EventData::Item(view) => {
+            let (item, number, definition) = (item.to_owned(), view.number.0, view.clone().into());
+            EventState::Item(Box::new(ItemEvent { item, number, definition, revision, step }))
+        }
+    };
+    let body = EventBody {
+        specversion: "1.0",
+        id: format!("{}-{revision}-{step}", source.shard),
+        source: source_of(source.cluster),
+        kind: kind.name(),
+        subject: item.to_owned(),
+        time: response::time(time),
+        data,
+    };
+    serde_json::to_writer(out, &body).expect("our own types serialise");
+}
+
+/// Returns a stream's position as a CloudEvent. A reader that takes every message for an event then
+/// sees a type that it does not know, and ignores it.
+pub(super) fn position_event(cursor: &EventCursor) -> serde_json::Value {
+    let next = cursor.to_string();
+    serde_json::json!({
+        "specversion": "1.0", "id": next, "source": source_of(cursor.cluster),
+        "type": "stream.position", "data": {"next": next},
+    })
+}
+
+fn source_of(cluster: u32) -> String {
+    format!("/holdfast/{cluster:08x}")
+}

@@ -1,0 +1,159 @@
+//! `GET /v1/events`: a page, a long poll or a stream of events.
+
+pub(super) mod bodies;
+mod frames;
+pub(super) mod stream;
+
+use std::time::Duration;
+
+use axum::http::{HeaderName, StatusCode};
+
+use super::access::problems::FORBIDDEN;
+use super::backend::home_among;
+use super::front::Front;
+use super::problem::catalog::ProblemType;
+use super::problem::{HttpError, Origin};
+use super::request::{HttpCall, Parameters, explain};
+use super::response::{self, HandlerResult};
+use super::route::Route;
+use crate::api::ProblemKind;
+use crate::server::feed::{FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};
+use crate::server::ledger::NameRef;
+use crate::server::ledger::events::{EventFilter, EventKinds};
+
+pub(super) const LIMIT_MAX: u32 = 10_000;
+const LIMIT_DEFAULT: u32 = 500;
+/// The longest wait, in ms: below the idle timeouts of common proxies.
+pub(super) const WAIT_MS_MAX: u64 = 30_000;
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
+const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
+pub(crate) const CURSOR_EXPIRED: ProblemType = ProblemType {
+    uri: "/problems/cursor-expired",
+    status: 410,
+    title: "The events after this cursor are gone.",
+    retryable: false,
+    retry_same_key: false,
+    explanation: "`reason` is too-old (no node has the events any more) or other-cluster (the \
+                  cursor is from another cluster, or from before `holdfast recover`). Take a \
+                  snapshot: keep `next` of `GET /v1/events?after=now`; list `/v1/items` and each \
+                  item's `/v1/holds` with `consistency=linearizable`, and overwrite your rows; \
+                  then read on from the kept cursor. After other-cluster, first set all stored \
+                  revisions to 0.",
+};
+
+impl From<FeedError> for HttpError {
+    fn from(error: FeedError) -> HttpError {
+        const SNAPSHOT: &str = "Take a snapshot: keep `next` of `after=now`, list the items and \
+            their holds with `consistency=linearizable`, and read on from the kept cursor.";
+        let expired = |cause| HttpError::new(CURSOR_EXPIRED, format!("{cause} {SNAPSHOT}"));
+        let unavailable = |cause: &str| {
+            let detail = format!("{cause} Ask another node with the same cursor.");
+            let mut failure = HttpError::new(ProblemKind::NotServing, detail);
+            failure.problem.retry_same_key = false;
+            failure
+        };
+        match error {
+            FeedError::TooOld => {
+                expired("No node has the events after this cursor.").with_reason("too-old")
+            }
+            FeedError::OtherCluster => expired(
+                "The cursor is from another cluster, or from before a recovery. Set all stored \
+                 revisions to 0.",
+            )
+            .with_reason("other-cluster"),
+            FeedError::Off => unavailable("This node records no events: `events.bytes_max` is 0.")
+                .with_reason("events-off"),
+            FeedError::Unavailable(cause) => unavailable(&cause),
+        }
+    }
+}
+
+/// `GET /v1/events`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = parameters_of(front, call)?;
+    let (start, query) = (start_of(call, &parameters)?, query_of(call, &parameters)?);
+    // Only validated: `wait_ms` decides how long this call takes.
+    call.deadline()?;
+    refuse_hidden_positions(call)?;
+    let feed = front.node.events().ok_or_else(|| front.not_serving())?;
+    let permit = feed.readers.admit(call.clearance.principal.tenant()).ok_or_else(|| {
+        let detail = "This node has as many readers of events as `events.readers_max` allows; one \
+                      tenant gets half. Ask another node with the same cursor.";
+        HttpError::new(ProblemKind::Overloaded, detail).with_reason("readers")
+    })?;
+    if call.accepts(EVENT_STREAM) {
+        return stream::open(front, call, (feed, permit), start, query).await;
+    }
+    let page = feed.read(start, &query).await?;
+    authorize_again(front, &mut call.without_redirect())?;
+    let head = format!("{{\"next\":\"{}\",\"more\":{},\"events\":", page.next, page.more);
+    let mut body = head.into_bytes();
+    page.write_array(&mut body);
+    body.push(b'}');
+    let mut response = response::json_bytes(StatusCode::OK, body, &Origin::default());
+    response::set_caching(&mut response, "no-store");
+    Ok(response)
+}
+
+/// Reads the query. A raw `+` is a plus if an item of that name exists.
+fn parameters_of(front: &Front, call: &HttpCall) -> Result<Parameters, HttpError> {
+    let known = ["after", "item", "type", "limit", "wait_ms"];
+    let (spaced, tenant) = (call.query(&known)?, call.tenant()?);
+    let exists = |item: &str| {
+        let name = NameRef { tenant, item };
+        let home = home_among(name, &front.node.shards());
+        item.contains('+')
+            && front.read_local(home, |ledger| ledger.default_region(name).is_some()) == Some(true)
+    };
+    let literal = call.literal_query(&known);
+    Ok(literal.filter(|literal| literal.text("item").is_some_and(exists)).unwrap_or(spaced))
+}
+
+/// Reads the cursor. A browser reconnects with its first URL, so `Last-Event-ID` wins over `after`.
+fn start_of(call: &HttpCall, parameters: &Parameters) -> Result<FeedStart, HttpError> {
+    let start = match parameters.text("after") {
+        None => FeedStart::Oldest,
+        Some("now") => FeedStart::Now,
+        Some(text) => FeedStart::After(
+            text.parse()
+                .map_err(|()| parameters.wrong("after", "`now` or the `next` of a page"))?,
+        ),
+    };
+    let Some(id) = call.header(&LAST_EVENT_ID)?.filter(|id| !id.is_empty()) else {
+        return Ok(start);
+    };
+    let cursor = std::str::from_utf8(id).ok().and_then(|text| text.parse().ok());
+    let wrong = || explain::wrong("Last-Event-ID", "the last `id:` line of a stream", id);
+    cursor.map(FeedStart::After).ok_or_else(wrong)
+}
+
+fn query_of(call: &HttpCall, parameters: &Parameters) -> Result<FeedQuery, HttpError> {
+    let kinds = parameters.text("type").map_or(Some(EventKinds::ALL), EventKinds::parse);
+    let kinds = kinds.ok_or_else(|| parameters.wrong("type", EventKinds::RULE))?;
+    let (tenant, item) = (call.tenant()?.to_owned(), parameters.id("item")?);
+    Ok(FeedQuery {
+        filter: EventFilter { tenant, item, kinds },
+        limit: parameters.limit_to(LIMIT_MAX, LIMIT_DEFAULT)? as usize,
+        bytes_max: PAGE_BYTES_MAX,
+        wait: Duration::from_millis(parameters.integer("wait_ms", 0, WAIT_MS_MAX)?.unwrap_or(0)),
+    })
+}
+
+/// Refuses a caller who may not see log positions. Cursors, ids and revisions consist of them.
+pub(crate) fn refuse_hidden_positions(call: &HttpCall) -> Result<(), HttpError> {
+    if !call.clearance.hides_positions() {
+        return Ok(());
+    }
+    let detail = "Events show log positions, which are hidden from this tenant. Use a token for \
+                  all tenants, or ask an operator to lift `--hide-positions`.";
+    Err(HttpError::new(FORBIDDEN, detail).with_reason("positions"))
+}
+
+/// Checks that the caller's rights have outlasted a wait.
+fn authorize_again(front: &Front, call: &mut HttpCall) -> Result<(), HttpError> {
+    if front.must_authorize_again(call) {
+        front.authorize(Route::ListEvents, call)?;
+    }
+    refuse_hidden_positions(call)
+}

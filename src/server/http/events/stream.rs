@@ -1,0 +1,122 @@
+//! Server-sent events. A page is read only after the socket has taken the previous one.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::http::header::{self, HeaderValue};
+use axum::response::Response;
+use futures_util::{StreamExt, stream};
+
+use super::frames::StreamText;
+use super::{EVENT_STREAM, authorize_again, parameters_of, start_of};
+use crate::server::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart, ReaderPermit};
+use crate::server::http::front::Front;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::route::Route;
+use crate::server::ledger::events::EventCursor;
+
+/// The longest silence. Only a write reveals that the client has left.
+const KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// A reader's pause before it reconnects, unless a limit asks for a longer one.
+const RETRY: Duration = Duration::from_secs(1);
+
+struct EventStream {
+    front: Weak<Front>,
+    call: HttpCall,
+    feed: Arc<EventFeed>,
+    query: FeedQuery,
+    cursor: EventCursor,
+    _permit: ReaderPermit,
+}
+
+/// Starts a stream. Reads the first page beforehand, so that a bad cursor gets its status code.
+pub(super) async fn open(
+    front: &Front,
+    call: &HttpCall,
+    (feed, _permit): (Arc<EventFeed>, ReaderPermit),
+    start: FeedStart,
+    mut query: FeedQuery,
+) -> HandlerResult {
+    query.wait = Duration::ZERO;
+    let page = feed.read(start, &query).await?;
+    query.wait = KEEP_ALIVE;
+    let first = StreamText::opening(RETRY).page(&page);
+    let (front, call) = (front.this.clone(), call.without_redirect());
+    let state = EventStream { front, call, feed, query, cursor: page.next, _permit };
+    let rest = stream::unfold(Some(state), |state| async move {
+        let mut state = state?;
+        Some(match state.next_page().await {
+            Ok(page) => (StreamText::default().page(&page), Some(state)),
+            Err(failure) => {
+                let problem = serde_json::to_vec(&failure.problem).ok()?;
+                (StreamText::default().problem(&problem).closing(&state.cursor), None)
+            }
+        })
+    });
+    let chunks = stream::iter([first]).chain(rest).map(|text| Ok::<_, Infallible>(text.0));
+    Ok(stream_response(Body::from_stream(chunks)))
+}
+
+/// Turns a passing refusal of a stream into a stream that ends at once, with the problem as its
+/// message. An `EventSource` reconnects after that, but never after another status than 200.
+pub(crate) async fn defer_reader(front: &Front, call: &HttpCall, refusal: Response) -> Response {
+    let (status, asked) = (refusal.status(), refusal.headers().get(header::RETRY_AFTER));
+    let is_limited = status == StatusCode::TOO_MANY_REQUESTS;
+    if !(is_limited || status == StatusCode::SERVICE_UNAVAILABLE) || !call.accepts(EVENT_STREAM) {
+        return refusal;
+    }
+    let asked = asked.filter(|_| is_limited).and_then(|it| it.to_str().ok()?.parse().ok());
+    let mut text = StreamText::opening(asked.map_or(RETRY, Duration::from_secs).max(RETRY));
+    if let Some(cursor) = present_cursor(front, call) {
+        text = text.position(&cursor);
+    }
+    let problem = axum::body::to_bytes(refusal.into_body(), usize::MAX).await;
+    stream_response(text.problem(&problem.unwrap_or_default()).0.into())
+}
+
+/// Returns this node's position to a refused reader of `after=now`, whose next attempt would
+/// otherwise begin later. A node that is behind only makes the reader begin earlier.
+fn present_cursor(front: &Front, call: &HttpCall) -> Option<EventCursor> {
+    let may_see = call.clearance.is_granted && !call.clearance.hides_positions();
+    let feed = front.node.events().filter(|feed| may_see && feed.store().is_on())?;
+    let start = start_of(call, &parameters_of(front, call).ok()?).ok()?;
+    matches!(start, FeedStart::Now).then(|| feed.now())
+}
+
+/// Returns whether the first bytes of a connection ask for a stream.
+pub(crate) fn is_stream_request(head: &[u8]) -> bool {
+    let target = head.strip_prefix(b"GET ");
+    target.is_some_and(|target| target.starts_with(Route::ListEvents.path().as_bytes()))
+        && memchr::memmem::find(head, EVENT_STREAM.as_bytes()).is_some()
+}
+
+fn stream_response(body: Body) -> Response {
+    let mut response = Response::new(body);
+    response::set_caching(&mut response, "no-store");
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(EVENT_STREAM));
+    // The server counts the request as in progress until its connection ends.
+    headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+    // Keeps nginx from buffering the stream.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
+}
+
+impl EventStream {
+    async fn next_page(&mut self) -> Result<EventPage, HttpError> {
+        let stopping = || FeedError::Unavailable("This node is stopping.".to_owned());
+        // Checked before the read, so that the reader still gets the cursor of the last wait.
+        if self.front.upgrade().is_none_or(|front| front.lifecycle.in_transition()) {
+            return Err(stopping().into());
+        }
+        let page = self.feed.read(FeedStart::After(self.cursor.clone()), &self.query).await?;
+        authorize_again(&*self.front.upgrade().ok_or_else(stopping)?, &mut self.call)?;
+        self.cursor.clone_from(&page.next);
+        Ok(page)
+    }
+}

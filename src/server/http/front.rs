@@ -1,0 +1,241 @@
+//! The router and the steps of every request: admit the caller, read the body, call the handler,
+//! turn a failure into a problem, and record metrics.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
+
+use axum::body::{Body, Bytes};
+use axum::extract::Request;
+use axum::response::Response;
+use axum::routing::{on, post};
+use axum::{Json, Router};
+use futures_util::future::BoxFuture;
+
+use super::access::guard::{Clearance, refuse_token_in_url};
+use super::health::lifecycle::Lifecycle;
+use super::items::conditions;
+use super::metrics::counters::HttpCounters;
+use super::problem::{HttpError, advice};
+use super::request::body::{discard_body, read_body};
+use super::request::{HttpCall, explain};
+use super::response::HandlerResult;
+use super::route::Route;
+use super::{Limits, events, holds};
+use crate::api::{self, ProblemKind};
+use crate::server::access::AccessControl;
+use crate::server::clock::WallClock;
+use crate::server::runtime;
+use crate::server::service::NodeApi;
+use crate::server::tls::port::NodeTls;
+use crate::server::trace::{Recorder, TraceParent, TracedCall, Tracer};
+use crate::server::webhook::NodeWebhooks;
+
+/// The state that all requests to one node share.
+pub struct Front {
+    /// For response bodies that outlive their handler.
+    pub(super) this: Weak<Front>,
+    pub(crate) access: Arc<AccessControl>,
+    pub(crate) node: Arc<dyn NodeApi>,
+    pub(crate) limits: Limits,
+    /// Set at startup if `trace.endpoint` is configured.
+    pub(crate) tracer: OnceLock<Tracer>,
+    pub(crate) counts: HttpCounters,
+    pub(crate) lifecycle: Lifecycle,
+    /// The node's certificates, for metrics and trouble reports.
+    pub(crate) tls: OnceLock<NodeTls>,
+    /// Set at startup. Without it, no origin is allowed.
+    pub(crate) webhooks: OnceLock<Arc<NodeWebhooks>>,
+    /// Caches that `SchemaVersion::WIDE_NAMES` is active.
+    pub(super) wide_names: AtomicBool,
+}
+
+impl std::fmt::Debug for Front {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Front").field("limits", &self.limits).finish_non_exhaustive()
+    }
+}
+
+/// Returns the router for every [`Route`]. Other requests get a 404 or 405 problem.
+///
+/// Clone the router for each HTTP thread; the counters are shared.
+pub fn router(front: &Arc<Front>) -> Router {
+    let mut router = Router::new();
+    for route in Route::ALL {
+        let front = front.clone();
+        let handler = on(route.filter(), move |request: Request| front.handle(*route, request));
+        if *route == Route::BatchHolds {
+            // Some clients percent-encode the colon.
+            router = router.route("/v1/holds%3Abatch", handler.clone());
+            router = router.route("/v1/holds%3abatch", handler.clone());
+        }
+        if *route == Route::ProblemIndex {
+            router = router.route("/problems", handler.clone());
+        }
+        router = router.route(route.path(), handler);
+    }
+    let (no_path, no_method) = (front.clone(), front.clone());
+    router
+        .fallback(move |request: Request| {
+            no_path.counts.unrouted(404);
+            let detail = if request.uri().path().ends_with('/') {
+                "There is no such path: it ends with a trailing slash. Remove the slash, or add \
+                 the name that is missing after it. All calls are in /openapi.json."
+            } else {
+                "There is no such path. A slash within a name or key must be written %2F. All \
+                 calls are in /openapi.json."
+            };
+            let failure = HttpError::new(ProblemKind::NotFound, detail);
+            std::future::ready(failure.into_response(request.uri()))
+        })
+        .method_not_allowed_fallback(move |request: Request| {
+            let detail = format!(
+                "`{}` does not support {}. See the Allow header and /openapi.json.",
+                request.uri().path(),
+                request.method()
+            );
+            let failure = HttpError::new(ProblemKind::MethodNotAllowed, detail);
+            let failure = refuse_token_in_url(request.uri()).err().unwrap_or(failure);
+            no_method.counts.unrouted(failure.problem.status);
+            std::future::ready(failure.into_response(request.uri()))
+        })
+}
+
+/// Returns a router that parses a JSON body and returns a constant for every POST. The benchmark
+/// uses it as the baseline for refusals.
+pub fn empty_handler_router() -> Router {
+    async fn empty(Json(_): Json<api::PlaceHold>) -> Json<api::ReleaseHold> {
+        Json(api::ReleaseHold { reason: Some("empty".to_owned()) })
+    }
+    Router::new().route("/", post(empty)).route("/{*path}", post(empty))
+}
+
+impl Front {
+    /// Creates the HTTP front end of a node.
+    pub fn new(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<Front> {
+        let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
+        let (access, counts) = (node.access().unwrap_or_else(open), HttpCounters::new());
+        counts.connections.attach_access(&access);
+        Arc::new_cyclic(|this| Front {
+            this: this.clone(),
+            access,
+            node,
+            limits,
+            tracer: OnceLock::new(),
+            counts,
+            lifecycle: Lifecycle::default(),
+            tls: OnceLock::new(),
+            webhooks: OnceLock::new(),
+            wide_names: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the connections of the node, which its HTTP threads share.
+    pub fn connections(&self) -> crate::server::http::Connections {
+        self.counts.connections.clone()
+    }
+
+    /// Handles a request for `route`.
+    pub(super) fn handle(
+        self: Arc<Self>,
+        route: Route,
+        request: Request,
+    ) -> BoxFuture<'static, Response> {
+        Box::pin(async move {
+            if let Some(tracer) = self.tracer.get()
+                && let Some(parent) = tracer.admit(request.headers())
+            {
+                return Box::pin(self.run_traced(route, request, tracer, parent)).await;
+            }
+            self.run(route, request).await
+        })
+    }
+
+    /// Handles a sampled request, and queues its trace.
+    async fn run_traced(
+        &self,
+        route: Route,
+        request: Request,
+        tracer: &Tracer,
+        parent: TraceParent,
+    ) -> Response {
+        let began_unix_ns = crate::server::clock::unix_ns();
+        let (response, timings) = Recorder::record(Box::pin(self.run(route, request))).await;
+        let (method, route, status) = (route.method(), route.path(), response.status().as_u16());
+        tracer.submit(TracedCall { parent, method, route, status, began_unix_ns, timings });
+        response
+    }
+
+    /// Handles one request.
+    async fn run(&self, route: Route, request: Request) -> Response {
+        let arrived = runtime::now();
+        let timer = self.counts.begin(route, arrived);
+        let (parts, body) = request.into_parts();
+        let clearance = Clearance::default();
+        let mut call = HttpCall { parts, body: Bytes::new(), arrived, clearance };
+        let mut response = self.respond(route, &mut call, body).await;
+        if self.access.is_in_use() {
+            response = self.conclude(route, &call, response).await;
+        }
+        timer.end(response.status());
+        if route == Route::ListEvents {
+            response = Box::pin(events::stream::defer_reader(self, &call, response)).await;
+        }
+        self.lifecycle.finish(response)
+    }
+
+    async fn respond(&self, route: Route, call: &mut HttpCall, body: Body) -> Response {
+        // A request may wait here for the node's data, which can change the caller's rights.
+        if self.lifecycle.in_transition()
+            && let Some(response) = self.lifecycle.intercept(route, call).await
+        {
+            discard_body(&self.limits, &call.parts, body).await;
+            return response;
+        }
+        let _in_flight = match self.admit(route, call) {
+            Ok(permit) => permit,
+            Err(failure) => {
+                discard_body(&self.limits, &call.parts, body).await;
+                return refuse(route, call, failure);
+            }
+        };
+        call.body = match read_body(&self.limits, &call.parts, body).await {
+            Ok(body) => body,
+            Err(failure) => {
+                self.count_unread(route, call);
+                return failure.into_response(&call.parts.uri);
+            }
+        };
+        // A slow body must not outlast its sender's rights.
+        if self.must_authorize_again(call)
+            && let Err(failure) = self.authorize(route, call)
+        {
+            return refuse(route, call, failure);
+        }
+        loop {
+            match self.dispatch(route, call).await {
+                Ok(response) => return response,
+                Err(failure) if conditions::should_retry(call, &failure) => {}
+                Err(failure) => return refuse(route, call, failure),
+            }
+        }
+    }
+
+    async fn dispatch(&self, route: Route, call: &HttpCall) -> HandlerResult {
+        // Placements skip the allocation of a boxed future.
+        if route == Route::PlaceHold {
+            holds::place(self, call).await
+        } else {
+            route.handle(self, call).await
+        }
+    }
+}
+
+/// Turns a failure into its response, with advice that fits the route.
+fn refuse(route: Route, call: &HttpCall, mut failure: HttpError) -> Response {
+    explain::request(&mut failure.problem, &call.body);
+    if let Some(action) = advice::action_of(route) {
+        advice::advise(&mut failure.problem, action);
+    }
+    let failure = if route.has_keys() { failure } else { failure.for_keyless_change() };
+    failure.into_response(&call.parts.uri)
+}

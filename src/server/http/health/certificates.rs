@@ -1,0 +1,30 @@
+//! The state of the node's certificates, for metrics and trouble reports.
+
+use std::sync::Arc;
+
+use crate::api::{Severity, Trouble};
+use crate::server::http::front::Front;
+use crate::server::service::NodeStatus;
+use crate::server::tls::port::{NodeTls, PortTls};
+use crate::server::tls::x509::Validity;
+
+/// Returns the validity of each port's certificate.
+pub(crate) fn validities(front: &Front) -> Vec<(&'static str, Validity)> {
+    ports(front).map(|port| (port.name(), port.validity())).collect()
+}
+
+/// Reports certificates that expire soon, and files that cannot be reloaded.
+pub(crate) fn troubles(front: &Front, status: &NodeStatus) -> Vec<Trouble> {
+    let warnings = ports(front).flat_map(|port| port.warnings(status.wall_clock.0 / 1_000));
+    let trouble = |(what, why): (String, &str)| Trouble {
+        severity: Severity::Warning,
+        what: format!("node {}: {what}", status.node),
+        why: why.to_owned(),
+        act: "replace the files, without a restart: holdfast tls node --help".to_owned(),
+    };
+    warnings.map(trouble).collect()
+}
+
+fn ports(front: &Front) -> impl Iterator<Item = &Arc<PortTls>> {
+    front.tls.get().into_iter().flat_map(NodeTls::ports)
+}

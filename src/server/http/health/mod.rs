@@ -1,0 +1,249 @@
+//! Liveness and readiness. A node is alive if it responds. It is ready if every shard has a known
+//! leader, is not paused, and has a running local replica. With `?shards=any` one such shard is
+//! enough, so that a balancer does not stop the items of every shard when one pauses.
+
+pub(super) mod certificates;
+pub(super) mod lifecycle;
+pub(super) mod troubles;
+
+use std::fmt::Write;
+
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+
+use super::admin::role_name;
+use super::front::Front;
+use super::request::{HttpCall, explain};
+use super::response::{self, HandlerResult};
+use crate::api::{Severity, Trouble};
+use crate::server::service::NodeStatus;
+use crate::server::shard::{Role, ShardStatus};
+
+/// Explains why a node serves no shards: it has stopped, or it has not joined a cluster.
+pub(crate) fn not_serving_detail(status: &NodeStatus) -> String {
+    match &status.stopped {
+        Some(why) => format!("This node takes no part: {why}. Ask another node of its cluster."),
+        None => format!(
+            "{} belongs to no cluster yet: {} is empty. If its data is elsewhere, restart it with \
+             that directory. To create a cluster, run `holdfast cluster init`. If the node was a \
+             member and its directory was wiped, it needs a new id: run `holdfast node replace ID` \
+             on another node, and start this one with the token.",
+            node_label(status),
+            status.data_dir
+        ),
+    }
+}
+
+/// Identifies a node by name and address, because it may have no id yet.
+pub(crate) fn node_label(status: &NodeStatus) -> String {
+    let at = Some(&status.http_addr).filter(|at| !at.is_empty());
+    match (&status.name, at) {
+        (Some(name), Some(at)) => format!("This node ({name}, at {at})"),
+        (Some(one), None) | (None, Some(one)) => format!("This node ({one})"),
+        (None, None) => "This node".to_owned(),
+    }
+}
+
+/// The header by which `/readyz` reveals a build with planted faults.
+const HEADER_PLANTED: HeaderName = HeaderName::from_static("holdfast-planted-fault");
+
+/// The most unapplied log entries that a ready replica may have.
+pub(super) const BEHIND_ENTRIES_MAX: u64 = 10_000;
+
+/// `GET /livez`
+pub(crate) async fn livez(_: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    Ok(response::text(StatusCode::OK, "alive\n".to_owned()))
+}
+
+/// `GET /readyz`
+pub(crate) async fn readyz(front: &Front, call: &HttpCall) -> HandlerResult {
+    let query = call.query(&["verbose", "shards"])?;
+    let needs_all = match query.text("shards") {
+        None | Some("all") => true,
+        Some("any") => false,
+        Some(other) => return Err(explain::wrong("shards", "all or any", other.as_bytes())),
+    };
+    let verbose = match query.text("verbose") {
+        None | Some("false") => false,
+        Some("" | "true" | "1") => true,
+        Some(other) => {
+            let rule = "true, false, or without a value";
+            return Err(explain::wrong("verbose", rule, other.as_bytes()));
+        }
+    };
+    let status = front.node.status();
+    let reasons = reasons(&status);
+    let is_ready = if needs_all { reasons.is_empty() } else { serves_any_shard(&status) };
+    let (code, mut text) = if is_ready {
+        (StatusCode::OK, "ready\n".to_owned())
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned())
+    };
+    for reason in &reasons {
+        let _ = writeln!(text, "- {reason}");
+    }
+    let confession = crate::server::planted::confession();
+    if verbose {
+        if let Some(confession) = &confession {
+            let _ = writeln!(text, "{confession}");
+        }
+        text.push('\n');
+        write_shard_table(&status, &mut text);
+        write_disk_and_clock(&status, &mut text);
+        for one in troubles::troubles(&status) {
+            let mark = match one.severity {
+                Severity::Broken => "x",
+                Severity::Warning => "!",
+            };
+            let Trouble { what, why, act, .. } = one;
+            let _ = writeln!(text, "{mark} {what}\n    why  {why}\n    do   {act}");
+        }
+    }
+    let mut response = response::text(code, text);
+    if confession.is_some() {
+        let fault = crate::server::planted::table::selected().map_or("none", |fault| fault.name);
+        response.headers_mut().insert(HEADER_PLANTED, HeaderValue::from_static(fault));
+    }
+    Ok(response)
+}
+
+/// Returns the reasons why a node is not ready; empty if it is ready.
+pub(crate) fn reasons(status: &NodeStatus) -> Vec<String> {
+    let mut reasons = node_reasons(status);
+    reasons.extend(status.shards.iter().flat_map(shard_reasons));
+    reasons
+}
+
+/// Returns whether the node itself and at least one of its shards are ready.
+fn serves_any_shard(status: &NodeStatus) -> bool {
+    node_reasons(status).is_empty()
+        && status.shards.iter().any(|shard| shard_reasons(shard).is_empty())
+}
+
+/// Returns the reasons that concern all shards of the node.
+fn node_reasons(status: &NodeStatus) -> Vec<String> {
+    let mut reasons = Vec::new();
+    if let Some(why) = &status.stopped {
+        reasons.push(format!("the node has stopped: {why}"));
+    }
+    if let Some(why) = &status.log.failed {
+        reasons.push(format!(
+            "the log takes nothing any more: {why}; free space or repair the disk, and restart \
+             this node"
+        ));
+    }
+    if let Some(why) = &status.abstains {
+        reasons.push(format!("the node does not lead: {why}"));
+    }
+    if status.log.waits_for_room_ms.is_some() {
+        reasons.push(
+            "the disk is full: the log waits for room; the node resumes when space is free"
+                .to_owned(),
+        );
+    } else if status.log.disk_full {
+        reasons.push("the disk is full: new holds are shed".to_owned());
+    }
+    if status.stopped.is_none() && (status.cluster_id.is_none() || status.shards.is_empty()) {
+        reasons.push(not_serving_detail(status));
+    }
+    reasons
+}
+
+fn shard_reasons(shard: &ShardStatus) -> Vec<String> {
+    let mut reasons = Vec::new();
+    let name = format!("shard {}", shard.shard);
+    if let Some(why) = &shard.failed {
+        reasons.push(format!("{name}: the replica failed: {why}"));
+    } else if shard.role == Role::Stopped {
+        reasons.push(format!("{name}: the replica does not run"));
+    }
+    if shard.leader.is_none() {
+        reasons.push(format!("{name}: no leader is known"));
+    }
+    let behind = shard.last_log.0.saturating_sub(shard.applied.0);
+    if behind > BEHIND_ENTRIES_MAX {
+        reasons.push(format!("{name}: {behind} entries of its log are not applied yet"));
+    }
+    if let Some(why) = &shard.digests.trouble {
+        reasons.push(format!("{name}: {why}"));
+    }
+    if let Some(why) = shard.paused {
+        reasons.push(format!("{name}: paused ({})", why.word()));
+    }
+    reasons
+}
+
+/// Appends one line about the disk and one about the clock.
+fn write_disk_and_clock(status: &NodeStatus, text: &mut String) {
+    let (log, clocks) = (&status.log, &status.clocks);
+    let _ = write!(text, "\ndisk   ");
+    if log.disk_total_bytes == 0 {
+        let _ = write!(text, "free space unknown");
+    } else {
+        let [free, total, floor] =
+            [log.disk_free_bytes, log.disk_total_bytes, log.disk_floor_bytes].map(|n| n >> 20);
+        let _ = write!(text, "{free} MiB free of {total}, placements are shed below {floor}");
+    }
+    // A node without a log has no sync times.
+    if log.syncs > 0 {
+        let _ = write!(text, "; sync {} us, p99 {} us", log.sync_p50_us, log.sync_p99_us);
+    }
+    text.push('\n');
+    if clocks.offset_ms_max == 0 {
+        // The node is not comparing clocks.
+        text.push('\n');
+        return;
+    }
+    let offsets = clocks.offset_ms.iter().map(|(node, ms)| format!("node {node} {ms:+} ms"));
+    let offsets: Vec<String> = offsets.collect();
+    let others = if offsets.is_empty() { "nobody answers".to_owned() } else { offsets.join(", ") };
+    let _ = writeln!(text, "clock  {others}; allowed {} ms\n", clocks.offset_ms_max);
+}
+
+const COLUMNS: [&str; 9] = [
+    "shard",
+    "role",
+    "leader",
+    "term",
+    "applied",
+    "last log",
+    "quorum age ms",
+    "checkpoint age ms",
+    "state",
+];
+
+fn write_shard_table(status: &NodeStatus, text: &mut String) {
+    let dash = || "-".to_owned();
+    let mut rows: Vec<[String; 9]> = vec![COLUMNS.map(str::to_owned)];
+    for shard in &status.shards {
+        let state = match (&shard.failed, shard.paused) {
+            (Some(why), _) => format!("failed: {why}"),
+            (None, Some(reason)) => format!("paused: {}", reason.word()),
+            (None, None) => "ok".to_owned(),
+        };
+        rows.push([
+            shard.shard.to_string(),
+            role_name(shard.role).to_owned(),
+            shard.leader.map_or_else(dash, |leader| format!("node {}", leader.node)),
+            shard.term.to_string(),
+            shard.applied.to_string(),
+            shard.last_log.to_string(),
+            shard.quorum_age_ms.map_or_else(dash, |age| age.to_string()),
+            shard.checkpoint_age_ms.map_or_else(dash, |age| age.to_string()),
+            state,
+        ]);
+    }
+    let mut widths = [0; 9];
+    for row in &rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    for row in &rows {
+        for (cell, width) in row.iter().zip(widths) {
+            let _ = write!(text, "{cell:width$}  ");
+        }
+        text.truncate(text.trim_end().len());
+        text.push('\n');
+    }
+}

@@ -1,0 +1,259 @@
+//! Trouble reports: the symptom, the impact and the remedy of each fault that a node sees.
+//!
+//! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` all show these reports.
+
+use super::BEHIND_ENTRIES_MAX;
+use crate::api::{Severity, Trouble};
+use crate::server::http::health;
+use crate::server::ledger::PauseReason;
+use crate::server::routing::MemberSpec;
+use crate::server::service::NodeStatus;
+use crate::server::shard::{Role, ShardStatus};
+
+/// The command that shows a node's recent log output.
+const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
+
+fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
+    Trouble { severity: Severity::Broken, what, why: why.into(), act: act.into() }
+}
+
+fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
+    Trouble { severity: Severity::Warning, ..broken(what, why, act) }
+}
+
+/// Returns all current troubles, the most severe first.
+pub(crate) fn troubles(status: &NodeStatus) -> Vec<Trouble> {
+    let mut found = Vec::new();
+    let own = status.node;
+    if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
+        found.push(broken(
+            format!("node {own} takes no part, for good: {why}"),
+            "the node serves no requests; the cluster continues without it, so use another node",
+            "to bring this machine back: run `holdfast node add` on another node, empty this data \
+             directory, and start it with `holdfast serve --join URL --token TOKEN`; to retire it: \
+             systemctl disable --now holdfast",
+        ));
+    } else if let Some(why) = &status.stopped {
+        found.push(broken(
+            format!("node {own} takes no part: {why}"),
+            "the other nodes continue; another failure may pause the sale",
+            format!("stop the node, run `holdfast doctor DATA_DIR`, and restart it; {SHOW_LOG}"),
+        ));
+    } else if status.cluster_id.is_none() || status.shards.is_empty() {
+        found.push(broken(
+            format!("{} belongs to no cluster yet", health::node_label(status)),
+            format!("the node has no data and cannot serve requests: {} is empty", status.data_dir),
+            "holdfast cluster init --nodes URL,URL,URL; or, if the node is a wiped member: \
+             holdfast node replace ID on another node",
+        ));
+    }
+    found.extend(disk_troubles(status));
+    found.extend(clock_troubles(status));
+    found.extend(peer_troubles(status));
+    for shard in &status.shards {
+        found.extend(replica_troubles(status, shard));
+    }
+    found.extend(pause_troubles(status));
+    found.sort_by_key(|one| std::cmp::Reverse(one.severity));
+    found
+}
+
+fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
+    let (log, own) = (&status.log, status.node);
+    let mib = |bytes: u64| bytes >> 20;
+    let (free, floor) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
+    let mut found = Vec::new();
+    if let Some(why) = &log.failed {
+        found.push(broken(
+            format!("node {own}: the log takes nothing any more: {why}"),
+            "a write or sync failed, and retrying it could hide lost data",
+            "check dmesg, repair the disk or free space on it, and restart this node",
+        ));
+    } else if log.waits_for_room_ms.is_some() {
+        found.push(broken(
+            format!("node {own}: the disk is full: the log waits for room ({free} MiB free)"),
+            "the node neither leads nor replicates; acknowledged writes are safe",
+            format!("free {floor} MiB on the data disk; the node resumes without a restart"),
+        ));
+    } else if log.disk_full {
+        found.push(broken(
+            format!("node {own}: the disk is nearly full ({free} MiB free): new holds are shed"),
+            "confirm, release and extend still work; leadership moves to nodes with free space",
+            format!("free space until more than {floor} MiB are free; the node then resumes"),
+        ));
+    } else if log.ballast_released {
+        found.push(warning(
+            format!("node {own}: the ballast file is missing"),
+            "a full disk would have no room for a checkpoint",
+            format!("free space until more than {floor} MiB are free; the file is then recreated"),
+        ));
+    }
+    if log.failed.is_none()
+        && log.waits_for_room_ms.is_none()
+        && let Some(why) = &log.housekeeping
+    {
+        found.push(warning(
+            format!("node {own}: cannot prepare the next log segment: {why}"),
+            "writes will stall when the log needs that segment",
+            "free space on the disk, or repair it",
+        ));
+    }
+    found
+}
+
+fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
+    let (clocks, own) = (&status.clocks, status.node);
+    let bound = clocks.offset_ms_max;
+    if clocks.wild {
+        return vec![broken(
+            format!("node {own}: its clock is more than {bound} ms from a majority's"),
+            "the node does not lead, because a wrong clock could expire holds early or never",
+            "on that machine: chronyc tracking; set the clock right, and the node can lead again",
+        )];
+    }
+    let far = clocks.offset_ms.iter().filter(|(_, ms)| ms.unsigned_abs() > bound);
+    let far = far.filter(|_| clocks.agrees).map(|(node, ms)| {
+        warning(
+            format!("node {node}: its clock is {ms} ms from node {own}'s"),
+            format!("a node that is more than {bound} ms from a majority does not lead"),
+            "on that machine: chronyc tracking; set the clock right, and the node can lead again",
+        )
+    });
+    let mut found: Vec<Trouble> = far.collect();
+    let Some(why) = &status.abstains else { return found };
+    if why.starts_with("it is drained") {
+        found.push(warning(
+            format!("node {own} is drained"),
+            "the node replicates but does not lead, as an operator requested",
+            format!("after the maintenance: holdfast node undrain {own}"),
+        ));
+    } else if why.starts_with("it is being ") {
+        found.push(warning(
+            format!("node {own} does not lead: {why}"),
+            "a membership operation is in progress",
+            "no action is needed; to see the progress: holdfast node list",
+        ));
+    } else if status.log.waits_for_room_ms.is_none() {
+        found.push(warning(
+            format!("node {own} does not lead: {why}"),
+            "leadership was handed over wherever another node could take it",
+            "check the disk: dmesg, iostat -x 1; the node can lead again once the disk recovers",
+        ));
+    }
+    found
+}
+
+/// Members that have failed to answer several times in a row.
+fn silent(status: &NodeStatus) -> impl Iterator<Item = &MemberSpec> {
+    status.members.iter().filter(|member| status.clocks.silent.contains(&member.node))
+}
+
+fn peer_troubles(status: &NodeStatus) -> Vec<Trouble> {
+    let reports = silent(status).map(|member| {
+        let (node, http) = (member.node, &member.http_addr);
+        warning(
+            format!("node {node} ({http}) does not answer node {}", status.node),
+            "every shard has one replica fewer until the node returns",
+            format!(
+                "on its machine: systemctl status holdfast; {SHOW_LOG}. If the machine is gone: \
+                 holdfast node replace {node}"
+            ),
+        )
+    });
+    reports.collect()
+}
+
+fn replica_troubles(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
+    let (name, own) = (format!("shard {}", shard.shard), status.node);
+    let mut found = Vec::new();
+    if let Some(why) = &shard.failed {
+        found.push(broken(
+            format!("{name}: the replica on node {own} failed: {why}"),
+            "this replica is out of service; the others continue",
+            format!("restart this node; if it fails again: holdfast doctor DATA_DIR; {SHOW_LOG}"),
+        ));
+    } else if shard.role == Role::Stopped {
+        found.push(broken(
+            format!("{name}: the replica on node {own} does not run"),
+            "this replica is out of service; the others continue",
+            format!("restart this node; {SHOW_LOG}"),
+        ));
+    }
+    if let Some(why) = &shard.digests.trouble {
+        found.push(broken(
+            format!("{name}: {why}"),
+            "diverged replicas would give different answers, so this one has stopped serving",
+            "keep all data directories, and compare GET /admin/v1/digest across all nodes",
+        ));
+    }
+    if let Some(why) = &shard.checkpoint_trouble {
+        found.push(warning(
+            format!("{name}: node {own} cannot make a checkpoint: {why}"),
+            "the log grows until a checkpoint succeeds",
+            "free space on the disk, or repair it; no restart is needed",
+        ));
+    }
+    let behind = shard.last_log.0.saturating_sub(shard.applied.0);
+    if behind > BEHIND_ENTRIES_MAX {
+        found.push(warning(
+            format!("{name}: node {own} has {behind} unapplied log entries"),
+            "local reads on this node are stale",
+            "check that the number falls; otherwise the node is too slow for this load",
+        ));
+    }
+    found
+}
+
+/// Reports paused and leaderless shards, grouped by cause.
+fn pause_troubles(status: &NodeStatus) -> Vec<Trouble> {
+    let mut kinds: Vec<(Option<PauseReason>, Vec<String>)> = Vec::new();
+    for shard in &status.shards {
+        let kind = match (shard.leader, shard.paused) {
+            (None, _) => None,
+            (Some(_), Some(reason)) => Some(reason),
+            (Some(_), None) => continue,
+        };
+        match kinds.iter_mut().find(|(known, _)| *known == kind) {
+            Some((_, shards)) => shards.push(shard.shard.to_string()),
+            None => kinds.push((kind, vec![shard.shard.to_string()])),
+        }
+    }
+    let reports = kinds.into_iter().map(|(kind, shards)| {
+        let which = if shards.len() == 1 { "shard" } else { "shards" };
+        pause_trouble(status, kind, &format!("{which} {}", shards.join(", ")))
+    });
+    reports.collect()
+}
+
+fn pause_trouble(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Trouble {
+    let away: Vec<String> = silent(status).map(|member| member.node.to_string()).collect();
+    let restore_quorum = if away.is_empty() {
+        "wait a second and check again; then check the network between the nodes".to_owned()
+    } else {
+        format!("start the nodes that do not answer ({}), or fix the network", away.join(", "))
+    };
+    let Some(reason) = kind else {
+        return broken(
+            format!("{name}: no leader is known to node {}", status.node),
+            "the affected items cannot be sold until a majority of the nodes is connected",
+            restore_quorum,
+        );
+    };
+    let wait = "wait a second and check again";
+    let (why, act) = match reason {
+        PauseReason::QuorumLost => (
+            "granting without a quorum could oversell; the shard resumes automatically",
+            restore_quorum.as_str(),
+        ),
+        PauseReason::Operator => {
+            ("an operator paused it", "to sell again: holdfast item resume ITEM")
+        }
+        PauseReason::Moving => ("leadership is moving, or the node is stopping", wait),
+        PauseReason::Invariant => (
+            "an invariant is violated or replicas differ: sales stop until an operator has checked",
+            "keep all data directories, and run: holdfast audit",
+        ),
+        PauseReason::Restoring => ("the new leader has not applied its whole log yet", wait),
+    };
+    broken(format!("{name}: paused ({})", reason.word()), why, act)
+}

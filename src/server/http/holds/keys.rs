@@ -1,0 +1,193 @@
+//! Idempotency keys on their way to the ledger: the spelling of a placing key, and complete voids.
+//!
+//! `"k"` and `k` are one key. The ledger matches both from schema version 4 on, within a bucket.
+//! Two cases remain for this file. Before version 4 a key is stored as it was sent, because a retry
+//! may reach an older node. Without a buyer the key chooses the bucket, so its spellings may differ
+//! in their buckets; from version 4 on such a key is stored without quotes.
+
+use futures_util::future::join;
+
+use crate::api::{Problem, ProblemKind};
+use crate::server::http::backend::home_among;
+use crate::server::http::front::Front;
+use crate::server::http::problem::advice::unknown_as_late;
+use crate::server::http::problem::{HttpError, Origin, map_reply};
+use crate::server::http::response;
+use crate::server::ledger::{
+    Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt,
+    SchemaVersion, Scope, Void, respelled, unquoted,
+};
+use crate::server::raft::{PackedCommand, PackedPlace};
+use crate::server::runtime::Instant;
+use crate::server::shard::{Consistency, Outcome, Question, Reply};
+
+/// The result of a receipt lookup. Of two results for one key, the greater counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeyStatus {
+    NoItem,
+    Unused,
+    Voided,
+    /// The lookup failed, so a hold may exist.
+    Unanswered,
+    InFlight,
+    Hold,
+}
+
+impl KeyStatus {
+    pub(crate) fn of(reply: &Reply) -> KeyStatus {
+        if let Outcome::Found(Found::Receipt(receipt)) = &reply.outcome {
+            match receipt {
+                Receipt::Committed(_) => KeyStatus::Hold,
+                Receipt::Voided => KeyStatus::Voided,
+                Receipt::Unknown => KeyStatus::Unused,
+            }
+        } else if reply.outcome == Outcome::InFlight {
+            KeyStatus::InFlight
+        } else if reply.outcome == Outcome::Found(Found::NotFound) {
+            KeyStatus::NoItem
+        } else {
+            KeyStatus::Unanswered
+        }
+    }
+}
+
+/// Returns the item, buyer and key of a command's scope; a missing one is empty.
+fn names(scope: Scope<'_>) -> [&str; 3] {
+    match scope {
+        Scope::Placing(scope) => [scope.name.item, scope.buyer.unwrap_or_default(), scope.key],
+        Scope::Hold { key, .. } => ["", "", key],
+        Scope::Adjustment { name, key } => [name.item, "", key],
+        Scope::Item(name) => [name.item, "", ""],
+        Scope::State => [""; 3],
+    }
+}
+
+/// Returns whether a command needs no [`prepare`]. True for nearly all of them.
+pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
+    if command.has_options() && front.node.schema() < SchemaVersion::ENVELOPES {
+        return false;
+    }
+    let scope = command.scope();
+    if let Scope::Placing(scope) = scope
+        && scope.key.starts_with('"')
+        && command.is_place()
+        && !(scope.buyer.is_some() && matches_both_spellings(front, scope.name))
+    {
+        return false;
+    }
+    front.stores(&names(scope))
+}
+
+fn matches_both_spellings(front: &Front, name: NameRef<'_>) -> bool {
+    front.read_local(home_among(name, &front.node.shards()), Ledger::has_v4_rules) == Some(true)
+}
+
+/// Checks that the cluster stores a command's names, and chooses the spelling of a placing key.
+///
+/// # Errors
+///
+/// Definite failures only: nothing was proposed.
+pub(crate) async fn prepare(
+    front: &Front,
+    command: &mut PackedCommand,
+    deadline: Instant,
+) -> Result<(), HttpError> {
+    front.require_storable(&names(command.scope()), deadline).await?;
+    if command.has_options() {
+        let feature = "a hold with named units, lines or a wait";
+        front.require_schema(feature, SchemaVersion::ENVELOPES, deadline).await?;
+    }
+    let Some(place) = command.placing() else { return Ok(()) };
+    let Some(key) = unquoted(place.key) else { return Ok(()) };
+    let bare = PlaceRef { key, ..place };
+    let [with, without] = [place, bare]
+        .map(|one| look_up(front, one.key_scope().owned(), Consistency::Leader, deadline));
+    let (with, without) = join(with, without).await;
+    let order = KeyStatus::of(&without).cmp(&KeyStatus::of(&with));
+    let takes_bare = order.is_gt() || (order.is_eq() && front.has_wide_names());
+    map_reply(unknown_as_late(if takes_bare { without } else { with }))?;
+    if takes_bare {
+        *command = PackedCommand::Place(PackedPlace::of(bare));
+    }
+    Ok(())
+}
+
+/// Asks the leader for the receipt of a placing key.
+pub(crate) async fn look_up(
+    front: &Front,
+    scope: KeyScope,
+    consistency: Consistency,
+    deadline: Instant,
+) -> Reply {
+    front.forward(Question::query(Query::Receipt(scope), None), consistency, deadline).await
+}
+
+/// Returns the same scope with the key's other spelling.
+pub(crate) fn other_spelling(scope: &KeyScope) -> Option<KeyScope> {
+    Some(KeyScope { key: respelled(&scope.key)?, ..scope.clone() })
+}
+
+/// Completes a void that the ledger answered with `voided`. Returns the reply that replaces this
+/// answer if the key's other spelling made a hold.
+///
+/// # Errors
+///
+/// `idempotency-key-reused` if the key belongs to another operation; `outcome-unknown` if a check
+/// could not be made in time.
+pub(crate) async fn complete_void(
+    front: &Front,
+    scope: &KeyScope,
+    origin: &Origin,
+    replayed: bool,
+    deadline: Instant,
+) -> Result<Option<Reply>, HttpError> {
+    if let Some(other) = other_spelling(scope) {
+        // From version 4 on, the void of a bare key also stops later copies in quotes.
+        let is_covered = front.has_wide_names()
+            && unquoted(&scope.key).is_none()
+            && KeyStatus::of(&look_up(front, other.clone(), Consistency::Leader, deadline).await)
+                <= KeyStatus::Voided;
+        if !is_covered {
+            let void = Question::from(Command::Void(Void { scope: other }));
+            let reply = front.forward(void, Consistency::Leader, deadline).await;
+            if matches!(reply.outcome, Outcome::Answered(Answer::Hold { .. })) {
+                return Ok(Some(reply));
+            }
+            map_reply(reply).map_err(|_| HttpError::unknown())?;
+        }
+    }
+    // A confirm that was committed before the void must be visible in this node's replica. The
+    // void's own entry is not needed, and a follower learns of its commit only later.
+    let mut before = *origin;
+    if !replayed && let Some(commit) = &mut before.commit {
+        commit.index.0 = commit.index.0.saturating_sub(1);
+    }
+    if front.still_lags(&before, deadline).await {
+        return Err(HttpError::unknown());
+    }
+    let use_on = |shard| front.read_local(shard, |ledger| ledger.key_use(scope)).flatten();
+    match front.node.shards().into_iter().find_map(use_on) {
+        Some(used) => Err(HttpError::from(no_placing_key(used)).with_origin(*origin)),
+        None => Ok(None),
+    }
+}
+
+fn no_placing_key(used: KeyUse) -> Problem {
+    let owner = match &used.hold {
+        Some(hold) => format!("hold {}, which is {}", hold.id, hold.state.word()),
+        None => "this item".to_owned(),
+    };
+    let detail = format!(
+        "This is not a placing key: it belongs to the {} of {owner}. A void stops placements only \
+         and has undone nothing. Do not refund a payment because of it.",
+        used.operation
+    );
+    let hold = used.hold.map(|hold| Box::new(response::hold(*hold)));
+    Problem {
+        field: Some("operation".to_owned()),
+        reason: Some("not-a-placing-key".to_owned()),
+        state: hold.as_ref().map(|hold| hold.state),
+        hold,
+        ..Problem::new(ProblemKind::KeyReused, detail)
+    }
+}

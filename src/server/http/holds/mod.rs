@@ -1,0 +1,313 @@
+//! Hold routes: place, read, list, extend, confirm, release and return.
+
+pub(super) mod keys;
+pub(super) mod receipts;
+pub(super) mod shortage;
+pub(super) mod transitions;
+
+use std::borrow::Cow;
+
+use axum::http::StatusCode;
+
+use self::shortage::StockRequest;
+use self::transitions::Conclusion;
+use super::carts;
+use super::front::Front;
+use super::items::spread;
+use super::problem::refusals::require_held;
+use super::problem::{HttpError, Origin, map_answer};
+use super::request::fields::Fields;
+use super::request::{HttpCall, Parameters, explain};
+use super::response::bodies::{HoldBody, HoldPage};
+use super::response::{self, HandlerResult};
+use super::seats::{self, choice};
+use crate::server::ledger::{
+    Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
+    PlaceOptions, PlaceRef, Query, Release, Return,
+};
+use crate::server::raft::{PackedCommand, PackedPlace};
+use crate::server::shard::{Consistency, Question};
+
+/// The longest `reference` and `reason` of a hold, in bytes.
+pub(super) const NOTE_BYTES_MAX: usize = 128;
+
+/// The operation that a request performs on a hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HoldAction {
+    Place,
+    Extend,
+    Confirm,
+    Release,
+    Return,
+    Void,
+}
+
+/// The result of a successful operation.
+#[derive(Debug)]
+pub(crate) struct HoldResult {
+    pub status: StatusCode,
+    /// Absent for a key that was voided before it made a hold.
+    pub hold: Option<Box<HoldView>>,
+    pub replayed: bool,
+}
+
+/// Classifies an answer as success or failure. A replay shows the hold's current state, so it can
+/// fail if the hold has ended since.
+pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult, HttpError> {
+    if let (HoldAction::Void, &Answer::Voided { replayed }) = (action, &answer) {
+        return Ok(HoldResult { status: StatusCode::OK, hold: None, replayed });
+    }
+    let Answer::Hold { hold, replayed } = answer else {
+        return Err(HttpError::unexpected(&answer));
+    };
+    // A void that finds an existing hold is not a replay of an earlier void.
+    let replayed = replayed && action != HoldAction::Void;
+    let hold = match (action, hold.state) {
+        (HoldAction::Confirm, HoldState::Sold) => hold,
+        (HoldAction::Confirm, HoldState::Returned) if hold.is_returned_cart() => hold,
+        (HoldAction::Confirm, HoldState::Held) => return Err(HttpError::unexpected(&hold)),
+        (HoldAction::Place | HoldAction::Extend | HoldAction::Confirm, _) => require_held(hold)?,
+        (HoldAction::Release | HoldAction::Return | HoldAction::Void, _) => hold,
+    };
+    let status = match action == HoldAction::Place {
+        // Also for a replay: callers take 200 and 201 to mean that units are set aside.
+        true if hold.is_waiting() => StatusCode::ACCEPTED,
+        true if !replayed => StatusCode::CREATED,
+        true | false => StatusCode::OK,
+    };
+    Ok(HoldResult { status, hold: Some(hold), replayed })
+}
+
+/// The fields of a placement, borrowed from the request body.
+pub(crate) struct PlaceFields<'a> {
+    quantity: u64,
+    buyer: Option<Cow<'a, str>>,
+    region: Option<Cow<'a, str>>,
+    ttl_ms: Option<u64>,
+    reference: Option<Cow<'a, str>>,
+    pub(crate) options: PlaceOptions,
+}
+
+impl<'a> PlaceFields<'a> {
+    /// Reads the fields of a placement. The caller finishes `fields`.
+    pub(crate) fn read(fields: &mut Fields<'a>) -> Option<PlaceFields<'a>> {
+        if !fields.has("units") {
+            fields.required();
+        }
+        let mut quantity = fields.units("quantity");
+        let buyer = fields.id_text("buyer");
+        let region = fields.id_text("region");
+        let ttl_ms = fields.ttl("ttl_ms");
+        let reference = fields.text("reference", NOTE_BYTES_MAX);
+        let choice = choice::read(fields, &mut quantity);
+        let options = PlaceOptions { choice, wait_ms: fields.ttl("wait_ms"), cart: None };
+        Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
+    }
+
+    /// Combines the fields, except the options, with an item and a key.
+    pub(crate) fn of<'b>(&'b self, name: NameRef<'b>, key: &'b str) -> PlaceRef<'b> {
+        PlaceRef {
+            name,
+            region: self.region.as_deref(),
+            buyer: self.buyer.as_deref(),
+            key,
+            quantity: self.quantity,
+            ttl_ms: self.ttl_ms,
+            reference: self.reference.as_deref(),
+        }
+    }
+}
+
+/// Reads the fields of a transition. The caller finishes `fields`.
+pub(crate) fn transition_command(
+    action: HoldAction,
+    fields: &mut Fields<'_>,
+    hold: HoldId,
+    tenant: String,
+    key: String,
+) -> Command {
+    match action {
+        HoldAction::Extend => {
+            Command::Extend(Extend { hold, tenant, key, ttl_ms: fields.ttl("ttl_ms") })
+        }
+        HoldAction::Confirm => {
+            let confirm = Confirm {
+                hold,
+                tenant,
+                key,
+                quantity: fields.units("quantity"),
+                reacquire: fields.flag("reacquire"),
+                reference: fields.text("reference", NOTE_BYTES_MAX).map(Cow::into_owned),
+            };
+            choice::confirm(confirm, fields)
+        }
+        HoldAction::Release => Command::Release(Release {
+            hold,
+            tenant,
+            key,
+            reason: fields.text("reason", NOTE_BYTES_MAX).map(Cow::into_owned),
+        }),
+        HoldAction::Return => {
+            let quantity = fields.units("quantity");
+            choice::give_back(Return { hold, tenant, key, quantity }, fields)
+        }
+        HoldAction::Place | HoldAction::Void => {
+            unreachable!("place and void are not transitions")
+        }
+    }
+}
+
+/// `POST /v1/items/{item}/holds`
+pub(crate) async fn place(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
+    let mut fields = call.fields()?;
+    if let Some(lines) = fields.list("lines").filter(|lines| !lines.is_empty()) {
+        let order = carts::order::read(fields, lines, NameRef { tenant, item: &item }, &key)?;
+        return Box::pin(carts::place(front, call, order)).await;
+    }
+    let placement = PlaceFields::read(&mut fields);
+    let placement = fields.finish_with(placement)?;
+    let place = placement.of(NameRef { tenant, item: &item }, &key);
+    let packed = PackedPlace::of(placement.options.attach(place, &mut String::new()));
+    let question = Question::Command(PackedCommand::Place(packed));
+    let decided = map_answer(front.propose(call, question).await?);
+    let request = StockRequest::Place(place, &placement.options);
+    let (answer, origin) = shortage::reviewed(front, call, request, decided).await?;
+    respond(HoldAction::Place, answer.shown(place), None, &origin)
+}
+
+/// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`
+pub(crate) async fn transition(
+    front: &Front,
+    call: &HttpCall,
+    action: HoldAction,
+) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.into_owned());
+    let mut fields = call.optional_fields()?;
+    let hold = call.hold()?;
+    let command = transition_command(action, &mut fields, hold, tenant, key);
+    fields.finish()?;
+    let subject = transitions::subject_of(&command);
+    let reply = front.submit(call, command).await?;
+    let deadline = call.deadline()?;
+    let Conclusion { answer, origin, mut lines } =
+        transitions::conclude(front, action, subject.as_deref(), reply, deadline).await?;
+    if lines.is_none() {
+        lines = carts::lines::settle_answer(front, &answer, deadline).await;
+    }
+    respond(action, answer, lines, &origin)
+}
+
+pub(super) fn respond(
+    action: HoldAction,
+    answer: Answer,
+    lines: Option<Vec<HoldView>>,
+    origin: &Origin,
+) -> HandlerResult {
+    let done = classify(action, answer).map_err(|failure| failure.with_origin(*origin))?;
+    let Some(hold) = done.hold else { return Err(HttpError::unexpected(&done)) };
+    let body = HoldBody::from(*hold).with_lines(lines);
+    let mut response = response::json(done.status, &body, origin);
+    if matches!(done.status, StatusCode::CREATED | StatusCode::ACCEPTED) {
+        response::set_location(&mut response, format!("/v1/holds/{}", body.hold.id));
+    }
+    response::mark_replayed(&mut response, done.replayed);
+    Ok(response)
+}
+
+/// `GET /v1/holds/{id}`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let consistency = call.consistency()?;
+    let tenant = call.tenant()?.to_owned();
+    let query = Query::Hold { id: call.hold()?, tenant };
+    match front.find(call, query, consistency).await? {
+        (Found::Hold(hold), origin) => {
+            let lines = carts::lines::read(front, &hold, consistency, call.deadline()?).await?;
+            Ok(response::json(StatusCode::OK, &HoldBody::from(*hold).with_lines(lines), &origin))
+        }
+        (Found::NotFound, origin) => Err(origin.not_found("hold")),
+        (other, _) => Err(HttpError::unexpected(&other)),
+    }
+}
+
+/// `GET /v1/holds?item=…`
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+    let known = ["item", "buyer", "state", "unit", "limit", "cursor", "consistency"];
+    let parameters = call.query(&known)?;
+    let (page, origin) = match call.literal_query(&known) {
+        None => page(front, call, &parameters).await?,
+        Some(literal) => {
+            // The two readings may name items with different leaders.
+            let call = &call.without_redirect();
+            match page(front, call, &literal).await {
+                Ok(found) if !found.0.holds.is_empty() => found,
+                Err(failure) if failure.problem.status >= 500 => return Err(failure),
+                nothing => match page(front, call, &parameters).await {
+                    Err(failure) if failure.problem.status < 500 => nothing?,
+                    spaced => spaced?,
+                },
+            }
+        }
+    };
+    Ok(response::json(StatusCode::OK, &page, &origin))
+}
+
+async fn page(
+    front: &Front,
+    call: &HttpCall,
+    parameters: &Parameters,
+) -> Result<(HoldPage, Origin), HttpError> {
+    let name =
+        ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? };
+    let limit = parameters.limit()?;
+    let only_waiting = parameters.text("state") == Some("waiting");
+    let state = parameters.text("state").filter(|_| !only_waiting).map(state_of).transpose()?;
+    let bad_cursor = |_| parameters.wrong("cursor", "the `next_cursor` of the previous page");
+    let after = parameters.text("cursor").map(str::parse).transpose().map_err(bad_cursor)?;
+    let consistency = parameters.consistency(Consistency::Leader)?;
+    let buyer = parameters.id("buyer")?;
+    if parameters.text("unit").is_some() {
+        let is_wanted = |hold: &HoldView| {
+            state.is_none_or(|state| state == hold.state)
+                && !only_waiting
+                && (buyer.is_none() || buyer == hold.buyer)
+                && after < Some(hold.id)
+        };
+        return seats::holder(front, call, parameters, &name, is_wanted).await;
+    }
+    let shards = spread::find_shards(front, call, &name, consistency).await?;
+    let mut query = Query::Holds { name, buyer, state, after, limit };
+    if only_waiting {
+        query.only_waiting();
+    }
+    let mut all: Vec<HoldView> = Vec::new();
+    let mut any_more = false;
+    let mut last_origin = Origin::default();
+    for (found, origin) in front.find_in(call, &shards, &query, consistency).await? {
+        last_origin = origin;
+        if let Found::Holds { holds, more } = found {
+            all.extend(holds);
+            any_more |= more;
+        } else if found != Found::NotFound {
+            return Err(HttpError::unexpected(&found));
+        }
+    }
+    all.sort_by_key(|hold| hold.id);
+    any_more |= response::truncate_page(&mut all, limit).is_some();
+    let next_cursor = all.last().filter(|_| any_more).map(|hold| hold.id.to_string());
+    let page = HoldPage { holds: all.into_iter().map(HoldBody::from).collect(), next_cursor };
+    if shards.len() > 1 {
+        last_origin = Origin::default();
+    }
+    Ok((page, last_origin))
+}
+
+fn state_of(word: &str) -> Result<HoldState, HttpError> {
+    use HoldState::{Expired, Held, Released, Returned, Sold};
+    let states = [Held, Sold, Released, Expired, Returned];
+    let rule = "waiting, held, sold, released, expired or returned";
+    let state = states.into_iter().find(|state| state.word() == word);
+    state.ok_or_else(|| explain::wrong("state", rule, word.as_bytes()))
+}

@@ -1,0 +1,122 @@
+//! Receipt routes: look up the outcome of a placement by its key, or void the key.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::Serialize;
+
+use super::keys::{self, KeyStatus};
+use super::{HoldAction, classify};
+use crate::api::{self, ReceiptState};
+use crate::server::http::carts;
+use crate::server::http::front::Front;
+use crate::server::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
+use crate::server::http::request::fields::Fields;
+use crate::server::http::request::{HttpCall, Parameters};
+use crate::server::http::response::bodies::WithHold;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::{
+    Answer, Command, Found, HoldView, ItemName, KeyScope, Query, Receipt, Void, unquoted,
+};
+use crate::server::runtime::Instant;
+use crate::server::shard::{Consistency, Hop, Question, Reply, Request};
+
+/// A receipt. For a voided key, `detail` explains the limits of a void.
+#[derive(Serialize)]
+struct ReceiptBody {
+    #[serde(flatten)]
+    receipt: WithHold<api::Receipt>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    detail: Option<&'static str>,
+}
+
+fn respond(state: ReceiptState, hold: Option<Box<HoldView>>, origin: &Origin) -> Response {
+    let detail = (state == ReceiptState::Voided).then_some(api::VOIDED_MEANS);
+    let receipt = WithHold::new(api::Receipt { state, hold: None }, hold);
+    response::json(StatusCode::OK, &ReceiptBody { receipt, detail }, origin)
+}
+
+fn scope_of(call: &HttpCall, parameters: &Parameters) -> Result<KeyScope, HttpError> {
+    Ok(KeyScope {
+        name: ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? },
+        region: parameters.id("region")?,
+        buyer: parameters.id("buyer")?,
+        key: call.id_in_path(2, "key")?,
+    })
+}
+
+/// Looks a key up in both spellings.
+async fn look_up(front: &Front, scope: KeyScope, hop: Hop, deadline: Instant) -> Reply {
+    let (other, consistency) = (keys::other_spelling(&scope), Consistency::Linearizable);
+    // Before schema version 4, a void of the quoted key alone does not stop the bare one.
+    let least = if unquoted(&scope.key).is_some() { KeyStatus::Unused } else { KeyStatus::Voided };
+    let question = Question::query(Query::Receipt(scope), None);
+    let first = front.node.ask(Request { question, deadline, consistency, hop }).await;
+    let found = KeyStatus::of(&first);
+    let Some(other) = other.filter(|_| matches!(found, KeyStatus::Unused | KeyStatus::Voided))
+    else {
+        return first;
+    };
+    let second = keys::look_up(front, other, consistency, deadline).await;
+    if KeyStatus::of(&second) > found.max(least) { second } else { first }
+}
+
+/// `GET /v1/receipts/{key}`: always linearizable.
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let known = ["item", "buyer", "region"];
+    let (spaced, deadline) = (scope_of(call, &call.query(&known)?), call.deadline()?);
+    let reply = match call.literal_query(&known) {
+        None => look_up(front, spaced?, call.hop(), deadline).await,
+        Some(literal) => {
+            let first = look_up(front, scope_of(call, &literal)?, Hop::Forward, deadline).await;
+            match spaced.ok().filter(|_| KeyStatus::of(&first) < KeyStatus::InFlight) {
+                None => first,
+                Some(spaced) => {
+                    let second = look_up(front, spaced, Hop::Forward, deadline).await;
+                    std::cmp::max_by_key(first, second, KeyStatus::of)
+                }
+            }
+        }
+    };
+    let (success, origin) = map_reply(reply).map_err(HttpError::for_read)?;
+    let (state, hold) = match success {
+        Success::InFlight => (ReceiptState::InFlight, None),
+        Success::Found(Found::Receipt(receipt)) => match receipt {
+            Receipt::Committed(hold) if hold.is_gathering() => (ReceiptState::InFlight, None),
+            Receipt::Committed(hold) => (ReceiptState::Committed, Some(hold)),
+            Receipt::Voided => (ReceiptState::Voided, None),
+            Receipt::Unknown => (ReceiptState::NotFound, None),
+        },
+        Success::Found(Found::NotFound) => return Err(origin.not_found("item")),
+        Success::Found(_) | Success::Answer(_) => return Err(HttpError::unexpected(&success)),
+    };
+    Ok(respond(state, hold, &origin))
+}
+
+/// Reads the fields that identify a key's scope. The caller finishes `fields`.
+pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<KeyScope> {
+    let item = fields.required().id("item");
+    let buyer = fields.id("buyer");
+    let region = fields.id("region");
+    Some(KeyScope { name: ItemName { tenant, item: item? }, region, buyer, key })
+}
+
+/// `POST /v1/receipts/{key}/void`
+pub(crate) async fn void(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, key) = (call.tenant()?.to_owned(), call.id_in_path(2, "key")?);
+    let scope = call.fields()?.parse(|fields| void_scope(fields, tenant, key))?;
+    let command = Command::Void(Void { scope: scope.clone() });
+    let (mut answer, mut origin) = front.change(call, command).await?;
+    if let Answer::Voided { replayed } = answer
+        && let Some(reply) =
+            keys::complete_void(front, &scope, &origin, replayed, call.deadline()?).await?
+    {
+        (answer, origin) = map_answer(reply)?;
+    }
+    carts::lines::settle_answer(front, &answer, call.deadline()?).await;
+    let done = classify(HoldAction::Void, answer).map_err(|failure| failure.with_origin(origin))?;
+    let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
+    let mut response = respond(state, done.hold, &origin);
+    response::mark_replayed(&mut response, done.replayed);
+    Ok(response)
+}

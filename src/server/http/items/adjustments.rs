@@ -1,0 +1,119 @@
+//! Adjustment routes: change an item's total, and list past changes.
+
+use axum::http::StatusCode;
+
+use super::conditions::{self, IfMatch};
+use super::{item_response, multi_step, spread};
+use crate::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
+use crate::server::http::front::Front;
+use crate::server::http::problem::{HttpError, not_found};
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::{Adjust, AdjustmentView, Change, ItemName};
+use crate::server::shard::Consistency;
+
+/// `GET /v1/items/{item}/adjustments`
+///
+/// Reads the item at the requested consistency, then lists from the local replica once that has
+/// reached the same log position.
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["limit", "cursor", "consistency"])?;
+    let limit = parameters.limit()?;
+    let before = parameters.text("cursor").map_or(Ok(u64::MAX), str::parse).map_err(|_| {
+        HttpError::malformed("`cursor` must be the `next_cursor` of the previous page.")
+    })?;
+    let consistency = parameters.consistency(Consistency::Leader)?;
+    let name = call.item()?;
+    let (item, origin) = front.find_item(call, &name, consistency).await?;
+    front.reach(&origin, call.deadline()?).await?;
+    // One extra entry shows whether there is a next page.
+    let wanted = limit as usize + 1;
+    let read = front.read_local(item.home, |ledger| ledger.adjustments(&name, before, wanted));
+    let mut views = read.flatten().ok_or_else(|| origin.not_found("item"))?;
+    let next_cursor =
+        response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
+    let adjustments = views.into_iter().map(adjustment).collect();
+    Ok(response::json(StatusCode::OK, &AdjustmentList { adjustments, next_cursor }, &origin))
+}
+
+fn adjustment(view: AdjustmentView) -> ItemAdjustment {
+    let AdjustmentView { at, delta, set_total, region, reason, number: _ } = view;
+    ItemAdjustment { at: response::time(at), delta, set_total, region, reason }
+}
+
+/// The longest reason of an adjustment, in bytes.
+const REASON_BYTES_MAX: usize = 256;
+
+/// `POST /v1/items/{item}/adjustments`
+pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let name = call.item()?;
+    let key = call.key()?.into_owned();
+    // `*` adds nothing to `delta`, and does not protect `set_total` from a change in between.
+    let if_match = match IfMatch::of(call)? {
+        None | Some(IfMatch::Any) => None,
+        Some(IfMatch::OneOf(_)) => conditions::revision(front, call).await?,
+    };
+    let mut fields = call.fields()?;
+    let region = fields.id("region");
+    let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
+    if has_delta == has_total {
+        fields.reject("delta", "must be given, or else `set_total`, but not both");
+    }
+    let delta = fields.delta("delta");
+    let set_total = fields.integer("set_total", 0, UNITS_MAX);
+    let has_reason = fields.has("reason");
+    let reason = fields.text("reason", REASON_BYTES_MAX);
+    if region.is_some() && has_total && !has_delta {
+        fields.reject("region", "must be left out with `set_total`: it goes with `delta`");
+    }
+    if delta.is_some() && !has_reason {
+        fields.reject("reason", "is required");
+    }
+    fields.finish()?;
+    let change = match (delta, set_total, if_match) {
+        (Some(_), _, Some(_)) => {
+            return Err(HttpError::malformed(
+                "`delta` is relative and takes no If-Match. Omit the header, or use `set_total`.",
+            ));
+        }
+        (Some(delta), _, None) => relative_change(front, call, &name, delta, region).await?,
+        (None, Some(total), Some(if_revision)) => Change::Set { total, if_revision },
+        (None, Some(_), None) => {
+            return Err(HttpError::new(
+                ProblemKind::PreconditionRequired,
+                "`set_total` needs If-Match with the item's ETag, so that it cannot overwrite a \
+                 concurrent change. `*` is not enough.",
+            ));
+        }
+        (None, None, _) => return Err(HttpError::unexpected(&"neither delta nor set_total")),
+    };
+    front.require_storable(&[&name.item, &key], call.deadline()?).await?;
+    let adjust = Adjust { name, key, change, reason: reason.unwrap_or_default().into_owned() };
+    let (item, replayed, origin) = multi_step::adjust(front, call, adjust).await?;
+    let mut response = item_response(StatusCode::OK, *item, &origin);
+    response::mark_replayed(&mut response, replayed);
+    Ok(response)
+}
+
+/// Returns the change for a `delta`. If a region is named, its quota changes with the total.
+async fn relative_change(
+    front: &Front,
+    call: &HttpCall,
+    name: &ItemName,
+    delta: i64,
+    region: Option<String>,
+) -> Result<Change, HttpError> {
+    let units = delta.unsigned_abs();
+    let Some(region) = region else {
+        return Ok(if delta > 0 { Change::Raise(units) } else { Change::Lower(units) });
+    };
+    let item = spread::read(front, call, name).await?.ok_or_else(|| not_found("item"))?;
+    let info = item.region_list.iter().find(|info| info.name == region);
+    let region = info.ok_or_else(|| not_found("region"))?.ordinal;
+    Ok(if delta > 0 {
+        Change::RaiseIn { units, region }
+    } else {
+        Change::LowerIn { units, region }
+    })
+}

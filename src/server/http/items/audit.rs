@@ -1,0 +1,202 @@
+//! The audit of an item: recounts its holds and checks the conservation equations.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+
+use super::spread::find_shards;
+use crate::api::{self, ProblemKind};
+use crate::server::http::front::Front;
+use crate::server::http::problem::{HttpError, Origin, not_found};
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::{
+    BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs,
+};
+use crate::server::shard::Consistency;
+
+/// The most attempts at an audit while the layout keeps changing.
+const AUDITS_MAX: usize = 3;
+
+/// `GET /v1/items/{item}/audit`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let consistency = call.consistency()?;
+    let name = call.item()?;
+    let query = Query::Sums(name.clone());
+    for _ in 0..AUDITS_MAX {
+        let shards = find_shards(front, call, &name, consistency).await?;
+        let mut astray = Vec::new();
+        for shard in &shards {
+            recount(front, call, &name, *shard, consistency, &mut astray).await?;
+        }
+        let read = front.find_in(call, &shards, &query, consistency).await?;
+        // A shard that was added meanwhile may hold units that these reads missed.
+        if shards.len() > 1 && find_shards(front, call, &name, consistency).await? != shards {
+            continue;
+        }
+        return sum_audit(name.item, &shards, read, &astray);
+    }
+    Err(HttpError::new(ProblemKind::Overloaded, "The layout kept changing during the audit."))
+}
+
+/// Recounts an item's holds on one shard, a few thousand at a time so that sales do not stall. A
+/// discrepancy is permanent, so the steps need no common snapshot.
+async fn recount(
+    front: &Front,
+    call: &HttpCall,
+    name: &ItemName,
+    shard: ShardId,
+    consistency: Consistency,
+    astray: &mut Vec<(ItemNumber, CountMismatch)>,
+) -> Result<(), HttpError> {
+    let mut from = None;
+    loop {
+        let query = Query::Recount { name: name.clone(), from };
+        let mut results = front.find_all(call, &[shard], &query, consistency).await?;
+        let Some(found) = results.pop() else { return Ok(()) };
+        let Found::Recount(recount) = found else { return Err(HttpError::unexpected(&found)) };
+        astray.extend(recount.astray.into_iter().map(|one| (recount.number, one)));
+        from = recount.next;
+        if from.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+fn sum_audit(
+    item: String,
+    shards: &[ShardId],
+    read: Vec<(Found, Origin)>,
+    astray: &[(ItemNumber, CountMismatch)],
+) -> HandlerResult {
+    let Some((Found::Audit(home), origin)) = read.first() else {
+        return Err(not_found("item").into());
+    };
+    let (number, mut origin) = (home.number, *origin);
+    let total = home.total.ok_or_else(|| not_found("item"))?;
+    if read.len() > 1 {
+        origin.commit = None;
+    }
+    let mut as_of = UnixMs(u64::MAX);
+    let mut sums = AuditSums::default();
+    for (&shard, (found, _)) in shards.iter().zip(read) {
+        if let Found::Audit(audit) = found {
+            // Skip a different item that was created under the same name.
+            if audit.number == number {
+                as_of = as_of.min(audit.as_of);
+                for mut bucket in audit.buckets {
+                    let of = |one: &&(ItemNumber, CountMismatch)| {
+                        one.0 == number && one.1.bucket == bucket.bucket
+                    };
+                    for (_, one) in astray.iter().filter(of) {
+                        bucket.held_counted = bucket.held_counted.saturating_add_signed(one.held);
+                        bucket.sold_counted = bucket.sold_counted.saturating_add_signed(one.sold);
+                    }
+                    sums.add(shard, audit.applied, bucket);
+                }
+            }
+        } else if found != Found::NotFound {
+            return Err(HttpError::unexpected(&found));
+        }
+    }
+    let answer = sums.check(item, number.0, total, as_of);
+    Ok(response::json(StatusCode::OK, &answer, &origin))
+}
+
+/// The running sums of an audit. Sent units come from the donor and accepted units from the
+/// receiver, so the total is exact even if the shards were read at different times.
+#[derive(Default)]
+struct AuditSums {
+    buckets: Vec<api::BucketAudit>,
+    /// (donor, receiver) → (sent, accepted).
+    pairs: BTreeMap<(BucketId, BucketId), (u64, u64)>,
+}
+
+impl AuditSums {
+    fn add(&mut self, shard: ShardId, applied: u64, bucket: crate::server::ledger::BucketAudit) {
+        for (donor, units) in &bucket.accepted {
+            self.pairs.entry((*donor, bucket.bucket)).or_default().1 = *units;
+        }
+        for (receiver, units) in &bucket.sent {
+            self.pairs.entry((bucket.bucket, *receiver)).or_default().0 = *units;
+        }
+        let sum = |pairs: &[(BucketId, u64)]| {
+            pairs.iter().fold(0u64, |sum, (_, units)| sum.saturating_add(*units))
+        };
+        self.buckets.push(api::BucketAudit {
+            id: bucket.bucket.0,
+            shard: shard.0,
+            applied,
+            region: bucket.region,
+            received: bucket.received,
+            accepted: sum(&bucket.accepted),
+            available: bucket.available,
+            held: bucket.held,
+            due: bucket.due,
+            sold: bucket.sold,
+            written_off: bucket.written_off,
+            sent: sum(&bucket.sent),
+            held_counted: bucket.held_counted,
+            sold_counted: bucket.sold_counted.saturating_add(bucket.sold_forgotten),
+            holds: bucket.holds,
+        });
+    }
+
+    fn check(mut self, item: String, number: u64, total: u64, as_of: UnixMs) -> api::Audit {
+        self.buckets.sort_by_key(|bucket| bucket.id);
+        let mut broken = Vec::new();
+        let wide = |n: u64| i128::from(n);
+        for b in &self.buckets {
+            let name = format!("bucket {}", b.id);
+            let inflow = wide(b.received) + wide(b.accepted);
+            let outflow: i128 =
+                [b.available, b.held, b.sold, b.written_off, b.sent].map(wide).iter().sum();
+            if inflow != outflow {
+                broken.push(format!("{name}: {inflow} came in and {outflow} are accounted for"));
+            }
+            if b.held != b.held_counted {
+                broken.push(format!("{name}: held {} but {} counted", b.held, b.held_counted));
+            }
+            if b.sold != b.sold_counted {
+                broken.push(format!("{name}: sold {} but {} counted", b.sold, b.sold_counted));
+            }
+            if !b.holds && broken.is_empty() {
+                broken.push(format!("{name}: the ledger reports a violated equation"));
+            }
+        }
+        let sum = |of: fn(&api::BucketAudit) -> u64| {
+            self.buckets.iter().fold(0u64, |sum, b| sum.saturating_add(of(b)))
+        };
+        let (available, held, sold, written_off) =
+            (sum(|b| b.available), sum(|b| b.held), sum(|b| b.sold), sum(|b| b.written_off));
+        let in_transit: i128 = self.pairs.values().map(|(s, r)| wide(*s) - wide(*r)).sum();
+        let in_all = wide(available) + wide(held) + wide(sold) + in_transit;
+        if in_all != wide(total) {
+            broken
+                .push(format!("the item: units accounted for are {in_all}, the total is {total}"));
+        }
+        // A unit that moved between two reads may be counted twice. `in_transit` is then negative
+        // by the same amount.
+        if wide(held) + wide(sold) > wide(total) - in_transit.min(0) {
+            broken.push(format!("the item: {held} held and {sold} sold of {total}"));
+        }
+        let transfers = self.pairs.into_iter().map(|((from, to), (sent, accepted))| {
+            api::PairAudit { from: from.0, to: to.0, sent, accepted }
+        });
+        api::Audit {
+            item,
+            number,
+            conserved: broken.is_empty(),
+            broken,
+            total,
+            available,
+            held,
+            sold,
+            written_off,
+            in_transit: i64::try_from(in_transit).unwrap_or(i64::MAX),
+            buckets: self.buckets,
+            transfers: transfers.collect(),
+            as_of: response::time(as_of),
+        }
+    }
+}

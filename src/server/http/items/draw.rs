@@ -1,0 +1,210 @@
+//! Draw routes: read a draw or a buyer's number, set the value, and reveal the key.
+
+use axum::http::StatusCode;
+use futures_util::future::join_all;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::spread;
+use crate::api::ProblemKind;
+use crate::server::http::backend::home_among;
+use crate::server::http::front::Front;
+use crate::server::http::problem::draws::ALREADY_DRAWN;
+use crate::server::http::problem::{HttpError, Origin};
+use crate::server::http::request::HttpCall;
+use crate::server::http::request::fields::Fields;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRef, DrawRules, ItemUse};
+use crate::server::ledger::envelope::Enveloped;
+use crate::server::ledger::{DrawReply, DrawValue, ItemName, ItemRef, ItemView, Query};
+use crate::server::shard::Consistency;
+
+/// Admits buyers in a random order that anyone can check. Every placement then needs a `buyer`.
+/// Needs schema version 5 and, when it is added, a future `sale.opens_at` and an item without
+/// holds. It cannot be changed or removed.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DrawSource {
+    /// Names a public random value that nobody knows yet, such as a round of a beacon.
+    #[schema(min_length = 1, max_length = 256)]
+    pub(crate) source: String,
+}
+
+/// The request that draws.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SetDrawValue {
+    /// The value exactly as the source published it. It is hashed as text, so case matters.
+    #[schema(min_length = 1, max_length = 256, pattern = "^[!-~]([ -~]*[!-~])?$")]
+    value: String,
+}
+
+/// An item's draw.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Draw {
+    /// The announced source of the value.
+    source: String,
+    /// `sha256:` and the hash of the key's 32 bytes. Publish it before the value is known.
+    commitment: String,
+    /// The public random value; null until it is drawn.
+    value: Option<String>,
+    /// Buyers with a lower number are admitted. It rises from 0 to at most 2^52, and never falls.
+    mark: u64,
+    /// The units that are neither held nor sold, from this node's replicas.
+    available: u64,
+    /// The key in hexadecimal. Public once the item is closed or `sale.closes_at` has passed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    key: Option<String>,
+    /// With `buyer`, once drawn: the first 52 bits of HMAC-SHA-256(key, value, a zero byte, buyer).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    number: Option<u64>,
+    /// With `buyer`: whether the number is below the mark.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    admitted: Option<bool>,
+}
+
+/// The optional members that a response shows.
+#[derive(Clone, Copy, Default)]
+struct DrawDetail<'a> {
+    buyer: Option<&'a str>,
+    key: bool,
+}
+
+impl Draw {
+    fn of(draw: DrawRef<'_>, detail: DrawDetail<'_>) -> Draw {
+        let (key, mark) = (draw.key(), draw.mark().level);
+        let number = detail.buyer.and_then(|buyer| draw.number(buyer));
+        Draw {
+            source: draw.source.to_owned(),
+            commitment: key.commitment(),
+            value: draw.value().map(str::to_owned),
+            mark,
+            available: draw.stock_here().free(),
+            key: (detail.key || draw.is_over()).then(|| key.to_hex()),
+            number,
+            admitted: detail.buyer.map(|_| number.is_some_and(|number| number < mark)),
+        }
+    }
+}
+
+/// Reads the member `draw` of an item's definition.
+pub(super) fn read_rules(draw: &mut Fields<'_>) -> DrawRules {
+    let source = draw.required().text("source", DRAW_TEXT_BYTES_MAX);
+    DrawRules { source: source.unwrap_or_default().into_owned() }
+}
+
+/// Refuses to add a draw to an item that has had holds on any shard. The ledger sees only the
+/// records that the home shard remembers.
+pub(super) async fn check_addition(
+    front: &Front,
+    call: &HttpCall,
+    name: &ItemName,
+) -> Result<(), HttpError> {
+    let lacks_draw = |it: &ItemView| !it.deleting && it.definition.settings().draw.is_none();
+    let Some(item) = spread::read(front, call, name).await?.filter(|it| lacks_draw(it)) else {
+        return Ok(());
+    };
+    // A copy that has not heard of a later opening would go on selling after this check.
+    let (item, status) = spread::await_propagation(front, call, item).await?;
+    if status != StatusCode::OK {
+        let detail = "The item's last change has not reached all its shards, so nothing was \
+                      changed. Add the draw again once `holdfast status` shows that all sell.";
+        return Err(HttpError::new(ProblemKind::NotServing, detail));
+    }
+    let (shards, at) = (spread::shards_of(&item), ItemRef { home: item.home, item: item.number });
+    let deadline = call.deadline()?;
+    let catch_up = |shard| front.catch_up_with_leader(Query::Levels(at), Some(shard), deadline);
+    let caught_up = join_all(shards.iter().copied().map(catch_up)).await;
+    let mut uses = Vec::with_capacity(shards.len());
+    for (shard, has_caught_up) in shards.into_iter().zip(caught_up) {
+        if !has_caught_up? {
+            return Err(HttpError::late_read());
+        }
+        uses.push(front.read_local(shard, |ledger| ledger.use_of(at)).unwrap_or_default());
+    }
+    let rule = if uses.contains(&ItemUse::Holds) {
+        "cannot be added to an item that has had holds"
+    } else if uses[0] == ItemUse::VoidedKeys {
+        "cannot be added while the item remembers voided keys; delete the item and create it with \
+         its draw"
+    } else {
+        return Ok(());
+    };
+    Err(HttpError::invalid("draw", rule))
+}
+
+/// `GET /v1/items/{item}/draw`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["buyer", "consistency"])?;
+    let (name, buyer) = (call.item()?, parameters.id("buyer")?);
+    let consistency = parameters.consistency(Consistency::Local)?;
+    let (_, origin) = front.find_item(call, &name, consistency).await?;
+    let detail = DrawDetail { buyer: buyer.as_deref(), key: false };
+    let mut response = show(front, call, &name, origin, detail).await?;
+    if consistency == Consistency::Local && buyer.is_none() {
+        response::cache_for_a_second(&mut response, call);
+    }
+    Ok(response)
+}
+
+/// `POST /v1/items/{item}/draw`
+pub(crate) async fn set_value(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (name, mut fields) = (call.item()?, call.fields()?);
+    let value = fields.required().text("value", DRAW_TEXT_BYTES_MAX);
+    let command = DrawValue { name, value: fields.finish_with(value)?.into_owned() };
+    let (answer, origin) = front.change(call, command.wrap()?).await?;
+    let failure = match DrawValue::reply(&answer) {
+        Some(DrawReply::Drawn) => {
+            // The value is set, so a failure must not claim that nothing was done.
+            let shown = show(front, call, &command.name, origin, DrawDetail::default()).await;
+            return shown.map_err(|_| HttpError::unknown());
+        }
+        Some(DrawReply::OtherValue) => {
+            HttpError::new(ALREADY_DRAWN, "The draw has another value, which cannot be changed.")
+        }
+        Some(DrawReply::NoDraw) => no_draw(),
+        None => HttpError::unexpected(&answer),
+    };
+    Err(failure.with_origin(origin))
+}
+
+/// `POST /v1/items/{item}/draw/key`: a POST, so that the audit log records each disclosure.
+pub(crate) async fn reveal_key(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    call.optional_fields()?.finish()?;
+    let name = call.item()?;
+    let (_, origin) = front.find_item(call, &name, Consistency::Leader).await?;
+    show(front, call, &name, origin, DrawDetail { buyer: None, key: true }).await
+}
+
+/// Responds with the draw from the local replicas, once the home shard has reached `origin`.
+async fn show(
+    front: &Front,
+    call: &HttpCall,
+    name: &ItemName,
+    origin: Origin,
+    detail: DrawDetail<'_>,
+) -> HandlerResult {
+    front.reach(&origin, call.deadline()?).await?;
+    let found = front.read_local(home_among(name.borrowed(), &front.all_shards()?), |ledger| {
+        let draw = ledger.draw_named(name.borrowed())?;
+        Some((Draw::of(draw, detail), draw.item, draw.copies()))
+    });
+    let (mut body, item, copies) = found.flatten().ok_or_else(no_draw)?;
+    for shard in copies {
+        let copy = front.read_local(shard, |ledger| ledger.draw_of(item).map(DrawRef::stock_here));
+        body.available = body.available.saturating_sub(copy.flatten().unwrap_or_default().taken());
+    }
+    let mut response = response::json(StatusCode::OK, &body, &origin);
+    response::set_caching(&mut response, "no-store");
+    Ok(response)
+}
+
+fn no_draw() -> HttpError {
+    let detail = "The item has no draw. One can be added to its definition before its sale opens.";
+    HttpError::new(ProblemKind::NotFound, detail)
+}

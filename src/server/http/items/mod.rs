@@ -1,0 +1,248 @@
+//! Item routes: create, read, list, pause, resume, close and delete.
+
+pub(super) mod adjustments;
+pub(super) mod audit;
+pub(super) mod conditions;
+pub(super) mod draw;
+pub(super) mod layout;
+mod multi_step;
+pub(super) mod operation;
+pub(super) mod overview;
+mod region_change;
+pub(super) mod settings;
+pub(super) mod spread;
+pub(super) mod stock;
+pub(super) mod transfers;
+
+use axum::http::{StatusCode, header};
+use axum::response::Response;
+
+use super::carts;
+use super::front::Front;
+use super::problem::{HttpError, Origin};
+use super::request::fields::Fields;
+use super::request::{HttpCall, Parameters, percent_encode};
+use super::response::bodies::{ItemBody, ItemPage};
+use super::response::{self, HandlerResult};
+use crate::api::{self, ProblemKind, UNITS_MAX};
+use crate::server::ledger::{
+    Answer, Command, Define, Definition, Found, HoldRules, ItemName, ItemView, Mode, Query,
+    RegionPlan, SchemaVersion, SetMode,
+};
+use crate::server::planted::Bug;
+use crate::server::shard::Consistency;
+
+/// The size limit of an item's metadata, keys included.
+pub(crate) const METADATA_BYTES_MAX: usize = 4_096;
+/// The most items requested from a shard at once. This many fit into one peer message, even with
+/// the largest metadata and layouts.
+const ITEMS_AT_ONCE: usize = 200;
+/// How many extensions a definition may allow.
+pub(crate) const EXTENDS_MAX: u32 = 10_000;
+
+/// `PUT /v1/items/{item}`
+pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let name = call.item()?;
+    let if_revision = conditions::revision(front, call).await?;
+    if call.parts.headers.contains_key(header::IF_NONE_MATCH) {
+        // Ignoring the header would overwrite the definition that it is meant to protect.
+        return Err(HttpError::malformed(
+            "PUT takes no If-None-Match. To change only what you have read, send If-Match with its \
+             ETag; to see whether the item exists, read it first.",
+        ));
+    }
+    let mut fields = call.optional_fields()?;
+    if fields.has("units") {
+        let detail = "An item's definition cannot list `units`. Create the item with a total of 0, \
+                      then PUT each section to /v1/items/{item}/sections/{section}.";
+        return Err(HttpError::new(ProblemKind::NotImplemented, detail));
+    }
+    let has_total = fields.has("total");
+    let total = fields.integer("total", 0, UNITS_MAX);
+    let buckets = fields.integer("buckets", 1, u16::MAX);
+    let mut regions = fields.objects("regions", read_region);
+    if buckets.is_some() && !regions.is_empty() {
+        fields.reject("buckets", "must be given for each region when there are `regions`");
+    }
+    if let Some(buckets) = buckets.filter(|n| *n > 1)
+        && regions.is_empty()
+    {
+        if !has_total {
+            fields.reject("total", "is required with `buckets`");
+        }
+        let plan = RegionPlan { quota: total.unwrap_or(0), floor: 0, buckets };
+        regions.insert(spread::DEFAULT_REGION.to_owned(), plan);
+    }
+    let definition = read_definition(&mut fields);
+    let definition = settings::read(&mut fields, definition);
+    fields.finish()?;
+    if definition.buyer_required() {
+        let since = SchemaVersion::BUYER_REQUIRED;
+        front.require_schema("`buyer_required`", since, call.deadline()?).await?;
+    }
+    front.require_storable(&[&name.item], call.deadline()?).await?;
+    if definition.settings().draw.is_some() {
+        Box::pin(draw::check_addition(front, call, &name)).await?;
+    }
+    let define = Define { name, total, regions, definition, if_revision };
+    if Bug::LimitFollowsStock.is_planted() && total.is_some() && !define.definition.has_settings() {
+        let mut bare = define.clone();
+        bare.definition.limit_per_buyer = None;
+        front.change(call, spread::define(front, bare)?).await?;
+    }
+    let (item, created, origin) = loop {
+        // A definition applied during a deletion would vanish. Wait, then create the item again.
+        let deleted = match front.change(call, spread::define(front, define.clone())?).await {
+            Ok((Answer::Item { item, .. }, _)) if item.deleting => item,
+            Ok((Answer::Item { item, created, .. }, origin)) => break (item, created, origin),
+            Ok((other, _)) => return Err(HttpError::unexpected(&other)),
+            Err(refused) => match spread::read(front, call, &define.name).await {
+                Ok(Some(item)) if item.deleting => item,
+                Ok(_) | Err(_) => return Err(refused),
+            },
+        };
+        multi_step::await_deletion(front, call, &deleted).await?;
+    };
+    let (item, status) = spread::await_propagation(front, call, item).await?;
+    let status = if created && status == StatusCode::OK { StatusCode::CREATED } else { status };
+    let location = format!("/v1/items/{}", percent_encode(&item.name.item));
+    let mut response = item_response(status, *item, &origin);
+    if created {
+        response::set_location(&mut response, location);
+    }
+    Ok(response)
+}
+
+fn read_region(region: &mut Fields<'_>) -> RegionPlan {
+    RegionPlan {
+        quota: region.required().integer("quota", 0, UNITS_MAX).unwrap_or(0),
+        floor: region.integer("floor", 0, UNITS_MAX).unwrap_or(0),
+        buckets: region.integer("buckets", 1, u16::MAX).unwrap_or(1),
+    }
+}
+
+fn read_definition(fields: &mut Fields<'_>) -> Definition {
+    let limit_per_buyer = fields.units("limit_per_buyer");
+    let buyer_required = fields.flag("buyer_required");
+    let rules = fields.object("hold", read_rules).unwrap_or_default();
+    let window = fields.object("sale", |sale| (sale.time("opens_at"), sale.time("closes_at")));
+    let (opens_at, closes_at) = window.unwrap_or_default();
+    if opens_at.zip(closes_at).is_some_and(|(from, to)| from >= to) {
+        fields.reject("sale.closes_at", "must be after `opens_at`");
+    }
+    let metadata = fields.texts("metadata", METADATA_BYTES_MAX);
+    let definition = Definition { rules, limit_per_buyer, opens_at, closes_at, metadata };
+    if buyer_required { definition.requiring_buyer() } else { definition }
+}
+
+/// Reads the rules for holds. Defaults adapt so that they never conflict with given values.
+fn read_rules(hold: &mut Fields<'_>) -> HoldRules {
+    let ttl = hold.ttl("ttl_ms");
+    let ttl_max = hold.ttl("max_ttl_ms");
+    let lifetime = hold.ttl("max_lifetime_ms");
+    let HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max } =
+        HoldRules::fitted(ttl, ttl_max, lifetime);
+    let extends_max = hold.integer("max_extends", 0, EXTENDS_MAX).unwrap_or(extends_max);
+    if ttl_ms > ttl_ms_max {
+        hold.reject("ttl_ms", format!("must be at most `max_ttl_ms` ({ttl_ms_max})"));
+    }
+    if ttl_ms_max > lifetime_ms_max {
+        let bound = if ttl_max.is_some() { "max_ttl_ms" } else { "ttl_ms" };
+        hold.reject("max_lifetime_ms", format!("must be at least `{bound}` ({ttl_ms_max})"));
+    }
+    HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max }
+}
+
+pub(super) fn item_response(status: StatusCode, item: ItemView, origin: &Origin) -> Response {
+    let etag = response::etag(item.revision);
+    let mut response = response::json(status, &ItemBody::from(item), origin);
+    response.headers_mut().insert(header::ETAG, etag);
+    response
+}
+
+/// `GET /v1/items/{item}`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let consistency = call.consistency()?;
+    let (item, origin) = front.find_item(call, &call.item()?, consistency).await?;
+    let etag = response::etag(item.revision);
+    if !call.matches_if_none_match(etag.as_bytes()) {
+        return Ok(item_response(StatusCode::OK, *item, &origin));
+    }
+    let mut response = response::empty(StatusCode::NOT_MODIFIED);
+    response.headers_mut().insert(header::ETAG, etag);
+    origin.put(&mut response);
+    Ok(response)
+}
+
+/// Reads a cursor that is an item's name. A raw `+` in it is a plus if such an item exists. A
+/// space sorts first, so the other reading can repeat items but never skips one.
+pub(super) async fn cursor(
+    front: &Front,
+    call: &HttpCall,
+    parameters: &Parameters,
+    consistency: Consistency,
+) -> Result<Option<String>, HttpError> {
+    let spaced = parameters.id("cursor");
+    let Some(literal) = call.literal_query(&["limit", "cursor", "consistency"]) else {
+        return spaced;
+    };
+    let Some(item) = literal.id("cursor")? else { return spaced };
+    let name = ItemName { tenant: call.tenant()?.to_owned(), item: item.clone() };
+    let (found, _) = front.find(&call.without_redirect(), Query::Item(name), consistency).await?;
+    if found == Found::NotFound && spaced.is_ok() { spaced } else { Ok(Some(item)) }
+}
+
+/// `GET /v1/items`: every shard is asked, and the pages are merged by name.
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["limit", "cursor", "consistency"])?;
+    let limit = parameters.limit()?;
+    let consistency = parameters.consistency(Consistency::Leader)?;
+    let after = cursor(front, call, &parameters, consistency).await?;
+    let shards = front.all_shards()?;
+    let mut items: Vec<ItemView> = Vec::new();
+    let (mut after, mut is_last) = (after, false);
+    // One extra entry shows whether there is a next page.
+    while !is_last && items.len() <= limit as usize {
+        let step = (limit as usize + 1 - items.len()).min(ITEMS_AT_ONCE);
+        let (tenant, limit) = (call.tenant()?.to_owned(), u32::try_from(step).unwrap_or(u32::MAX));
+        let query = Query::Items { tenant, after, limit };
+        let mut next: Vec<ItemView> = Vec::new();
+        for found in front.find_all(call, &shards, &query, consistency).await? {
+            let Found::Items(page) = found else { return Err(HttpError::unexpected(&found)) };
+            next.extend(page);
+        }
+        next.sort_by(|a, b| a.name.item.cmp(&b.name.item));
+        is_last = next.len() < step;
+        next.truncate(step);
+        after = next.last().map(|item| item.name.item.clone());
+        items.append(&mut next);
+    }
+    let next_cursor = response::truncate_page(&mut items, limit).map(|item| item.name.item.clone());
+    let page = ItemPage { items: items.into_iter().map(ItemBody::from).collect(), next_cursor };
+    response::ok(&page)
+}
+
+/// `POST /v1/items/{item}/pause`, `/resume`, `/close`
+pub(crate) async fn set_mode(front: &Front, call: &HttpCall, mode: Mode) -> HandlerResult {
+    call.query(&[])?;
+    call.optional_fields()?.finish()?;
+    let command = Command::SetMode(SetMode { name: call.item()?, mode });
+    let (answer, origin) = front.change(call, command).await?;
+    let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
+    let (item, status) = spread::await_propagation(front, call, item).await?;
+    Ok(item_response(status, *item, &origin))
+}
+
+/// `DELETE /v1/items/{item}`
+pub(crate) async fn delete(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    call.optional_fields()?.finish()?;
+    let name = call.item()?;
+    let item = name.item.clone();
+    carts::lines::wait_before_deletion(front, name.borrowed(), call.deadline()?).await;
+    let if_revision = conditions::revision(front, call).await?;
+    let (number, origin) = multi_step::delete(front, call, name, if_revision).await?;
+    let gone = api::DeletedItem { item, number: number.0 };
+    Ok(response::json(StatusCode::OK, &gone, &origin))
+}

@@ -1,0 +1,71 @@
+//! Item operations: the progress of a change that must reach every shard of an item.
+//!
+//! An operation's id is the item number and the layout version. All its state is on the home shard,
+//! so it survives node failures and any node can report it. The home shard's leader resends the
+//! change until every shard has acknowledged it.
+
+use super::spread;
+use crate::api;
+use crate::server::http::front::Front;
+use crate::server::http::problem::{HttpError, not_found};
+use crate::server::http::request::{HttpCall, percent_encode};
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::ledger::ItemView;
+
+/// Splits an operation id into item number and layout version.
+fn parts_of(name: &str) -> Option<(u64, u64)> {
+    let (number, version) = name.split_once('-')?;
+    Some((number.parse().ok()?, version.parse().ok()?))
+}
+
+/// Returns the path of the operation that propagates an item's current layout version.
+pub(crate) fn path(item: &ItemView) -> String {
+    let name = percent_encode(&item.name.item);
+    format!("/v1/items/{name}/operations/{}-{}", item.number.0, item.config)
+}
+
+/// `GET /v1/items/{item}/operations/{operation}`
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let name = call.item()?;
+    let unknown = || HttpError::from(not_found("operation"));
+    let operation = call.id_in_path(4, "operation")?;
+    let (number, version) = parts_of(&operation).ok_or_else(unknown)?;
+    let item = spread::read(front, call, &name).await?.ok_or_else(unknown)?;
+    if item.number.0 != number || item.config < version {
+        return Err(unknown());
+    }
+    response::ok(&progress(&item, operation, version))
+}
+
+fn progress(item: &ItemView, id: String, version: u64) -> api::ItemOperation {
+    let home = api::ItemStep { shard: item.home.0, version: item.config, done: true };
+    let step = |copy: &crate::server::ledger::CopyView| api::ItemStep {
+        shard: copy.shard.0,
+        version: copy.revision,
+        done: copy.revision >= version,
+    };
+    let steps: Vec<api::ItemStep> =
+        std::iter::once(home).chain(item.copies.iter().map(step)).collect();
+    let is_done = steps.iter().all(|step| step.done);
+    api::ItemOperation {
+        id,
+        item: item.name.item.clone(),
+        version,
+        state: if is_done { "done" } else { "running" }.to_owned(),
+        steps,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_operations_name_is_a_number_and_a_version_and_nothing_else() {
+        assert_eq!(parts_of("12-7"), Some((12, 7)));
+        for bad in ["", "-", "12", "12-", "-7", "12-7-1", "a-7", "12-b"] {
+            assert_eq!(parts_of(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Reads and shows the members of an item that need schema version 5.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::draw;
+use crate::server::http::request::fields::Fields;
+use crate::server::ledger::{Definition, ItemSettings, WaitingRules};
+
+/// Reads the settings and adds them to `definition`.
+pub(super) fn read(fields: &mut Fields<'_>, definition: Definition) -> Definition {
+    let settings = ItemSettings {
+        draw: fields.object("draw", draw::read_rules),
+        waiting: fields.object("waiting", read_waiting),
+    };
+    if !settings.is_empty() && definition.metadata.contains_key(ItemSettings::KEY) {
+        fields.reject("metadata", format!("must not have the key {:?}", ItemSettings::KEY));
+    }
+    definition.with_settings(&settings)
+}
+
+fn read_waiting(waiting: &mut Fields<'_>) -> WaitingRules {
+    let defaults = WaitingRules::default();
+    WaitingRules {
+        max: waiting.integer("max", 1, WaitingRules::HOLDS_MAX).unwrap_or(defaults.max),
+        longest_ms: waiting.ttl("longest_ms").unwrap_or(defaults.longest_ms),
+    }
+}
+
+/// Lets placements with `wait_ms` wait for units. Needs `limit_per_buyer`, a counted item of one
+/// bucket, and schema version 5. If it is removed, holds that already wait keep their places.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WaitingList {
+    /// The most holds that may wait at once; 100,000 by default.
+    #[schema(required = false, minimum = 1, maximum = 1_000_000)]
+    max: u32,
+    /// The longest `wait_ms` that a placement may ask for; 86,400,000 (a day) by default.
+    #[schema(required = false, minimum = 1, maximum = 31_622_400_000_i64)]
+    longest_ms: u64,
+}
+
+impl From<WaitingRules> for WaitingList {
+    fn from(WaitingRules { max, longest_ms }: WaitingRules) -> WaitingList {
+        WaitingList { max, longest_ms }
+    }
+}

@@ -1,0 +1,155 @@
+//! Stock routes: an item's availability, and the list of sold-out items.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+
+use super::spread;
+use crate::api::{self, SaleState};
+use crate::server::http::front::Front;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::bodies::StockBody;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::{items, seats};
+use crate::server::ledger::{Availability, Found, Mode, Query, ShardId};
+use crate::server::shard::Consistency;
+
+/// `GET /v1/items/{item}/availability`
+pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["consistency", "detail"])?;
+    let consistency = parameters.consistency(Consistency::Local)?;
+    let detail = match parameters.text("detail") {
+        None => false,
+        Some("buckets") => true,
+        Some(_) => return Err(parameters.wrong("detail", "`buckets`")),
+    };
+    let name = call.item()?;
+    let (item, _) = front.find_item(call, &name, consistency).await?;
+    let shards = spread::shards_of(&item);
+    let query = Query::Availability(name.clone());
+    let found = front.find_in(call, &shards, &query, consistency).await?;
+    let mut read = Vec::with_capacity(found.len());
+    let (home, mut home_origin) = (shards[0], found[0].1);
+    for (&shard, (found, _)) in shards.iter().zip(found) {
+        if let Found::Availability(stock) = found {
+            read.push((shard, *stock));
+        } else if found != Found::NotFound {
+            return Err(HttpError::unexpected(&found));
+        }
+    }
+    if shards.len() > 1 {
+        home_origin.commit = None;
+    }
+    let Some((_, at_home)) = read.iter().find(|(shard, _)| *shard == home) else {
+        return Err(home_origin.not_found("item"));
+    };
+    // The query's result has no room for the list, so the local replica supplies it.
+    let local = || front.read_local(home, |ledger| ledger.waiting_for(name.borrowed())).flatten();
+    let mut list = local();
+    if consistency != Consistency::Local
+        && (list.is_some() || item.definition.settings().waiting.is_some())
+    {
+        let lags = front.still_lags(&home_origin, call.deadline()?).await;
+        list = local().filter(|_| !lags);
+    }
+    let mut answer = StockBody::new(sum_stock(name.item, at_home.clone(), &read, detail), list);
+    answer.named_units = seats::is_distinct(front, &item);
+    Ok(response::json(StatusCode::OK, &answer, &home_origin))
+}
+
+pub(super) fn sum_stock(
+    item: String,
+    home: Availability,
+    read: &[(ShardId, Availability)],
+    detail: bool,
+) -> api::Availability {
+    let mut sum = api::Stock::default();
+    let mut regions: BTreeMap<String, api::Stock> = BTreeMap::new();
+    let mut buckets = Vec::new();
+    for (shard, stock) in read {
+        for bucket in &stock.buckets {
+            for part in [&mut sum, regions.entry(bucket.region.clone()).or_default()] {
+                part.available = part.available.saturating_add(bucket.available);
+                part.held = part.held.saturating_add(bucket.held);
+                part.sold = part.sold.saturating_add(bucket.sold);
+            }
+            buckets.push(api::BucketStock {
+                id: bucket.bucket.0,
+                shard: shard.0,
+                region: bucket.region.clone(),
+                available: bucket.available,
+                held: bucket.held,
+                sold: bucket.sold,
+                in_transit_out: bucket.in_transit_out,
+                earmarked: bucket.earmarked,
+            });
+        }
+    }
+    buckets.sort_by_key(|bucket| bucket.id);
+    let earmarked = buckets.iter().fold(0_u64, |sum, one| sum.saturating_add(one.earmarked));
+    let in_buckets = [sum.available, sum.held, sum.sold, earmarked];
+    let in_buckets = in_buckets.into_iter().fold(0, u64::saturating_add);
+    let total = home.total.unwrap_or(in_buckets);
+    // Units in no bucket are in transit. The donors' counters would count a unit twice until its
+    // arrival is acknowledged.
+    let in_transit = total.saturating_sub(in_buckets);
+    let (state, paused_reason) = sale_state(&home, sum.available.saturating_add(in_transit));
+    api::Availability {
+        item,
+        state,
+        paused_reason,
+        available: sum.available,
+        held: sum.held,
+        sold: sum.sold,
+        in_transit,
+        earmarked,
+        total,
+        as_of: response::time(read.iter().map(|(_, s)| s.as_of).min().unwrap_or(home.as_of)),
+        regions: detail.then_some(regions),
+        buckets: detail.then_some(buckets),
+    }
+}
+
+/// Returns an item's sale state. `within_reach` counts available units and units in transit.
+fn sale_state(home: &Availability, within_reach: u64) -> (SaleState, Option<String>) {
+    if home.invariant_broken {
+        return (SaleState::Paused, Some("invariant".to_owned()));
+    }
+    let state = match home.mode {
+        Mode::Paused => return (SaleState::Paused, Some("operator".to_owned())),
+        Mode::Closed => SaleState::Closed,
+        Mode::Open if home.opens_at.is_some_and(|at| home.as_of < at) => SaleState::Scheduled,
+        Mode::Open if home.closes_at.is_some_and(|at| home.as_of >= at) => SaleState::Over,
+        Mode::Open if within_reach == 0 => SaleState::SoldOut,
+        Mode::Open => SaleState::OnSale,
+    };
+    (state, None)
+}
+
+/// `GET /v1/sold-out`: served from the local replicas.
+pub(crate) async fn sold_out(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["limit", "cursor"])?;
+    let limit = parameters.limit_to(api::SOLD_OUT_LIMIT_MAX, api::SOLD_OUT_LIMIT_MAX)?;
+    let after = items::cursor(front, call, &parameters, Consistency::Local).await?;
+    let shards = front.all_shards()?;
+    // One extra entry shows whether there is a next page.
+    let query = Query::SoldOut { tenant: call.tenant()?.to_owned(), after, limit: limit + 1 };
+    let mut items = Vec::new();
+    for found in front.find_all(call, &shards, &query, Consistency::Local).await? {
+        let Found::SoldOut(some) = found else { return Err(HttpError::unexpected(&found)) };
+        items.extend(some.into_iter().map(|one| api::SoldOutItem {
+            item: one.item,
+            paused_reason: one.paused.map(|reason| reason.word().to_owned()),
+            may_return: one.may_return,
+        }));
+    }
+    items.sort_by(|a, b| a.item.cmp(&b.item));
+    let next_cursor = response::truncate_page(&mut items, limit).map(|item| item.item.clone());
+    let body = response::to_json(&api::SoldOut { items, next_cursor });
+    // The tag is a hash of the body, so equal lists have equal tags on every node.
+    let tag = format!("{:032x}", xxhash_rust::xxh3::xxh3_128(&body));
+    let mut response = response::tagged(call, &tag, || body);
+    response::cache_for_a_second(&mut response, call);
+    Ok(response)
+}

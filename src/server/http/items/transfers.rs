@@ -1,0 +1,110 @@
+//! Transfers between an item's buckets: their running totals, and manual moves.
+
+use axum::http::StatusCode;
+
+use super::layout::ItemLevels;
+use crate::api;
+use crate::server::http::front::Front;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::seats;
+use crate::server::ledger::{
+    AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, SendStock, SettleStock,
+};
+use crate::server::shard::{Consistency, Outcome};
+
+/// `GET /v1/items/{item}/transfers`
+pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+    let consistency = call.consistency()?;
+    let current = ItemLevels::read(front, call, &call.item()?, consistency).await?;
+    let transfer = |((from, to), (sent, accepted))| api::Transfer { from, to, sent, accepted };
+    let shown = api::Transfers {
+        item: current.item.name.item.clone(),
+        bound: transit_limit(front, current.item.total),
+        transfers: current.pairs().into_iter().map(transfer).collect(),
+    };
+    response::ok(&shown)
+}
+
+/// `POST /v1/items/{item}/transfers`
+pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
+    let call = &call.without_redirect();
+    call.query(&[])?;
+    let (name, key) = (call.item()?, call.key()?.into_owned());
+    let mut fields = call.fields()?;
+    let mut bucket = |name| BucketId(fields.required().integer(name, 0, u16::MAX).unwrap_or(0));
+    let (from, to) = (bucket("from"), bucket("to"));
+    let quantity = fields.required().units("quantity");
+    fields.reject_unread();
+    if from == to && fields.is_valid() {
+        fields.reject("to", "must be another bucket than `from`");
+    }
+    let quantity = fields.finish_with(quantity)?;
+    let current = ItemLevels::read(front, call, &name, Consistency::Leader).await?;
+    seats::require_counted(front, &current.item)?;
+    let place = |bucket: BucketId, field: &str| {
+        let found = current.item.buckets.iter().find(|place| place.bucket == bucket).copied();
+        let rule = format!("must be one of the item's {} buckets", current.item.buckets.len());
+        found.ok_or_else(|| HttpError::invalid(field, rule))
+    };
+    let (donor, receiver) = (place(from, "from")?, place(to, "to")?);
+    let of = |bucket| BucketRef { home: current.item.home, item: current.item.number, bucket };
+    // Accepted units no longer count against the transit limit.
+    let accepted = current.level(to).and_then(|level| {
+        level.pairs.iter().find(|pair| pair.peer == from).map(|pair| pair.accepted)
+    });
+    let send = SendStock {
+        from: of(from),
+        to,
+        quantity,
+        acked: accepted.unwrap_or_default(),
+        // The donor's ledger fills this in.
+        if_sent: 0,
+        same_region: donor.region == receiver.region,
+        bound: transit_limit(front, current.item.total),
+    };
+    let keyed = |change| {
+        let (name, key) = (name.clone(), key.clone());
+        Command::Adjust(Adjust { name, key, change, reason: String::new() })
+    };
+    if donor.shard != current.item.home {
+        // Claiming the key on the home shard records the request and moves no stock.
+        let (answer, _) = front.change(call, keyed(Change::Claim(send))).await?;
+        if answer != Answer::Noted {
+            return Err(HttpError::unexpected(&answer));
+        }
+    }
+    let (answer, origin) = front.change(call, keyed(Change::Move(send))).await?;
+    let Answer::Moved { sent, sent_in_all, floor_sent, replayed } = answer else {
+        return Err(HttpError::unexpected(&answer));
+    };
+    let mut moved = api::MovedStock { from: from.0, to: to.0, sent, accepted: 0 };
+    if donor.shard == receiver.shard {
+        moved.accepted = sent_in_all;
+    } else {
+        let accept = AcceptStock { to: of(to), from, sent: sent_in_all, floor_sent };
+        // Best effort: if either step fails, the leaders complete the transfer themselves.
+        let deadline = call.deadline()?;
+        let propose =
+            |command: Command| front.forward(command.into(), Consistency::Leader, deadline);
+        let reply = propose(Command::AcceptStock(accept)).await;
+        if let Outcome::Answered(Answer::Accepted { accepted }) = reply.outcome {
+            moved.accepted = accepted;
+            let settle = SettleStock { from: of(from), to, accepted };
+            propose(Command::SettleStock(settle)).await;
+        }
+    }
+    let has_arrived = moved.accepted >= moved.sent;
+    let status = if has_arrived { StatusCode::OK } else { StatusCode::ACCEPTED };
+    let mut response = response::json(status, &moved, &origin);
+    response::mark_replayed(&mut response, replayed);
+    Ok(response)
+}
+
+/// Returns the most units that a bucket may have in transit, by this node's configuration.
+fn transit_limit(front: &Front, total: u64) -> u64 {
+    let percent = front.node.status().stock.transit_percent_max;
+    let share = u128::from(total).saturating_mul(u128::from(percent)).div_ceil(100);
+    u64::try_from(share).unwrap_or(u64::MAX).max(1)
+}

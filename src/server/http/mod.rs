@@ -1,0 +1,90 @@
+//! The HTTP API: routes, handlers, metrics and the server.
+//!
+//! Handlers validate all input, pass it to the node, and turn the replies into responses. They make
+//! no decisions about stock.
+//!
+//! A request passes through `server` (sockets), `front` (common steps), `route` (the table of
+//! routes), a handler in `holds`, `batch`, `items` or `admin`, and `backend` (calls to the node).
+//! `access` admits callers; `request` parses input; `response` and `problem` write output.
+//!
+//! Only `server` uses tokio's sockets. Everything else uses [`crate::server::runtime`], so the
+//! [`router`] also runs in the simulator.
+
+mod access;
+mod admin;
+mod backend;
+mod batch;
+mod carts;
+mod dashboard;
+mod events;
+mod front;
+mod health;
+mod holds;
+mod items;
+mod metrics;
+mod openapi;
+mod problem;
+mod request;
+mod response;
+mod route;
+mod schema_gate;
+mod seats;
+mod server;
+mod webhooks;
+
+pub(crate) use access::browser::host_name;
+pub(crate) use events::bodies::encode_event;
+pub use front::{Front, empty_handler_router, router};
+pub(crate) use health::lifecycle::{LOADING, ServiceStage};
+pub(crate) use health::reasons as unready;
+pub(crate) use items::{EXTENDS_MAX, METADATA_BYTES_MAX};
+pub use openapi::{document, document_json};
+pub use problem::pages::page;
+pub(crate) use request::names::NameRule;
+pub use route::Route;
+pub(crate) use seats::draft::HallDraft;
+pub use server::connections::Connections;
+pub(crate) use server::dispatch::Dispatcher;
+pub use server::listen::{bind, listen};
+pub use server::serve;
+pub(crate) use server::{TURNED_AWAY_MAX, serve_with};
+
+use std::time::Duration;
+
+/// The size limits and timeouts of the HTTP server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Limits {
+    /// The largest body, in bytes. Up to four times as much is read and discarded, so that the
+    /// caller can read the 413.
+    pub body_bytes_max: usize,
+    /// How long a body may take from the head of its request to its last byte.
+    pub body_timeout: Duration,
+    /// How long a head may take from its first byte to its last, and a new connection to its first.
+    pub header_timeout: Duration,
+    /// How long a connection may be idle between two requests.
+    pub idle_timeout: Duration,
+    /// How long a response may wait for a client that does not read it.
+    pub write_timeout: Duration,
+    /// The most open connections across all threads. Further ones get a 503 and are closed.
+    pub connections_max: usize,
+    /// The largest request head in bytes, at least 8,192. A larger head gets a 431, as does one
+    /// with more than 100 header lines (hyper's limit).
+    pub head_bytes_max: usize,
+    /// How long a shutdown waits for requests in progress.
+    pub drain_max: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            body_bytes_max: 1 << 20,
+            body_timeout: Duration::from_secs(10),
+            header_timeout: Duration::from_secs(10),
+            idle_timeout: Duration::from_secs(75),
+            write_timeout: Duration::from_secs(10),
+            connections_max: 10_000,
+            head_bytes_max: 32 << 10,
+            drain_max: Duration::from_secs(5),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! A builder for the OpenAPI description of one route.
+
+use serde_json::Value;
+use utoipa::ToSchema;
+use utoipa::openapi::path::{Parameter, ParameterIn};
+use utoipa::openapi::schema::Schema;
+use utoipa::openapi::{Ref, RefOr, Required};
+
+use super::either;
+use super::parameter::{consistency, cursor, dry_run, key, limit, parameter};
+use crate::api::{self, ProblemKind as K};
+use crate::server::http::problem::catalog::ProblemType;
+
+/// The description of a route.
+#[derive(Default)]
+pub(crate) struct RouteDoc {
+    pub(super) tag: &'static str,
+    pub(super) summary: &'static str,
+    /// The query parameters and `Idempotency-Key`.
+    pub(super) parameters: Vec<Parameter>,
+    pub(super) takes_if_match: bool,
+    pub(super) body: Option<(RefOr<Schema>, Required)>,
+    pub(super) example: Option<Value>,
+    pub(super) successes: Vec<(u16, &'static str, Option<RefOr<Schema>>)>,
+    pub(super) problems: Vec<ProblemType>,
+    /// The named schemas that the route refers to.
+    pub(super) schemas: Vec<(String, RefOr<Schema>)>,
+}
+
+impl RouteDoc {
+    pub(super) fn new(tag: &'static str, summary: &'static str) -> Self {
+        let mut doc = RouteDoc { tag, summary, ..RouteDoc::default() };
+        doc.reference::<api::Problem>();
+        doc.or(&[K::Malformed])
+    }
+
+    /// Describes a route that can fail like any read of a shard.
+    pub(super) fn read(tag: &'static str, summary: &'static str) -> Self {
+        let kinds = [K::Internal, K::ItemPaused, K::Overloaded, K::DeadlinePassed, K::NotServing];
+        RouteDoc::new(tag, summary).or(&kinds)
+    }
+
+    /// Describes a route that can fail like any change.
+    pub(super) fn change(tag: &'static str, summary: &'static str) -> Self {
+        let kinds = [K::BodyTimeout, K::TooLarge, K::OutcomeUnknown, K::ClusterRefused];
+        RouteDoc::read(tag, summary).or(&kinds)
+    }
+
+    pub(super) fn with(mut self, parameter: Parameter) -> Self {
+        self.parameters.push(parameter);
+        self
+    }
+
+    /// Adds the parameters of a paginated list.
+    pub(super) fn paged(self) -> Self {
+        self.with(limit()).with(cursor()).with(consistency())
+    }
+
+    /// Requires an idempotency key.
+    pub(super) fn keyed(self) -> Self {
+        let description = "Unique for each decision of a buyer, and the same on every retry.";
+        self.with(parameter("Idempotency-Key", ParameterIn::Header, true, key(), description))
+            .or(&[K::KeyMissing, K::KeyReused])
+    }
+
+    /// Accepts `If-Match`.
+    pub(super) fn conditional(self) -> Self {
+        RouteDoc { takes_if_match: true, ..self }.or(&[K::RevisionMismatch])
+    }
+
+    pub(super) fn body<T: ToSchema>(mut self, required: Required) -> Self {
+        self.body = Some((self.reference::<T>(), required));
+        self.or(&[K::Validation])
+    }
+
+    pub(super) fn example(self, body: Value) -> Self {
+        RouteDoc { example: Some(body), ..self }
+    }
+
+    pub(super) fn returns<T: ToSchema>(mut self, status: u16, description: &'static str) -> Self {
+        let schema = self.reference::<T>();
+        self.successes.push((status, description, Some(schema)));
+        self
+    }
+
+    /// Adds a 200 whose body is a `T`, or a `P` for a dry run.
+    pub(super) fn returns_or_plans<T: ToSchema, P: ToSchema>(mut self) -> Self {
+        let schema = either(self.reference::<T>(), self.reference::<P>());
+        self.successes.push((200, "The completed change, or the plan of a dry run.", Some(schema)));
+        self.with(dry_run())
+    }
+
+    /// Adds a response with a plain-text body, or with none for 304.
+    pub(super) fn returns_text(mut self, status: u16, description: &'static str) -> Self {
+        self.successes.push((status, description, None));
+        self
+    }
+
+    /// Adds problems that the route can return.
+    pub(super) fn or(mut self, problems: &[impl Into<ProblemType> + Copy]) -> Self {
+        self.problems.extend(problems.iter().map(|kind| Into::<ProblemType>::into(*kind)));
+        self
+    }
+
+    fn reference<T: ToSchema>(&mut self) -> RefOr<Schema> {
+        T::schemas(&mut self.schemas);
+        self.schemas.push((T::name().into_owned(), T::schema()));
+        Ref::from_schema_name(T::name()).into()
+    }
+}

@@ -1,0 +1,63 @@
+//! The problems of draws.
+
+use axum::http::header;
+use axum::response::Response;
+
+use super::catalog::ProblemType;
+use super::{HttpError, LAST_PROBLEM};
+use crate::api::Problem;
+use crate::server::shard::NotAdmitted;
+
+pub(crate) const NOT_ADMITTED: ProblemType = ProblemType {
+    uri: "/problems/not-admitted",
+    status: 409,
+    title: "It is not this buyer's turn.",
+    retryable: true,
+    retry_same_key: true,
+    explanation: "The item has a draw, which admits the buyers whose `number` is below the `mark`. \
+                  The mark rises only while units are `available`, so it may never reach this \
+                  buyer. `Retry-After` and `retry_after_ms` give the earliest moment at which it \
+                  can. There is no `number` until the value is drawn. Nothing was taken. Watch \
+                  `GET /v1/items/{item}/draw`, then retry with the same key.",
+};
+
+pub(crate) const ALREADY_DRAWN: ProblemType = ProblemType {
+    uri: "/problems/already-drawn",
+    status: 409,
+    title: "The draw already has another value.",
+    retryable: false,
+    retry_same_key: false,
+    explanation: "A draw takes its value once, so that nobody can choose the order of the buyers. \
+                  Nothing was changed. To correct a wrong value, create a new item, and publish \
+                  its commitment with a new source.",
+};
+
+pub(super) fn why_not_admitted(refusal: NotAdmitted) -> &'static str {
+    match refusal.number {
+        Some(_) => "The draw has not reached this buyer.",
+        None => "The draw has no value yet, so it admits nobody.",
+    }
+}
+
+impl From<NotAdmitted> for HttpError {
+    fn from(refusal: NotAdmitted) -> HttpError {
+        let detail = [why_not_admitted(refusal), " Retry later with the same key."].concat();
+        HttpError { not_admitted: Some(Box::new(refusal)), ..HttpError::new(NOT_ADMITTED, detail) }
+    }
+}
+
+/// Adds `Retry-After` and the buyer's members to a response. The rest of the body is the same for
+/// every buyer, and comes from the cache.
+pub(super) fn complete(response: &mut Response, problem: &Problem, refusal: &NotAdmitted) {
+    /// Room for the four members.
+    const MEMBERS_BYTES: usize = 128;
+    let shared = LAST_PROBLEM.with(|last| last.of(problem));
+    let closing_brace = shared.len() - 1;
+    let mut body = Vec::with_capacity(shared.len() + MEMBERS_BYTES);
+    body.extend_from_slice(&shared[..closing_brace]);
+    serde_json::to_writer(&mut body, refusal).expect("our own types serialise");
+    body[closing_brace] = b',';
+    *response.body_mut() = body.into();
+    let seconds = refusal.retry_after_ms.div_ceil(1_000);
+    response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+}

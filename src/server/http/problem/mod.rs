@@ -1,0 +1,344 @@
+//! Maps the node's replies to HTTP problems.
+//!
+//! [`map_reply`] maps outcomes, and [`refusal`] maps the ledger's refusals. An unknown outcome is
+//! never reported as a refusal. Every problem states the cause and the caller's next step.
+
+pub(super) mod advice;
+pub(super) mod catalog;
+pub(super) mod draws;
+pub(super) mod holds;
+pub(super) mod pages;
+pub(super) mod refusals;
+pub(super) mod waiting;
+
+use std::borrow::Cow;
+
+use axum::body::{Body, Bytes};
+use axum::http::header::{self, HeaderName, HeaderValue};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+
+use self::catalog::ProblemType;
+use self::refusals::{paused, refusal, why_paused};
+use super::access;
+use super::response;
+use super::response::bodies::{ProblemBody, ProblemMembers};
+use super::response::memo::Memo;
+use crate::api::{self, Problem, ProblemKind};
+use crate::server::access::Throttled;
+use crate::server::ledger::{Answer, CommitPoint, Found, HoldRefusal, NodeId, Refusal};
+use crate::server::shard::{NotAdmitted, Outcome, Reply};
+
+pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
+pub(crate) const LEADER: HeaderName = HeaderName::from_static(api::HEADER_LEADER);
+pub(crate) const REPLAYED: HeaderName = HeaderName::from_static(api::HEADER_REPLAYED);
+const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
+const PROBLEM_JSON: HeaderValue = HeaderValue::from_static("application/problem+json");
+
+/// The log position and the leader that a reply came from.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Origin {
+    pub commit: Option<CommitPoint>,
+    pub leader: Option<NodeId>,
+}
+
+impl Origin {
+    /// Returns the origin of a reply.
+    pub(crate) fn of(reply: &Reply) -> Origin {
+        Origin { commit: reply.commit.as_deref().copied(), leader: reply.leader }
+    }
+
+    /// Returns the failure for a resource that did not exist at this position.
+    pub(crate) fn not_found(self, what: &str) -> HttpError {
+        HttpError::from(not_found(what)).with_origin(self)
+    }
+
+    /// Sets the `Holdfast-Commit` and `Holdfast-Leader` headers.
+    pub(crate) fn put(&self, response: &mut Response) {
+        if let Some(commit) = self.commit {
+            response.headers_mut().insert(COMMIT, LAST_COMMIT.with(|last| last.of(&commit)));
+        }
+        if let Some(leader) = self.leader {
+            response.headers_mut().insert(LEADER, HeaderValue::from(leader.0));
+        }
+    }
+}
+
+/// The content of a successful reply.
+#[derive(Debug)]
+pub(crate) enum Success {
+    Answer(Answer),
+    Found(Found),
+    InFlight,
+}
+
+/// A problem or a redirect that ends a request.
+#[derive(Debug)]
+pub(crate) struct HttpError {
+    pub problem: Box<Problem>,
+    pub origin: Origin,
+    pub members: Option<ProblemMembers>,
+    /// The members of `not-admitted`, which is too frequent for `members`.
+    pub not_admitted: Option<Box<NotAdmitted>>,
+    /// The exceeded limit, for the headers of a 429.
+    pub throttled: Option<Box<Throttled>>,
+    /// The address of the node that leads, for a 307.
+    redirect_to: Option<String>,
+    /// Whether to close the connection after the response.
+    close: bool,
+}
+
+impl HttpError {
+    pub(crate) fn new(kind: impl Into<ProblemType>, detail: impl Into<Cow<'static, str>>) -> Self {
+        HttpError::from(kind.into().problem(detail.into()))
+    }
+
+    /// A `validation` problem for a single field.
+    pub(crate) fn invalid(field: &str, rule: impl Into<String>) -> HttpError {
+        validation(vec![api::FieldError { field: field.to_owned(), rule: rule.into() }]).into()
+    }
+
+    /// The failure for a change that has started and whose result is unknown.
+    pub(crate) fn unknown() -> HttpError {
+        HttpError::new(ProblemKind::OutcomeUnknown, advice::REPEAT)
+    }
+
+    /// The failure for a read that did not complete before the deadline.
+    pub(crate) fn late_read() -> HttpError {
+        HttpError::new(ProblemKind::DeadlinePassed, "").for_read()
+    }
+
+    pub(crate) fn malformed(detail: impl Into<Cow<'static, str>>) -> HttpError {
+        HttpError::new(ProblemKind::Malformed, detail)
+    }
+
+    /// Logs a reply that does not match its request, which is a bug, and returns a 500.
+    pub(crate) fn unexpected(answer: &impl std::fmt::Debug) -> HttpError {
+        tracing::error!(?answer, "the reply does not match the request");
+        HttpError::new(
+            ProblemKind::Internal,
+            "The node produced an unexpected reply, and the outcome is unknown. Retry with the \
+             same key, and report this error.",
+        )
+    }
+
+    /// Rewords the problem for a read, which has no key and takes no stock.
+    pub(crate) fn for_read(mut self) -> HttpError {
+        let problem = &mut self.problem;
+        if problem.slug() == ProblemKind::OutcomeUnknown.slug() {
+            // A read has no effect, so its outcome cannot be unknown.
+            **problem = Problem::new(ProblemKind::DeadlinePassed, "");
+        }
+        problem.detail = match ProblemKind::by_slug(problem.slug()) {
+            Some(ProblemKind::ItemPaused) => {
+                let reason = problem.reason.as_deref().unwrap_or_default();
+                format!("{} Read it again later.", why_paused(reason)).into()
+            }
+            Some(ProblemKind::Overloaded) => {
+                "The node is overloaded. Read it again after a pause.".into()
+            }
+            Some(ProblemKind::DeadlinePassed) => {
+                "The deadline passed before the read completed. Read it again, with a longer \
+                 Holdfast-Deadline-Ms if this happens often."
+                    .into()
+            }
+            Some(_) | None => problem.detail.clone(),
+        };
+        problem.retry_same_key = false;
+        self
+    }
+
+    /// Rewords the problem for a change that has no idempotency key.
+    pub(crate) fn for_keyless_change(mut self) -> HttpError {
+        let problem = &mut self.problem;
+        if problem.retry_same_key {
+            problem.retry_same_key = false;
+            if problem.slug() == ProblemKind::OutcomeUnknown.slug() {
+                problem.detail = "The change may have been applied, or may still be. Check the \
+                                  current state before you send it again."
+                    .into();
+            } else {
+                problem.detail = problem.detail.replace(" with the same key", "").into();
+            }
+        }
+        self
+    }
+
+    pub(crate) fn with_origin(mut self, origin: Origin) -> HttpError {
+        self.origin = origin;
+        self
+    }
+
+    pub(crate) fn with_reason(mut self, reason: &str) -> HttpError {
+        self.problem.reason = Some(reason.to_owned());
+        self
+    }
+
+    /// Adds a member that [`Problem`] does not have.
+    pub(crate) fn with_member(mut self, name: &str, value: impl Into<serde_json::Value>) -> Self {
+        self.members.get_or_insert_default().insert(name.to_owned(), value.into());
+        self
+    }
+
+    pub(crate) fn closing(mut self) -> HttpError {
+        self.close = true;
+        self
+    }
+
+    /// Builds the response. A redirect reuses the path and query of `uri`.
+    pub(crate) fn into_response(self, uri: &Uri) -> Response {
+        let mut response = match &self.redirect_to {
+            Some(address) => redirect(address, uri),
+            None => problem_response(&self.problem),
+        };
+        self.origin.put(&mut response);
+        let throttled = self.throttled.as_deref();
+        access::problems::add_headers(&self.problem, throttled, response.headers_mut());
+        if let Some(refusal) = &self.not_admitted {
+            draws::complete(&mut response, &self.problem, refusal);
+        }
+        if self.members.is_some() {
+            let HttpError { members, not_admitted, .. } = self;
+            let body = ProblemBody { problem: Some(self.problem), members, not_admitted };
+            *response.body_mut() = response::to_json(&body).into();
+        }
+        if self.close {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+}
+
+impl From<Refusal> for HttpError {
+    fn from(refused: Refusal) -> HttpError {
+        if let Some(refusal) = NotAdmitted::within(&refused) {
+            return refusal.into();
+        }
+        HoldRefusal::within(&refused).map_or_else(|| refusal(refused).into(), HttpError::from)
+    }
+}
+
+impl From<Problem> for HttpError {
+    fn from(problem: Problem) -> HttpError {
+        let problem = Box::new(problem);
+        HttpError {
+            problem,
+            origin: Origin::default(),
+            members: None,
+            not_admitted: None,
+            throttled: None,
+            redirect_to: None,
+            close: false,
+        }
+    }
+}
+
+thread_local! {
+    /// Many consecutive responses share one log position.
+    static LAST_COMMIT: Memo<CommitPoint, HeaderValue> = const {
+        Memo::new(|commit| {
+            HeaderValue::try_from(commit.to_string()).expect("digits, dots and colons")
+        })
+    };
+    /// A sold-out item produces the same problem for every request.
+    static LAST_PROBLEM: Memo<Problem, Bytes> = const {
+        Memo::new(|problem| response::to_json(problem).into())
+    };
+}
+
+/// Writes a problem as `application/problem+json`.
+pub(crate) fn problem_response(problem: &Problem) -> Response {
+    let mut response = Response::new(Body::from(LAST_PROBLEM.with(|last| last.of(problem))));
+    *response.status_mut() =
+        StatusCode::from_u16(problem.status).expect("the list of problems has HTTP statuses");
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, PROBLEM_JSON);
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if let Some(seconds) = problem.retry_after_s() {
+        headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+    }
+    response
+}
+
+fn redirect(address: &str, uri: &Uri) -> Response {
+    let target = uri.path_and_query().map_or("/", |path| path.as_str());
+    let mut response = response::empty(StatusCode::TEMPORARY_REDIRECT);
+    let headers = response.headers_mut();
+    if let Ok(location) = HeaderValue::try_from(format!("http://{address}{target}")) {
+        headers.insert(header::LOCATION, location);
+    }
+    headers.insert(PREFERENCE_APPLIED, HeaderValue::from_static("redirect"));
+    response
+}
+
+/// Maps the reply to a command.
+pub(crate) fn map_answer(reply: Reply) -> Result<(Answer, Origin), HttpError> {
+    match map_reply(reply)? {
+        (Success::Answer(answer), origin) => Ok((answer, origin)),
+        (other, _) => Err(HttpError::unexpected(&other)),
+    }
+}
+
+/// Maps the reply to a query.
+pub(crate) fn map_found(reply: Reply) -> Result<(Found, Origin), HttpError> {
+    match map_reply(reply).map_err(HttpError::for_read)? {
+        (Success::Found(found), origin) => Ok((found, origin)),
+        (other, _) => Err(HttpError::unexpected(&other)),
+    }
+}
+
+/// Splits a reply into success or failure.
+pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
+    let origin = Origin::of(&reply);
+    let problem = match reply.outcome {
+        Outcome::Answered(Answer::Refused(refused)) => match Throttled::in_refusal(&refused) {
+            Some(throttled) => return Err(throttled.into()),
+            None => return Err(HttpError::from(refused).with_origin(origin)),
+        },
+        Outcome::Answered(answer) => return Ok((Success::Answer(answer), origin)),
+        Outcome::Found(found) => return Ok((Success::Found(found), origin)),
+        Outcome::InFlight => return Ok((Success::InFlight, origin)),
+        Outcome::Paused(reason) => paused(reason.word()),
+        Outcome::Overloaded => Problem::new(
+            ProblemKind::Overloaded,
+            "The node is overloaded; nothing was taken. Retry with the same key after a pause.",
+        ),
+        Outcome::Late => Problem::new(
+            ProblemKind::DeadlinePassed,
+            "The deadline passed before anything was proposed; nothing was taken. Retry with the \
+             same key, with a longer Holdfast-Deadline-Ms if this happens often.",
+        ),
+        Outcome::Unknown => Problem::new(ProblemKind::OutcomeUnknown, advice::REPEAT),
+        Outcome::NotServing(why) => Problem::new(ProblemKind::NotServing, why),
+        Outcome::Elsewhere { node, http } => {
+            let detail = format!("Node {node} leads; ask it at {http}.");
+            let mut failure = HttpError::new(ProblemKind::NotServing, detail).with_origin(origin);
+            failure.origin.leader = Some(node);
+            failure.redirect_to = Some(http);
+            return Err(failure);
+        }
+    };
+    Err(HttpError::from(problem).with_origin(origin))
+}
+
+/// Returns the problem for a missing resource.
+pub(crate) fn not_found(what: &str) -> Problem {
+    let detail = format!("There is no such {what}, or it belongs to another tenant.");
+    Problem::new(ProblemKind::NotFound, detail)
+}
+
+/// Whether a rule is a predicate whose subject is its field.
+fn is_predicate(rule: &str) -> bool {
+    let first = rule.split(' ').next().unwrap_or_default();
+    matches!(first, "is" | "has" | "must" | "cannot" | "neither")
+}
+
+/// Returns the problem for invalid fields.
+pub(crate) fn validation(errors: Vec<api::FieldError>) -> Problem {
+    let detail = match errors.as_slice() {
+        [one] if is_predicate(&one.rule) => format!("`{}` {}.", one.field, one.rule),
+        [one] => format!("`{}`: {}.", one.field, one.rule),
+        many => format!("{} fields break a rule; see `errors`.", many.len()),
+    };
+    Problem { errors, ..Problem::new(ProblemKind::Validation, detail) }
+}

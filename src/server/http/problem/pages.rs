@@ -1,0 +1,81 @@
+//! Documentation routes: the index at `/`, and the problem pages under `/problems/`.
+
+use std::fmt::Write;
+
+use axum::http::StatusCode;
+
+use super::catalog::ProblemType;
+use super::not_found;
+use crate::api::{self, ProblemKind};
+use crate::server::http::front::Front;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+
+/// `GET /`, for programs.
+pub(crate) async fn root(_: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let index = api::Index {
+        name: "holdfast".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        api: "/openapi.json".to_owned(),
+        problems: "/problems/".to_owned(),
+        cluster: "/admin/v1/cluster".to_owned(),
+        ready: "/readyz?verbose".to_owned(),
+        alive: "/livez".to_owned(),
+        metrics: "/metrics".to_owned(),
+    };
+    response::ok(&index)
+}
+
+/// `GET /problems/`
+pub(crate) async fn index(_: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let mut text = "Problem types by status. Each path serves an explanation.\n\n".to_owned();
+    for kind in ProblemType::all() {
+        let _ = writeln!(text, "{} {:34} {}", kind.status, kind.uri, kind.title);
+    }
+    Ok(response::text(StatusCode::OK, text))
+}
+
+/// `GET /problems/{slug}`
+pub(crate) async fn read(_: &Front, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let slug = call.id_in_path(1, "slug")?;
+    let kind = ProblemType::all().into_iter().find(|kind| kind.slug() == slug);
+    Ok(response::text(StatusCode::OK, render(kind.ok_or_else(|| not_found("problem"))?)))
+}
+
+/// Returns the plain-text page that explains a problem kind.
+pub fn page(kind: ProblemKind) -> String {
+    render(kind.into())
+}
+
+fn render(kind: ProblemType) -> String {
+    let retry = match (kind.retryable, kind.retry_same_key) {
+        (true, true) => "yes, with the same idempotency key",
+        (true, false) => "yes, with a fresh idempotency key",
+        (false, true) => "not now; a later attempt may use the same idempotency key",
+        (false, false) => "no",
+    };
+    let (slug, title, status) = (kind.slug(), kind.title, kind.status);
+    let (underline, text) = ("=".repeat(slug.len()), wrap(kind.explanation));
+    format!("{slug}\n{underline}\n\n{title}\n\nStatus: {status}\nRetry:  {retry}\n\n{text}\n")
+}
+
+/// Breaks a text into lines of at most 80 characters.
+fn wrap(text: &str) -> String {
+    let mut lines = String::new();
+    let mut width = 0;
+    for word in text.split(' ') {
+        if width > 0 && width + 1 + word.len() > 80 {
+            lines.push('\n');
+            width = 0;
+        } else if width > 0 {
+            lines.push(' ');
+            width += 1;
+        }
+        lines.push_str(word);
+        width += word.len();
+    }
+    lines
+}

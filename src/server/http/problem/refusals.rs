@@ -1,0 +1,219 @@
+//! Maps the refusals of the ledger and the gate to problems.
+
+use std::borrow::Cow;
+
+use super::{HttpError, draws, not_found, validation};
+use crate::api::{self, Problem, ProblemKind as K};
+use crate::server::access::Throttled;
+use crate::server::http::{access, response};
+use crate::server::ledger::{HoldRefusal, HoldState, HoldView, Refusal, UnixMs};
+use crate::server::shard::NotAdmitted;
+
+const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
+
+/// Returns the problem for a refusal.
+pub(crate) fn refusal(refused: Refusal) -> Problem {
+    match refused {
+        Refusal::SoldOut { may_return } => sold_out(may_return),
+        Refusal::InsufficientStock { available } => insufficient_stock(available),
+        Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),
+        Refusal::ItemPaused { reason } => paused(reason.word()),
+        Refusal::ItemClosed => Problem::new(
+            K::ItemClosed,
+            "The item is closed permanently and takes no new holds. Existing holds remain valid.",
+        ),
+        Refusal::RegionClosed => Problem::new(
+            K::RegionClosed,
+            "The region is closed until it gets a quota above 0. Other regions are not affected.",
+        ),
+        Refusal::SaleNotOpen { opens_at, closes_at } => not_open(opens_at, closes_at),
+        Refusal::KeyVoided => Problem::new(
+            K::KeyVoided,
+            "The key was voided and made no hold. Use a fresh key for a new attempt.",
+        ),
+        Refusal::KeyReused { field } => {
+            let detail = format!(
+                "The key was already used with a different `{field}`. Repeat the first request \
+                 unchanged, or use a fresh key for this one."
+            );
+            Problem { field: Some(field), ..Problem::new(K::KeyReused, detail) }
+        }
+        Refusal::HoldExpired { hold } => hold_problem(K::HoldExpired, hold),
+        Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
+        Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
+        Refusal::NotSold { hold } => hold_problem(K::HoldNotSold, hold),
+        Refusal::ExtendBudgetSpent { extends_used, latest } => {
+            let latest = response::time(latest);
+            let detail = format!(
+                "Extensions used: {extends_used}. The hold can last until {latest} at most. \
+                 Confirm or release it."
+            );
+            let problem = Problem::new(K::ExtendBudgetSpent, detail);
+            Problem { extends_used: Some(extends_used), latest: Some(latest), ..problem }
+        }
+        Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
+        Refusal::ItemNotFound => not_found("item"),
+        Refusal::RegionNotFound => not_found("region"),
+        Refusal::HoldNotFound => not_found("hold"),
+        Refusal::StockCommitted { needed, available, held, sold } => {
+            let detail = format!(
+                "Units needed: {needed}. Available: {available}, held: {held}, sold: {sold}. \
+                 Remove fewer units, or wait for holds to end."
+            );
+            let [needed, available, held, sold] = [needed, available, held, sold].map(Some);
+            Problem { needed, available, held, sold, ..Problem::new(K::StockCommitted, detail) }
+        }
+        Refusal::OpenHolds { held } => {
+            let detail = units_are(held) + " held. Close the item; delete it once its holds end.";
+            Problem { held: Some(held), ..Problem::new(K::StockCommitted, detail) }
+        }
+        Refusal::UseAdjustments { total } => {
+            let detail = format!("The total is {total}. Omit `total`, or POST to …/adjustments.");
+            Problem { total: Some(total), ..Problem::new(K::UseAdjustments, detail) }
+        }
+        Refusal::RevisionMismatch { revision } => {
+            let detail = format!("The current revision is {revision}. Read the item again.");
+            Problem { revision: Some(revision), ..Problem::new(K::RevisionMismatch, detail) }
+        }
+        Refusal::TransferRefused { rule } => {
+            Problem::new(K::StockCommitted, format!("Nothing was moved: {rule}."))
+        }
+        Refusal::NotOwner | Refusal::UnderWay { .. } | Refusal::NotAnswered { .. } => {
+            paused("moving")
+        }
+        Refusal::NotUnderWay | Refusal::LowerInSteps => {
+            Problem::new(K::Internal, "The steps of an operation ran out of order.")
+        }
+    }
+}
+
+/// Returns the detail of a refused placement without its advice to retry with the same key, or
+/// `None` if it has no such advice.
+pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str>> {
+    if let Some(throttled) = Throttled::in_refusal(refused) {
+        Some(access::problems::limit_reached(throttled).into())
+    } else if let Some(excluded) = NotAdmitted::within(refused) {
+        Some(draws::why_not_admitted(excluded).into())
+    } else if let Refusal::InsufficientStock { available } = refused {
+        Some(why_insufficient(*available).into())
+    } else if let Refusal::ItemPaused { reason } = refused {
+        Some(why_paused(reason.word()).into())
+    } else {
+        let with_empty_list = HoldRefusal::SoldOutWithList { may_return: true, waiting: 0 };
+        let may_return = *refused == Refusal::SoldOut { may_return: true }
+            || HoldRefusal::within(refused) == Some(with_empty_list);
+        may_return.then_some(MAY_RETURN.into())
+    }
+}
+
+fn sold_out(may_return: bool) -> Problem {
+    let detail: Cow<'static, str> = if may_return {
+        [MAY_RETURN, " A later retry may use the same key."].concat().into()
+    } else {
+        "Nothing is left, and nothing is held that could come back.".into()
+    };
+    let problem = Problem::new(K::SoldOut, detail);
+    Problem { may_return: Some(may_return), retryable: may_return, ..problem }
+}
+
+fn why_insufficient(available: u64) -> String {
+    units_are(available) + " available now: fewer than requested, or stock is in transit."
+}
+
+fn insufficient_stock(available: u64) -> Problem {
+    let detail = why_insufficient(available) + " Ask for fewer, or retry with the same key.";
+    Problem { available_hint: Some(available), ..Problem::new(K::InsufficientStock, detail) }
+}
+
+fn buyer_limit(limit: u64, held: u64, sold: u64) -> Problem {
+    let left = limit.saturating_sub(held.saturating_add(sold));
+    let detail =
+        format!("The buyer holds {held} and has bought {sold} of at most {limit}: {left} left.");
+    let problem = Problem::new(K::BuyerLimit, detail);
+    Problem { limit: Some(limit), held: Some(held), sold: Some(sold), ..problem }
+}
+
+/// Explains the cause and the duration of a pause.
+pub(super) fn why_paused(reason: &str) -> &'static str {
+    match reason {
+        "operator" => "An operator paused the item; sales continue after `resume`.",
+        "invariant" => "An invariant is violated; the item is paused until an operator resumes it.",
+        "quorum-lost" => "The shard has no fresh quorum; it resumes automatically once it has one.",
+        _ => "The shard is moving or restoring; it resumes automatically.",
+    }
+}
+
+pub(super) fn paused(reason: &str) -> Problem {
+    let detail = format!("{} Nothing was taken: retry with the same key.", why_paused(reason));
+    Problem { reason: Some(reason.to_owned()), ..Problem::new(K::ItemPaused, detail) }
+}
+
+fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> Problem {
+    let (opens_at, closes_at) = (opens_at.map(response::time), closes_at.map(response::time));
+    let detail = match (opens_at, closes_at) {
+        (Some(at), None) => format!("The sale opens at {at}."),
+        (None, Some(at)) => format!("The sale closed at {at}."),
+        (Some(from), Some(to)) => format!("The sale runs from {from} to {to}."),
+        (None, None) => "The sale is not open.".to_owned(),
+    };
+    // Without an opening time, the refusal can only mean that the sale is over.
+    let retryable = opens_at.is_some();
+    Problem { opens_at, closes_at, retryable, ..Problem::new(K::SaleNotOpen, detail) }
+}
+
+/// Returns the problem for a hold that is in the wrong state for a request.
+pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> Problem {
+    let expired_at = response::time(hold.expires_at);
+    let detail = match hold.state {
+        HoldState::Expired if hold.lacks_offer() => {
+            format!("The wait ended at {expired_at} without units. A new hold needs a fresh key.")
+        }
+        HoldState::Released if hold.lacks_offer() => {
+            "The hold has left the waiting list. Place a new hold with a fresh key.".to_owned()
+        }
+        HoldState::Expired if hold.cart().is_some() => format!(
+            "The cart expired at {expired_at} and cannot be reacquired. Void the payment, or place \
+             a new cart with a fresh key."
+        ),
+        HoldState::Expired => format!(
+            "The hold expired at {expired_at}. Void the payment, or confirm with \
+             `\"reacquire\": true` while units are left. A new hold needs a fresh key."
+        ),
+        HoldState::Sold => {
+            "The hold is sold. To bring its units back to stock, POST to …/return.".to_owned()
+        }
+        HoldState::Returned if kind == K::HoldConfirmed => {
+            "The cart is sold. Its own units were returned, but not all its lines: read the cart \
+             to see them, and return each by its own id."
+                .to_owned()
+        }
+        HoldState::Released | HoldState::Returned => {
+            "The hold's units were given back. Place a new hold with a fresh key.".to_owned()
+        }
+        HoldState::Held => {
+            "The hold is held, not sold: there is nothing to return. POST to …/release.".to_owned()
+        }
+    };
+    let hold = response::hold(*hold);
+    Problem {
+        state: Some(hold.state),
+        expired_at: (kind == K::HoldExpired).then_some(expired_at),
+        hold: Some(Box::new(hold)),
+        ..Problem::new(kind, detail)
+    }
+}
+
+/// Returns the hold if it is still held, and otherwise the problem for its state.
+pub(crate) fn require_held(hold: Box<HoldView>) -> Result<Box<HoldView>, HttpError> {
+    let kind = match hold.state {
+        HoldState::Held => return Ok(hold),
+        HoldState::Sold => K::HoldConfirmed,
+        HoldState::Expired => K::HoldExpired,
+        HoldState::Released | HoldState::Returned => K::HoldReleased,
+    };
+    Err(hold_problem(kind, hold).into())
+}
+
+fn units_are(units: u64) -> String {
+    if units == 1 { "1 unit is".to_owned() } else { format!("{units} units are") }
+}

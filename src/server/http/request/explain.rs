@@ -1,0 +1,150 @@
+//! Completes validation problems: each names a field of the request, its rule, and the value sent.
+//!
+//! The ledger validates commands, whose fields differ from those of requests, and the answers to
+//! logged entries never change. Its field names and rules are therefore translated here. The body
+//! is parsed a second time, for refused requests only.
+
+use super::json::{self, Json};
+use crate::api::{FieldError, Problem};
+use crate::server::http::problem::{HttpError, validation};
+
+/// The most characters of a caller's value that a message repeats.
+const SHOWN_CHARS_MAX: usize = 48;
+/// The most entries of a caller's list that a message repeats.
+const SHOWN_ENTRIES_MAX: usize = 4;
+
+/// Fields of commands, each with the request field that it may have been derived from.
+const DERIVED: [(&str, &str); 3] =
+    [("delta", "set_total"), ("regions.default.buckets", "buckets"), ("regions", "buckets")];
+
+/// Ledger rules that state a fact: its start, the requirement, and its subject if it lacks one.
+const FACTS: [(&str, &str, &str); 9] = [
+    ("the hold is for", "at most the units held", ""),
+    ("the hold is confirmed for", "the quantity that was sold", ""),
+    ("only ", "at most the units sold", ""),
+    ("the total must stay", "smaller", ""),
+    ("the quotas, and their floors", "higher", ""),
+    ("is closed", "an open region", "that region "),
+    ("are changed by the item's layout", "unchanged", "regions and buckets "),
+    ("cannot be changed", "as before", "it "),
+    ("an item has at most", "fewer", ""),
+];
+
+/// Refuses the value of a header or query parameter.
+pub(crate) fn wrong(name: &str, must_be: &str, value: &[u8]) -> HttpError {
+    HttpError::malformed(format!("`{name}` must be {must_be}; got {}.", quoted(value)))
+}
+
+/// Quotes the start of a caller's text, with control characters escaped.
+pub(crate) fn quoted(value: &[u8]) -> String {
+    format!("{:?}", shortened(&String::from_utf8_lossy(value)))
+}
+
+/// Completes the problem of a single request, if it lists broken rules.
+pub(crate) fn request(problem: &mut Problem, body: &[u8]) {
+    if !problem.errors.is_empty()
+        && let Ok(sent) = json::parse(body)
+    {
+        complete(problem, &sent);
+    }
+}
+
+/// Completes the problems of a batch. Parses the body at most once.
+pub(crate) struct BatchExplainer<'a> {
+    body: &'a [u8],
+    parsed: Option<Json<'a>>,
+}
+
+impl<'a> BatchExplainer<'a> {
+    pub(crate) fn of(body: &'a [u8]) -> BatchExplainer<'a> {
+        BatchExplainer { body, parsed: None }
+    }
+
+    /// Completes the problem of the operation at this index, if it lists broken rules.
+    pub(crate) fn complete(&mut self, problem: &mut Problem, at: usize) {
+        if problem.errors.is_empty() {
+            return;
+        }
+        let body = self.parsed.get_or_insert_with(|| json::parse(self.body).unwrap_or(Json::Null));
+        if let Some(sent) = find(body, &format!("operations.{at}")) {
+            complete(problem, sent);
+        }
+    }
+}
+
+fn complete(problem: &mut Problem, sent: &Json<'_>) {
+    let has = |field: &str| find(sent, field).is_some_and(|value| *value != Json::Null);
+    for FieldError { field, rule } in &mut problem.errors {
+        let source = DERIVED.iter().find(|(derived, source)| derived == field && has(source));
+        if let Some((_, source)) = source.filter(|_| !has(field) && rule != "is required") {
+            (*source).clone_into(field);
+        }
+        let value = if matches!(sent, Json::Object(_)) { find(sent, field) } else { Some(sent) };
+        let got = || value.and_then(described).map(|it| format!("; got {it}")).unwrap_or_default();
+        if let Some((_, must_be, subject)) = FACTS.iter().find(|(fact, ..)| rule.starts_with(fact))
+        {
+            *rule = format!("must be {must_be}{}, but {subject}{rule}", got());
+        } else if (rule.starts_with("must ") || rule.starts_with("is required"))
+            && !rule.contains("; got ")
+        {
+            rule.push_str(&got());
+        }
+    }
+    problem.detail = validation(problem.errors.clone()).detail;
+}
+
+/// Follows a dotted path. Names of regions and metadata may contain dots themselves.
+fn find<'j, 'a>(json: &'j Json<'a>, path: &str) -> Option<&'j Json<'a>> {
+    let descend = |value: &'j Json<'a>, rest: &str| match rest {
+        "" => Some(value),
+        rest => find(value, rest.strip_prefix('.')?),
+    };
+    match json {
+        Json::Object(members) => {
+            members.iter().find_map(|(name, value)| descend(value, path.strip_prefix(&**name)?))
+        }
+        Json::List(values) => {
+            let (index, rest) = path.split_at(path.find('.').unwrap_or(path.len()));
+            descend(values.get(index.parse::<usize>().ok()?)?, rest)
+        }
+        Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) => None,
+    }
+}
+
+/// Describes a value. Returns `None` for objects and lists of them: their kind or number would read
+/// as the cause, which lies inside them.
+fn described(value: &Json<'_>) -> Option<String> {
+    Some(match value {
+        Json::Text(text) if text.len() > SHOWN_CHARS_MAX => {
+            format!("the string {} ({} bytes)", spelled(value)?, text.len())
+        }
+        Json::Text(_) => format!("the string {}", spelled(value)?),
+        Json::List(values) => {
+            let first = values.iter().take(SHOWN_ENTRIES_MAX).map(spelled);
+            let first = first.collect::<Option<Vec<_>>>()?.join(", ");
+            match values.len() {
+                ..=SHOWN_ENTRIES_MAX => format!("the list [{first}]"),
+                count => format!("the list [{first}, …] ({count} entries)"),
+            }
+        }
+        Json::Null | Json::Bool(_) | Json::Number(_) | Json::Object(_) => spelled(value)?,
+    })
+}
+
+fn spelled(value: &Json<'_>) -> Option<String> {
+    match value {
+        Json::Null => Some("null".to_owned()),
+        Json::Bool(value) => Some(value.to_string()),
+        Json::Number(spelling) => Some(shortened(spelling)),
+        Json::Text(text) => Some(quoted(text.as_bytes())),
+        Json::List(_) => Some("[…]".to_owned()),
+        Json::Object(_) => None,
+    }
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(SHOWN_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}

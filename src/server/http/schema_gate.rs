@@ -1,0 +1,87 @@
+//! Refuses features that the cluster's schema version does not support yet.
+
+use std::sync::atomic::Ordering;
+
+use super::front::Front;
+use super::problem::HttpError;
+use crate::api::ProblemKind;
+use crate::server::ledger::SchemaVersion;
+use crate::server::printable::is_printable;
+use crate::server::raft::PackedCommand;
+use crate::server::runtime::Instant;
+
+impl Front {
+    /// Returns whether this node knows that the cluster stores wide names. Versions never go back.
+    pub(crate) fn has_wide_names(&self) -> bool {
+        if self.wide_names.load(Ordering::Relaxed) {
+            return true;
+        }
+        let has = self.node.schema() >= SchemaVersion::WIDE_NAMES;
+        self.wide_names.fetch_or(has, Ordering::Relaxed);
+        has
+    }
+
+    /// Returns whether these names are known to be storable, without asking the leader.
+    pub(crate) fn stores(&self, names: &[&str]) -> bool {
+        self.wide_names.load(Ordering::Relaxed)
+            || names.iter().all(|name| is_printable(name.as_bytes()))
+            || self.has_wide_names()
+    }
+
+    /// Refuses wide names while older builds may be members: their replicas would diverge.
+    pub(crate) async fn require_storable(
+        &self,
+        names: &[&str],
+        deadline: Instant,
+    ) -> Result<(), HttpError> {
+        if self.stores(names) {
+            return Ok(());
+        }
+        let feature = "a name or key with `/` or with characters beyond ASCII";
+        self.require_schema(feature, SchemaVersion::WIDE_NAMES, deadline).await
+    }
+
+    /// Returns the schema version that a command needs, unless this node knows that it is active.
+    pub(super) fn missing_schema(&self, command: &PackedCommand) -> Option<SchemaVersion> {
+        let PackedCommand::Other(other) = command else { return None };
+        // Most commands exist in every schema version.
+        Some(other.since()).filter(|it| *it > SchemaVersion::FIRST && *it > self.node.schema())
+    }
+
+    /// Refuses `feature` unless the cluster has reached the schema version `since`.
+    pub(crate) async fn require_schema(
+        &self,
+        feature: &str,
+        since: SchemaVersion,
+        deadline: Instant,
+    ) -> Result<(), HttpError> {
+        if self.has_schema(since, deadline).await? {
+            return Ok(());
+        }
+        let detail = self.node.schema().lacks(feature, since, "an older node could not apply it");
+        Err(HttpError::new(ProblemKind::ClusterRefused, detail).with_reason("schema-version"))
+    }
+
+    /// Returns whether the cluster has reached a schema version.
+    ///
+    /// The local replica may lag after an upgrade or a restart, so it catches up with the leader
+    /// before the result is `false`.
+    ///
+    /// # Errors
+    ///
+    /// A retryable 503 if the leader is unreachable or the replica does not catch up.
+    pub(crate) async fn has_schema(
+        &self,
+        version: SchemaVersion,
+        deadline: Instant,
+    ) -> Result<bool, HttpError> {
+        if self.node.schema() >= version {
+            return Ok(true);
+        }
+        if self.roster_lags(deadline).await? && self.node.schema() < version {
+            let detail = "This node is catching up; nothing was taken. Ask another node.";
+            return Err(HttpError::new(ProblemKind::NotServing, detail));
+        }
+        Ok(self.node.schema() >= version)
+    }
+}

@@ -1,0 +1,138 @@
+//! The JSON bodies of sections and maps.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::server::ledger::seats::Section;
+use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+
+/// Up to 4,096 units in rows. A response can be sent back as a request.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Section)]
+pub(crate) struct SectionBody {
+    /// The name. Optional in a request, where it must equal the name in the path.
+    #[schema(required = false)]
+    section: String,
+    /// The section's ETag. Ignored in a request: send it in `If-Match`.
+    #[schema(required = false)]
+    revision: u64,
+    /// The number of units. Ignored in a request.
+    #[schema(required = false)]
+    units: usize,
+    /// The category of the rows that name none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    category: Option<String>,
+    /// Whether a returned unit goes back on sale, which is the default. Otherwise it is blocked.
+    #[schema(required = false)]
+    resale: bool,
+    /// The units that are off sale, as `row.place`. When absent there are none, except that a
+    /// section without resale keeps its list.
+    #[schema(required = false)]
+    blocked: Vec<String>,
+    /// The units and their order cannot change later.
+    #[schema(min_items = 1, max_items = 256)]
+    rows: Vec<RowBody>,
+}
+
+/// Units side by side. Give either `numbers` or `names`.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Row)]
+struct RowBody {
+    /// The name, without a dot. Optional in a section of one row. Repeat it after an aisle.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    row: Option<String>,
+    /// The first and the last number, in either direction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, value_type = Option<Vec<u64>>, min_items = 2, max_items = 2)]
+    numbers: Option<[u32; 2]>,
+    /// The difference between neighbouring numbers; 1 when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, minimum = 1)]
+    step: Option<u64>,
+    /// The names of the places, in order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    names: Option<Vec<String>>,
+    /// The best place; the middle when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    focus: Option<PlaceName>,
+    /// Lower is better; the row's position in its section, from 1, when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, maximum = 65535)]
+    rank: Option<u16>,
+    /// Replaces the section's category.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    category: Option<String>,
+    /// The caller's own text, in up to 128 bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    label: Option<String>,
+}
+
+/// A place, by its number or its name.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+enum PlaceName {
+    Number(u64),
+    Text(String),
+}
+
+/// An item's sections, in order of creation.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SectionList {
+    pub(super) sections: Vec<SectionBody>,
+}
+
+/// The state of an item's units.
+#[derive(ToSchema)]
+#[schema(as = UnitMap)]
+#[expect(dead_code, reason = "only the schema is used: `map.rs` writes the body directly")]
+pub(crate) struct MapBody {
+    /// The value for `since` in the next call, to any node.
+    revision: String,
+    /// True if `sections` replaces the caller's map; false if it has only the changed sections.
+    full: bool,
+    /// Base64url without padding. Each unit has two bits, the first unit the highest two: 0 free,
+    /// 1 held, 2 sold, 3 blocked.
+    sections: BTreeMap<String, String>,
+}
+
+impl From<SectionRecord> for SectionBody {
+    fn from(record: SectionRecord) -> SectionBody {
+        let section = Section::new(record).expect("the ledger has validated the record");
+        let units = section.unit_count();
+        let blocked = (0..units).filter(|at| section.is_blocked(*at)).map(|at| {
+            let mut id = String::new();
+            section.write_id(at, &mut id);
+            id
+        });
+        let (blocked, rows) = (blocked.collect(), section.rows().map(RowBody::from).collect());
+        let SectionRecord { name, revision, category, resale, .. } = section.record;
+        SectionBody { section: name, revision, units, category, resale, blocked, rows }
+    }
+}
+
+impl From<RowPlan<'_>> for RowBody {
+    fn from(plan: RowPlan<'_>) -> RowBody {
+        let (numbers, step, names) = match plan.places {
+            RowPlaces::Numbers { first, last, step } => {
+                (Some([first, last]), (step != 1).then_some(step.into()), None)
+            }
+            RowPlaces::Names(_) => (None, None, Some(plan.places.names())),
+        };
+        let focus = plan.focus.map(|offset| {
+            let mut name = String::new();
+            plan.places.write_name(offset.into(), &mut name);
+            numbers.and(name.parse().ok()).map_or(PlaceName::Text(name), PlaceName::Number)
+        });
+        let [row, category, label] =
+            [plan.name, plan.category, plan.label].map(|text| text.map(str::to_owned));
+        RowBody { row, numbers, step, names, focus, rank: plan.rank, category, label }
+    }
+}

@@ -1,0 +1,48 @@
+//! `GET /v1/items/{item}/units`: the map of a hall, from this node's memory.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+
+use super::read_at_home;
+use crate::server::http::front::Front;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult, tagged};
+use crate::server::ledger::Ledger;
+use crate::server::ledger::seats::reads::{MapRevision, UnitMap};
+use crate::server::shard::Consistency;
+
+pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+    let parameters = call.query(&["since", "consistency"])?;
+    let consistency = parameters.consistency(Consistency::Local)?;
+    let wrong = || parameters.wrong("since", "the `revision` of an earlier map");
+    let since = parameters.text("since").map(|text| MapRevision::parse(text).ok_or_else(wrong));
+    // A revision contains a log position.
+    let is_hidden = call.clearance.hides_positions();
+    let (name, since) = (call.item()?, since.transpose()?.filter(|_| !is_hidden));
+    let read = |ledger: &Ledger| Ok(ledger.hall_view(name.borrowed())?.map(since));
+    let map = read_at_home(front, call, &name, consistency, read).await?;
+    let mut response = if is_hidden {
+        let body = body(&UnitMap { revision: MapRevision::default(), ..map });
+        tagged(call, &xxhash_rust::xxh3::xxh3_64(&body).to_string(), || body)
+    } else {
+        tagged(call, &map.revision.to_string(), || body(&map))
+    };
+    response::cache_for_a_second(&mut response, call);
+    if consistency != Consistency::Local {
+        response::set_caching(&mut response, "no-cache");
+    }
+    Ok(response)
+}
+
+/// Writes a `MapBody`, with the sections in order of creation. Base64 needs no escaping.
+fn body(UnitMap { revision, is_full, sections }: &UnitMap) -> Vec<u8> {
+    let mut out = format!(r#"{{"revision":"{revision}","full":{is_full},"sections":{{"#);
+    out.reserve(sections.iter().map(|(name, bits)| name.len() + bits.len() * 4 / 3 + 10).sum());
+    for (at, (name, bits)) in sections.iter().enumerate() {
+        let name = serde_json::to_string(name).expect("a string serialises");
+        out.extend([if at == 0 { "" } else { "," }, name.as_str(), ":\""]);
+        BASE64_URL_SAFE_NO_PAD.encode_string(bits, &mut out);
+        out.push('"');
+    }
+    out.push_str("}}");
+    out.into_bytes()
+}

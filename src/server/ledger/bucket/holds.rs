@@ -1,0 +1,47 @@
+//! The part of a bucket that only holds need. An item that nobody asks for does not allocate it.
+
+use super::deadlines::Deadlines;
+use super::slots::Slots;
+use crate::server::ledger::compact::{Empty, SmallMap};
+use crate::server::ledger::totals::TotalsShare;
+
+/// The number of records by status.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::server::ledger) struct HoldCounts {
+    pub(in crate::server::ledger) held: u64,
+    pub(in crate::server::ledger) sold: u64,
+    pub(in crate::server::ledger) ended: u64,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::server::ledger) struct BucketHolds {
+    pub(in crate::server::ledger) slots: Slots,
+    /// Units by deadline.
+    pub(in crate::server::ledger) deadlines: Deadlines,
+    /// Slots by their earliest deadline.
+    pub(in crate::server::ledger) due_order: SmallMap<(u64, u16), ()>,
+    pub(in crate::server::ledger) counts: HoldCounts,
+    /// Records whose receipts are kept, by hour of placement.
+    pub(in crate::server::ledger) generations: SmallMap<u64, u64>,
+    /// Records that are kept for their sale only, by hour of placement.
+    pub(in crate::server::ledger) sales: SmallMap<u64, u64>,
+    /// The slots at which forgetting resumes, for receipts and for sales. Only an optimisation.
+    pub(in crate::server::ledger) forget_slot: [u16; 2],
+    /// The bucket's timer in `books.forget`.
+    pub(in crate::server::ledger) forget_at: Option<u64>,
+    pub(in crate::server::ledger) totals_share: TotalsShare,
+}
+
+impl Empty for BucketHolds {
+    const EMPTY: &'static BucketHolds = &BucketHolds {
+        slots: Slots::new(),
+        deadlines: Deadlines::new(),
+        due_order: SmallMap::new(),
+        counts: HoldCounts { held: 0, sold: 0, ended: 0 },
+        generations: SmallMap::new(),
+        sales: SmallMap::new(),
+        forget_slot: [0; 2],
+        forget_at: None,
+        totals_share: TotalsShare::NONE,
+    };
+}

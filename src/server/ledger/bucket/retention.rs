@@ -1,0 +1,245 @@
+//! Clean-up driven by time: sweeps due holds, forgets old records and erases deleted items.
+//!
+//! Each entry does a bounded amount, oldest first, determined only by the state and the entry.
+//! Reads do not depend on the progress, except that forgotten keys become unknown.
+
+use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
+use super::{Bucket, HOUR_MS};
+use crate::server::ledger::books::{Bookkeeping, reschedule};
+use crate::server::ledger::compact::SmallMap;
+use crate::server::ledger::item::ItemKey;
+use crate::server::ledger::page::{PageId, PageKind};
+use crate::server::ledger::record::RecordStatus;
+use crate::server::ledger::{BucketRef, Ledger};
+use crate::server::planted::{Fault, planted};
+
+/// How long an item's records are kept after the hour of their placement, in ms.
+#[derive(Debug, Clone, Copy)]
+struct Retention {
+    receipts_ms: u64,
+    sales_ms: u64,
+    /// The item is deleted: nothing is kept.
+    retired: bool,
+    /// The time until which a deleted item's empty buckets are kept.
+    erase_after: u64,
+}
+
+impl Retention {
+    /// Returns the moment from which a generation's records are forgotten.
+    fn over(&self, hour: u64, compacted: bool) -> u64 {
+        let end = hour.saturating_add(1).saturating_mul(HOUR_MS);
+        end.saturating_add(if compacted { self.sales_ms } else { self.receipts_ms })
+    }
+}
+
+impl Ledger {
+    /// Sweeps due holds across all buckets, earliest first.
+    pub(in crate::server::ledger) fn sweep_due(&mut self) {
+        while self.books.swept < self.books.settings.sweep_max {
+            let first = self.books.due.first().copied();
+            let Some((_, key)) = first.filter(|first| first.0 <= self.books.now.0) else { return };
+            let Some(bucket) = self.buckets.get_mut(&key) else { return };
+            if !bucket.sweep_first(&mut self.books) {
+                return;
+            }
+        }
+    }
+
+    /// Forgets records past their retention, within the entry's budget.
+    pub(in crate::server::ledger) fn forget_old(&mut self) {
+        let mut budget = self.books.budget.forgotten_records as usize;
+        while budget > 0 {
+            let first = self.books.forget.first().copied();
+            let Some((_, key)) = first.filter(|first| first.0 <= self.books.now.0) else { return };
+            let retention = self.retention((key.home, key.item));
+            let Some(bucket) = self.buckets.get_mut(&key) else { return };
+            let done = bucket.forget_some(retention, budget, &mut self.books);
+            budget = budget.saturating_sub(done.max(1));
+            let over = retention.retired && retention.erase_after <= self.books.now.0;
+            if over && bucket.is_forgotten() {
+                budget = budget.saturating_sub(self.erase_bucket(key, budget));
+            }
+            self.schedule_forgetting(key);
+        }
+    }
+
+    fn retention(&self, item: ItemKey) -> Retention {
+        let settings = &self.books.settings;
+        let record = self.items.get(&item).map(|item| &item.record);
+        let (lifetime_ms, retired, erase_after) =
+            record.map_or((0, true, 0), |it| (it.lifetime_ms_ever, it.retired, it.erase_after.0));
+        // Only its hold says that a named unit is sold, so such a sale is never forgotten.
+        let keeps_sales = self.hall(item).is_some() && !planted(Fault::SoldSeatsForgotten);
+        let sold_ms = if keeps_sales { u64::MAX } else { settings.sold_retention_ms };
+        let longer = settings.receipt_retention_ms.max(sold_ms);
+        let kept_ms =
+            if planted(Fault::ReceiptsForgotten) { 0 } else { settings.receipt_retention_ms };
+        Retention {
+            receipts_ms: lifetime_ms.saturating_add(kept_ms),
+            sales_ms: lifetime_ms.saturating_add(longer),
+            retired,
+            erase_after,
+        }
+    }
+
+    /// Sets a bucket's timer to the end of its oldest generation's retention.
+    ///
+    /// The timer must equal the one that a load would compute. A stale timer uses up part of an
+    /// entry's budget, so this replica would forget different records than a restarted one. Call
+    /// this whenever the oldest receipts, the oldest sales or the item's lifetimes change. Adding a
+    /// younger generation needs no call.
+    pub(in crate::server::ledger) fn schedule_forgetting(&mut self, key: BucketRef) {
+        let retention = self.retention((key.home, key.item));
+        let Some(bucket) = self.buckets.get_mut(&key) else { return };
+        let first = |generations: &SmallMap<u64, u64>, compacted| {
+            let hour = *generations.first_key()?;
+            (!self.books.carts.keeps(key, hour)).then(|| retention.over(hour, compacted))
+        };
+        let receipts = first(&bucket.holds.generations, false);
+        let sales = first(&bucket.holds.sales, true);
+        let at = match retention.retired {
+            true if bucket.is_forgotten() => Some(retention.erase_after),
+            true => Some(0),
+            false => receipts.into_iter().chain(sales).min(),
+        };
+        if bucket.holds.forget_at != at {
+            reschedule(&mut self.books.forget, key, bucket.holds.forget_at, at);
+            bucket.holds.forget_at = at;
+        }
+    }
+
+    /// Removes a deleted item's empty bucket, and the item with its last bucket. Removes
+    /// sections and adjustments first, up to `budget` per call. Returns the budget used.
+    fn erase_bucket(&mut self, key: BucketRef, budget: usize) -> usize {
+        let item_key: ItemKey = (key.home, key.item);
+        let Some(bucket) = self.buckets.get_mut(&key) else { return 0 };
+        let mut steps = bucket.erase_sections(budget, &mut self.books);
+        if bucket.hall.is_some() {
+            return steps;
+        }
+        while let Some(number) = self.first_adjustment(item_key) {
+            if steps >= budget {
+                return steps;
+            }
+            self.set_adjustment(item_key, number, None);
+            steps = steps.saturating_add(1);
+        }
+        self.summarise_bucket(key);
+        let Some(mut bucket) = self.buckets.remove(&key) else { return steps };
+        let tenant = self.items.get(&item_key).map_or("", |item| &item.record.name.tenant);
+        self.books.totals.remove_bucket(&bucket, tenant);
+        bucket.erase(&mut self.books);
+        // An item of several buckets waits for its copies to be erased.
+        let home = self.items.get(&item_key).and_then(|item| item.record.home.as_ref());
+        let waits = home.is_some_and(|home| !home.copies.is_empty());
+        if self.buckets_of(item_key).next().is_none() && !waits {
+            self.erase_item(item_key);
+        }
+        steps
+    }
+
+    fn first_adjustment(&self, item: ItemKey) -> Option<u64> {
+        self.items.get(&item)?.adjustments.keys().next().copied()
+    }
+}
+
+impl Bucket {
+    /// Returns whether the bucket has no records.
+    pub(crate) fn is_forgotten(&self) -> bool {
+        self.holds.generations.is_empty() && self.holds.sales.is_empty()
+    }
+
+    /// Forgets up to `budget` records of generations that are over; returns how many.
+    fn forget_some(
+        &mut self,
+        retention: Retention,
+        budget: usize,
+        books: &mut Bookkeeping,
+    ) -> usize {
+        let now = books.now.0;
+        let mut done = 0_usize;
+        for compacted in [false, true] {
+            while done < budget {
+                let generations =
+                    if compacted { &self.holds.sales } else { &self.holds.generations };
+                let Some(hour) = generations.first_key().copied() else { break };
+                let is_kept =
+                    retention.over(hour, compacted) > now || books.carts.keeps(self.key, hour);
+                if !retention.retired && is_kept {
+                    break;
+                }
+                let Some((slot, sequence)) = self.next_of(hour, compacted) else {
+                    // The generation is empty, regardless of its count.
+                    let generations =
+                        if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
+                    generations.remove(&hour);
+                    self.holds.forget_slot[usize::from(compacted)] = 0;
+                    continue;
+                };
+                self.forget_or_compact(slot, sequence, retention.retired, books);
+                done = done.saturating_add(1);
+            }
+        }
+        done
+    }
+
+    /// Finds the next record of a generation, by slot and sequence. Reads one record per slot and
+    /// never rescans compacted sales.
+    fn next_of(&mut self, hour: u64, compacted: bool) -> Option<(u16, u64)> {
+        let holds = self.holds.allocated()?;
+        let resume = &mut holds.forget_slot[usize::from(compacted)];
+        for (number, slot) in holds.slots.iter_mut_from(*resume) {
+            *resume = number;
+            let first = if compacted { slot.first_sale() } else { slot.first_receipt() };
+            let found = first.filter(|(_, summary)| summary.placed_at / HOUR_MS <= hour);
+            if let Some((sequence, _)) = found {
+                return Some((number, sequence));
+            }
+        }
+        None
+    }
+
+    /// Compacts a sold hold whose sale must be kept. Forgets any other record.
+    fn forget_or_compact(
+        &mut self,
+        slot: u16,
+        sequence: u64,
+        retired: bool,
+        books: &mut Bookkeeping,
+    ) {
+        let Some(summary) = self.slot(slot).and_then(|records| records.summary(sequence)) else {
+            return;
+        };
+        let (status, compacted) = (summary.status, summary.compacted);
+        if status.is_live() {
+            self.sweep(slot, sequence, books);
+        }
+        if status == RecordStatus::Sold && !compacted && !retired {
+            self.compact(slot, sequence, books);
+        } else {
+            self.forget(slot, sequence, books);
+        }
+    }
+
+    /// Removes an empty bucket from the digest, the pages and the timers.
+    fn erase(&mut self, books: &mut Bookkeeping) {
+        self.touch(books);
+        books.digest.replace(self.digest_share, 0);
+        for (peer, pair) in self.pairs.iter() {
+            let page = peer / PAIRS_PER_PAGE;
+            let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(page));
+            books.pages.touch(name, || self.encode_pairs(page));
+            let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(*peer));
+            books.remove_from_digest(name, |out| pair.encode(out));
+        }
+        for (&slot, &floor) in self.holds.slots.floors.iter() {
+            let page = slot / FLOORS_PER_PAGE;
+            let name = PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(page));
+            books.pages.touch(name, || self.encode_floors(page));
+            let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
+            let hash = floor_hash(name, floor, books);
+            books.digest.replace(hash, 0);
+        }
+        reschedule(&mut books.forget, self.key, self.holds.forget_at, None);
+    }
+}

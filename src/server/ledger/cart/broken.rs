@@ -1,0 +1,153 @@
+//! Finds the carts that `holdfast recover` leaves sold only in part.
+//!
+//! A record can be absent for three reasons: its item was deleted, its retention is over, or its
+//! shard's log ends too early. Only the last is a loss. A shard places a cart or line only before
+//! the cart's latest deadline plus the retention of receipts, and forgets it only afterwards, so
+//! the time at which the shard's log ends tells the last two apart.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::{CartPart, KEY_SEPARATOR, LinePart, RecordAddress};
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::{BucketRef, HoldId, HoldState, HoldView, Ledger, UnixMs};
+
+/// A cart of which some holds are sold and others are not.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct BrokenCart {
+    pub(crate) tenant: String,
+    /// The cart's id.
+    pub(crate) cart: String,
+    pub(crate) buyer: String,
+    /// The reference of the cart's placement, unless the cart's own hold is lost.
+    pub(crate) reference: Option<String>,
+    /// The holds that are sold or returned. Never empty.
+    pub(crate) sold: Vec<CartHold>,
+    /// The holds that should be sold too. Only the cart's own hold knows of lost lines.
+    pub(crate) missing: Vec<CartHold>,
+}
+
+/// A cart's own hold, or one of its lines.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct CartHold {
+    /// The line's index, from 0, or `None` for the cart's own hold.
+    pub(crate) line: Option<usize>,
+    /// `None` if no shard knows the item.
+    pub(crate) item: Option<String>,
+    /// The name of the hold's state, or `lost`.
+    pub(crate) state: &'static str,
+    /// `None` if the hold is lost, as is `quantity`.
+    pub(crate) id: Option<String>,
+    pub(crate) quantity: Option<u64>,
+}
+
+/// Returns every broken cart, in the order of their ids. `ledgers` are all shards, in order, each
+/// still at the time at which its log ends.
+pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
+    let mut broken: BTreeMap<HoldId, BrokenCart> = BTreeMap::new();
+    for ledger in ledgers {
+        for (at, record) in ledger.sold_records() {
+            if record.parts.has::<CartPart>() {
+                let cart = ledger.view_at(at);
+                broken.extend(cart.and_then(|cart| Some((cart.id, inspect(ledgers, &cart)?))));
+            }
+            let Some(part) = record.parts.get::<LinePart>() else { continue };
+            let Some(line) = ledger.view_at(at) else { continue };
+            let tenant = &line.name.tenant;
+            if let Some(cart) = ledgers.iter().find_map(|it| it.hold_view(&part.cart, tenant)) {
+                // A sold cart is inspected at its own record.
+                if cart.sells_lines() != Some(true) {
+                    broken.extend(inspect(ledgers, &cart).map(|found| (cart.id, found)));
+                }
+            } else if let Some(lost) = lost_hold(ledgers, None, bucket_of(&part.cart), part.latest)
+            {
+                let number = record.key.split_once(KEY_SEPARATOR).and_then(|it| it.1.parse().ok());
+                let orphans =
+                    || BrokenCart { missing: vec![lost], ..BrokenCart::of(part.cart, &line) };
+                broken.entry(part.cart).or_insert_with(orphans).add(number, &line);
+            }
+        }
+    }
+    broken.values_mut().for_each(|cart| cart.sold.sort_by_key(|hold| hold.line));
+    broken.into_values().collect()
+}
+
+/// Compares a cart with its lines. The cart or one of its lines must be sold.
+fn inspect(ledgers: &[Ledger], cart: &HoldView) -> Option<BrokenCart> {
+    let latest = UnixMs(cart.placed_at.0.saturating_add(cart.cart()?.terms.life_ms));
+    let reference = cart.placement_reference().map(str::to_owned);
+    let mut found = BrokenCart { reference, ..BrokenCart::of(cart.id, cart) };
+    found.add(None, cart);
+    for (number, line) in cart.lines().iter().enumerate() {
+        match ledgers.get(usize::from(line.site.shard.0)).and_then(|it| it.line_view(line)) {
+            Some(hold) => found.add(Some(number), &hold),
+            None => {
+                found.missing.extend(lost_hold(ledgers, Some(number), line.site.bucket, latest))
+            }
+        }
+    }
+    (!found.missing.is_empty()).then_some(found)
+}
+
+/// Describes a hold that `bucket` does not have, unless it was deleted or forgotten. `latest` is
+/// the cart's latest deadline.
+fn lost_hold(
+    ledgers: &[Ledger],
+    line: Option<usize>,
+    bucket: BucketRef,
+    latest: UnixMs,
+) -> Option<CartHold> {
+    let key = (bucket.home, bucket.item);
+    let home = ledgers.get(usize::from(bucket.home.0))?;
+    let is_erased = home.items.get(&key).is_none() && bucket.item.0 < home.next_item;
+    let mut items = ledgers.iter().filter_map(|ledger| ledger.items.get(&key));
+    let is_deleted = is_erased || items.clone().any(|item| item.record.retired);
+    let kept_until = latest.0.saturating_add(home.books.settings.receipt_retention_ms);
+    let is_forgotten =
+        ledgers.iter().any(|it| it.buckets.contains_key(&bucket) && it.now().0 >= kept_until);
+    (!is_deleted && !is_forgotten).then(|| {
+        let item = items.next().map(|item| item.record.name.item.clone());
+        CartHold { line, item, state: "lost", id: None, quantity: None }
+    })
+}
+
+fn bucket_of(hold: &HoldId) -> BucketRef {
+    BucketRef { home: hold.home, item: hold.item, bucket: hold.bucket }
+}
+
+impl BrokenCart {
+    /// Starts a description, with the tenant and the buyer of one of the cart's holds.
+    fn of(cart: HoldId, hold: &HoldView) -> BrokenCart {
+        BrokenCart {
+            tenant: hold.name.tenant.clone(),
+            cart: cart.to_string(),
+            buyer: hold.buyer.clone().unwrap_or_default(),
+            reference: None,
+            sold: Vec::new(),
+            missing: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, line: Option<usize>, hold: &HoldView) {
+        let is_sold = matches!(hold.state, HoldState::Sold | HoldState::Returned);
+        let holds = if is_sold { &mut self.sold } else { &mut self.missing };
+        holds.push(CartHold {
+            line,
+            item: Some(hold.name.item.clone()),
+            state: hold.state.word(),
+            id: Some(hold.id.to_string()),
+            quantity: Some(hold.quantity),
+        });
+    }
+}
+
+impl Ledger {
+    /// Iterates over the records that are sold or returned. Visits every record of the shard.
+    pub(super) fn sold_records(&self) -> impl Iterator<Item = (RecordAddress, HoldRecord<'_>)> {
+        let all = self.buckets.values().flat_map(|bucket| bucket.records());
+        all.filter(|(_, record)| {
+            matches!(record.status, RecordStatus::Sold | RecordStatus::Returned)
+        })
+    }
+}

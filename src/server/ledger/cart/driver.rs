@@ -1,0 +1,285 @@
+//! One attempt to place a cart (steps 1 to 3), as a state machine without I/O.
+//!
+//! The caller sends [`CartDriver::pending`] and passes each answer to [`CartDriver::advance`]. An
+//! unanswered command stays pending. The HTTP handler and the model check run this same code.
+
+use std::collections::BTreeSet;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{CartRole, CartTerms, LinePart, LineSite, line_key, wrapped};
+use crate::server::collect::CollectTree;
+use crate::server::ledger::page::value;
+use crate::server::ledger::seats::{UnitChoice, UnitIds, UnitWish};
+use crate::server::ledger::{
+    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Place, PlaceOptions,
+    PlaceRef, Placement, Refusal, UnixMs,
+};
+use crate::server::planted::{Bug, Fault, planted};
+
+/// A placement as the caller wrote it: the cart's own, or a line.
+#[derive(Debug, Clone)]
+pub(crate) struct OrderedHold {
+    pub(crate) place: Place,
+    pub(crate) options: PlaceOptions,
+}
+
+impl OrderedHold {
+    fn command(&self, key: &str, role: CartRole) -> Command {
+        let mut options = self.options.clone();
+        options.cart = Some(Box::new(role));
+        let place = PlaceRef { key, ..self.place.asked() };
+        Command::Place(options.attach(place, &mut String::new()).owned())
+    }
+
+    /// Returns a command that takes nothing, and is refused if this line would be.
+    pub(crate) fn probe(&self) -> Command {
+        self.command(&line_key(&HoldId::default(), 0), CartRole::Probe { request: 0 })
+    }
+
+    pub(crate) fn wish(&self) -> UnitWish<'_> {
+        UnitWish { choice: self.options.choice.as_ref(), quantity: self.place.quantity }
+    }
+
+    fn hash(&self, seed: u64) -> u64 {
+        let OrderedHold { place, options } = self;
+        let line = (&place.name.item, &place.region, place.quantity, &place.reference, options);
+        xxh3_64_with_seed(&value::to_bytes(&line).unwrap_or_default(), seed)
+    }
+}
+
+/// A request for a cart. The lines have the cart's buyer, and their keys are ignored.
+#[derive(Debug, Clone)]
+pub(crate) struct CartOrder {
+    pub(crate) cart: OrderedHold,
+    pub(crate) lines: Vec<OrderedHold>,
+}
+
+impl CartOrder {
+    fn hash(&self) -> u64 {
+        self.lines.iter().fold(0, |hash, line| line.hash(hash))
+    }
+
+    /// Covers the cart's own request too, because its record shows only the units chosen for it.
+    fn seated_hash(&self) -> u64 {
+        self.cart.hash(self.hash())
+    }
+
+    /// Returns the cart's own placement and its lines, each with its number if it is a line.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = (Option<usize>, &OrderedHold)> {
+        let lines = self.lines.iter().enumerate().map(|(at, line)| (Some(at), line));
+        std::iter::once((None, &self.cart)).chain(lines)
+    }
+
+    /// Returns the items of which one part could take the units that another needs.
+    pub(crate) fn contested_items(&self) -> BTreeSet<&ItemName> {
+        let count = |name: &ItemName| self.parts().filter(|(_, it)| it.place.name == *name).count();
+        let choosing = self.parts().filter(|(_, part)| part.options.choice.is_some());
+        choosing.map(|(_, part)| &part.place.name).filter(|name| count(name) > 1).collect_tree()
+    }
+
+    /// Returns whether [`CartDriver::seat`] placed `cart` for this order.
+    pub(crate) fn was_seated_as(&self, cart: &HoldView) -> bool {
+        cart.cart().is_some_and(|part| part.terms.request == self.seated_hash())
+    }
+
+    /// Returns a probe of a line that, unlike [`OrderedHold::probe`], is the buyer's attempt on the
+    /// line's item if it is refused. It avoids the caller's key, which may have a receipt there.
+    pub(crate) fn attempt(&self, line: usize) -> Command {
+        let request = self.hash();
+        let own = format!("attempt-{request:016x}");
+        let key = if Bug::KnownKeyPolls.is_planted() { &self.cart.place.key } else { &own };
+        self.lines[line].command(key, CartRole::Probe { request })
+    }
+}
+
+/// A line's number and its refusal.
+pub(crate) type LineRefusal = (usize, Refusal);
+
+/// The driving node's knowledge of the lines before anything is taken. It may be stale.
+#[derive(Debug, Clone)]
+pub(crate) struct CartSurvey {
+    /// Each line's bucket. It must have been opened, or step 5 could not void the line's key.
+    pub(crate) sites: Vec<LineSite>,
+    /// The longest life that all lines allow, in ms.
+    pub(crate) life_ms: u64,
+    /// The lines that will probably be refused. Probing them first saves the key and the entries.
+    pub(crate) doubtful: Vec<usize>,
+    /// A definite refusal. With one, `sites` may be incomplete.
+    pub(crate) refused: Option<LineRefusal>,
+    /// A time that the cart's shard should have reached if it grants the cart.
+    pub(crate) open_by: UnixMs,
+}
+
+/// Identifies a pending command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CartStep {
+    Probe(usize),
+    Cart,
+    Line(usize),
+    Decision,
+}
+
+/// The result of an attempt.
+#[derive(Debug, Clone)]
+pub(crate) enum CartOutcome {
+    /// This attempt completed the cart.
+    Gathered { cart: Box<HoldView>, lines: Vec<HoldView> },
+    /// The cart was already complete, or has ended.
+    Known(Box<HoldView>),
+    /// A line was refused. If a cart was placed, it has ended and the key is used up.
+    LineRefused { refused: LineRefusal, cart: Option<Box<HoldView>> },
+    /// The cart's own shard refused.
+    Refused(Refusal),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct CartDriver<'a> {
+    order: &'a CartOrder,
+    survey: CartSurvey,
+    /// The cart's own placement with the units that were chosen for it, if any were.
+    seated: Option<OrderedHold>,
+    /// The lines' numbers in the order of sending, in which a shard serves them.
+    turns: Vec<usize>,
+    /// The gathering cart, once it is placed.
+    cart: Option<Box<HoldView>>,
+    lines: Vec<Option<HoldView>>,
+}
+
+impl<'a> CartDriver<'a> {
+    pub(crate) fn new(order: &'a CartOrder, survey: CartSurvey) -> CartDriver<'a> {
+        let (turns, lines) = ((0..order.lines.len()).collect(), vec![None; order.lines.len()]);
+        CartDriver { order, survey, seated: None, turns, cart: None, lines }
+    }
+
+    /// Sends these lines in this order, after the others.
+    pub(crate) fn reorder(&mut self, lines: &[usize]) {
+        self.turns.retain(|at| !lines.contains(at));
+        self.turns.extend(lines);
+    }
+
+    /// Makes the cart itself ask for these units instead of the best ones.
+    pub(crate) fn seat(&mut self, units: UnitIds) {
+        let mut own = self.order.cart.clone();
+        own.options.choice = Some(UnitChoice::Named(units));
+        self.seated = Some(own);
+    }
+
+    /// Returns the commands to send now, in parallel.
+    pub(crate) fn pending(&self) -> Vec<(CartStep, Command)> {
+        let CartDriver { order, survey, .. } = self;
+        if let Some(cart) = &self.cart {
+            return self.pending_for(cart);
+        }
+        let (own, request) = match &self.seated {
+            Some(own) => (own, order.seated_hash()),
+            None => (&order.cart, order.hash()),
+        };
+        let role = if survey.refused.is_some() {
+            // An earlier attempt may hold the line's units, so the key is checked after the line.
+            CartRole::Probe { request }
+        } else if survey.doubtful.is_empty() {
+            let (life_ms, sites) = (survey.life_ms, survey.sites.clone());
+            CartRole::Cart(CartTerms { request, life_ms, sites })
+        } else {
+            let probe = |at: &usize| (CartStep::Probe(*at), order.lines[*at].probe());
+            return survey.doubtful.iter().map(probe).collect();
+        };
+        vec![(CartStep::Cart, own.command(&own.place.key, role))]
+    }
+
+    fn pending_for(&self, cart: &HoldView) -> Vec<(CartStep, Command)> {
+        let has_all = self.lines.iter().all(Option::is_some);
+        if has_all || self.survey.refused.is_some() {
+            let decision = Gathered { cart: cart.id, tenant: cart.name.tenant.clone(), has_all };
+            return vec![(CartStep::Decision, wrapped(&decision))];
+        }
+        // The stored terms count: step 5 goes to their buckets.
+        let CartTerms { life_ms, sites, .. } = cart.cart().map(|it| it.terms).unwrap_or_default();
+        let latest = UnixMs(cart.placed_at.0.saturating_add(life_ms));
+        let part = LinePart { cart: cart.id, latest };
+        let missing = self.turns.iter().filter(|at| self.lines[**at].is_none());
+        let command = |&at: &usize| {
+            let role = CartRole::Line { part, bucket: sites.get(at)?.bucket, life_ms };
+            Some((CartStep::Line(at), self.order.lines[at].command(&line_key(&cart.id, at), role)))
+        };
+        missing.filter_map(command).collect()
+    }
+
+    /// Takes the answer to a pending command. Returns the outcome if the attempt is over.
+    pub(crate) fn advance(&mut self, step: CartStep, answer: Answer) -> Option<CartOutcome> {
+        match step {
+            CartStep::Cart => return self.cart_answered(answer),
+            CartStep::Decision => return self.decided(answer),
+            CartStep::Probe(at) => {
+                self.survey.doubtful.retain(|other| *other != at);
+                self.note_refusal(at, answer);
+                if planted(Fault::OwnLineRefuses) {
+                    return self.line_refused(None);
+                }
+            }
+            CartStep::Line(at) => {
+                if let Answer::Hold { hold, .. } = answer {
+                    // A line that is no longer held proves that the decision is already made.
+                    self.lines[at] = Some(*hold);
+                } else {
+                    self.note_refusal(at, answer);
+                }
+            }
+        }
+        None
+    }
+
+    /// Keeps the first definite refusal. A line whose shard has a late clock is asked again.
+    fn note_refusal(&mut self, at: usize, answer: Answer) {
+        let Answer::Refused(refusal) = answer else { return };
+        let now = self.cart.as_ref().map_or(self.survey.open_by, |cart| cart.now);
+        let is_early =
+            matches!(refusal, Refusal::SaleNotOpen { opens_at: Some(opens), .. } if opens <= now);
+        if refusal != Refusal::NotOwner && (!is_early || planted(Fault::EarlyLineRefused)) {
+            self.survey.refused.get_or_insert((at, refusal));
+        }
+    }
+
+    fn line_refused(&mut self, cart: Option<Box<HoldView>>) -> Option<CartOutcome> {
+        Some(CartOutcome::LineRefused { refused: self.survey.refused.take()?, cart })
+    }
+
+    fn cart_answered(&mut self, answer: Answer) -> Option<CartOutcome> {
+        use Refusal::{HoldConfirmed, HoldExpired, HoldReleased};
+        if let Answer::Hold { hold, .. }
+        | Answer::Refused(
+            HoldConfirmed { hold } | HoldExpired { hold } | HoldReleased { hold },
+        ) = answer
+        {
+            if !hold.is_gathering() {
+                return Some(CartOutcome::Known(hold));
+            }
+            (self.cart, self.survey.refused) = (Some(hold), None);
+            None
+        } else if let Answer::Refused(refusal) = answer {
+            Some(CartOutcome::Refused(refusal))
+        } else {
+            self.line_refused(None)
+        }
+    }
+
+    fn decided(&mut self, answer: Answer) -> Option<CartOutcome> {
+        use Refusal::{HoldReleased, KeyVoided};
+        if let Answer::Refused(refusal) = answer {
+            return Some(CartOutcome::Refused(refusal));
+        }
+        let Answer::Hold { hold: cart, replayed } = answer else { return None };
+        if cart.state == HoldState::Held && !replayed {
+            let lines = self.lines.drain(..).flatten().collect();
+            return Some(CartOutcome::Gathered { cart, lines });
+        }
+        // These two refusals of a line are an effect of the cart's end, not its cause.
+        let has_cause =
+            !matches!(self.survey.refused, None | Some((_, KeyVoided | HoldReleased { .. })));
+        if has_cause && cart.cart().is_some_and(|part| !part.is_gathered) {
+            return self.line_refused(Some(cart));
+        }
+        Some(CartOutcome::Known(cart))
+    }
+}

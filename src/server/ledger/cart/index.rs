@@ -1,0 +1,127 @@
+//! A shard's unfinished carts and lines. Derived from the records, and never stored.
+//!
+//! A line is *unfinished* while it is held, and a cart until its lines have acknowledged its end.
+//! An unfinished record is not forgotten, and its item cannot be deleted.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use super::{CartPart, LinePart};
+use crate::server::ledger::bucket::HOUR_MS;
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::{BucketRef, HoldView, Ledger, NameRef, UnixMs};
+use crate::server::planted::{Fault, planted};
+
+/// A record's bucket, slot and sequence.
+pub(crate) type RecordAddress = (BucketRef, u16, u64);
+
+#[derive(Debug, Default)]
+pub(crate) struct CartIndex {
+    /// The number of unfinished records by bucket and hour of placement.
+    pub(in crate::server::ledger) unfinished: BTreeMap<(BucketRef, u64), u64>,
+    /// The carts that owe their lines an end, each with the ledger time of its decision or load.
+    pub(in crate::server::ledger) owing: BTreeMap<RecordAddress, UnixMs>,
+}
+
+/// One record's entries in the index.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct CartShare {
+    /// The hour of placement, if the record is unfinished.
+    unfinished: Option<u64>,
+    owes: bool,
+}
+
+impl CartShare {
+    #[inline]
+    pub(in crate::server::ledger) fn of(record: &HoldRecord<'_>) -> CartShare {
+        if record.parts.is_empty() {
+            return CartShare::default();
+        }
+        let is_held = record.status == RecordStatus::Held;
+        let is_cart = record.parts.get::<CartPart>().is_some_and(|cart| !cart.lines_ended);
+        let is_unfinished = (is_cart && !planted(Fault::ForgetsOwingCart))
+            || (is_held && record.parts.has::<LinePart>() && !planted(Fault::ForgetsHeldLine));
+        CartShare {
+            unfinished: is_unfinished.then_some(record.placed_at / HOUR_MS),
+            owes: is_cart && (!is_held || planted(Fault::ClockEndsLines)),
+        }
+    }
+}
+
+impl CartIndex {
+    /// Follows a change of one record. If a record becomes finished or unfinished, its command must
+    /// call `Ledger::schedule_forgetting`.
+    #[inline]
+    pub(crate) fn replace(
+        &mut self,
+        at: RecordAddress,
+        old: CartShare,
+        new: CartShare,
+        now: UnixMs,
+    ) {
+        if old == new {
+            return;
+        }
+        if let Some(hour) = new.unfinished {
+            let count = self.unfinished.entry((at.0, hour)).or_default();
+            *count = count.saturating_add(1);
+        }
+        if let Some(hour) = old.unfinished
+            && let Some(count @ 2..) = self.unfinished.remove(&(at.0, hour))
+        {
+            self.unfinished.insert((at.0, hour), count.saturating_sub(1));
+        }
+        if new.owes {
+            self.owing.insert(at, now);
+        } else {
+            self.owing.remove(&at);
+        }
+    }
+
+    /// Returns whether a generation of a bucket's records must be kept beyond its retention.
+    pub(crate) fn keeps(&self, bucket: BucketRef, hour: u64) -> bool {
+        self.unfinished.contains_key(&(bucket, hour))
+    }
+
+    /// Returns the number of records that forbid deleting a bucket.
+    pub(crate) fn unfinished_in(&self, bucket: BucketRef) -> u64 {
+        if planted(Fault::DeletesOwingCart) {
+            return 0;
+        }
+        let hours = self.unfinished.range((bucket, 0)..=(bucket, u64::MAX));
+        hours.fold(0, |sum, (_, count)| sum.saturating_add(*count))
+    }
+}
+
+impl Ledger {
+    /// Returns the view of a record, unless it is a voided key.
+    pub(in crate::server::ledger) fn view_at(&self, at: RecordAddress) -> Option<Box<HoldView>> {
+        let (key, slot, sequence) = at;
+        let (item, bucket) = (self.items.get(&(key.home, key.item))?, self.buckets.get(&key)?);
+        let record =
+            bucket.record(slot, sequence).filter(|it| it.status != RecordStatus::Voided)?;
+        Some(self.view(item, bucket, slot, sequence, &record))
+    }
+
+    /// Iterates over the carts that owe their lines an end, from the one behind `after`.
+    pub(crate) fn owing_carts(
+        &self,
+        after: Option<RecordAddress>,
+    ) -> impl Iterator<Item = (RecordAddress, Box<HoldView>)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let owing = self.books.carts.owing.range((from, Bound::Unbounded));
+        owing.filter_map(|(at, _)| Some((*at, self.view_at(*at)?)))
+    }
+
+    /// Returns the number of carts that owe their lines an end, and the time of the oldest debt.
+    pub(crate) fn cart_backlog(&self) -> (usize, Option<UnixMs>) {
+        let owing = &self.books.carts.owing;
+        (owing.len(), owing.values().min().copied())
+    }
+
+    /// Returns whether an item has unfinished carts or lines on this shard.
+    pub(crate) fn has_unfinished_carts(&self, name: NameRef<'_>) -> bool {
+        let Some((item, _)) = self.named(name) else { return false };
+        self.buckets_of(item).any(|bucket| self.books.carts.unfinished_in(bucket.key) > 0)
+    }
+}

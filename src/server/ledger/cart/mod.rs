@@ -1,0 +1,192 @@
+//! Carts: holds with *lines*, which are holds on other items that end as the cart ends.
+//!
+//! | step | entry | shard |
+//! |---|---|---|
+//! | 1 | place the cart, *gathering*, with the list of its lines' buckets | the cart's |
+//! | 2 | place each line, without a deadline | the line's |
+//! | 3 | `Gathered`: the cart is held, or released if a line was refused | the cart's |
+//! | 4 | confirm, release or expiry of the cart: this entry decides | the cart's |
+//! | 5 | `EndLine` for each line | the line's |
+//! | 6 | `LinesEnded` | the cart's |
+//!
+//! Every step can be repeated by any node. A line leaves `held` only in step 5, which follows only
+//! a final decision. A gathered cart therefore has all its lines, whatever the clocks say.
+
+mod broken;
+mod driver;
+pub(super) mod index;
+mod recovery;
+mod rules;
+
+pub(crate) use self::broken::{BrokenCart, CartHold};
+pub(crate) use self::driver::{
+    CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal, OrderedHold,
+};
+pub(crate) use self::index::RecordAddress;
+pub(crate) use self::recovery::reconcile_carts;
+
+use serde::{Deserialize, Serialize};
+
+use super::envelope::Enveloped;
+use super::record::parts::{PartTag, RecordPart};
+use super::record::{HoldRecord, RecordStatus};
+use super::{
+    BucketRef, Command, EndLine, HoldId, HoldState, HoldView, LinesEnded, ReadLine, ShardId, UnixMs,
+};
+use crate::server::planted::{Fault, planted};
+
+/// The most lines of one cart.
+pub(crate) const LINES_MAX: usize = 32;
+/// The longest time for which an interrupted placement keeps its units, in ms.
+const GATHERING_MS_MAX: u64 = 30_000;
+/// Separates the cart's id from the line's number in a line's key. No caller's key contains it.
+const KEY_SEPARATOR: char = '\u{1f}';
+
+/// The bucket that owns a line's buyer. Buyers never change buckets, nor buckets shards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LineSite {
+    pub(crate) shard: ShardId,
+    pub(crate) bucket: BucketRef,
+}
+
+/// The terms that a cart is placed with.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CartTerms {
+    /// A hash of the lines as requested, to compare retries.
+    request: u64,
+    /// The longest life that the cart's item and all its lines' items allow, in ms.
+    pub(super) life_ms: u64,
+    pub(crate) sites: Vec<LineSite>,
+}
+
+/// The role of a placement in a cart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum CartRole {
+    /// Takes nothing. Replays or refuses like a cart, and otherwise answers `Answer::Noted`.
+    Probe {
+        request: u64,
+    },
+    Cart(CartTerms),
+    Line {
+        part: LinePart,
+        bucket: BucketRef,
+        life_ms: u64,
+    },
+}
+
+/// The record part of a cart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CartPart {
+    pub(crate) terms: CartTerms,
+    /// Whether the cart has ever had all its lines.
+    pub(crate) is_gathered: bool,
+    /// Whether every line has acknowledged the cart's end.
+    pub(crate) lines_ended: bool,
+}
+
+impl RecordPart for CartPart {
+    const TAG: PartTag = PartTag::Cart;
+}
+
+/// The record part of a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LinePart {
+    pub(crate) cart: HoldId,
+    /// The latest deadline that the cart can get. Shown as the line's deadline.
+    pub(crate) latest: UnixMs,
+}
+
+impl RecordPart for LinePart {
+    const TAG: PartTag = PartTag::Line;
+}
+
+/// Identifies a line, whether or not it was placed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LineRef {
+    pub(crate) site: LineSite,
+    pub(super) buyer: String,
+    pub(super) key: String,
+}
+
+fn line_key(cart: &HoldId, number: usize) -> String {
+    format!("{cart}{KEY_SEPARATOR}{number}")
+}
+
+/// Returns whether `key` has the form of a line's key.
+pub(crate) fn is_line_key(key: &str) -> bool {
+    key.split_once(KEY_SEPARATOR).is_some_and(|(cart, number)| {
+        number.len() <= 2 && number.parse::<u8>().is_ok() && cart.parse::<HoldId>().is_ok()
+    })
+}
+
+/// Wraps a command of the protocol. All of them are far below the envelope's limit.
+fn wrapped(command: &impl Enveloped) -> Command {
+    command.wrap().expect("ids, a buyer and a key fit an envelope")
+}
+
+impl HoldRecord<'_> {
+    /// Returns whether the record is a live cart that does not have all its lines yet.
+    pub(super) fn is_gathering(&self, now: u64) -> bool {
+        self.status_at(now) == RecordStatus::Held
+            && self.parts.get::<CartPart>().is_some_and(|cart| !cart.is_gathered)
+    }
+}
+
+impl HoldView {
+    /// Returns the cart's part, if the hold is a cart.
+    #[inline]
+    pub(crate) fn cart(&self) -> Option<CartPart> {
+        self.facts()?.cart
+    }
+
+    /// Returns whether the hold is a live cart that does not have all its lines yet.
+    pub(crate) fn is_gathering(&self) -> bool {
+        self.facts().is_some_and(|facts| facts.is_gathering)
+    }
+
+    /// Returns whether the hold is a cart whose own units were all returned. Its lines stay sold.
+    pub(crate) fn is_returned_cart(&self) -> bool {
+        self.state == HoldState::Returned && self.cart().is_some()
+    }
+
+    /// Returns a cart's lines, in the order of the request.
+    pub(crate) fn lines(&self) -> Vec<LineRef> {
+        let sites = self.cart().map(|cart| cart.terms.sites).unwrap_or_default();
+        let line = |(number, site)| LineRef {
+            site,
+            buyer: self.buyer.clone().unwrap_or_default(),
+            key: line_key(&self.id, number),
+        };
+        sites.into_iter().enumerate().map(line).collect()
+    }
+
+    /// Returns whether a cart's lines are to be sold, or `None` until that is decided. A view shows
+    /// applied state, and a cart is never reacquired, so a decision is final.
+    pub(crate) fn sells_lines(&self) -> Option<bool> {
+        let is_nearly_due = self.expires_at.0.saturating_sub(self.now.0) <= 100;
+        match self.state {
+            HoldState::Held if planted(Fault::ClockEndsLines) && is_nearly_due => Some(false),
+            HoldState::Held => None,
+            HoldState::Sold => Some(true),
+            HoldState::Returned => Some(!planted(Fault::ReturnReleasesLines)),
+            HoldState::Released | HoldState::Expired => Some(false),
+        }
+    }
+
+    /// Returns the command of step 6 for a cart on `shard`.
+    pub(crate) fn lines_ended(&self, shard: ShardId) -> Command {
+        wrapped(&LinesEnded { shard, cart: self.id, tenant: self.name.tenant.clone() })
+    }
+}
+
+impl LineRef {
+    /// Returns the command that reads the line.
+    pub(crate) fn read(self) -> Command {
+        wrapped(&ReadLine(self))
+    }
+
+    /// Returns the command of step 5.
+    pub(crate) fn end(self, is_sold: bool) -> Command {
+        wrapped(&EndLine { line: self, is_sold })
+    }
+}

@@ -1,0 +1,190 @@
+//! The rules that carts and lines add to placements and to operations on holds.
+
+use super::{
+    CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LINES_MAX, LinePart, LineRef, LineSite,
+    OrderedHold, RecordAddress, is_line_key,
+};
+use crate::server::ledger::hold::grant::KeyLocation;
+use crate::server::ledger::hold::transitions::HoldRef;
+use crate::server::ledger::item::StoredItem;
+use crate::server::ledger::record::parts::OwnedParts;
+use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
+use crate::server::ledger::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
+use crate::server::ledger::{
+    Answer, HoldId, HoldRefusal, Ledger, NameRef, PlaceOptions, PlacePlan, PlaceRef, Placement,
+    Refusal, UnixMs,
+};
+use crate::server::planted::{Fault, planted};
+
+impl HoldRecord<'_> {
+    /// Refuses a retry whose lines differ from those of the first request.
+    pub(in crate::server::ledger) fn check_same_lines(
+        &self,
+        options: &PlaceOptions,
+    ) -> Checked<()> {
+        let asked = options.cart.as_deref().and_then(|role| match role {
+            CartRole::Probe { request } | CartRole::Cart(CartTerms { request, .. }) => {
+                Some(*request)
+            }
+            CartRole::Line { .. } => None,
+        });
+        let known = self.parts.get::<CartPart>().map(|cart| cart.terms.request);
+        check_retry((asked != known).then_some("lines"))
+    }
+}
+
+impl Ledger {
+    /// Checks a new cart or line, before the checks of mode and stock.
+    #[inline]
+    pub(in crate::server::ledger) fn check_cart_role(
+        &self,
+        place: PlaceRef<'_>,
+        options: &PlaceOptions,
+        location: KeyLocation,
+        item: &StoredItem,
+    ) -> Checked<()> {
+        let Some(role) = options.cart.as_deref() else { return Ok(()) };
+        require(place.buyer.is_some(), "buyer", "must be given for a cart")?;
+        require(options.wait_ms.is_none(), "wait_ms", "cannot be used in a cart")?;
+        let CartRole::Line { part, bucket, life_ms } = role else { return Ok(()) };
+        require(is_line_key(place.key), "key", "must be the key of a line")?;
+        if location.bucket != *bucket && !planted(Fault::LineOfSuccessor) {
+            // An older item of this name is a leftover copy, which a fresh layout avoids.
+            let is_older = location.bucket.item < bucket.item;
+            return refuse(if is_older { Refusal::NotOwner } else { Refusal::ItemNotFound });
+        }
+        let allowed = item.rules.hold.lifetime_ms_max;
+        if *life_ms > allowed {
+            let rule =
+                format!("must allow holds of {life_ms} ms; its max_lifetime_ms is {allowed}");
+            return invalid("item", &rule);
+        }
+        // From this time on, the record that voids the line's key may be forgotten.
+        if self.now().0 >= part.latest.0.saturating_add(self.books.settings.receipt_retention_ms) {
+            return refuse(Refusal::KeyVoided);
+        }
+        Ok(())
+    }
+
+    /// Turns the plan of a granted placement into that of a cart or line.
+    pub(in crate::server::ledger) fn plan_cart_role(
+        &self,
+        place: PlaceRef<'_>,
+        role: &CartRole,
+        item: &StoredItem,
+        plan: &mut PlacePlan,
+    ) -> Checked<()> {
+        match role {
+            CartRole::Probe { .. } => return answer_now(Answer::Noted),
+            CartRole::Cart(terms) if !(1..=LINES_MAX).contains(&terms.sites.len()) => {
+                return invalid("lines", "must have 1 to 32 elements");
+            }
+            CartRole::Cart(terms) => {
+                let ttl_ms = place.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
+                let life_ms = terms.life_ms.min(item.rules.hold.lifetime_ms_max);
+                if ttl_ms > life_ms {
+                    let rule = format!("must be at most {life_ms}, a line's max_lifetime_ms");
+                    return invalid("ttl_ms", &rule);
+                }
+                let terms = CartTerms { life_ms, ..terms.clone() };
+                plan.parts.set(&CartPart { terms, is_gathered: false, lines_ended: false });
+                plan.expires_at = Some(self.now().0.saturating_add(ttl_ms.min(GATHERING_MS_MAX)));
+            }
+            CartRole::Line { part, .. } => {
+                plan.parts.set(part);
+                let expires = planted(Fault::LineExpires);
+                plan.expires_at = Some(if expires { part.latest.0 } else { u64::MAX });
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses an operation that would separate a cart from its lines.
+    pub(in crate::server::ledger) fn check_cart_operation(
+        &self,
+        hold: &HoldRef<'_>,
+        asked: HoldOperation,
+    ) -> Checked<()> {
+        let (record, now) = (&hold.record, self.now().0);
+        if record.parts.is_empty() || matches!(asked, HoldOperation::Return { .. }) {
+            return Ok(());
+        }
+        if let Some(LinePart { cart, .. }) = record.parts.get() {
+            return refuse(HoldRefusal::PartOfCart { cart }.into());
+        }
+        if !record.parts.has::<CartPart>() || matches!(asked, HoldOperation::Release { .. }) {
+            return Ok(());
+        }
+        if record.is_gathering(now) && !planted(Fault::ConfirmsGathering) {
+            return refuse(HoldRefusal::Gathering.into());
+        }
+        if record.status_at(now) == RecordStatus::Expired && !planted(Fault::CartReacquired) {
+            return self.ended(hold);
+        }
+        if let HoldOperation::Confirm { quantity, .. } = asked
+            && (1..record.quantity).contains(&quantity)
+        {
+            return invalid("quantity", "must be the whole quantity: a cart is not sold in part");
+        }
+        Ok(())
+    }
+
+    /// Changes a record without leaving a receipt, and answers with its hold.
+    pub(in crate::server::ledger) fn change_at(
+        &mut self,
+        at: RecordAddress,
+        parts: Option<&OwnedParts>,
+        change: impl FnOnce(&mut HoldRecord<'_>),
+    ) -> Answer {
+        let revision = self.books.index.0;
+        if let Some(bucket) = self.buckets.get_mut(&at.0) {
+            bucket.update_with(at.1, at.2, None, parts, &mut self.books, |record| {
+                change(record);
+                record.revision = revision;
+            });
+        }
+        let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
+        Answer::Hold { hold, replayed: false }
+    }
+
+    pub(in crate::server::ledger) fn release_at(&mut self, at: RecordAddress) -> Answer {
+        self.change_at(at, None, |record| record.status = RecordStatus::Released)
+    }
+
+    /// Finds the place of a line's key. Returns `None` if this shard does not have the line's item.
+    pub(in crate::server::ledger) fn locate_line(&self, line: &LineRef) -> Option<KeyLocation> {
+        let key = line.site.bucket;
+        let item = (key.home, key.item);
+        self.live_item(item)?;
+        let (bucket, buyer) = (self.buckets.get(&key)?, Some(line.buyer.as_str()));
+        let hashes = self.hashes(buyer, &line.key);
+        let sequence = self.known_placement(bucket, hashes, buyer, &line.key).map(|(_, at)| at);
+        let region = bucket.stock.region;
+        Some(KeyLocation { item, bucket: key, region, slot: hashes.slot, sequence })
+    }
+
+    /// Returns whether this replica shows that a line is ended, or can no longer be placed.
+    pub(crate) fn has_ended(&self, line: &LineRef) -> bool {
+        let record = |at: KeyLocation| self.buckets.get(&at.bucket)?.record(at.slot, at.sequence?);
+        self.locate_line(line).and_then(record).is_some_and(|it| it.status != RecordStatus::Held)
+    }
+
+    /// Returns a line's site and the longest life that its item allows, in ms, if this shard has
+    /// the buyer's bucket.
+    pub(crate) fn site_of(&self, line: &OrderedHold) -> Option<(LineSite, u64)> {
+        let scope = line.place.asked().key_scope();
+        let (location, item, _) = self.locate(self.hashes(scope.buyer, scope.key), scope).ok()?;
+        let site = LineSite { shard: self.books.shard, bucket: location.bucket };
+        Some((site, item.rules.hold.lifetime_ms_max))
+    }
+
+    /// Returns whether a hold is a cart, or `None` if this shard does not have the hold.
+    pub(crate) fn is_cart(&self, hold: &HoldId, tenant: &str) -> Option<bool> {
+        Some(self.hold(hold, tenant).ok()?.record.parts.has::<CartPart>())
+    }
+
+    /// Returns the start of an item's sale, if it has one.
+    pub(crate) fn opening_of(&self, name: NameRef<'_>) -> Option<UnixMs> {
+        self.named(name)?.1.record.definition.terms.opens_at
+    }
+}

@@ -1,0 +1,264 @@
+//! Changes an item's total, or carries an operator's transfer (`manual_transfer.rs`).
+//!
+//! The total changes only together with bucket 0's received or written-off count.
+
+use super::manual_transfer::move_of;
+use super::prelude::*;
+use super::send_stock::SendPlan;
+use crate::server::ledger::bucket::{Bucket, shift};
+use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::item::lowering::receipt_of;
+
+/// Changes an item's total.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adjust {
+    /// The item.
+    pub name: ItemName,
+    /// The caller's idempotency key, scope (tenant, item, key).
+    pub key: String,
+    /// The change.
+    pub change: Change,
+    /// The caller's reason, at most 256 bytes.
+    pub reason: String,
+}
+
+/// The kind and size of an adjustment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// Adds units.
+    Raise(u64),
+    /// Removes units. Refused if fewer are available.
+    Lower(u64),
+    /// Sets the total if the revision matches.
+    Set {
+        /// The new total.
+        total: u64,
+        /// The revision that the caller has read.
+        if_revision: u64,
+    },
+    /// Adds units to the total and to one region's quota.
+    RaiseIn {
+        /// The number of units.
+        units: u64,
+        /// The region.
+        region: RegionOrdinal,
+    },
+    /// Removes units from the total and from one region's quota.
+    LowerIn {
+        /// The number of units.
+        units: u64,
+        /// The region.
+        region: RegionOrdinal,
+    },
+    /// Binds the key to a manual transfer on the home shard, before a donor on another shard sends.
+    Claim(SendStock),
+    /// Sends a manual transfer (the donor's shard). The total is unchanged. The ledger fills in
+    /// `if_sent`.
+    Move(SendStock),
+}
+
+pub(crate) enum AdjustPlan {
+    Total(ItemKey, TotalDelta, Demand),
+    Claim,
+    Move(SendStock, SendPlan),
+}
+
+impl Handler for Adjust {
+    type Plan = AdjustPlan;
+
+    fn since(adjust: &Self) -> SchemaVersion {
+        move_of(&adjust.change).map_or(SchemaVersion::FIRST, |_| SchemaVersion::MOVE_BY_HAND)
+    }
+
+    fn destination(adjust: &Self) -> Destination<'_> {
+        if let Change::Move(send) = adjust.change {
+            return Destination::Bucket(send.from);
+        }
+        Destination::Home(adjust.name.borrowed())
+    }
+
+    fn scope(adjust: &Self) -> Scope<'_> {
+        Scope::Adjustment { name: adjust.name.borrowed(), key: &adjust.key }
+    }
+
+    fn check(adjust: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        validate::key(&adjust.key)?;
+        if let Change::Claim(send) = &adjust.change {
+            ledger.check_claim(adjust, send).map(|()| AdjustPlan::Claim)
+        } else if let Change::Move(send) = &adjust.change {
+            ledger.check_manual_move(adjust, send).map(|(send, plan)| AdjustPlan::Move(send, plan))
+        } else {
+            ledger.check_adjust(adjust)
+        }
+    }
+
+    fn precheck(adjust: &Self, ledger: &Ledger) -> Checked<Demand> {
+        if move_of(&adjust.change).is_none() {
+            ledger.check_key_under_way(adjust)?;
+        }
+        Ok(match Self::check(adjust, ledger)? {
+            AdjustPlan::Total(.., demand) => demand,
+            AdjustPlan::Move(_, plan) => plan.demand,
+            AdjustPlan::Claim => Demand::default(),
+        })
+    }
+
+    fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        match plan {
+            AdjustPlan::Total(key, delta, _) => {
+                if (delta.raise, delta.lower) != (0, 0)
+                    && let Some(item) = ledger.touch_item(key)
+                {
+                    item.revise();
+                }
+                ledger.change_total(key, adjust, delta)
+            }
+            AdjustPlan::Move(send, plan) => ledger.apply_manual_move(adjust, send, plan),
+            AdjustPlan::Claim => {
+                ledger.remember_move(adjust, adjust.change);
+                Answer::Noted
+            }
+        }
+    }
+}
+
+impl Ledger {
+    fn check_adjust(&self, adjust: &Adjust) -> Checked<AdjustPlan> {
+        validate::reason(&adjust.reason)?;
+        match adjust.change {
+            Change::Raise(units)
+            | Change::Lower(units)
+            | Change::RaiseIn { units, .. }
+            | Change::LowerIn { units, .. } => validate::quantity("delta", units)?,
+            Change::Set { total, .. } => validate::stock("set_total", total)?,
+            Change::Claim(_) | Change::Move(_) => {}
+        }
+        let (key, item) = self.item_at_home(&adjust.name)?;
+        let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
+        self.check_adjustment_key(key, item, adjust)?;
+        self.check_counted(key)?;
+        let TotalDelta { raise, lower, region } = total_delta(adjust.change, item, home)?;
+        if lower > 0 && item.record.layout.len() > 1 {
+            return refuse(Refusal::LowerInSteps);
+        }
+        if lower > 0 {
+            self.check_idle(home)?;
+        }
+        let Some(bucket) = self.buckets.get(&first_bucket(key)) else {
+            return refuse(Refusal::NotOwner);
+        };
+        let (now, stock) = (self.books.now.0, &bucket.stock);
+        let raised = home.total.checked_add(raise).filter(|total| *total <= QUANTITY_MAX);
+        let Some(raised) = raised.filter(|_| stock.received.checked_add(raise).is_some()) else {
+            return invalid("delta", "the total must stay at most 9007199254740991");
+        };
+        // A bucket that accepted units that were never sent can exceed the item's total.
+        let taken = bucket.live(now).saturating_add(stock.sold);
+        let free = bucket.reachable(now, lower, self.books.sweeps_left);
+        let free = free.min(raised.saturating_sub(taken));
+        if lower > free {
+            return refuse(Refusal::StockCommitted {
+                needed: lower,
+                available: self.reported_stock(bucket, free).min(raised.saturating_sub(taken)),
+                held: bucket.live(now),
+                sold: stock.sold,
+            });
+        }
+        let demand = Demand { bucket: Some(bucket.key), quantity: lower, free, buyer: None };
+        let demand = if lower > 0 { demand } else { Demand::default() };
+        Ok(AdjustPlan::Total(key, TotalDelta { raise, lower, region }, demand))
+    }
+
+    /// Changes the total, bucket 0 and the region's quota together, and stores the receipt.
+    pub(super) fn change_total(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        delta: TotalDelta,
+    ) -> Answer {
+        let TotalDelta { raise, lower, region } = delta;
+        let is_no_op = raise == 0 && lower == 0;
+        if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
+            bucket.reclaim(lower, &mut self.books);
+            bucket.touch(&mut self.books);
+            let Bucket { stock, fault, .. } = bucket;
+            shift(&mut stock.available, raise, lower, fault);
+            stock.received = stock.received.saturating_add(raise);
+            stock.credits = stock.credits.saturating_add(raise);
+            stock.written_off = stock.written_off.saturating_add(lower);
+        }
+        let changed = |units: u64| units.saturating_add(raise).saturating_sub(lower);
+        let home = self.touch_item(key).and_then(|item| item.record.home.as_mut());
+        let total_before = home.as_ref().map(|home| home.total);
+        if let Some(home) = home {
+            home.total = changed(home.total);
+            if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
+                plan.quota = changed(plan.quota);
+            }
+        }
+        self.remember_adjustment(key, adjust, total_before);
+        self.answer_item(key, false, is_no_op)
+    }
+
+    /// Refuses an adjustment that uses the key of the lowering in progress. An identical change
+    /// continues in steps, regardless of the current revision; a different one is a conflict. Only
+    /// the gate runs this check, because all builds must apply an entry alike.
+    fn check_key_under_way(&self, adjust: &Adjust) -> Checked<()> {
+        let Ok((_, item)) = self.item_at_home(&adjust.name) else { return Ok(()) };
+        let lowering = item.record.home.as_ref().and_then(|home| home.lowering.as_ref());
+        let Some(lowering) = lowering.filter(|lowering| lowering.begin.key == adjust.key) else {
+            return Ok(());
+        };
+        if item.keys.contains_key(&adjust.key) {
+            return Ok(());
+        }
+        check_retry(self.adjustment_conflict(item, adjust, &receipt_of(&lowering.begin)))?;
+        refuse(Refusal::LowerInSteps)
+    }
+}
+
+/// A [`Change`] resolved against the item's current state.
+#[derive(Debug, Clone)]
+pub(crate) struct TotalDelta {
+    pub(crate) raise: u64,
+    pub(crate) lower: u64,
+    /// The region whose quota changes with the total.
+    pub(crate) region: Option<String>,
+}
+
+/// Resolves a change of the total. The quota of a sole region follows the total. With several
+/// regions, only a named region's quota changes. Quotas never sum to more than the total.
+pub(crate) fn total_delta(
+    change: Change,
+    item: &StoredItem,
+    home: &HomeRecord,
+) -> Checked<TotalDelta> {
+    let only = (home.plans.len() == 1).then(|| home.plans.keys().next().cloned()).flatten();
+    let (raise, lower, ordinal) = match change {
+        Change::Raise(units) => (units, 0, None),
+        Change::Lower(units) => (0, units, None),
+        Change::RaiseIn { units, region } => (units, 0, Some(region)),
+        Change::LowerIn { units, region } => (0, units, Some(region)),
+        Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
+        Change::Set { total, if_revision } => {
+            check_revision(if_revision, item.record.revision)?;
+            (total.saturating_sub(home.total), home.total.saturating_sub(total), None)
+        }
+    };
+    let region = match ordinal.map(|ordinal| item.region_of(ordinal)) {
+        None => only,
+        Some(None) => return refuse(Refusal::RegionNotFound),
+        Some(Some(region)) if region.closed => return invalid("region", "is closed"),
+        Some(Some(region)) => Some((*region.name).to_owned()),
+    };
+    let quotas = home.plans.values().fold(0_u64, |sum, plan| sum.saturating_add(plan.quota));
+    let of_region = region.as_ref().and_then(|region| home.plans.get(region));
+    // The total must still cover the quotas, and the region's quota its floor.
+    let spare = match of_region {
+        Some(plan) if ordinal.is_some() => plan.quota.saturating_sub(plan.floor),
+        Some(_) => u64::MAX,
+        None => home.total.saturating_sub(quotas),
+    };
+    require(lower <= spare, "delta", "the quotas, and their floors, would be more than the total")?;
+    Ok(TotalDelta { raise, lower, region })
+}

@@ -1,0 +1,117 @@
+//! Confirms a hold, and reacquires an expired one on request.
+
+use super::prelude::*;
+use crate::server::ledger::hold::buyer_limit::check_buyer;
+use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
+use crate::server::ledger::key::hashes::optional_text;
+use crate::server::ledger::record::{HoldOperation, RecordStatus};
+
+/// Turns held units into sold ones.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confirm {
+    /// The hold.
+    pub hold: HoldId,
+    /// The requesting tenant. Another tenant's hold is not found.
+    pub tenant: String,
+    /// The idempotency key, scope (tenant, hold, key).
+    pub key: String,
+    /// Units to sell; the rest is released. All units when absent.
+    pub quantity: Option<u64>,
+    /// Whether an expired, never released hold may take stock again in this same entry.
+    pub reacquire: bool,
+    /// The caller's reference, ≤ 128 bytes.
+    pub reference: Option<String>,
+}
+
+impl Command {
+    /// Returns the command if it is a confirm that may take stock again and names no units.
+    pub(crate) fn reacquisition(&self) -> Option<&Confirm> {
+        let Command::Confirm(confirm) = self else { return None };
+        confirm.reacquire.then_some(confirm)
+    }
+}
+
+impl Handler for Confirm {
+    type Plan = Transition;
+
+    fn destination(confirm: &Self) -> Destination<'_> {
+        Destination::of_hold(&confirm.hold)
+    }
+
+    fn scope(confirm: &Self) -> Scope<'_> {
+        Scope::Hold { hold: &confirm.hold, key: &confirm.key }
+    }
+
+    fn check(confirm: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        Self::plan(confirm, None, ledger)
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.grant.unwrap_or_default()
+    }
+
+    fn apply(confirm: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.transition(plan, confirm.reference.as_deref())
+    }
+}
+
+impl Confirm {
+    /// Checks the command. `named` selects units by their bits in the hold's list.
+    pub(super) fn plan(confirm: &Self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
+        if let Some(quantity) = confirm.quantity {
+            validate::quantity("quantity", quantity)?;
+        }
+        validate::reference("reference", confirm.reference.as_deref())?;
+        let asked = HoldOperation::Confirm {
+            quantity: confirm.quantity.unwrap_or(0),
+            reacquire: confirm.reacquire,
+            reference: optional_text(&ledger.books.settings.tag_key, confirm.reference.as_deref()),
+        };
+        let (hold, operation) =
+            ledger.operation(&confirm.hold, &confirm.tenant, &confirm.key, asked)?;
+        let record = hold.record;
+        let mut status = record.status_at(ledger.books.now.0);
+        if planted(Fault::ConfirmsExpired) && status == RecordStatus::Expired {
+            status = RecordStatus::Held;
+        }
+        let units = confirm.quantity.unwrap_or(record.quantity);
+        let sell_units = || hold.sell_units(units, named, ledger.books.now.0);
+        let (parts, grant) = match status {
+            RecordStatus::Sold => {
+                if confirm.quantity.is_some_and(|asked| asked != record.confirmed) {
+                    let rule =
+                        format!("the hold is confirmed for {}", units_in_words(record.confirmed));
+                    return invalid("quantity", &rule);
+                }
+                return ledger.leave_receipt(&hold, operation);
+            }
+            RecordStatus::Released
+            | RecordStatus::Returned
+            | RecordStatus::Voided
+            | RecordStatus::Waiting => return ledger.ended(&hold),
+            RecordStatus::Expired if !confirm.reacquire => return ledger.ended(&hold),
+            RecordStatus::Expired | RecordStatus::Held if units > record.quantity => {
+                let rule = format!("the hold is for {}", units_in_words(record.quantity));
+                return invalid("quantity", &rule);
+            }
+            RecordStatus::Held => {
+                if hold.item.record.invariant_broken {
+                    return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
+                }
+                (sell_units()?, None)
+            }
+            RecordStatus::Expired => {
+                ledger.check_on_sale(hold.item, hold.location.region)?;
+                if !Bug::ReacquireSkipsWindow.is_planted() {
+                    ledger.check_sale_window(hold.item)?;
+                }
+                check_buyer(hold.item, record.buyer)?;
+                let rules = if ledger.has_v4_rules() { *hold.item.rules } else { record.rules };
+                let parts = sell_units()?;
+                let (bucket, buyer) = (hold.bucket, record.buyer);
+                (parts, Some(ledger.grant(hold.location, bucket, buyer, rules.limit, units)?))
+            }
+        };
+        Ok(Transition { grant, parts, ..hold.change(operation, HoldEffect::Confirm { units }) })
+    }
+}

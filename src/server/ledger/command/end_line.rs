@@ -1,0 +1,62 @@
+//! Ends a line as its cart has ended.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::server::ledger::cart::{LineRef, is_line_key};
+use crate::server::ledger::hold::grant::KeyLocation;
+use crate::server::ledger::record::RecordStatus;
+
+/// Sells or releases a held line. Voids the key of a line that was not placed, because its
+/// placement may still arrive. Answers like [`ReadLine`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct EndLine {
+    pub(crate) line: LineRef,
+    pub(crate) is_sold: bool,
+}
+
+impl Enveloped for EndLine {
+    const KIND: u16 = 41;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
+    type Reply = ();
+}
+
+impl Handler for EndLine {
+    /// `None` if the item is gone. Only an entry may conclude that: the leader's memory can be
+    /// behind the replica in which the bucket was seen.
+    type Plan = Option<KeyLocation>;
+
+    fn destination(end: &Self) -> Destination<'_> {
+        Destination::Shard(end.line.site.shard)
+    }
+
+    fn check(EndLine { line, .. }: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        ledger.check_shard(line.site.shard)?;
+        let is_valid = is_line_key(&line.key) && validate::is_wide_name(&line.buyer);
+        require(is_valid, "line", "is malformed")?;
+        if ledger.has_ended(line) {
+            return answer_now(ledger.answer_line(line));
+        }
+        Ok(ledger.locate_line(line))
+    }
+
+    fn apply(end: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let Some(location) = location else { return Answer::Noted };
+        let Some(sequence) = location.sequence else {
+            if !planted(Fault::LateLineHeld) {
+                ledger.void_key(location, Some(&end.line.buyer), &end.line.key);
+            }
+            return Answer::Noted;
+        };
+        let at = (location.bucket, location.slot, sequence);
+        let answer = if end.is_sold {
+            ledger.change_at(at, None, |record| {
+                record.status = RecordStatus::Sold;
+                (record.sold, record.confirmed) = (record.quantity, record.quantity);
+            })
+        } else {
+            ledger.release_at(at)
+        };
+        ledger.schedule_forgetting(location.bucket);
+        answer
+    }
+}

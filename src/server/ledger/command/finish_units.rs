@@ -1,0 +1,60 @@
+//! Confirms or returns the named units of a hold.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::server::ledger::hold::transitions::Transition;
+use crate::server::ledger::seats::UnitIds;
+
+/// A confirm or return, and its units. Its `quantity` must be their number.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum FinishUnits {
+    Confirm(Confirm, UnitIds),
+    Return(Return, UnitIds),
+}
+
+impl Enveloped for FinishUnits {
+    const KIND: u16 = 31;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
+    type Reply = ();
+}
+
+impl Handler for FinishUnits {
+    type Plan = Transition;
+
+    fn destination(finish: &Self) -> Destination<'_> {
+        match finish {
+            FinishUnits::Confirm(confirm, _) => Confirm::destination(confirm),
+            FinishUnits::Return(returned, _) => Return::destination(returned),
+        }
+    }
+
+    fn check(finish: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let (FinishUnits::Confirm(Confirm { hold, tenant, key, quantity, .. }, ids)
+        | FinishUnits::Return(Return { hold, tenant, key, quantity, .. }, ids)) = finish;
+        let hold = ledger.hold(hold, tenant)?;
+        let (named, kept) = hold.unit_bits(ids, quantity.unwrap_or(0))?;
+        let units = (xxhash_rust::xxh3::xxh3_64(&named.to_le_bytes()) as u32).max(1);
+        let (_, known) = ledger.known_operation(&hold.record, key);
+        check_retry(known.filter(|it| it.units != 0 && it.units != units).map(|_| "units"))?;
+        let mut change = match finish {
+            FinishUnits::Confirm(confirm, _) => Confirm::plan(confirm, Some(named), ledger)?,
+            FinishUnits::Return(returned, _) => Return::plan(returned, Some(named), ledger)?,
+        };
+        if change.replayed && kept & !named != 0 {
+            return invalid("units", "must be the units that the hold was confirmed for");
+        }
+        change.operation.units = units;
+        Ok(change)
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.grant.unwrap_or_default()
+    }
+
+    fn apply(finish: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        match finish {
+            FinishUnits::Confirm(confirm, _) => Confirm::apply(confirm, plan, ledger),
+            FinishUnits::Return(returned, _) => Return::apply(returned, plan, ledger),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Ends a cart's gathering. Only the first decision counts: two attempts may disagree.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::server::ledger::cart::{CartPart, RecordAddress};
+use crate::server::ledger::record::RecordStatus;
+use crate::server::ledger::record::parts::OwnedParts;
+
+/// Gives a gathering cart its full lifetime if it `has_all` its lines, and releases it otherwise.
+/// Answers with the cart.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Gathered {
+    pub(crate) cart: HoldId,
+    pub(crate) tenant: String,
+    pub(crate) has_all: bool,
+}
+
+impl Enveloped for Gathered {
+    const KIND: u16 = 40;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
+    type Reply = ();
+}
+
+impl Handler for Gathered {
+    /// The cart, and for a complete one its new parts and its longest life in ms.
+    type Plan = (RecordAddress, Option<(OwnedParts, u64)>);
+
+    fn destination(gathered: &Self) -> Destination<'_> {
+        Destination::of_hold(&gathered.cart)
+    }
+
+    fn check(gathered: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let hold = ledger.hold(&gathered.cart, &gathered.tenant)?;
+        let is_held = hold.record.status_at(ledger.now().0) == RecordStatus::Held;
+        let is_open =
+            |cart: &CartPart| is_held && (!cart.is_gathered || planted(Fault::GatheredTwice));
+        let Some(mut cart) = hold.record.parts.get().filter(is_open) else {
+            return ledger.already_done(&hold);
+        };
+        cart.is_gathered = true;
+        let complete =
+            gathered.has_all.then(|| (hold.record.parts.with(&cart), cart.terms.life_ms));
+        Ok((hold.address(), complete))
+    }
+
+    fn apply(_: &Self, (at, complete): Self::Plan, ledger: &mut Ledger) -> Answer {
+        let Some((parts, life_ms)) = complete else { return ledger.release_at(at) };
+        ledger.change_at(at, Some(&parts), |record| {
+            let rules = &mut record.rules.hold;
+            let ttl_ms = if record.ttl_asked == 0 { rules.ttl_ms } else { record.ttl_asked };
+            rules.lifetime_ms_max = life_ms;
+            record.expires_at = record.placed_at.saturating_add(ttl_ms);
+        })
+    }
+}

@@ -1,0 +1,47 @@
+//! Records that every line of an ended cart has acknowledged the end.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::server::ledger::cart::{CartPart, RecordAddress};
+use crate::server::ledger::record::RecordStatus;
+use crate::server::ledger::record::parts::OwnedParts;
+
+/// Lets a cart be forgotten and its item be deleted. Callers see no change in the cart.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LinesEnded {
+    pub(crate) shard: ShardId,
+    pub(crate) cart: HoldId,
+    pub(crate) tenant: String,
+}
+
+impl Enveloped for LinesEnded {
+    const KIND: u16 = 42;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
+    type Reply = ();
+}
+
+impl Handler for LinesEnded {
+    type Plan = (RecordAddress, OwnedParts);
+
+    fn destination(ended: &Self) -> Destination<'_> {
+        Destination::Shard(ended.shard)
+    }
+
+    fn check(ended: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let hold = ledger.hold(&ended.cart, &ended.tenant)?;
+        require(hold.record.status != RecordStatus::Held, "cart", "has not ended")?;
+        let Some(cart) = hold.record.parts.get::<CartPart>().filter(|it| !it.lines_ended) else {
+            return answer_now(Answer::Noted);
+        };
+        let parts = hold.record.parts.with(&CartPart { lines_ended: true, ..cart });
+        Ok((hold.address(), parts))
+    }
+
+    fn apply(_: &Self, ((key, slot, sequence), parts): Self::Plan, ledger: &mut Ledger) -> Answer {
+        if let Some(bucket) = ledger.buckets.get_mut(&key) {
+            bucket.update_with(slot, sequence, None, Some(&parts), &mut ledger.books, |_| {});
+        }
+        ledger.schedule_forgetting(key);
+        Answer::Noted
+    }
+}

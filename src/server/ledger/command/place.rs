@@ -1,0 +1,303 @@
+//! Places a hold.
+//!
+//! The receipt is checked before mode, limit and stock, so a retry always finds its hold. Runs of
+//! similar placements take the faster path in `entry/batch_placement.rs`.
+
+use super::prelude::*;
+use crate::server::ledger::bucket::HOUR_MS;
+use crate::server::ledger::cart::is_line_key;
+use crate::server::ledger::hold::buyer_limit::check_buyer;
+use crate::server::ledger::hold::grant::{KeyLocation, new_hold};
+use crate::server::ledger::hold::transitions::HoldRef;
+use crate::server::ledger::key::hashes::KeyHashes;
+use crate::server::ledger::record::RecordStatus;
+use crate::server::ledger::record::parts::OwnedParts;
+use crate::server::ledger::seats::UnitPlan;
+
+/// Places a hold. The hold is its own receipt under (tenant, item number, region, buyer, key).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    /// The item.
+    pub name: ItemName,
+    /// The region, a property of the buyer; the item's default region when absent.
+    pub region: Option<String>,
+    /// The buyer, whose limit applies. When absent, the key selects the bucket.
+    pub buyer: Option<String>,
+    /// The idempotency key.
+    pub key: String,
+    /// Units, from 1 to [`QUANTITY_MAX`].
+    pub quantity: u64,
+    /// Lifetime in ms; the item's default when absent.
+    pub ttl_ms: Option<u64>,
+    /// The caller's reference, ≤ 128 bytes.
+    pub reference: Option<String>,
+}
+
+/// A [`Place`] that borrows its strings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceRef<'a> {
+    /// The item.
+    #[serde(borrow)]
+    pub name: NameRef<'a>,
+    /// See [`Place::region`].
+    pub region: Option<&'a str>,
+    /// See [`Place::buyer`].
+    pub buyer: Option<&'a str>,
+    /// The idempotency key.
+    pub key: &'a str,
+    /// Units, from 1 to [`QUANTITY_MAX`].
+    pub quantity: u64,
+    /// Lifetime in ms; the item's default when absent.
+    pub ttl_ms: Option<u64>,
+    /// The caller's reference, ≤ 128 bytes.
+    pub reference: Option<&'a str>,
+}
+
+impl<'a> PlaceRef<'a> {
+    /// Returns the identity by which duplicates of the placement are recognised.
+    pub fn scope(&self) -> Scope<'a> {
+        Scope::Placing(self.key_scope())
+    }
+
+    pub(crate) fn owned(&self) -> Place {
+        let KeyScope { name, region, buyer, key } = self.key_scope().owned();
+        let reference = self.reference.map(str::to_owned);
+        Place { name, region, buyer, key, quantity: self.quantity, ttl_ms: self.ttl_ms, reference }
+    }
+
+    /// Returns the key with its item, region and buyer.
+    pub fn key_scope(&self) -> ScopeRef<'a> {
+        let PlaceRef { name, region, buyer, key, .. } = *self;
+        ScopeRef { name, region, buyer, key }
+    }
+}
+
+/// A representation of a placement: owned, borrowed or packed.
+pub trait Placement {
+    /// Borrows the placement's fields.
+    fn asked(&self) -> PlaceRef<'_>;
+}
+
+impl Placement for Place {
+    fn asked(&self) -> PlaceRef<'_> {
+        PlaceRef {
+            name: self.name.borrowed(),
+            region: self.region.as_deref(),
+            buyer: self.buyer.as_deref(),
+            key: &self.key,
+            quantity: self.quantity,
+            ttl_ms: self.ttl_ms,
+            reference: self.reference.as_deref(),
+        }
+    }
+}
+
+impl Placement for PlaceRef<'_> {
+    fn asked(&self) -> PlaceRef<'_> {
+        *self
+    }
+}
+
+/// A checked placement.
+#[derive(Debug)]
+pub(crate) struct PlacePlan {
+    pub(in crate::server::ledger) location: KeyLocation,
+    pub(in crate::server::ledger) demand: Demand,
+    /// Whether due holds must be swept before the units can be chosen.
+    pub(in crate::server::ledger) sweeps_first: bool,
+    /// The parts of the new record.
+    pub(in crate::server::ledger) parts: OwnedParts,
+    /// Replaces the deadline that follows from the lifetime.
+    pub(in crate::server::ledger) expires_at: Option<u64>,
+    /// Whether the hold joins the waiting list instead of taking units.
+    pub(in crate::server::ledger) waits: bool,
+}
+
+impl PlacePlan {
+    /// Returns the plan of a hold without options.
+    #[inline]
+    pub(in crate::server::ledger) fn new(location: KeyLocation, demand: Demand) -> PlacePlan {
+        let parts = OwnedParts::default();
+        PlacePlan { location, demand, sweeps_first: false, parts, expires_at: None, waits: false }
+    }
+}
+
+impl<P: Placement> Handler<P> for Place {
+    type Plan = PlacePlan;
+
+    fn destination(place: &P) -> Destination<'_> {
+        Destination::Owner(place.asked().key_scope())
+    }
+
+    fn check(place: &P, ledger: &Ledger) -> Checked<Self::Plan> {
+        let place = place.asked();
+        ledger.check_place(place, ledger.hashes(place.buyer, place.key))
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.demand
+    }
+
+    fn apply(place: &P, _: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let place = place.asked();
+        ledger.place(place, ledger.hashes(place.buyer, place.key))
+    }
+}
+
+impl Ledger {
+    /// Like [`Ledger::foresee`] for a placement, reusing hashes from [`Ledger::look_at`].
+    pub fn foresee_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
+        let hashes = prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
+        self.check_place(place, hashes).map(|plan| plan.demand).into()
+    }
+
+    fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
+        match place.detach_options() {
+            None => self.plan_place(place, &PlaceOptions::default(), hashes),
+            Some((place, options)) => self.plan_place(place, &options, hashes),
+        }
+    }
+
+    fn plan_place(
+        &self,
+        place: PlaceRef<'_>,
+        options: &PlaceOptions,
+        hashes: KeyHashes,
+    ) -> Checked<PlacePlan> {
+        validate::quantity("quantity", place.quantity)?;
+        validate::reference("reference", place.reference)?;
+        if place.ttl_ms == Some(0) {
+            return invalid("ttl_ms", "must be at least 1");
+        }
+        let buyer = place.buyer;
+        let (location, item, bucket) = self.locate(hashes, place.key_scope())?;
+        if planted(Fault::LimitBeforeKey) {
+            self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
+        }
+        if planted(Fault::SeatsBeforeKey) {
+            bucket.plan_units(options.choice.as_ref(), place.quantity, &self.books)?;
+        }
+        if let Some(sequence) = location.sequence
+            && let Some(record) = bucket.record(location.slot, sequence)
+        {
+            return self.replay(
+                place,
+                options,
+                &HoldRef { location, sequence, item, bucket, record },
+            );
+        }
+        self.check_cart_role(place, options, location, item)?;
+        let ttl_ms_max = item.rules.hold.ttl_ms_max;
+        if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
+            return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
+        }
+        check_buyer(item, buyer)?;
+        self.check_on_sale(item, location.region)?;
+        if !(Bug::CartSkipsWindow.is_planted() && options.cart.is_some() && !is_line_key(place.key))
+        {
+            self.check_sale_window(item)?;
+        }
+        if options.wait_ms.is_some() {
+            self.check_counted(location.item)?;
+        }
+        let units = bucket.plan_units(options.choice.as_ref(), place.quantity, &self.books)?;
+        if let Some(wait_ms) = options.wait_ms {
+            return self.plan_wait(place, wait_ms, (location, item, bucket));
+        }
+        let skips_limit = Bug::LineSkipsLimit.is_planted() && is_line_key(place.key);
+        let limit = item.rules.limit.filter(|_| !skips_limit);
+        let demand = self.grant(location, bucket, buyer, limit, place.quantity)?;
+        let mut plan = PlacePlan::new(location, demand);
+        match units {
+            UnitPlan::Counted => {}
+            UnitPlan::Chosen(units) => plan.parts.set(&units),
+            UnitPlan::SweepFirst => plan.sweeps_first = true,
+        }
+        if let Some(role) = &options.cart {
+            self.plan_cart_role(place, role, item, &mut plan)?;
+        }
+        Ok(plan)
+    }
+
+    /// Answers a known key with the current state of its hold.
+    fn replay<T>(
+        &self,
+        place: PlaceRef<'_>,
+        options: &PlaceOptions,
+        hold: &HoldRef<'_>,
+    ) -> Checked<T> {
+        let record = &hold.record;
+        let status = record.status_at(self.books.now.0);
+        if status == RecordStatus::Voided {
+            return refuse(Refusal::KeyVoided);
+        }
+        hold.check_same_choice(options.choice.as_ref())?;
+        check_retry((place.quantity != record.quantity).then_some("quantity"))?;
+        record.check_same_lines(options)?;
+        check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
+        check_retry((place.reference != record.reference).then_some("reference"))?;
+        let wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
+        check_retry((options.wait_ms != wait_ms).then_some("wait_ms"))?;
+        if status.is_live() { self.already_done(hold) } else { self.ended(hold) }
+    }
+
+    pub(in crate::server::ledger) fn place(
+        &mut self,
+        place: PlaceRef<'_>,
+        hashes: KeyHashes,
+    ) -> Answer {
+        let (place, options) = place.detach_options().unwrap_or((place, PlaceOptions::default()));
+        let mut plan = self.plan_place(place, &options, hashes);
+        if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan
+            && let Some(bucket) = self.buckets.get_mut(&location.bucket)
+        {
+            bucket.reclaim(u64::MAX, &mut self.books);
+            plan = self.plan_place(place, &options, hashes);
+        }
+        match plan {
+            Ok(plan) => self.insert_hold(place, hashes, &plan),
+            Err(answer) => *answer,
+        }
+    }
+
+    fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
+        let Ledger { buckets, items, books, .. } = self;
+        let location = plan.location;
+        let (Some(bucket), Some(item)) =
+            (buckets.get_mut(&location.bucket), items.get(&location.item))
+        else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let mut record = new_hold(place, item, books);
+        if plan.waits {
+            record.status = RecordStatus::Waiting;
+        } else {
+            bucket.reclaim_units(plan.parts.borrowed(), books);
+            bucket.reclaim(place.quantity, books);
+        }
+        let expires_at = plan.expires_at.unwrap_or(record.expires_at);
+        (record.expires_at, record.parts) = (expires_at, plan.parts.borrowed());
+        // The first receipt needs a timer even if kept sales have one: theirs may be much later.
+        let is_first = bucket.holds.generations.is_empty();
+        let sequence = bucket.insert(hashes, record, books);
+        if is_first && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
+            self.schedule_forgetting(location.bucket);
+        }
+        if self.books.carts.keeps(location.bucket, self.books.now.0 / HOUR_MS) {
+            self.schedule_forgetting(location.bucket);
+        }
+        if self.books.unanswered {
+            return Answer::Settled;
+        }
+        let found = self.items.get(&location.item).zip(self.buckets.get(&location.bucket));
+        let Some((item, bucket)) = found else { return Answer::Settled };
+        if !plan.parts.borrowed().is_empty()
+            && let Some(record) = bucket.record(location.slot, sequence)
+        {
+            let hold = self.view(item, bucket, location.slot, sequence, &record);
+            return Answer::Hold { hold, replayed: false };
+        }
+        let id = self.id_of(bucket, location.slot, sequence, self.books.now.0);
+        Answer::Placed(Placed { id, terms: self.hold_terms(item, location.region, expires_at) })
+    }
+}

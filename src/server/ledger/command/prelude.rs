@@ -1,0 +1,12 @@
+//! The imports that most command files need.
+
+pub(super) use serde::{Deserialize, Serialize};
+
+pub(super) use super::Handler;
+pub(super) use crate::server::ledger::item::*;
+pub(super) use crate::server::ledger::validate::{
+    self, Checked, answer_now, check_retry, check_revision, invalid, refuse, require,
+    units_in_words,
+};
+pub(super) use crate::server::ledger::*;
+pub(super) use crate::server::planted::{Bug, Fault, planted};

@@ -1,0 +1,49 @@
+//! Appends to the audit log. The access revision does not change.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::server::ledger::access::*;
+
+/// Appends actions (shard 0). A retry must carry the same actions: the first identifies them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RecordActions(pub Vec<ActionRecord>);
+
+impl Enveloped for RecordActions {
+    const KIND: u16 = 2;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
+    type Reply = ();
+}
+
+impl Handler for RecordActions {
+    type Plan = ();
+
+    fn destination(_: &Self) -> Destination<'_> {
+        Destination::Shard(ROSTER_SHARD)
+    }
+
+    fn check(RecordActions(actions): &Self, ledger: &Ledger) -> Checked<()> {
+        ledger.check_shard(ROSTER_SHARD)?;
+        for action in actions {
+            validate::reference("tenant", action.tenant.as_deref())?;
+            let fits = action.actor.len() <= ACTOR_BYTES_MAX
+                && action.call.len().max(action.detail.len()) <= ACTION_TEXT_BYTES_MAX;
+            require(fits, "action", "is too long")?;
+        }
+        if actions.first().is_none_or(|first| ledger.access.actions.iter().any(|old| old == first))
+        {
+            return answer_now(Answer::Noted);
+        }
+        Ok(())
+    }
+
+    fn apply(RecordActions(actions): &Self, (): (), ledger: &mut Ledger) -> Answer {
+        let Ledger { access, books, .. } = ledger;
+        let mut number = access.header.get().actions;
+        for action in actions {
+            number = number.saturating_add(1);
+            access.actions.put(books, action_position(number), action.clone());
+        }
+        access.header.update(books, |header| header.actions = number);
+        Answer::Noted
+    }
+}

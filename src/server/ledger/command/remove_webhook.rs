@@ -1,0 +1,35 @@
+//! Removes a webhook.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::server::ledger::webhooks::WebhookId;
+
+/// Removes a webhook (shard 0) by its id, so that a late copy spares a successor of the same name.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct RemoveWebhook(pub WebhookId);
+
+impl Enveloped for RemoveWebhook {
+    const KIND: u16 = 21;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
+    type Reply = ();
+}
+
+impl Handler for RemoveWebhook {
+    type Plan = usize;
+
+    fn destination(_: &Self) -> Destination<'_> {
+        Destination::Shard(ROSTER_SHARD)
+    }
+
+    fn check(remove: &Self, ledger: &Ledger) -> Checked<usize> {
+        match ledger.find_webhook(|hook| hook.id == remove.0) {
+            Some((position, _)) => Ok(position),
+            None => answer_now(Answer::Noted),
+        }
+    }
+
+    fn apply(_: &Self, position: usize, ledger: &mut Ledger) -> Answer {
+        ledger.webhooks.put(&mut ledger.books, position, None);
+        Answer::Noted
+    }
+}

@@ -1,0 +1,68 @@
+//! Returns sold units.
+
+use super::prelude::*;
+use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
+use crate::server::ledger::record::{HoldOperation, OPERATIONS_MAX, RecordStatus};
+
+/// Brings sold units back to stock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Return {
+    /// The hold.
+    pub hold: HoldId,
+    /// The requesting tenant. Another tenant's hold is not found.
+    pub tenant: String,
+    /// The idempotency key, scope (tenant, hold, key).
+    pub key: String,
+    /// Units; all that are still sold when absent.
+    pub quantity: Option<u64>,
+}
+
+impl Handler for Return {
+    type Plan = Transition;
+
+    fn destination(returned: &Self) -> Destination<'_> {
+        Destination::of_hold(&returned.hold)
+    }
+
+    fn scope(returned: &Self) -> Scope<'_> {
+        Scope::Hold { hold: &returned.hold, key: &returned.key }
+    }
+
+    fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        Self::plan(returned, None, ledger)
+    }
+
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.transition(plan, None)
+    }
+}
+
+impl Return {
+    /// Checks the command. `named` selects units by their bits in the hold's list.
+    pub(super) fn plan(
+        returned: &Self,
+        named: Option<u64>,
+        ledger: &Ledger,
+    ) -> Checked<Transition> {
+        if let Some(quantity) = returned.quantity {
+            validate::quantity("quantity", quantity)?;
+        }
+        let asked = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0) };
+        let (hold, operation) =
+            ledger.operation(&returned.hold, &returned.tenant, &returned.key, asked)?;
+        let record = hold.record;
+        if record.status_at(ledger.books.now.0) != RecordStatus::Sold {
+            return ledger.ended(&hold);
+        }
+        let units = returned.quantity.unwrap_or(record.sold);
+        if units > record.sold {
+            let verb = if record.sold == 1 { "is" } else { "are" };
+            let rule = format!("only {} {verb} sold", units_in_words(record.sold));
+            return invalid("quantity", &rule);
+        }
+        let has_room = units == record.sold || record.receipts_used() < OPERATIONS_MAX;
+        require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")?;
+        let parts = hold.return_units(units, named)?;
+        Ok(Transition { parts, ..hold.change(operation, HoldEffect::Return { units }) })
+    }
+}

@@ -1,0 +1,46 @@
+//! Raises the mark of a draw. The leader of the home shard proposes it.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::server::ledger::draw::DrawMark;
+
+/// Raises the mark to at most its double. A command that is late or repeated changes nothing.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SetMark {
+    pub(crate) item: ItemRef,
+    /// The level that the leader read.
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    /// The units that are held or sold on all shards.
+    pub(crate) taken: u64,
+}
+
+impl Enveloped for SetMark {
+    const KIND: u16 = 61;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
+    type Reply = ();
+}
+
+impl Handler for SetMark {
+    type Plan = DrawMark;
+
+    fn destination(set: &Self) -> Destination<'_> {
+        Destination::Shard(set.item.home)
+    }
+
+    fn check(set: &Self, ledger: &Ledger) -> Checked<DrawMark> {
+        let Some(draw) = ledger.draw_of(set.item) else { return refuse(Refusal::ItemNotFound) };
+        let mark = draw.mark();
+        if set.from != mark.level && !planted(Fault::MarkFalls) {
+            return answer_now(Answer::Noted);
+        }
+        let rises = set.from < set.to && set.to <= mark.ceiling();
+        require(rises, "mark", "must rise, and at most double")?;
+        Ok(mark.raised(set.to, set.taken, ledger.now()))
+    }
+
+    fn apply(set: &Self, mark: DrawMark, ledger: &mut Ledger) -> Answer {
+        ledger.store_mark(set.item.item, mark);
+        Answer::Noted
+    }
+}

@@ -1,0 +1,136 @@
+//! Adds a section to an item, or changes one. The first section makes the item distinct.
+
+use super::envelope::Enveloped;
+use super::prelude::*;
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::seats::plan::SectionRecord;
+use crate::server::ledger::seats::{Section, check_item_rows, check_room_for_section};
+
+/// Sets a section's plan (home shard). Its units and their order never change.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SetSection {
+    pub(crate) name: ItemName,
+    /// The ledger assigns the revision.
+    pub(crate) record: SectionRecord,
+    /// Whether the blocked units stay as they are.
+    pub(crate) keeps_blocked: bool,
+    /// The revisions that a change may replace.
+    pub(crate) if_revision: Option<Vec<u64>>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SectionReply {
+    Stored {
+        record: SectionRecord,
+        created: bool,
+    },
+    /// The section exists with another plan, and the command names no revision.
+    NeedsRevision,
+}
+
+pub(crate) struct SectionChange {
+    item: ItemKey,
+    number: usize,
+    section: Section,
+    is_new: bool,
+}
+
+impl Enveloped for SetSection {
+    const KIND: u16 = 30;
+    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
+    type Reply = SectionReply;
+}
+
+impl Handler for SetSection {
+    type Plan = SectionChange;
+
+    fn destination(set: &Self) -> Destination<'_> {
+        Destination::Home(set.name.borrowed())
+    }
+
+    fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let (key, item) = ledger.item_at_home(&set.name)?;
+        let mut section = Section::new(set.record.clone()).or_else(refuse)?;
+        let bucket = ledger.live_bucket(first_bucket(key))?;
+        let hall = bucket.hall.as_deref();
+        let (sections, mut rows) = hall.map_or((0, 0), |hall| hall.size());
+        let known = hall.and_then(|hall| hall.section(&set.record.name));
+        section.record.revision = 0;
+        if let Some((_, old)) = known {
+            set.check_change(old, &mut section)?;
+            rows = rows.saturating_sub(old.rows().len());
+        } else if set.if_revision.is_some() {
+            return refuse(Refusal::RevisionMismatch { revision: 0 });
+        } else if hall.is_some() {
+            check_room_for_section(sections).or_else(refuse)?;
+        } else {
+            check_first_section(item, bucket, ledger.books.settings.slots)?;
+        }
+        check_item_rows(rows.saturating_add(section.rows().len())).or_else(refuse)?;
+        // Following the item's revision keeps an old ETag from matching in a recreated item.
+        let revision = &mut section.record.revision;
+        *revision = item.record.revision.max(*revision).saturating_add(1);
+        let number = known.map_or(sections, |(number, _)| number);
+        let is_new = known.is_none() || planted(Fault::SectionCountsTwice);
+        Ok(SectionChange { item: key, number, section, is_new })
+    }
+
+    fn apply(_: &Self, change: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let SectionChange { item, number, section, is_new } = change;
+        let added = if is_new { section.unit_count() as u64 } else { 0 };
+        let raise = |units: &mut u64| *units = units.saturating_add(added);
+        let record = section.record.clone();
+        if let Some(item) = ledger.touch_item(item) {
+            item.record.revision = record.revision;
+            if let Some(home) = &mut item.record.home {
+                raise(&mut home.total);
+                home.plans.values_mut().for_each(|plan| raise(&mut plan.quota));
+            }
+        }
+        if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(item)) {
+            bucket.write_section(number, &mut ledger.books, |hall, index| hall.put(section, index));
+            raise(&mut bucket.stock.received);
+            raise(&mut bucket.stock.available);
+            raise(&mut bucket.stock.credits);
+        }
+        Self::answer(&SectionReply::Stored { record, created: is_new })
+    }
+}
+
+impl SetSection {
+    /// Checks a new plan for an existing section, and completes it from the old one.
+    fn check_change(&self, old: &Section, new: &mut Section) -> Checked<()> {
+        if !planted(Fault::SeatsRenumbered) {
+            new.check_same_units(old).or_else(refuse)?;
+        }
+        let revision = old.record.revision;
+        new.record.revision = revision;
+        if self.keeps_blocked {
+            new.record.blocked.clone_from(&old.record.blocked);
+        }
+        if new.record == old.record {
+            let reply = SectionReply::Stored { record: old.record.clone(), created: false };
+            return answer_now(Self::answer(&reply));
+        }
+        match &self.if_revision {
+            None => answer_now(Self::answer(&SectionReply::NeedsRevision)),
+            Some(read) if read.contains(&revision) || planted(Fault::LateBlock) => Ok(()),
+            Some(_) => refuse(Refusal::RevisionMismatch { revision }),
+        }
+    }
+}
+
+/// Refuses to make an item distinct if any of its units or holds could lack a name.
+fn check_first_section(item: &StoredItem, bucket: &Bucket, slots: u16) -> Checked<()> {
+    let is_sole = item.record.layout.len() <= 1 && bucket.pairs.is_empty();
+    require(is_sole, "item", "must have one region and one bucket to have sections")?;
+    let has_list = item.waiting_rules().is_some();
+    require(!has_list, "item", "cannot have both a waiting list and sections")?;
+    // An expired hold of counted units could be reacquired, even after the total went back to 0.
+    // A hold may also have waited for units that never came. A voided key has no quantity.
+    let mut records = (0..slots).filter_map(|at| bucket.slot(at)).flat_map(|it| it.records_from(0));
+    let was_counted = bucket.stock.received > 0 || records.any(|(_, record)| record.quantity > 0);
+    let rule = "has had counted units or holds. Sections need a new item with a total of 0";
+    require(!was_counted || planted(Fault::CountedGetsSeats), "item", rule)
+}

@@ -1,0 +1,48 @@
+//! Applies one log entry: advances time, expires holds, runs the commands, checks the invariants.
+
+pub(super) mod batch_placement;
+pub(super) mod finish;
+pub(super) mod prefetch;
+pub(super) mod rules;
+pub(super) mod slot_order;
+
+use self::batch_placement::AnswerSink;
+use super::page::PageId;
+use super::page::value::encode_value_page;
+use super::{Answer, Commands, Ledger, LogIndex};
+use crate::server::planted::{Fault, planted};
+
+impl Ledger {
+    /// Applies one entry and returns one answer per command, in order.
+    pub fn apply(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
+        let mut answers = AnswerSink::kept(batch.count());
+        self.entry(index, batch, &mut answers);
+        answers.take()
+    }
+
+    /// Like [`Ledger::apply`], but skips building the answers. For replicas on which no caller
+    /// waits.
+    pub fn apply_unanswered(&mut self, index: LogIndex, batch: &impl Commands) {
+        self.books.unanswered = true;
+        self.entry(index, batch, &mut AnswerSink::dropped());
+        self.books.unanswered = false;
+    }
+
+    fn entry(&mut self, index: LogIndex, batch: &impl Commands, answers: &mut AnswerSink) {
+        let meta = self.meta();
+        self.books.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
+        self.books.index = index;
+        self.books.now = if planted(Fault::TimeGoesBack) {
+            batch.stamp()
+        } else {
+            self.books.now.max(batch.stamp())
+        };
+        self.books.swept = 0;
+        self.begin_entry(batch.budget(), batch.count());
+        self.sweep_due();
+        self.forget_old();
+        self.serve_due_lists();
+        self.apply_commands(batch, answers);
+        self.finish_entry();
+    }
+}

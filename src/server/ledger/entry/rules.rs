@@ -1,0 +1,88 @@
+//! The rules by which an entry is applied. They follow from the log, never from the build.
+//!
+//! From schema version 4 on, an entry carries its [`EntryBudget`]. The first such entry also
+//! switches its shard to the rules of version 4, for good. Earlier entries keep their rules:
+//!
+//! | | versions 1 to 3 | version 4 |
+//! |---|---|---|
+//! | buyer limit of `reacquire` | the limit at placement | the item's current limit |
+//! | first revision of an item | 1 | above every earlier revision of the name |
+//! | a retry that spells out a default | `KeyReused` | a replay |
+//! | the keys `"k"` and `k` | two keys | one key |
+//! | text of a confirm or release | only hashed | stored with the hold |
+//! | expired receipt of an adjustment | removed | kept as history, without its key |
+//! | stock figure of a refusal | units that the entry can sweep | all free units |
+
+use serde::{Deserialize, Serialize};
+
+use crate::server::ledger::Ledger;
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
+
+/// Upper bounds on the clean-up work of one log entry.
+///
+/// The leader chooses the bounds and writes them into the entry, so replicas of different builds
+/// forget and sweep the same records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EntryBudget {
+    /// Records past their retention that the entry forgets.
+    pub forgotten_records: u32,
+    /// Receipts of adjustments past their retention that each new adjustment forgets.
+    pub forgotten_adjustments: u32,
+    /// Expired holds that the entry's commands sweep, in total, to get their units.
+    pub swept_holds: u32,
+}
+
+impl EntryBudget {
+    /// Returns the budget that this build proposes for an entry of `commands` commands.
+    ///
+    /// The values may change between builds without a new schema version.
+    pub fn proposed(commands: usize) -> EntryBudget {
+        // A sweep takes about a microsecond, so the entry stays far below an election timeout.
+        EntryBudget { swept_holds: 16_384, ..EntryBudget::implied(commands) }
+    }
+
+    /// Returns the budget of an entry that carries none. These values are part of the log format
+    /// of versions 1 to 3 and must never change.
+    pub(in crate::server::ledger) fn implied(commands: usize) -> EntryBudget {
+        let commands = u32::try_from(commands).unwrap_or(u32::MAX);
+        EntryBudget {
+            forgotten_records: commands.saturating_mul(2).max(512),
+            forgotten_adjustments: 4,
+            swept_holds: SWEPT_FOR_COMMANDS_MAX,
+        }
+    }
+}
+
+impl Ledger {
+    /// Returns whether this shard has switched to the rules of schema version 4.
+    pub(crate) fn has_v4_rules(&self) -> bool {
+        self.revisions.page().is_some()
+    }
+
+    /// Sets the rules and the budget for the entry that is about to be applied.
+    pub(in crate::server::ledger) fn begin_entry(
+        &mut self,
+        carried: Option<EntryBudget>,
+        commands: usize,
+    ) {
+        if carried.is_some() && !self.has_v4_rules() {
+            self.start_tracking_revisions();
+        }
+        self.books.budget = carried.unwrap_or_else(|| EntryBudget::implied(commands));
+        self.books.sweeps_left = self.books.budget.swept_holds;
+    }
+
+    /// Sets the sweep budget that the gate assumes for the next entry.
+    pub(in crate::server::ledger) fn expect_next_entry(&mut self) {
+        let next = if self.has_v4_rules() { EntryBudget::proposed } else { EntryBudget::implied };
+        self.books.sweeps_left = next(0).swept_holds;
+    }
+
+    /// Returns the stock figure for a refusal. `reachable` counts only the expired holds that the
+    /// entry's budget can sweep.
+    pub(in crate::server::ledger) fn reported_stock(&self, bucket: &Bucket, reachable: u64) -> u64 {
+        if self.has_v4_rules() { bucket.sellable(self.books.now.0) } else { reachable }
+    }
+}

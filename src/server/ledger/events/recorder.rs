@@ -1,0 +1,256 @@
+//! Writes the notes of the entry that is being applied.
+//!
+//! A placement in a run appends about seven bytes and its buyer to a reused buffer. Idempotency
+//! keys are never written. The only receipt is that of a return, with the units that came back.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use super::{EventKind, tag};
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::item::{ItemKey, ItemRecord};
+use crate::server::ledger::page::value;
+use crate::server::ledger::page::varint::{put_bytes, put_u64};
+use crate::server::ledger::record::encoding::{OperationReceipts, RecordTemplate};
+use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
+use crate::server::ledger::{BucketRef, Ledger};
+
+/// Stands in for the idempotency key, without which a record does not decode.
+const NO_KEY: &str = "-";
+
+/// The fields of a hold whose change is an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::server::ledger) struct HoldMark {
+    status: RecordStatus,
+    is_gathering: bool,
+    sold: u64,
+    expires_at: u64,
+    revision: u64,
+}
+
+impl HoldMark {
+    pub(in crate::server::ledger) fn of(record: &HoldRecord<'_>) -> HoldMark {
+        let HoldRecord { status, sold, expires_at, revision, .. } = *record;
+        // The stored state counts, even past the deadline.
+        let is_gathering = record.is_gathering(0);
+        HoldMark { status, is_gathering, sold, expires_at, revision }
+    }
+
+    /// Returns the event that leads from `before` to this state.
+    fn event_since(self, before: Option<HoldMark>) -> Option<EventKind> {
+        let stays =
+            before.is_some_and(|before| before.status == self.status && !before.is_gathering);
+        let kind = match self.status {
+            RecordStatus::Held if self.is_gathering => EventKind::Gathering,
+            RecordStatus::Held if stays => EventKind::Extended,
+            RecordStatus::Held => EventKind::Placed,
+            RecordStatus::Sold if stays => EventKind::Returned,
+            RecordStatus::Sold => EventKind::Confirmed,
+            RecordStatus::Released => EventKind::Released,
+            RecordStatus::Expired => EventKind::Expired,
+            RecordStatus::Returned => EventKind::Returned,
+            RecordStatus::Waiting => EventKind::Waiting,
+            RecordStatus::Voided => return None,
+        };
+        (before != Some(self)).then_some(kind)
+    }
+}
+
+/// The fields of an item whose change is an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct ItemMark {
+    revision: u64,
+    invariant_broken: bool,
+    retired: bool,
+}
+
+impl ItemMark {
+    fn of(record: &ItemRecord) -> ItemMark {
+        let ItemRecord { revision, invariant_broken, retired, .. } = *record;
+        ItemMark { revision, invariant_broken, retired }
+    }
+}
+
+fn figures(Bucket { stock, hall, .. }: &Bucket) -> [u64; 3] {
+    let blocked = hall.as_ref().map_or(0, |hall| hall.blocked());
+    [stock.available.saturating_sub(blocked), stock.held, stock.sold]
+}
+
+/// The notes of the current entry.
+#[derive(Debug, Default)]
+pub(in crate::server::ledger) struct EventRecorder {
+    summaries: Vec<u8>,
+    holds: Vec<u8>,
+    scratch: Vec<u8>,
+    selected: Option<BucketRef>,
+    has_events: bool,
+    /// The records in `holds` whose facts must still be looked up.
+    with_parts: BTreeMap<BucketRef, Vec<Range<usize>>>,
+    /// In the order of their first changes, in which the entry also summarises them.
+    buckets_before: VecDeque<(BucketRef, [u64; 3])>,
+    items_before: BTreeMap<ItemKey, ItemMark>,
+}
+
+impl EventRecorder {
+    pub(in crate::server::ledger) fn before_bucket(&mut self, bucket: &Bucket) {
+        self.buckets_before.push_back((bucket.key, figures(bucket)));
+    }
+
+    pub(in crate::server::ledger) fn before_item(&mut self, key: ItemKey, record: &ItemRecord) {
+        self.items_before.insert(key, ItemMark::of(record));
+    }
+
+    /// Notes a new or rewritten record, unless callers see no change.
+    pub(in crate::server::ledger) fn hold(
+        &mut self,
+        (bucket, slot, sequence): (BucketRef, u16, u64),
+        before: Option<HoldMark>,
+        record: &HoldRecord<'_>,
+    ) {
+        let Some(kind) = HoldMark::of(record).event_since(before) else { return };
+        self.select(bucket);
+        self.holds.extend_from_slice(&[tag::HOLD, kind as u8]);
+        self.holds.extend_from_slice(&slot.to_le_bytes());
+        put_u64(&mut self.holds, sequence);
+        self.scratch.clear();
+        let mut operations = OperationReceipts::NONE;
+        if let Some(before) = before.filter(|_| kind == EventKind::Returned) {
+            let asked = HoldOperation::Return { quantity: before.sold.saturating_sub(record.sold) };
+            operations = operations.and(OperationReceipt { key: 0, asked, units: 0 });
+        }
+        HoldRecord { key: NO_KEY, operations, ..*record }.encode(&mut self.scratch);
+        put_bytes(&mut self.holds, &self.scratch);
+        if !record.parts.is_empty() {
+            let end = self.holds.len();
+            self.with_parts
+                .entry(bucket)
+                .or_default()
+                .push(end.saturating_sub(self.scratch.len())..end);
+        }
+    }
+
+    /// Notes the terms of a run. Call this before its first placement.
+    pub(in crate::server::ledger) fn begin_run(
+        &mut self,
+        bucket: BucketRef,
+        template: &RecordTemplate,
+    ) {
+        self.select(bucket);
+        self.holds.push(tag::RUN);
+        self.scratch.clear();
+        template.encode((NO_KEY, None, None), 1, &mut self.scratch);
+        put_bytes(&mut self.holds, &self.scratch);
+    }
+
+    #[inline]
+    pub(in crate::server::ledger) fn placed_in_run(
+        &mut self,
+        (slot, sequence): (u16, u64),
+        quantity: u64,
+        buyer: Option<&str>,
+        reference: Option<&str>,
+    ) {
+        let tag = if reference.is_some() { tag::PLACED_WITH_REFERENCE } else { tag::PLACED };
+        let ([low, high], out) = (slot.to_le_bytes(), &mut self.holds);
+        out.extend_from_slice(&[tag, low, high]);
+        put_u64(out, sequence);
+        put_u64(out, quantity);
+        put_bytes(out, buyer.unwrap_or_default().as_bytes());
+        if let Some(reference) = reference {
+            put_bytes(out, reference.as_bytes());
+        }
+    }
+
+    fn select(&mut self, bucket: BucketRef) {
+        if self.selected.replace(bucket) != Some(bucket) {
+            self.has_events = true;
+            self.holds.push(tag::SELECT);
+            put_bucket(&mut self.holds, bucket);
+        }
+    }
+}
+
+fn put_bucket(out: &mut Vec<u8>, key: BucketRef) {
+    for number in [key.home.0.into(), key.item.0, key.bucket.0.into()] {
+        put_u64(out, number);
+    }
+}
+
+impl Ledger {
+    /// Records the events of all further entries. Call [`Ledger::take_events`] after each.
+    pub(crate) fn record_events(&mut self) {
+        self.books.events.get_or_insert_default();
+    }
+
+    /// Appends the notes of the entry that was applied last, or nothing if it has no events.
+    pub(crate) fn take_events(&mut self, out: &mut Vec<u8>) {
+        let Some(events) = &mut self.books.events else { return };
+        if std::mem::take(&mut events.has_events) {
+            events.scratch.clear();
+            for time in std::iter::once(&self.books.now).chain(self.recoveries.get()) {
+                put_u64(&mut events.scratch, time.0);
+            }
+            for part in [&events.scratch, &events.summaries, &events.holds] {
+                put_bytes(out, part);
+            }
+        }
+        events.summaries.clear();
+        events.holds.clear();
+        events.selected = None;
+    }
+
+    /// Notes the facts of a bucket's changed holds, such as the names of seats. Only the ledger
+    /// knows them.
+    fn note_facts(&mut self, key: BucketRef) {
+        let Some(mut events) = self.books.events.take() else { return };
+        for range in events.with_parts.remove(&key).unwrap_or_default() {
+            let record = events.holds.get(range.clone()).and_then(HoldRecord::decode);
+            let Some((bucket, record)) = self.buckets.get(&key).zip(record) else { continue };
+            let facts = self.facts_of(bucket, &record);
+            events.holds.push(tag::FACTS);
+            put_u64(&mut events.holds, range.end as u64);
+            value::encode_with_length(&facts, &mut events.holds);
+        }
+        self.books.events = Some(events);
+    }
+
+    /// Notes a touched bucket at the end of the entry, or before the bucket is erased.
+    pub(in crate::server::ledger) fn summarise_bucket(&mut self, key: BucketRef) {
+        self.note_facts(key);
+        let Some(events) = &mut self.books.events else { return };
+        let at = events.buckets_before.iter().position(|(bucket, _)| *bucket == key);
+        let before = at.and_then(|at| events.buckets_before.remove(at)).map(|before| before.1);
+        let found = self.buckets.get(&key).zip(self.items.get(&(key.home, key.item)));
+        let Some((bucket, item)) = found else { return };
+        let (out, name) = (&mut events.summaries, &item.record.name);
+        out.push(tag::BUCKET);
+        put_bucket(out, key);
+        put_u64(out, bucket.stock.region.0.into());
+        let region = item.region_of(bucket.stock.region).map_or("", |region| &*region.name);
+        for text in [&*name.tenant, &*name.item, region] {
+            put_bytes(out, text.as_bytes());
+        }
+        let now = figures(bucket);
+        let has_changed = before != Some(now) && !item.record.retired;
+        out.push(has_changed.into());
+        if has_changed {
+            now.into_iter().for_each(|units| put_u64(out, units));
+            events.has_events = true;
+        }
+    }
+
+    /// Notes a touched item at the end of the entry. Only its home shard has events of an item.
+    pub(in crate::server::ledger) fn summarise_item(&mut self, key: ItemKey) {
+        let Some(events) = &mut self.books.events else { return };
+        let before = events.items_before.remove(&key);
+        let Some(item) = self.items.get(&key) else { return };
+        let now = ItemMark::of(&item.record);
+        if before.is_some_and(|before| before == now || before.retired) {
+            return;
+        }
+        let Some(view) = item.view(key).and_then(|view| value::to_bytes(&view)) else { return };
+        events.summaries.push(if now.retired { tag::DELETED } else { tag::ITEM });
+        put_bytes(&mut events.summaries, &view);
+        events.has_events = true;
+    }
+}

@@ -1,0 +1,180 @@
+//! The checks shared by placing and reacquiring a hold: owner, mode, sale window, limit and stock.
+//!
+//! Each (item number, region, buyer, key) has at most one record. A refusal stores nothing.
+
+use std::sync::Arc;
+
+use super::buyer_limit::check_limit;
+use crate::server::ledger::books::Bookkeeping;
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::item::{ItemKey, StoredItem};
+use crate::server::ledger::key::hashes::{KeyHashes, buyer_in_region, owner_position};
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::validate::{Checked, refuse};
+use crate::server::ledger::{
+    BucketRef, Demand, HoldTerms, Ledger, Mode, PauseReason, PlaceRef, Refusal, RegionOrdinal,
+    ScopeRef, UnixMs, validate,
+};
+use crate::server::planted::{Fault, planted};
+
+/// The bucket and slot that own a placement key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeyLocation {
+    pub(crate) item: ItemKey,
+    pub(crate) bucket: BucketRef,
+    pub(crate) region: RegionOrdinal,
+    pub(crate) slot: u16,
+    /// The sequence of the key's record, if it has one.
+    pub(crate) sequence: Option<u64>,
+}
+
+/// Returns the record of a hold that is placed now.
+pub(crate) fn new_hold<'a>(
+    place: PlaceRef<'a>,
+    item: &'a StoredItem,
+    books: &Bookkeeping,
+) -> HoldRecord<'a> {
+    let UnixMs(now) = books.now;
+    HoldRecord {
+        quantity: place.quantity,
+        placed_at: now,
+        expires_at: now.saturating_add(place.ttl_ms.unwrap_or(item.rules.hold.ttl_ms)),
+        ttl_asked: place.ttl_ms.unwrap_or(0),
+        revision: books.index.0,
+        ..HoldRecord::of(place.key, place.buyer, place.reference, *item.rules, RecordStatus::Held)
+    }
+}
+
+impl Ledger {
+    /// Finds the bucket, slot and record of a placement key.
+    pub(in crate::server::ledger) fn locate(
+        &self,
+        hashes: KeyHashes,
+        scope: ScopeRef<'_>,
+    ) -> Checked<(KeyLocation, &StoredItem, &Bucket)> {
+        let ScopeRef { name, region, buyer, key } = scope;
+        let found = self.item_named(name);
+        if found.is_err() {
+            // The name of an existing item needs no validation.
+            validate::item_name(name)?;
+        }
+        validate::placing(region, buyer, key)?;
+        let (item_key, item) = found?;
+        let Some(region) = item.region(region) else {
+            return refuse(match item.record.home {
+                Some(_) => Refusal::RegionNotFound,
+                None => Refusal::NotOwner,
+            });
+        };
+        let region = region.ordinal;
+        let owner = buyer.unwrap_or(key);
+        let bucket = self.buckets_of(item_key).find(|bucket| {
+            let (place, places) = bucket.stock.place;
+            bucket.stock.region == region
+                && (owner_position(item_key.1, region, owner, places) == place
+                    || planted(Fault::ForeignBuyer))
+        });
+        let Some(bucket) = bucket else { return refuse(Refusal::NotOwner) };
+        let known = self.known_placement(bucket, hashes, buyer, key);
+        let (slot, sequence) = known.map_or((hashes.slot, None), |(slot, at)| (slot, Some(at)));
+        Ok((
+            KeyLocation { item: item_key, bucket: bucket.key, region, slot, sequence },
+            item,
+            bucket,
+        ))
+    }
+
+    /// Refuses if the item is paused or closed, or the region is closed.
+    pub(in crate::server::ledger) fn check_on_sale(
+        &self,
+        item: &StoredItem,
+        region: RegionOrdinal,
+    ) -> Checked<()> {
+        if item.record.invariant_broken {
+            return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
+        }
+        match item.record.mode {
+            Mode::Open if item.region_of(region).is_some_and(|region| region.closed) => {
+                refuse(Refusal::RegionClosed)
+            }
+            Mode::Open => Ok(()),
+            Mode::Paused if planted(Fault::PausedSells) => Ok(()),
+            Mode::Paused => refuse(Refusal::ItemPaused { reason: PauseReason::Operator }),
+            Mode::Closed => refuse(Refusal::ItemClosed),
+        }
+    }
+
+    /// Refuses outside the sale window.
+    pub(in crate::server::ledger) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
+        let (opens_at, closes_at) =
+            (item.record.definition.terms.opens_at, item.record.definition.terms.closes_at);
+        let now = self.books.now;
+        if opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end) {
+            // Report only a future opening: a finished sale does not reopen.
+            let opens_at = opens_at.filter(|opens| now < *opens);
+            return refuse(Refusal::SaleNotOpen { opens_at, closes_at });
+        }
+        Ok(())
+    }
+
+    /// Checks the buyer's limit and then the stock.
+    pub(in crate::server::ledger) fn grant(
+        &self,
+        location: KeyLocation,
+        bucket: &Bucket,
+        buyer: Option<&str>,
+        limit: Option<u64>,
+        quantity: u64,
+    ) -> Checked<Demand> {
+        let now = self.books.now.0;
+        let secret = &self.books.settings.tag_key;
+        let mut allowance = None;
+        if let Some(limit) = limit {
+            let (held, sold) = match buyer {
+                Some(buyer) => bucket.usage(location.slot, buyer, now, &self.books.hasher),
+                None => (0, 0),
+            };
+            let sold = if planted(Fault::LimitForgetsSales) { 0 } else { sold };
+            let left = check_limit(limit, (held, sold), quantity)?;
+            allowance =
+                buyer.map(|b| (buyer_in_region(secret, location.item.1, location.region, b), left));
+        }
+        self.check_not_promised(bucket)?;
+        let free = bucket.reachable(now, quantity, self.books.sweeps_left);
+        if free < quantity && !planted(Fault::StockUnchecked) {
+            return refuse(self.shortage(location.item, bucket, free));
+        }
+        Ok(Demand { bucket: Some(location.bucket), quantity, free, buyer: allowance })
+    }
+
+    /// Returns the refusal for too little stock. Only an item's sole bucket, with no transfers, can
+    /// report sold out.
+    fn shortage(&self, item: ItemKey, bucket: &Bucket, free: u64) -> Refusal {
+        if let Some(item) = self.items.get(&item)
+            && item.record.home.is_some()
+            && item.record.layout.len() == 1
+            && bucket.pairs.is_empty()
+            && bucket.sellable(self.books.now.0) == 0
+        {
+            self.sold_out(item, bucket)
+        } else {
+            Refusal::InsufficientStock { available: self.reported_stock(bucket, free) }
+        }
+    }
+
+    /// Returns the terms of a hold placed by the current entry.
+    pub(in crate::server::ledger) fn hold_terms(
+        &self,
+        item: &StoredItem,
+        region: RegionOrdinal,
+        expires_at: u64,
+    ) -> Arc<HoldTerms> {
+        Arc::new(HoldTerms {
+            region: item.region_name(region),
+            placed_at: self.books.now,
+            expires_at: UnixMs(expires_at),
+            extends_left: item.rules.hold.extends_max,
+            revision: self.books.index.0,
+        })
+    }
+}

@@ -1,0 +1,51 @@
+//! Keeps hold ids unique across `holdfast recover`.
+//!
+//! Recovery from a minority can lose the newest holds, and later holds reuse their sequences.
+//! Callers may still have the lost ids. A tag therefore also covers the last recovery before the
+//! placement, so a lost id never matches a new hold.
+
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::{Batch, BucketRef, HoldId, Ledger, LogIndex, UnixMs};
+
+impl Ledger {
+    /// Returns the time of the last recovery before `placed_at`.
+    pub(in crate::server::ledger) fn recovery_before(&self, placed_at: u64) -> Option<UnixMs> {
+        self.recoveries.get().iter().rev().find(|moment| moment.0 < placed_at).copied()
+    }
+
+    /// Records a recovery from an incomplete log, so new holds never get the ids of lost ones.
+    /// `moment` must be the same on all shards, not before any shard's ledger time, and different
+    /// for each recovery of the same data. Advances ledger time past `moment`.
+    pub fn set_lost_ids_aside(&mut self, moment: UnixMs) {
+        self.recoveries.update(&mut self.books, |moments| moments.push(moment));
+        let stamp = UnixMs(moment.0.saturating_add(1));
+        let next = LogIndex(self.applied().0.saturating_add(1));
+        self.apply(next, &Batch { stamp, commands: Vec::new() });
+    }
+
+    /// Returns the id of a hold in a bucket.
+    pub(in crate::server::ledger) fn id_of(
+        &self,
+        bucket: &Bucket,
+        slot: u16,
+        sequence: u64,
+        placed_at: u64,
+    ) -> HoldId {
+        let BucketRef { home, item, bucket: number } = bucket.key;
+        let region = bucket.stock.region;
+        let id = HoldId { home, item, region, bucket: number, slot, sequence, tag: 0 };
+        HoldId { tag: self.tag_of(&id, placed_at), ..id }
+    }
+
+    /// Returns the tag of an id whose hold was placed at this ledger time.
+    pub(in crate::server::ledger) fn tag_of(&self, id: &HoldId, placed_at: u64) -> u64 {
+        id.tag_of(&self.books.settings.tag_key, self.recovery_before(placed_at))
+    }
+
+    /// Returns whether this cluster could have issued the id.
+    pub(in crate::server::ledger) fn has_tag(&self, id: &HoldId) -> bool {
+        let key = &self.books.settings.tag_key;
+        let after = self.recoveries.get().iter().copied().map(Some);
+        std::iter::once(None).chain(after).any(|moment| id.tag_of(key, moment) == id.tag)
+    }
+}

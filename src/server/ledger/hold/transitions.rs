@@ -1,0 +1,262 @@
+//! The steps shared by extend, confirm, release and return.
+//!
+//! Ending a hold credits its open units exactly once. A hold is expired from its deadline on, swept
+//! or not. Each operation leaves a receipt. A retry changes nothing: it succeeds while the hold is
+//! in the state that the operation produced, and otherwise reports how the hold ended. A no-op
+//! under a new key, such as a second release, stores only its receipt, and only while room for
+//! returns remains.
+
+use super::grant::KeyLocation;
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::cart::RecordAddress;
+use crate::server::ledger::item::{ItemKey, StoredItem};
+use crate::server::ledger::record::parts::OwnedParts;
+use crate::server::ledger::record::{
+    HoldOperation, HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus,
+};
+use crate::server::ledger::validate::{Checked, answer_now, check_retry, refuse};
+use crate::server::ledger::{
+    Answer, BucketRef, Demand, HoldId, HoldRefusal, HoldView, Ledger, Refusal, validate,
+};
+use crate::server::planted::{Fault, planted};
+
+/// A hold with its item and bucket.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HoldRef<'a> {
+    pub(crate) location: KeyLocation,
+    pub(crate) sequence: u64,
+    pub(crate) item: &'a StoredItem,
+    pub(crate) bucket: &'a Bucket,
+    pub(crate) record: HoldRecord<'a>,
+}
+
+impl HoldRef<'_> {
+    pub(crate) fn address(&self) -> RecordAddress {
+        (self.location.bucket, self.location.slot, self.sequence)
+    }
+
+    pub(crate) fn change(&self, operation: OperationReceipt, effect: HoldEffect) -> Transition {
+        let at = self.address();
+        Transition { at, operation, effect, replayed: false, grant: None, parts: None }
+    }
+}
+
+/// A checked operation on a hold.
+#[derive(Debug, Clone)]
+pub(crate) struct Transition {
+    pub(crate) at: RecordAddress,
+    pub(crate) operation: OperationReceipt,
+    pub(crate) effect: HoldEffect,
+    /// Whether the operation is a no-op.
+    pub(crate) replayed: bool,
+    /// The stock to take when an expired hold is reacquired.
+    pub(crate) grant: Option<Demand>,
+    /// Replaces the record's parts.
+    pub(crate) parts: Option<OwnedParts>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum HoldEffect {
+    Extend {
+        expires_at: u64,
+    },
+    Confirm {
+        units: u64,
+    },
+    Release,
+    Return {
+        units: u64,
+    },
+    /// Stores only the receipt.
+    Nothing,
+}
+
+impl Ledger {
+    pub(in crate::server::ledger) fn hold(
+        &self,
+        id: &HoldId,
+        tenant: &str,
+    ) -> Checked<HoldRef<'_>> {
+        if !self.has_tag(id) {
+            return refuse(Refusal::HoldNotFound);
+        }
+        let item_key: ItemKey = (id.home, id.item);
+        let bucket_key = BucketRef { home: id.home, item: id.item, bucket: id.bucket };
+        let Some(item) = self.live_item(item_key) else {
+            self.check_shard(id.home)?;
+            return refuse(Refusal::HoldNotFound);
+        };
+        if item.record.name.tenant != tenant {
+            return refuse(Refusal::HoldNotFound);
+        }
+        let Some(bucket) = self.buckets.get(&bucket_key) else {
+            return refuse(Refusal::NotOwner);
+        };
+        let record = bucket.record(id.slot, id.sequence);
+        let is_match = |record: &HoldRecord<'_>| {
+            record.status != RecordStatus::Voided
+                && bucket.stock.region == id.region
+                && self.tag_of(id, record.placed_at) == id.tag
+        };
+        let Some(record) = record.filter(is_match) else { return refuse(Refusal::HoldNotFound) };
+        let location = KeyLocation {
+            item: item_key,
+            bucket: bucket_key,
+            region: id.region,
+            slot: id.slot,
+            sequence: Some(id.sequence),
+        };
+        Ok(HoldRef { location, sequence: id.sequence, item, bucket, record })
+    }
+
+    /// Returns the view of a hold by its id.
+    pub(in crate::server::ledger) fn hold_view(
+        &self,
+        id: &HoldId,
+        tenant: &str,
+    ) -> Option<Box<HoldView>> {
+        Some(self.view_of(&self.hold(id, tenant).ok()?))
+    }
+
+    pub(in crate::server::ledger) fn view_of(&self, hold: &HoldRef<'_>) -> Box<HoldView> {
+        self.view(hold.item, hold.bucket, hold.location.slot, hold.sequence, &hold.record)
+    }
+
+    /// Finds the hold of an operation, and answers the operation if its key is known.
+    pub(in crate::server::ledger) fn operation<'a>(
+        &'a self,
+        id: &HoldId,
+        tenant: &str,
+        key: &str,
+        asked: HoldOperation,
+    ) -> Checked<(HoldRef<'a>, OperationReceipt)> {
+        validate::name("tenant", tenant)?;
+        validate::key(key)?;
+        let hold = self.hold(id, tenant)?;
+        let (key, known) = self.known_operation(&hold.record, key);
+        if let Some(known) = known {
+            check_retry(self.operation_conflict(asked, &known, &hold.record))?;
+            return self.replayed(&hold, &asked);
+        }
+        self.check_cart_operation(&hold, asked)?;
+        Ok((hold, OperationReceipt { key, asked, units: 0 }))
+    }
+
+    /// Answers a retry according to the hold's current state.
+    fn replayed<T>(&self, hold: &HoldRef<'_>, asked: &HoldOperation) -> Checked<T> {
+        let status = hold.record.status_at(self.books.now.0);
+        let is_current = match asked {
+            HoldOperation::Extend { .. } => status == RecordStatus::Held,
+            HoldOperation::Confirm { .. } => status == RecordStatus::Sold,
+            HoldOperation::Release { .. } => status == RecordStatus::Released,
+            HoldOperation::Return { .. } => {
+                matches!(status, RecordStatus::Sold | RecordStatus::Returned)
+            }
+        };
+        if is_current { self.already_done(hold) } else { self.ended(hold) }
+    }
+
+    pub(in crate::server::ledger) fn already_done<T>(&self, hold: &HoldRef<'_>) -> Checked<T> {
+        answer_now(Answer::Hold { hold: self.view_of(hold), replayed: true })
+    }
+
+    /// Plans a no-op that stores its receipt, or answers at once if the hold has too many receipts.
+    pub(in crate::server::ledger) fn leave_receipt(
+        &self,
+        hold: &HoldRef<'_>,
+        operation: OperationReceipt,
+    ) -> Checked<Transition> {
+        if hold.record.receipts_used() >= NO_OP_RECEIPTS_MAX {
+            return self.already_done(hold);
+        }
+        let change = hold.change(operation, HoldEffect::Nothing);
+        Ok(Transition { replayed: true, ..change })
+    }
+
+    /// Refuses with the hold's current state.
+    pub(in crate::server::ledger) fn ended<T>(&self, hold: &HoldRef<'_>) -> Checked<T> {
+        let (status, hold) = (hold.record.status_at(self.books.now.0), self.view_of(hold));
+        refuse(match status {
+            RecordStatus::Held => Refusal::NotSold { hold },
+            RecordStatus::Sold => Refusal::HoldConfirmed { hold },
+            RecordStatus::Expired => Refusal::HoldExpired { hold },
+            RecordStatus::Released | RecordStatus::Returned => Refusal::HoldReleased { hold },
+            RecordStatus::Voided => Refusal::HoldNotFound,
+            RecordStatus::Waiting => {
+                let ahead = hold.facts().and_then(|facts| facts.ahead).unwrap_or(0);
+                HoldRefusal::Waiting { ahead }.into()
+            }
+        })
+    }
+
+    /// Applies a checked operation. `note` is the caller's text of a confirm or release.
+    pub(in crate::server::ledger) fn transition(
+        &mut self,
+        change: Transition,
+        note: Option<&str>,
+    ) -> Answer {
+        let note = note.filter(|_| self.has_v4_rules() && !change.replayed);
+        let Ledger { buckets, books, .. } = self;
+        let Transition { at: at @ (key, slot, sequence), operation, effect, .. } = change;
+        let Some(bucket) = buckets.get_mut(&key) else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let now = books.now.0;
+        if bucket.record(slot, sequence).is_some_and(|record| record.is_due(now)) {
+            bucket.sweep(slot, sequence, books);
+        }
+        if let Some(grant) = change.grant {
+            if let Some(parts) = &change.parts {
+                bucket.reclaim_units(parts.borrowed(), books);
+            }
+            bucket.reclaim(grant.quantity, books);
+        }
+        let revision = books.index.0;
+        if planted(Fault::ExpiredCreditsTwice)
+            && matches!(effect, HoldEffect::Release)
+            && let Some(record) = bucket.record(slot, sequence)
+            && record.status == RecordStatus::Expired
+        {
+            let units = record.quantity;
+            bucket.touch(books);
+            bucket.stock.available = bucket.stock.available.saturating_add(units);
+        }
+        bucket.update_with(slot, sequence, note, change.parts.as_ref(), books, |record| {
+            if effect.on(record) {
+                record.revision = revision;
+            }
+            record.remember(operation);
+        });
+        let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
+        Answer::Hold { hold, replayed: change.replayed }
+    }
+}
+
+impl HoldEffect {
+    /// Applies the effect. Returns whether the record changed.
+    fn on(self, record: &mut HoldRecord<'_>) -> bool {
+        match self {
+            HoldEffect::Nothing => return false,
+            HoldEffect::Extend { expires_at } => {
+                if expires_at > record.expires_at {
+                    record.extends_used = record.extends_used.saturating_add(1);
+                }
+                record.expires_at = expires_at;
+            }
+            HoldEffect::Confirm { units } => {
+                record.status = RecordStatus::Sold;
+                record.sold = units;
+                record.confirmed = units;
+            }
+            HoldEffect::Release => record.status = RecordStatus::Released,
+            HoldEffect::Return { units } => {
+                let units = if planted(Fault::ReturnsAll) { record.sold } else { units };
+                record.sold = record.sold.saturating_sub(units);
+                if record.sold == 0 {
+                    record.status = RecordStatus::Returned;
+                }
+            }
+        }
+        true
+    }
+}

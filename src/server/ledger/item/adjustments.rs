@@ -1,0 +1,193 @@
+//! The history of an item's total: how adjustments are stored, forgotten and listed.
+//!
+//! An adjustment is first a receipt, found by its key. From schema version 4 on, an expired
+//! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`].
+
+use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, StoredItem};
+use crate::server::ledger::page::varint::{put_bytes, put_u64};
+use crate::server::ledger::page::{PAGE_VERSION, PageId, PageKind, value};
+use crate::server::ledger::validate::{Checked, check_retry};
+use crate::server::ledger::{Adjust, Change, ItemName, Ledger, UnixMs};
+
+/// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
+const HISTORY_MAX: u64 = 1_000;
+
+/// One change of an item's total.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AdjustmentView {
+    /// The position among the item's adjustments and manual transfers, from 0.
+    pub(crate) number: u64,
+    pub(crate) at: UnixMs,
+    /// Units added or removed. Unknown for a total that was set before schema version 4.
+    pub(crate) delta: Option<i64>,
+    pub(crate) set_total: Option<u64>,
+    pub(crate) region: Option<String>,
+    pub(crate) reason: String,
+}
+
+impl AdjustmentRecord {
+    /// Appends the stored form. The previous total, if known, follows the other fields.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        value::encode(self, out);
+        if let Some(total) = self.total_before {
+            value::encode(&total, out);
+        }
+    }
+
+    /// Reads the stored form.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<AdjustmentRecord> {
+        value::decode(bytes).or_else(|| {
+            let (adjustment, total): (AdjustmentRecord, u64) = value::decode(bytes)?;
+            Some(AdjustmentRecord { total_before: Some(total), ..adjustment })
+        })
+    }
+
+    /// Returns whether the adjustment still answers its idempotency key.
+    pub(crate) fn is_receipt(&self) -> bool {
+        !self.key.is_empty()
+    }
+
+    /// Returns `None` for a manual transfer, which leaves the total unchanged.
+    fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
+        let (delta, set_total, region) = match self.change {
+            Change::Raise(units) => (difference(units, 0), None, None),
+            Change::Lower(units) => (difference(0, units), None, None),
+            Change::RaiseIn { units, region } => (difference(units, 0), None, Some(region)),
+            Change::LowerIn { units, region } => (difference(0, units), None, Some(region)),
+            Change::Set { total, .. } => {
+                (self.total_before.and_then(|before| difference(total, before)), Some(total), None)
+            }
+            Change::Claim(_) | Change::Move(_) => return None,
+        };
+        let region = region.map(|region| (*item.region_name(region)).to_owned());
+        let reason = self.reason.clone();
+        Some(AdjustmentView { number, at: self.at, delta, set_total, region, reason })
+    }
+}
+
+fn difference(after: u64, before: u64) -> Option<i64> {
+    i64::try_from(after).ok()?.checked_sub_unsigned(before)
+}
+
+impl Ledger {
+    /// Answers the adjustment as a replay or a conflict if its key has a receipt.
+    pub(in crate::server::ledger) fn check_adjustment_key(
+        &self,
+        key: ItemKey,
+        item: &StoredItem,
+        adjust: &Adjust,
+    ) -> Checked<()> {
+        let known = self.known_adjustment(item, "", &adjust.key);
+        let Some(known) = known else { return Ok(()) };
+        check_retry(self.adjustment_conflict(item, adjust, known))?;
+        self.item_unchanged(key)
+    }
+
+    /// Stores the receipt of an adjustment or a manual transfer.
+    pub(in crate::server::ledger) fn remember_adjustment(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        total_before: Option<u64>,
+    ) {
+        self.forget_adjustments(key);
+        let is_set = matches!(adjust.change, Change::Set { .. });
+        let total_before = total_before.filter(|_| is_set && self.has_v4_rules());
+        let Some(item) = self.items.get_mut(&key) else { return };
+        let number = match &mut item.record.home {
+            Some(home) => {
+                let number = home.next_adjustment;
+                home.next_adjustment = number.saturating_add(1);
+                number
+            }
+            // A copy has no counter and continues after its last receipt.
+            None => item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1)),
+        };
+        let Adjust { key: adjust_key, change, reason, .. } = adjust.clone();
+        let receipt =
+            AdjustmentRecord { key: adjust_key, change, reason, at: self.books.now, total_before };
+        self.set_adjustment(key, number, Some(receipt));
+    }
+
+    /// Writes or forgets the receipt of an adjustment.
+    pub(in crate::server::ledger) fn set_adjustment(
+        &mut self,
+        key: ItemKey,
+        number: u64,
+        receipt: Option<AdjustmentRecord>,
+    ) {
+        let Ledger { items, books, .. } = self;
+        let Some(item) = items.get_mut(&key) else { return };
+        let page = number / ADJUSTMENTS_PER_PAGE;
+        let name = PageId::of_item(PageKind::Adjustments, key, page);
+        books.pages.touch(name, || item.encode_adjustments(page));
+        let name = PageId::of_item(PageKind::Adjustments, key, number);
+        if let Some(was) = item.adjustments.remove(&number) {
+            item.keys.remove(&was.index_key());
+            books.remove_from_digest(name, |out| was.encode(out));
+        }
+        if let Some(receipt) = receipt {
+            books.add_to_digest(name, |out| receipt.encode(out));
+            if receipt.is_receipt() {
+                item.keys.insert(receipt.index_key(), number);
+            }
+            item.adjustments.insert(number, receipt);
+        }
+    }
+
+    /// Returns up to `limit` adjustments numbered below `before`, newest first, or `None` if the
+    /// item is not at home on this shard.
+    pub(crate) fn adjustments(
+        &self,
+        name: &ItemName,
+        before: u64,
+        limit: usize,
+    ) -> Option<Vec<AdjustmentView>> {
+        let (_, item) = self.item_at_home(name).ok()?;
+        let stored = item.adjustments.range(..before).rev();
+        Some(stored.filter_map(|(number, one)| one.view(*number, item)).take(limit).collect())
+    }
+
+    /// Expires an item's oldest receipts and trims its history, within the entry's budget.
+    pub(in crate::server::ledger) fn forget_adjustments(&mut self, key: ItemKey) {
+        let Some(item) = self.items.get(&key) else { return };
+        let budget = self.books.budget.forgotten_adjustments as usize;
+        let retention_ms = self.books.settings.receipt_retention_ms;
+        let keep_ms = item.record.lifetime_ms_ever.saturating_add(retention_ms);
+        let home = item.record.home.as_ref().filter(|_| self.has_v4_rules());
+        let history_from = home.map_or(u64::MAX, |home| {
+            // The adjustment that is being applied counts too.
+            home.next_adjustment.saturating_add(1).saturating_sub(HISTORY_MAX)
+        });
+        let candidates = item.adjustments.iter();
+        let changes: Vec<(u64, Option<AdjustmentRecord>)> = candidates
+            .filter(|(number, old)| old.is_receipt() || **number < history_from)
+            .take(budget)
+            .filter(|(_, old)| old.at.0.saturating_add(keep_ms) <= self.books.now.0)
+            .map(|(number, old)| {
+                let keyless = || AdjustmentRecord { key: String::new(), ..old.clone() };
+                (*number, (*number >= history_from).then(keyless))
+            })
+            .collect();
+        for (number, kept) in changes {
+            self.set_adjustment(key, number, kept);
+        }
+    }
+}
+
+impl StoredItem {
+    /// Encodes one page of receipts: (number in the page, length, bytes) of each.
+    pub(crate) fn encode_adjustments(&self, page: u64) -> Option<Vec<u8>> {
+        let first = page.saturating_mul(ADJUSTMENTS_PER_PAGE);
+        let last = first.saturating_add(ADJUSTMENTS_PER_PAGE.saturating_sub(1));
+        let mut out = vec![PAGE_VERSION];
+        let mut bytes = Vec::new();
+        for (number, receipt) in self.adjustments.range(first..=last) {
+            bytes.clear();
+            receipt.encode(&mut bytes);
+            put_u64(&mut out, number % ADJUSTMENTS_PER_PAGE);
+            put_bytes(&mut out, &bytes);
+        }
+        (out.len() > 1).then_some(out)
+    }
+}

@@ -1,0 +1,116 @@
+//! Compares a retry with its receipt by meaning: a default that is spelled out equals one that is
+//! left out. Applies from schema version 4 on.
+//!
+//! The defaults are those of the first request, so a later change of the item's rules never turns
+//! an identical retry into a conflict.
+
+use crate::server::ledger::item::{AdjustmentRecord, StoredItem};
+use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt};
+use crate::server::ledger::{Adjust, Change, Ledger};
+
+/// Receipts store an absent number as zero.
+fn or_default(value: u64, default: u64) -> u64 {
+    if value == 0 { default } else { value }
+}
+
+/// Returns the units that were sold just before the operation `known`, or zero if the receipts
+/// of earlier returns are forgotten.
+fn sold_before(record: &HoldRecord<'_>, known: &OperationReceipt) -> u64 {
+    if record.compacted {
+        return 0;
+    }
+    let earlier = record.operations.iter().take_while(|other| other.key != known.key);
+    earlier.fold(record.confirmed, |sold, other| match other.asked {
+        HoldOperation::Return { quantity } => sold.saturating_sub(quantity),
+        HoldOperation::Extend { .. }
+        | HoldOperation::Confirm { .. }
+        | HoldOperation::Release { .. } => sold,
+    })
+}
+
+impl Ledger {
+    /// Returns whether a repeated placement asks for the lifetime that the first one asked for.
+    pub(in crate::server::ledger) fn is_same_ttl(
+        &self,
+        ttl_ms: Option<u64>,
+        record: &HoldRecord<'_>,
+    ) -> bool {
+        let default = if self.has_v4_rules() { record.rules.hold.ttl_ms } else { 0 };
+        ttl_ms.unwrap_or(default) == or_default(record.ttl_asked, default)
+    }
+
+    /// Returns the first field in which a repeated operation on a hold differs from its receipt.
+    pub(in crate::server::ledger) fn operation_conflict(
+        &self,
+        asked: HoldOperation,
+        known: &OperationReceipt,
+        record: &HoldRecord<'_>,
+    ) -> Option<&'static str> {
+        if !self.has_v4_rules() {
+            return operation_differs(asked, known.asked);
+        }
+        let explicit = |asked: HoldOperation| match asked {
+            HoldOperation::Extend { ttl_ms } => {
+                HoldOperation::Extend { ttl_ms: or_default(ttl_ms, record.rules.hold.ttl_ms) }
+            }
+            HoldOperation::Confirm { quantity, reacquire, reference } => {
+                let quantity = or_default(quantity, record.quantity);
+                HoldOperation::Confirm { quantity, reacquire, reference }
+            }
+            HoldOperation::Return { quantity } => {
+                HoldOperation::Return { quantity: or_default(quantity, sold_before(record, known)) }
+            }
+            HoldOperation::Release { .. } => asked,
+        };
+        operation_differs(explicit(asked), explicit(known.asked))
+    }
+
+    /// Returns the first field in which a repeated adjustment differs from its receipt. An item's
+    /// only region is the default.
+    pub(in crate::server::ledger) fn adjustment_conflict(
+        &self,
+        item: &StoredItem,
+        adjust: &Adjust,
+        known: &AdjustmentRecord,
+    ) -> Option<&'static str> {
+        let regions = &item.record.regions;
+        let only = regions.first().filter(|_| regions.len() == 1 && self.has_v4_rules());
+        let explicit = |change| match (change, only) {
+            (Change::Raise(units), Some(only)) => Change::RaiseIn { units, region: only.ordinal },
+            (Change::Lower(units), Some(only)) => Change::LowerIn { units, region: only.ordinal },
+            (_, _) => change,
+        };
+        let reason = (adjust.reason != known.reason).then_some("reason");
+        change_differs(explicit(adjust.change), explicit(known.change)).or(reason)
+    }
+}
+
+/// Returns the first field in which a retry differs from the original operation.
+fn operation_differs(retry: HoldOperation, original: HoldOperation) -> Option<&'static str> {
+    use HoldOperation as Op;
+    (retry != original).then_some(match (retry, original) {
+        (Op::Extend { .. }, Op::Extend { .. }) => "ttl_ms",
+        (Op::Confirm { quantity: a, .. }, Op::Confirm { quantity: b, .. }) if a != b => "quantity",
+        (Op::Confirm { reacquire: a, .. }, Op::Confirm { reacquire: b, .. }) => {
+            if a != b {
+                "reacquire"
+            } else {
+                "reference"
+            }
+        }
+        (Op::Release { .. }, Op::Release { .. }) => "reason",
+        (Op::Return { .. }, Op::Return { .. }) => "quantity",
+        (_, _) => "operation",
+    })
+}
+
+/// Returns the first field in which a retry differs from the original change.
+fn change_differs(retry: Change, original: Change) -> Option<&'static str> {
+    (retry != original).then_some(match (retry, original) {
+        (Change::Set { total: a, .. }, Change::Set { total: b, .. }) if a == b => "if_revision",
+        (Change::Set { .. }, _) => "set_total",
+        (Change::RaiseIn { units: a, .. }, Change::RaiseIn { units: b, .. }) if a == b => "region",
+        (Change::LowerIn { units: a, .. }, Change::LowerIn { units: b, .. }) if a == b => "region",
+        (_, _) => "delta",
+    })
+}

@@ -1,0 +1,57 @@
+//! The most that a placement could get once every hold has ended, if no operator steps in.
+
+use crate::server::ledger::seats::{UnitChoice, UnitWish};
+use crate::server::ledger::{Ledger, Mode, NameRef, PlaceRef};
+
+/// The bounds on a placement that one shard knows.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Attainable {
+    /// The unsold units that fit the request. Exact if below its quantity, else a lower bound.
+    pub(crate) units: u64,
+    /// Whether the item or the region is closed, or the sale is over. `units` is then 0.
+    pub(crate) is_closed: bool,
+    /// Whether no other bucket can add to `units`.
+    pub(crate) is_whole: bool,
+    /// The buyer's limit less the buyer's purchases, if this shard has the buyer's bucket.
+    pub(crate) allowed: Option<u64>,
+}
+
+impl Ledger {
+    /// Returns the bounds on a placement without options, or `None` for an unknown item or region.
+    pub(crate) fn attainable(
+        &self,
+        place: PlaceRef<'_>,
+        choice: Option<&UnitChoice>,
+    ) -> Option<Attainable> {
+        let (key, item) = self.named(place.name)?;
+        let (region, now) = (item.region(place.region)?, self.now());
+        let has_ended = item.record.definition.terms.closes_at.is_some_and(|end| end <= now);
+        if has_ended || region.closed || item.record.mode == Mode::Closed {
+            return Some(Attainable { units: 0, is_closed: true, is_whole: true, allowed: None });
+        }
+        let units = match self.hall(key) {
+            Some(hall) => hall.attainable(UnitWish { choice, quantity: place.quantity }),
+            None => {
+                let buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
+                let unsold = buckets.map(|it| it.stock.available.saturating_add(it.stock.held));
+                unsold.fold(0, u64::saturating_add)
+            }
+        };
+        let allowed = item.rules.limit.and_then(|limit| {
+            let Some(buyer) = place.buyer else { return Some(limit) };
+            let hashes = self.hashes(place.buyer, place.key);
+            let (location, _, bucket) = self.locate(hashes, place.key_scope()).ok()?;
+            let (_, sold) = bucket.usage(location.slot, buyer, now.0, &self.books.hasher);
+            Some(limit.saturating_sub(sold))
+        });
+        let is_whole = item.record.layout.len() == 1;
+        Some(Attainable { units, is_closed: false, is_whole, allowed })
+    }
+
+    /// Returns whether any buyer can get any unit of the item that comes back.
+    pub(crate) fn are_units_alike(&self, name: NameRef<'_>) -> bool {
+        self.named(name).is_some_and(|(key, item)| {
+            self.hall(key).is_none() && item.record.regions.iter().all(|region| region.floor == 0)
+        })
+    }
+}

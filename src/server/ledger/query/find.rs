@@ -1,0 +1,355 @@
+//! Answers queries, each at one applied index and its ledger time.
+//!
+//! A hold reads as expired exactly when its units read as available.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use crate::server::collect::CollectTree;
+use crate::server::ledger::bucket::escrow::in_transit;
+use crate::server::ledger::bucket::{Bucket, TransferCounters};
+use crate::server::ledger::entry::finish::is_conserved;
+use crate::server::ledger::item::{ItemKey, StoredItem};
+use crate::server::ledger::key::hashes::slot_of;
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::{
+    Audit, Availability, BucketAudit, BucketId, BucketStock, CountMismatch, Found, HoldId,
+    HoldState, ItemName, KeyScope, Ledger, Mode, NameRef, PauseReason, Query, Receipt, Recount,
+    ShardId, SoldOutItem, UnixMs,
+};
+
+/// After this many holds, a recount stops at the end of the current slot.
+const RECOUNT_HOLDS_MAX: usize = 8_192;
+
+/// The source of an audit's sums.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AuditSource {
+    /// From every record.
+    Records,
+    /// From each slot's running sums.
+    SlotSums,
+}
+
+/// The maximum number of results: one more than the largest page, to detect a next page.
+const ANSWERS_MAX: usize = 10_001;
+
+impl Ledger {
+    /// Answers a query from applied state, at applied ledger time.
+    pub fn query(&self, query: &Query) -> Found {
+        self.find(query).unwrap_or(Found::NotFound)
+    }
+
+    fn find(&self, query: &Query) -> Option<Found> {
+        let named = |name: &ItemName| self.named(name.borrowed());
+        Some(match query {
+            Query::Hold { id, tenant } => Found::Hold(self.hold_view(id, tenant)?),
+            Query::Receipt(scope) => Found::Receipt(self.find_receipt(scope)?),
+            Query::Item(name) => {
+                let (key, item) = named(name)?;
+                Found::Item(Box::new(item.view(key)?))
+            }
+            Query::Items { tenant, after, limit } => {
+                let items = self.items_of_tenant(tenant, after.as_deref());
+                let views = items.filter_map(|(key, item)| item.view(key));
+                Found::Items(views.take(bounded(*limit)).collect())
+            }
+            Query::Availability(name) => {
+                Found::Availability(Box::new(self.availability(named(name)?)))
+            }
+            Query::Audit(name) => self.find_audit(named(name)?, AuditSource::Records),
+            Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
+            Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
+            Query::Holds { name, buyer, state, after, limit } => {
+                let wanted = HoldFilter::new(buyer.as_deref(), *state);
+                self.find_holds(named(name)?, &wanted, after.as_ref(), bounded(*limit))
+            }
+            Query::SoldOut { tenant, after, limit } => {
+                self.find_sold_out(tenant, after.as_deref(), *limit)
+            }
+            Query::Levels(item) => Found::Levels(Box::new(self.levels(*item)?)),
+            Query::Copy { item, shard } => Found::Copy(Box::new(self.desired_copy(*item, *shard)?)),
+            Query::Duties { after, limit } => self.find_duties(*after, *limit),
+            Query::Roster => {
+                Found::Roster { roster: Box::new(self.roster().clone()), now: self.now() }
+            }
+        })
+    }
+
+    /// Returns the name of an item's default region, when the item is known here.
+    pub fn default_region(&self, name: NameRef<'_>) -> Option<&str> {
+        let (_, item) = self.named(name)?;
+        item.region(None).map(|region| &*region.name)
+    }
+
+    fn find_receipt(&self, scope: &KeyScope) -> Option<Receipt> {
+        let hashes = self.hashes(scope.buyer.as_deref(), &scope.key);
+        let (location, ..) = self.locate(hashes, scope.borrowed()).ok()?;
+        let Some(sequence) = location.sequence else { return Some(Receipt::Unknown) };
+        let hold = self.view_at((location.bucket, location.slot, sequence));
+        Some(hold.map_or(Receipt::Voided, Receipt::Committed))
+    }
+
+    /// Returns a tenant's items on this shard from `after` on, by name.
+    fn items_of_tenant<'a>(
+        &'a self,
+        tenant: &'a str,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = (ItemKey, &'a StoredItem)> {
+        let names = self.names.of_tenant(tenant, after.map_or(Bound::Unbounded, Bound::Excluded));
+        names.filter_map(|(_, key)| Some((key, self.items.get(&key)?)))
+    }
+
+    /// Returns up to `limit` names of items at home here that begin with `prefix`, in order.
+    pub(crate) fn names_at_home(
+        &self,
+        tenant: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<String> {
+        let first = prefix.max(after.unwrap_or_default());
+        self.names
+            .of_tenant(tenant, Bound::Included(first))
+            .take_while(|(name, _)| name.starts_with(prefix))
+            .filter(|(name, key)| key.0 == self.books.shard && after != Some(*name))
+            .map(|(name, _)| name.to_owned())
+            .take(limit)
+            .collect()
+    }
+
+    /// Returns an item's stock on this shard, and the other shards that have buckets of it.
+    pub(crate) fn stock_here(
+        &self,
+        name: NameRef<'_>,
+    ) -> Option<(Availability, BTreeSet<ShardId>)> {
+        let (key, item) = self.named(name)?;
+        let shards = item.record.layout.iter().map(|bucket| bucket.shard);
+        let others = shards.filter(|shard| *shard != self.books.shard);
+        Some((self.availability((key, item)), others.collect_tree()))
+    }
+
+    fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
+        let now = self.books.now.0;
+        let buckets = self.buckets_of(key).map(|bucket| BucketStock {
+            bucket: bucket.key.bucket,
+            region: (*item.region_name(bucket.stock.region)).to_owned(),
+            available: bucket.sellable(now),
+            held: bucket.live(now),
+            sold: bucket.stock.sold,
+            in_transit_out: in_transit(bucket),
+            earmarked: bucket.earmarked(now),
+        });
+        Availability {
+            number: key.1,
+            total: item.record.home.as_ref().map(|home| home.total),
+            mode: item.record.mode,
+            invariant_broken: item.record.invariant_broken,
+            opens_at: item.record.definition.terms.opens_at,
+            closes_at: item.record.definition.terms.closes_at,
+            buckets: buckets.collect(),
+            as_of: self.books.now,
+        }
+    }
+
+    fn find_audit(&self, (key, item): (ItemKey, &StoredItem), counted: AuditSource) -> Found {
+        Found::Audit(Box::new(Audit {
+            number: key.1,
+            total: item.record.home.as_ref().map(|home| home.total),
+            buckets: self.buckets_of(key).map(|bucket| self.audit(item, bucket, counted)).collect(),
+            as_of: self.books.now,
+            applied: self.books.index.0,
+        }))
+    }
+
+    /// Recounts about [`RECOUNT_HOLDS_MAX`] holds, starting at a bucket and slot.
+    fn recount(&self, key: ItemKey, from: Option<(BucketId, u16)>) -> Recount {
+        let from = from.unwrap_or((BucketId(0), 0));
+        let mut recount = Recount { number: key.1, astray: Vec::new(), next: None };
+        let mut holds = 0_usize;
+        for bucket in self.buckets_of(key) {
+            let at = bucket.key.bucket;
+            for (number, slot) in bucket.holds.slots.iter().filter(|slot| (at, slot.0) >= from) {
+                if holds >= RECOUNT_HOLDS_MAX {
+                    recount.next = Some((at, number));
+                    return recount;
+                }
+                let (mut held, mut sold) = (0_u64, 0_u64);
+                for (_, summary) in slot.summaries_from(0) {
+                    holds = holds.saturating_add(1);
+                    held = held.saturating_add(summary.open());
+                    sold = sold.saturating_add(summary.sold);
+                }
+                if (held, sold) != slot.units {
+                    let less = |counted: u64, kept: u64| counted.wrapping_sub(kept) as i64;
+                    let (held, sold) = (less(held, slot.units.0), less(sold, slot.units.1));
+                    recount.astray.push(CountMismatch { bucket: at, held, sold });
+                }
+            }
+        }
+        recount
+    }
+
+    /// Returns one bucket's sums.
+    fn audit(&self, item: &StoredItem, bucket: &Bucket, counted: AuditSource) -> BucketAudit {
+        let UnixMs(now) = self.books.now;
+        let (mut held, mut due, mut sold) = (0_u64, 0_u64, 0_u64);
+        match counted {
+            AuditSource::Records => {
+                for (_, summary) in
+                    bucket.holds.slots.iter().flat_map(|(_, slot)| slot.summaries_from(0))
+                {
+                    let open = summary.open();
+                    held = held.saturating_add(open);
+                    due = due.saturating_add(if summary.is_due(now) { open } else { 0 });
+                    sold = sold.saturating_add(summary.sold);
+                }
+            }
+            AuditSource::SlotSums => {
+                due = bucket.due(now);
+                for (_, slot) in bucket.holds.slots.iter() {
+                    held = held.saturating_add(slot.units.0);
+                    sold = sold.saturating_add(slot.units.1);
+                }
+            }
+        }
+        let stock = &bucket.stock;
+        let counted = held == stock.held
+            && due == bucket.due(now)
+            && sold.saturating_add(stock.sold_forgotten) == stock.sold;
+        let pairs = |units: fn(&TransferCounters) -> u64| {
+            let all = bucket.pairs.iter().map(|(peer, pair)| (BucketId(*peer), units(pair)));
+            all.filter(|(_, units)| *units > 0).collect()
+        };
+        BucketAudit {
+            bucket: bucket.key.bucket,
+            region: (*item.region_name(stock.region)).to_owned(),
+            received: stock.received,
+            accepted: pairs(|pair| pair.accepted),
+            available: stock.available,
+            held: stock.held,
+            due: bucket.due(now),
+            sold: stock.sold,
+            written_off: stock.written_off,
+            sent: pairs(|pair| pair.sent),
+            held_counted: held,
+            sold_counted: sold,
+            sold_forgotten: stock.sold_forgotten,
+            holds: counted && is_conserved(bucket, item),
+        }
+    }
+
+    fn find_holds(
+        &self,
+        (key, item): (ItemKey, &StoredItem),
+        wanted: &HoldFilter<'_>,
+        after: Option<&HoldId>,
+        limit: usize,
+    ) -> Found {
+        let mut buckets: Vec<&Bucket> = self.buckets_of(key).collect();
+        buckets.sort_by_key(|bucket| (bucket.stock.region, bucket.key.bucket));
+        let mut holds = Vec::new();
+        for bucket in buckets {
+            let place = (bucket.key.home, bucket.key.item, bucket.stock.region, bucket.key.bucket);
+            let place_of = |id: &HoldId| (id.home, id.item, id.region, id.bucket);
+            let (slot, sequence) = match after {
+                Some(id) if place_of(id) > place => continue,
+                Some(id) if place_of(id) == place => (id.slot, id.sequence.saturating_add(1)),
+                Some(_) | None => (0, 0),
+            };
+            for (slot, sequence, record) in wanted.records(bucket, slot, sequence, self) {
+                if holds.len() == limit {
+                    return Found::Holds { holds, more: true };
+                }
+                holds.push(*self.view(item, bucket, slot, sequence, &record));
+            }
+        }
+        Found::Holds { holds, more: false }
+    }
+
+    fn find_sold_out(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
+        let now = self.books.now.0;
+        // Only the home shard lists an item. It cannot determine alone whether an item of several
+        // buckets is sold out.
+        let at_home =
+            self.items_of_tenant(tenant, after).filter(|(_, item)| item.record.home.is_some());
+        let sold_out = at_home.filter_map(|(key, item)| {
+            let closed = item.record.mode == Mode::Closed;
+            let paused = if item.record.invariant_broken {
+                Some(PauseReason::Invariant)
+            } else {
+                (item.record.mode == Mode::Paused).then_some(PauseReason::Operator)
+            };
+            let empty = item.record.layout.len() == 1
+                && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
+            (empty || closed || paused.is_some()).then(|| SoldOutItem {
+                item: item.record.name.item.clone(),
+                number: key.1,
+                paused,
+                may_return: !closed && self.buckets_of(key).any(|bucket| bucket.live(now) > 0),
+            })
+        });
+        Found::SoldOut(sold_out.take(bounded(limit)).collect())
+    }
+}
+
+/// Precedes the buyer in a query for waiting holds, which `HoldState` cannot name. No buyer has
+/// this character, so an older node finds no hold, as it should.
+const ONLY_WAITING: char = '\0';
+
+impl Query {
+    /// Narrows a [`Query::Holds`] to waiting holds.
+    pub(crate) fn only_waiting(&mut self) {
+        if let Query::Holds { buyer, state, .. } = self {
+            buyer.get_or_insert_default().insert(0, ONLY_WAITING);
+            *state = Some(HoldState::Held);
+        }
+    }
+}
+
+struct HoldFilter<'a> {
+    buyer: Option<&'a str>,
+    state: Option<HoldState>,
+    /// Whether `HoldState::Held` stands for waiting holds instead of held ones.
+    waiting: bool,
+}
+
+impl<'a> HoldFilter<'a> {
+    fn new(buyer: Option<&'a str>, state: Option<HoldState>) -> Self {
+        let marked = buyer.and_then(|buyer| buyer.strip_prefix(ONLY_WAITING));
+        let buyer = marked.or(buyer).filter(|_| marked != Some(""));
+        HoldFilter { buyer, state, waiting: marked.is_some() }
+    }
+
+    /// Iterates over matching records from a slot and sequence on. A buyer's records share one
+    /// slot.
+    fn records<'b>(
+        &'b self,
+        bucket: &'b Bucket,
+        from: u16,
+        sequence: u64,
+        ledger: &'b Ledger,
+    ) -> impl Iterator<Item = (u16, u64, HoldRecord<'b>)> {
+        let slots = ledger.books.settings.slots;
+        let only = self.buyer.map(|buyer| slot_of(buyer, slots));
+        (from..slots)
+            .filter(move |slot| only.is_none_or(|only| only == *slot))
+            .filter_map(move |number| Some((number, bucket.slot(number)?)))
+            .flat_map(move |(number, slot)| {
+                let first = if number == from { sequence } else { 0 };
+                slot.records_from(first).map(move |(sequence, record)| (number, sequence, record))
+            })
+            .filter(move |(_, _, record)| self.names(record, ledger.books.now.0))
+    }
+
+    fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {
+        let status = record.status_at(now);
+        let Some(state) = status.hold_state() else { return false };
+        let is_waiting = status == RecordStatus::Waiting;
+        self.state.is_none_or(|wanted| wanted == state && self.waiting == is_waiting)
+            && self.buyer.is_none_or(|buyer| record.buyer == Some(buyer))
+    }
+}
+
+fn bounded(limit: u32) -> usize {
+    usize::try_from(limit).unwrap_or(ANSWERS_MAX).min(ANSWERS_MAX)
+}

@@ -1,0 +1,417 @@
+//! The encoding of a record, used in memory, in pages and for the digest.
+//!
+//! 1. One byte of status and flags.
+//! 2. The lengths of key, buyer and (if flagged) reference, one byte each; then those strings.
+//! 3. Quantity, placement time, and lifetime (deadline minus placement).
+//! 4. The requested lifetime, unless it equals the lifetime.
+//! 5. The revision and the rules.
+//! 6. Unless the record is plain: units sold and confirmed, extensions, note and receipts.
+//! 7. The optional parts (`parts.rs`).
+//!
+//! The flags keep the common record short, which saves memory. Each record has exactly one
+//! encoding, of at most `RECORD_BYTES_MAX` bytes. Decoding never reads past its input.
+
+use super::parts::RecordParts;
+use super::{HoldOperation, HoldRecord, OPERATIONS_MAX, OperationReceipt, RecordStatus, RuleSet};
+use crate::server::ledger::HoldRules;
+use crate::server::ledger::page::varint::{VarintReader, put_bytes, put_u64};
+use crate::server::ledger::validate::REFERENCE_BYTES_MAX;
+
+/// The maximum size in bytes of a record; eight of them and their headers fit a page.
+#[cfg(test)]
+pub(crate) const RECORD_BYTES_MAX: usize = 2_000;
+
+/// The initial capacity for encoded terms, which usually suffices.
+const TERMS_BYTES_USUAL: usize = 48;
+
+/// The status bits of the first byte.
+pub(crate) const STATUS: u8 = 0x07;
+/// The receipts are forgotten.
+pub(crate) const COMPACTED: u8 = 0x08;
+/// A reference was given.
+pub(crate) const REFERENCE: u8 = 0x10;
+/// Nothing was sold, confirmed, extended, or remembered.
+pub(crate) const PLAIN: u8 = 0x20;
+/// The requested lifetime equals the actual one.
+pub(crate) const AS_ASKED: u8 = 0x40;
+/// A note precedes the receipts (schema version 4). Never set on a plain record.
+const NOTE: u8 = 0x80;
+
+/// In a receipt: the hash of the named units precedes the kind (schema version 5).
+const NAMED_UNITS: u8 = 5;
+
+/// A record's encoded receipts, plus at most one that is not yet encoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct OperationReceipts<'a> {
+    written: &'a [u8],
+    count: usize,
+    new: Option<OperationReceipt>,
+}
+
+impl<'a> OperationReceipts<'a> {
+    /// No receipts.
+    pub(crate) const NONE: OperationReceipts<'static> =
+        OperationReceipts { written: &[], count: 0, new: None };
+
+    pub(crate) fn len(&self) -> usize {
+        self.count.saturating_add(usize::from(self.new.is_some()))
+    }
+
+    /// Iterates over the receipts, oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = OperationReceipt> + use<'a> {
+        let mut reader = VarintReader::new(self.written);
+        let written = std::iter::from_fn(move || decode_operation(&mut reader));
+        written.take(self.count).chain(self.new)
+    }
+
+    /// Adds the one unencoded receipt.
+    pub(crate) fn and(self, new: OperationReceipt) -> OperationReceipts<'a> {
+        OperationReceipts { new: Some(new), ..self }
+    }
+}
+
+impl<'a> HoldRecord<'a> {
+    /// Appends the encoding to `out`.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let operations = self.operations;
+        let plain = (self.sold, self.confirmed, self.extends_used) == (0, 0, 0)
+            && operations.len() == 0
+            && self.note.is_none();
+        let as_asked = self.ttl_asked == self.life();
+        let mark = |mark: u8, is: bool| if is { mark } else { 0 };
+        out.push(
+            self.status as u8
+                | mark(COMPACTED, self.compacted)
+                | mark(REFERENCE, self.reference.is_some())
+                | mark(NOTE, self.note.is_some())
+                | mark(PLAIN, plain)
+                | mark(AS_ASKED, as_asked),
+        );
+        put_texts(out, self.key, self.buyer, self.reference);
+        put_u64(out, self.quantity);
+        self.encode_terms(out);
+        if !plain {
+            put_u64(out, self.sold);
+            put_u64(out, self.confirmed);
+            put_u64(out, u64::from(self.extends_used));
+            put_u64(out, operations.len() as u64);
+            if let Some(note) = self.note {
+                put_bytes(out, note.as_bytes());
+            }
+            out.extend_from_slice(operations.written);
+            if let Some(new) = &operations.new {
+                encode_operation(new, out);
+            }
+        }
+        out.extend_from_slice(self.parts.bytes());
+    }
+
+    /// Appends times, revision and rules.
+    fn encode_terms(&self, out: &mut Vec<u8>) {
+        let life = self.life();
+        put_u64(out, self.placed_at);
+        put_u64(out, life);
+        if self.ttl_asked != life {
+            put_u64(out, self.ttl_asked);
+        }
+        put_u64(out, self.revision);
+        for value in [
+            self.rules.hold.ttl_ms,
+            self.rules.hold.ttl_ms_max,
+            u64::from(self.rules.hold.extends_max),
+            self.rules.hold.lifetime_ms_max,
+            self.rules.limit.unwrap_or(0),
+        ] {
+            put_u64(out, value);
+        }
+    }
+
+    /// Returns the time from placement to deadline, in ms.
+    fn life(&self) -> u64 {
+        self.expires_at.wrapping_sub(self.placed_at)
+    }
+
+    /// Decodes a record. Returns `None` for malformed or non-canonical bytes.
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<HoldRecord<'a>> {
+        let mut reader = VarintReader::new(bytes);
+        let head = reader.u8()?;
+        let status = decode_status(head & STATUS)?;
+        let (key_length, buyer_length) = (usize::from(reader.u8()?), usize::from(reader.u8()?));
+        let has_reference = head & REFERENCE != 0;
+        let reference_length = if has_reference { usize::from(reader.u8()?) } else { 0 };
+        let has_note = head & NOTE != 0;
+        if (has_note && head & PLAIN != 0)
+            || key_length == 0
+            || reference_length > REFERENCE_BYTES_MAX
+        {
+            return None;
+        }
+        let length = key_length.saturating_add(buyer_length).saturating_add(reference_length);
+        let text = std::str::from_utf8(reader.take(length)?).ok()?;
+        let (key, text) = text.split_at_checked(key_length)?;
+        let (buyer, reference) = text.split_at_checked(buyer_length)?;
+        let (quantity, placed_at, life) = (reader.u64()?, reader.u64()?, reader.u64()?);
+        let ttl_asked =
+            if head & AS_ASKED == 0 { reader.u64().filter(|asked| *asked != life)? } else { life };
+        let revision = reader.u64()?;
+        let (ttl_ms, ttl_ms_max) = (reader.u64()?, reader.u64()?);
+        let extends_max = u32::try_from(reader.u64()?).ok()?;
+        let (lifetime_ms_max, limit) = (reader.u64()?, reader.u64()?);
+        let rules = RuleSet {
+            hold: HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max },
+            limit: (limit != 0).then_some(limit),
+        };
+        let buyer = Some(buyer).filter(|buyer| !buyer.is_empty());
+        let reference = has_reference.then_some(reference);
+        let mut record = HoldRecord::of(key, buyer, reference, rules, status);
+        record.quantity = quantity;
+        record.placed_at = placed_at;
+        record.expires_at = placed_at.wrapping_add(life);
+        record.ttl_asked = ttl_asked;
+        record.revision = revision;
+        record.compacted = head & COMPACTED != 0;
+        if head & PLAIN == 0 {
+            record = record.decode_more(has_note, &mut reader)?;
+        }
+        record.parts = RecordParts::read(reader.rest())?;
+        Some(record)
+    }
+
+    /// Decodes the fields that a plain record omits.
+    fn decode_more(
+        mut self,
+        has_note: bool,
+        reader: &mut VarintReader<'a>,
+    ) -> Option<HoldRecord<'a>> {
+        self.sold = reader.u64()?;
+        self.confirmed = reader.u64()?;
+        self.extends_used = u16::try_from(reader.u64()?).ok()?;
+        let count = usize::try_from(reader.u64()?).ok().filter(|count| *count <= OPERATIONS_MAX)?;
+        if has_note {
+            let note = reader.bytes().filter(|note| note.len() <= REFERENCE_BYTES_MAX)?;
+            self.note = Some(std::str::from_utf8(note).ok()?);
+        } else if (self.sold, self.confirmed, self.extends_used, count) == (0, 0, 0, 0) {
+            return None;
+        }
+        let written = reader.rest();
+        for _ in 0..count {
+            decode_operation(reader)?;
+        }
+        let written = written.get(..written.len().saturating_sub(reader.rest().len()))?;
+        Some(HoldRecord { operations: OperationReceipts { written, count, new: None }, ..self })
+    }
+}
+
+/// The encoded fields shared by a run of new holds: all but the strings and the quantity.
+#[derive(Debug)]
+pub(crate) struct RecordTemplate {
+    head: u8,
+    terms: Vec<u8>,
+}
+
+impl RecordTemplate {
+    pub(crate) fn of(hold: &HoldRecord<'_>) -> RecordTemplate {
+        let as_asked = if hold.ttl_asked == hold.life() { AS_ASKED } else { 0 };
+        let mut terms = Vec::with_capacity(TERMS_BYTES_USUAL);
+        hold.encode_terms(&mut terms);
+        RecordTemplate { head: hold.status as u8 | PLAIN | as_asked, terms }
+    }
+
+    /// Appends the bytes of the new hold with this key, buyer and reference, and this quantity.
+    pub(crate) fn encode(
+        &self,
+        (key, buyer, reference): (&str, Option<&str>, Option<&str>),
+        quantity: u64,
+        out: &mut Vec<u8>,
+    ) {
+        out.push(self.head | if reference.is_some() { REFERENCE } else { 0 });
+        put_texts(out, key, buyer, reference);
+        put_u64(out, quantity);
+        out.extend_from_slice(&self.terms);
+    }
+}
+
+/// Appends the lengths of a record's strings, then the strings.
+fn put_texts(out: &mut Vec<u8>, key: &str, buyer: Option<&str>, reference: Option<&str>) {
+    let buyer = buyer.unwrap_or_default();
+    out.extend_from_slice(&[length(key), length(buyer)]);
+    if let Some(reference) = reference {
+        out.push(length(reference));
+    }
+    out.extend_from_slice(key.as_bytes());
+    out.extend_from_slice(buyer.as_bytes());
+    if let Some(reference) = reference {
+        out.extend_from_slice(reference.as_bytes());
+    }
+}
+
+/// Returns a string's length. A record's strings are truncated so that it fits a byte.
+fn length(text: &str) -> u8 {
+    u8::try_from(text.len()).unwrap_or(u8::MAX)
+}
+
+pub(crate) fn decode_status(number: u8) -> Option<RecordStatus> {
+    use RecordStatus::{Expired, Held, Released, Returned, Sold, Voided, Waiting};
+    [Held, Sold, Released, Expired, Returned, Voided, Waiting].get(usize::from(number)).copied()
+}
+
+fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
+    out.extend_from_slice(&operation.key.to_le_bytes());
+    if operation.units != 0 {
+        out.push(NAMED_UNITS);
+        put_u64(out, operation.units.into());
+    }
+    match operation.asked {
+        HoldOperation::Extend { ttl_ms } => {
+            out.push(0);
+            put_u64(out, ttl_ms);
+        }
+        HoldOperation::Confirm { quantity, reacquire, reference } => {
+            out.push(if reacquire { 2 } else { 1 });
+            put_u64(out, quantity);
+            put_u64(out, reference);
+        }
+        HoldOperation::Release { reason } => {
+            out.push(3);
+            put_u64(out, reason);
+        }
+        HoldOperation::Return { quantity } => {
+            out.push(4);
+            put_u64(out, quantity);
+        }
+    }
+}
+
+fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
+    let key = reader.u128()?;
+    let (units, kind) = match reader.u8()? {
+        NAMED_UNITS => (u32::try_from(reader.u64()?).ok().filter(|it| *it != 0)?, reader.u8()?),
+        kind => (0, kind),
+    };
+    let asked = match kind {
+        0 => HoldOperation::Extend { ttl_ms: reader.u64()? },
+        kind @ (1 | 2) => HoldOperation::Confirm {
+            quantity: reader.u64()?,
+            reacquire: kind == 2,
+            reference: reader.u64()?,
+        },
+        3 => HoldOperation::Release { reason: reader.u64()? },
+        4 => HoldOperation::Return { quantity: reader.u64()? },
+        _ => return None,
+    };
+    Some(OperationReceipt { key, asked, units })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::server::ledger::record::summary::RecordSummary;
+
+    fn written(record: &HoldRecord<'_>) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        record.encode(&mut bytes);
+        assert_eq!(HoldRecord::decode(&bytes), Some(*record));
+        assert_eq!(RecordSummary::read(&bytes), Some(RecordSummary::of(record)));
+        bytes
+    }
+
+    #[test]
+    fn the_largest_record_keeps_within_its_share_of_a_page() {
+        let text = "k".repeat(128);
+        let rules = HoldRules {
+            ttl_ms: u64::MAX,
+            ttl_ms_max: u64::MAX,
+            extends_max: u32::MAX,
+            lifetime_ms_max: u64::MAX,
+        };
+        let rules = RuleSet { hold: rules, limit: Some(u64::MAX) };
+        let mut record = HoldRecord {
+            quantity: u64::MAX,
+            placed_at: u64::MAX,
+            expires_at: u64::MAX - 1,
+            ttl_asked: u64::MAX - 1,
+            revision: u64::MAX,
+            ..HoldRecord::of(&text, Some(&text), Some(&text), rules, RecordStatus::Held)
+        };
+        record.sold = u64::MAX;
+        record.confirmed = u64::MAX;
+        record.extends_used = u16::MAX;
+        let quantity = u64::MAX;
+        let confirm = HoldOperation::Confirm { quantity, reacquire: true, reference: u64::MAX };
+        let mut bytes = Vec::new();
+        for _ in 0..100 {
+            let mut next = HoldRecord::decode(&bytes).unwrap_or(record);
+            next.remember(OperationReceipt { key: u128::MAX, asked: confirm, units: 0 });
+            let mut more = Vec::new();
+            next.encode(&mut more);
+            bytes = more;
+        }
+        let decoded = HoldRecord::decode(&bytes).expect("its own bytes");
+        assert_eq!(decoded.operations.len(), OPERATIONS_MAX);
+        assert_eq!(RecordSummary::read(&bytes), Some(RecordSummary::of(&decoded)));
+        assert!(decoded.operations.iter().all(|operation| operation.asked == confirm));
+        assert_eq!(HoldRecord { operations: OperationReceipts::NONE, ..decoded }, record);
+        assert!(bytes.len() <= RECORD_BYTES_MAX, "{}", bytes.len());
+        for cut in 0..bytes.len() {
+            assert_eq!(HoldRecord::decode(&bytes[..cut]), None);
+        }
+    }
+
+    #[test]
+    fn every_mark_has_one_spelling_and_the_other_is_refused() {
+        let rules = RuleSet {
+            hold: HoldRules { ttl_ms: 1, ttl_ms_max: 2, extends_max: 3, lifetime_ms_max: 4 },
+            limit: None,
+        };
+        let mut record = HoldRecord {
+            quantity: 1,
+            placed_at: 1_000,
+            expires_at: 1_060,
+            ttl_asked: 60,
+            revision: 7,
+            ..HoldRecord::of("k", None, None, rules, RecordStatus::Held)
+        };
+        let bytes = written(&record);
+        assert_eq!(bytes[0], PLAIN | AS_ASKED);
+        let mut plain_by_words = bytes.clone();
+        plain_by_words[0] &= !PLAIN;
+        plain_by_words.extend([0; 4]);
+        assert_eq!(HoldRecord::decode(&plain_by_words), None);
+        let mut asked_by_words = bytes.clone();
+        asked_by_words[0] &= !AS_ASKED;
+        // After the flags, two lengths, key, quantity, two bytes of placement time and the
+        // lifetime.
+        asked_by_words.insert(8, 60);
+        assert_eq!(HoldRecord::decode(&asked_by_words), None);
+        asked_by_words[8] = 61;
+        let asked = HoldRecord::decode(&asked_by_words).expect("another lifetime was asked for");
+        assert_eq!(asked.ttl_asked, 61);
+        assert_eq!(written(&asked), asked_by_words);
+        record.status = RecordStatus::Sold;
+        record.sold = 1;
+        assert_eq!(written(&record)[0] & PLAIN, 0);
+        let plain_with_note = [&[bytes[0] | NOTE], &bytes[1..]].concat();
+        assert_eq!(HoldRecord::decode(&plain_with_note), None);
+    }
+
+    #[test]
+    fn a_live_hold_is_small() {
+        let rules = RuleSet {
+            hold: HoldRules {
+                ttl_ms: 900_000,
+                ttl_ms_max: 900_000,
+                extends_max: 1,
+                lifetime_ms_max: 1_800_000,
+            },
+            limit: Some(4),
+        };
+        let (key, buyer) = ("bench-0123abcd-1234567", Some("b1234567"));
+        let mut record = HoldRecord::of(key, buyer, None, rules, RecordStatus::Held);
+        record.quantity = 1;
+        record.placed_at = 1_767_225_600_000;
+        record.expires_at = record.placed_at + 900_000;
+        record.revision = 1 << 20;
+        assert!(written(&record).len() <= 64, "{}", written(&record).len());
+    }
+}

@@ -1,0 +1,98 @@
+//! The optional parts of a record, from schema version 5 on.
+//!
+//! Parts follow a record's other fields. Each is a tag, a length and a bincode value, in ascending
+//! order of tags. A record without parts is encoded as in earlier versions.
+
+use std::cmp::Ordering;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::server::ledger::page::value;
+use crate::server::ledger::page::varint::{VarintReader, put_bytes};
+
+/// The room reserved for a new part, which usually suffices.
+const PART_BYTES_USUAL: usize = 32;
+
+/// Identifies a part. The numbers belong to the page format.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum PartTag {
+    Units = 1,
+    Cart = 2,
+    Line = 3,
+    Wait = 4,
+}
+
+/// A value that a feature stores with a hold. All parts of a hold must fit in 1,000 bytes.
+pub(crate) trait RecordPart: Serialize + DeserializeOwned {
+    const TAG: PartTag;
+}
+
+/// The encoded parts of one record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct RecordParts<'a>(&'a [u8]);
+
+impl<'a> RecordParts<'a> {
+    /// Returns `None` unless `bytes` are whole parts with known, ascending tags.
+    #[inline]
+    pub(super) fn read(bytes: &'a [u8]) -> Option<RecordParts<'a>> {
+        let (mut reader, mut last) = (VarintReader::new(bytes), 0);
+        while !reader.is_done() {
+            last = reader.u8().filter(|tag| last < *tag && *tag <= PartTag::Wait as u8)?;
+            reader.bytes()?;
+        }
+        Some(RecordParts(bytes))
+    }
+
+    pub(crate) fn bytes(self) -> &'a [u8] {
+        self.0
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn has<P: RecordPart>(self) -> bool {
+        self.entries().any(|(tag, _)| tag == P::TAG as u8)
+    }
+
+    pub(crate) fn get<P: RecordPart>(self) -> Option<P> {
+        value::decode(self.entries().find(|(tag, _)| *tag == P::TAG as u8)?.1)
+    }
+
+    /// Returns a copy in which `part` is added or replaced.
+    pub(crate) fn with<P: RecordPart>(self, part: &P) -> OwnedParts {
+        let mut out = Vec::with_capacity(self.0.len().saturating_add(PART_BYTES_USUAL));
+        let copy = |out: &mut Vec<u8>, side| {
+            for (tag, bytes) in self.entries().filter(|it| it.0.cmp(&(P::TAG as u8)) == side) {
+                out.push(tag);
+                put_bytes(out, bytes);
+            }
+        };
+        copy(&mut out, Ordering::Less);
+        out.push(P::TAG as u8);
+        value::encode_with_length(part, &mut out);
+        copy(&mut out, Ordering::Greater);
+        OwnedParts(out)
+    }
+
+    fn entries(self) -> impl Iterator<Item = (u8, &'a [u8])> {
+        let mut reader = VarintReader::new(self.0);
+        std::iter::from_fn(move || Some((reader.u8()?, reader.bytes()?)))
+    }
+}
+
+/// [`RecordParts`] that own their bytes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct OwnedParts(Vec<u8>);
+
+impl OwnedParts {
+    pub(crate) fn borrowed(&self) -> RecordParts<'_> {
+        RecordParts(&self.0)
+    }
+
+    /// Adds or replaces a part.
+    pub(crate) fn set<P: RecordPart>(&mut self, part: &P) {
+        *self = self.borrowed().with(part);
+    }
+}

@@ -1,0 +1,177 @@
+//! Sorts every field of a ledger: stored, derived at load, or of no effect on any answer.
+//!
+//! The patterns have no `..`, so a new field does not compile until it is sorted. If it is derived,
+//! compare it here or its reader in `reads.rs`, and add the state that fills it to [`states`].
+
+use super::*;
+use crate::server::ledger::bucket::Bucket;
+
+impl Twins {
+    pub(super) fn compare_fields(&self) {
+        self.agree("timers and duties", derived_of_shard);
+        for (key, _) in self.running.items.iter() {
+            self.agree(key, |it| it.items.get(&key).map(derived_of_item));
+        }
+        // A deleted hall keeps the seats of its erased holds until a load. Nothing reads them.
+        let is_read = |it: &&Bucket| {
+            it.hall.is_none() || self.running.live_item((it.key.home, it.key.item)).is_some()
+        };
+        for key in self.running.buckets.values().filter(is_read).map(|bucket| bucket.key) {
+            self.agree(key, |it| it.buckets.get(&key).map(derived_of_bucket));
+        }
+    }
+}
+
+fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
+    let Ledger {
+        // Stored. `draws` also derives each draw's numbering, which `reads.rs` compares.
+        items: _,
+        buckets: _,
+        next_item: _,
+        draws: _,
+        roster: _,
+        schema: _,
+        recoveries: _,
+        revisions: _,
+        access: _,
+        webhooks: _,
+        // Derived.
+        names,
+        meta_digest_share,
+        books,
+    } = ledger;
+    let Bookkeeping {
+        // Stored, or fixed for the cluster.
+        shard: _,
+        settings: _,
+        hasher: _,
+        now: _,
+        index: _,
+        // Derived, and compared by their readers.
+        digest: _,
+        totals: _,
+        waiting: _,
+        // Derived.
+        due,
+        forget,
+        carts,
+        unsettled,
+        items_with_duties,
+        window_events,
+        sweeps_left,
+        // Counted since the load.
+        pages: _,
+        expired: _,
+        placed_in_runs: _,
+        // Of one entry only, or a switch.
+        touched_buckets: _,
+        touched_items: _,
+        budget: _,
+        swept: _,
+        unanswered: _,
+        prefetched: _,
+        slot_order: _,
+        events: _,
+        one_by_one: _,
+        scratch: _,
+    } = books;
+    let carts = (&carts.unfinished, Vec::from_iter(carts.owing.keys()));
+    let timers = (due, forget, window_events, sweeps_left);
+    (Vec::from_iter(names.values()), meta_digest_share, carts, timers, unsettled, items_with_duties)
+}
+
+fn derived_of_item(item: &StoredItem) -> impl PartialEq + std::fmt::Debug {
+    let StoredItem {
+        // Stored, or of one entry only.
+        record: _,
+        adjustments: _,
+        touched: _,
+        // Derived.
+        rules,
+        settings,
+        keys,
+        digest_share,
+        window_event_at,
+    } = item;
+    (rules, settings, Vec::from_iter(keys.iter()), digest_share, window_event_at)
+}
+
+fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
+    let Bucket {
+        // Stored.
+        key: _,
+        stock: _,
+        pairs: _,
+        // Derived. The slots' indexes of keys, buyers and deadlines are compared by their readers.
+        accepted,
+        sent,
+        earmark,
+        hall,
+        holds,
+        digest_share,
+        counted_available,
+        // Only saves work, or is of one entry only.
+        has_quoted_keys: _,
+        tracked_epoch: _,
+        marked_epoch: _,
+        fault: _,
+        touched: _,
+    } = bucket;
+    let hall = hall.as_ref().map(|hall| (hall.size(), hall.taken(), hall.blocked()));
+    let counts = (holds.counts.held, holds.counts.sold, holds.counts.ended);
+    let hours = [&holds.generations, &holds.sales].map(|hours| Vec::from_iter(hours.iter()));
+    let timers = (Vec::from_iter(holds.due_order.keys()), holds.forget_at);
+    (accepted, sent, earmark, hall, counts, hours, timers, digest_share, counted_available)
+}
+
+/// Returns the states that the histories must reach, and whether this ledger is in each.
+pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
+    let Ledger { books, .. } = ledger;
+    let (shard, now) = (books.shard, books.now.0);
+    let duties = ledger.duties_from(DutyCursor::default(), 100).0;
+    let duty = |is: fn(&Duty) -> bool| duties.iter().any(is);
+    let bucket = |is: &dyn Fn(&Bucket) -> bool| ledger.buckets.values().any(is);
+    let item = |is: fn(&StoredItem) -> bool| ledger.items.iter().any(|(_, it)| is(it));
+    let copy = |is: fn(&StoredItem) -> bool| {
+        ledger.items.iter().any(|(key, it)| key.0 != shard && !it.record.retired && is(it))
+    };
+    vec![
+        ("holds on a copy", bucket(&|it| it.key.home != shard && it.stock.held > 0)),
+        ("sales on a copy", bucket(&|it| it.key.home != shard && it.stock.sold > 0)),
+        ("a due hold", books.due.first().is_some_and(|first| first.0 <= now)),
+        ("an unfinished clean-up", books.forget.first().is_some_and(|first| first.0 <= now)),
+        ("sales without receipts", bucket(&|it| !it.holds.sales.is_empty())),
+        ("forgotten sales", bucket(&|it| it.stock.sold_forgotten > 0)),
+        ("quoted keys", bucket(&|it| it.has_quoted_keys)),
+        ("a limit on a copy", copy(|it| it.rules.limit.is_some())),
+        ("a sale window on a copy", copy(|it| it.window_event_at.is_some())),
+        ("a draw on a copy", copy(|it| it.draw_rules().is_some())),
+        ("a manual transfer from a copy", copy(|it| !it.keys.is_empty())),
+        ("an added region", item(|it| it.record.regions.len() > 2)),
+        ("a floor on a copy", bucket(&|it| it.key.home != shard && it.stock.floor > 0)),
+        ("stock in transit from a copy", books.unsettled.iter().any(|it| it.home != shard)),
+        ("a copy that is behind", duty(|it| matches!(it, Duty::Configure { .. }))),
+        ("a lowering", duty(|it| matches!(it, Duty::Lower { .. }))),
+        ("a deletion", duty(|it| matches!(it, Duty::Delete { .. }))),
+        ("a copy to erase", duty(|it| matches!(it, Duty::Erase { .. }))),
+        ("an erased copy", item(|it| it.record.retired && it.record.home.is_none())),
+        ("adjustments", item(|it| it.record.layout.len() == 1 && !it.adjustments.is_empty())),
+        ("a paused item", item(|it| it.record.mode == Mode::Paused)),
+        ("a broken invariant", ledger.figures().invariant_broken > 0),
+        ("held seats", bucket(&|it| it.hall.is_some() && it.stock.held > 0)),
+        ("sold seats", bucket(&|it| it.hall.is_some() && it.stock.sold > 0)),
+        ("blocked seats", bucket(&|it| it.hall.is_some() && it.earmark > 0)),
+        ("an unfinished cart or line", !books.carts.unfinished.is_empty()),
+        ("a cart's debt on a copy", books.carts.owing.keys().any(|at| at.0.home != shard)),
+        ("several waiting holds", ledger.waiting_figures().totals.holds > 1),
+        ("earlier offers", ledger.waiting_figures().offers > 0),
+        ("a draw's value", ledger.draws_after(ItemNumber(0)).next().is_some()),
+        ("a token", ledger.access().tokens().next().is_some()),
+        ("a tenant's limit", ledger.access().tenants().values().any(|it| it.holds.is_some())),
+        ("an audit log", ledger.access().actions().next().is_some()),
+        ("a webhook", ledger.webhooks().next().is_some()),
+        ("a roster", !ledger.roster().nodes.is_empty()),
+        ("an upgrade", ledger.schema() > SchemaVersion::FIRST),
+        ("a recovery", !ledger.recoveries.get().is_empty()),
+    ]
+}

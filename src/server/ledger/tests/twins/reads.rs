@@ -1,0 +1,210 @@
+//! Asks both ledgers of a shard everything that the code above the ledger can ask.
+//!
+//! Five results differ by design, and only their other parts are compared:
+//!
+//! | result | after a load |
+//! |---|---|
+//! | the counts of expiries, offers, lapses, runs and dirty pages | start at 0 |
+//! | the age of a cart's debt | starts at 0 |
+//! | the order of the busiest items | ignores earlier activity |
+//! | a seat map's revision | counts every section as changed |
+//! | `key_use` of a key that several holds share | may find another of the holds |
+
+use std::collections::BTreeSet;
+
+use super::history::{BUYERS, operation_key};
+use super::*;
+use crate::server::ledger::cart::OrderedHold;
+use crate::server::ledger::draw::DrawRef;
+use crate::server::ledger::seats::UnitWish;
+
+/// How many of the newest commands and holds are asked about.
+const RECENT: usize = 24;
+
+impl Twins {
+    pub(super) fn compare_reads(&self, holds: &[(ShardId, HoldView)]) {
+        self.compare_shard();
+        ["t", "u"].into_iter().for_each(|tenant| self.compare_tenant(tenant));
+        Goods::ALL.into_iter().for_each(|goods| self.compare_name(&goods.name()));
+        for ((home, item), _) in self.running.items.iter() {
+            self.compare_item(ItemRef { home, item });
+        }
+        self.compare_hall(Goods::Hall.name().borrowed());
+        let old = holds.iter().step_by(holds.len() / 8 + 1);
+        for (shard, hold) in holds.iter().rev().take(RECENT).chain(old) {
+            for line in hold.lines() {
+                self.agree(&line, |it| (it.has_ended(&line), it.line_view(&line)));
+            }
+            if *shard == self.shard() {
+                self.compare_hold(hold);
+            }
+        }
+        self.compare_retries();
+    }
+
+    /// Compares a query. A new variant belongs into the function that its arm names.
+    #[track_caller]
+    fn ask(&self, query: Query) {
+        let asked_by = match query {
+            Query::Duties { .. } | Query::Roster => "compare_shard",
+            Query::Items { .. } | Query::SoldOut { .. } => "compare_tenant",
+            Query::Item(_)
+            | Query::Availability(_)
+            | Query::Audit(_)
+            | Query::Sums(_)
+            | Query::Recount { .. }
+            | Query::Holds { .. } => "compare_name",
+            Query::Levels(_) | Query::Copy { .. } => "compare_item",
+            Query::Hold { .. } => "compare_hold",
+            Query::Receipt(_) => "compare_retries",
+        };
+        self.agree((asked_by, &query), |it| it.query(&query));
+    }
+
+    fn compare_shard(&self) {
+        self.ask(Query::Roster);
+        self.ask(Query::Duties { after: None, limit: 100 });
+        self.agree("position", |it| (it.now(), it.applied(), it.digest(), it.cluster_key()));
+        self.agree("versions", |it| (it.schema(), it.has_v4_rules(), it.roster()));
+        self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
+        self.agree("duties", |it| it.duties_from(DutyCursor::default(), 1));
+        self.agree("spread items", |it| it.spread_from(ItemCursor::default(), 100));
+        self.agree("items", |it| it.roll());
+        self.agree("figures", |it| Figures { expired: 0, pages_dirty: 0, ..it.figures() });
+        self.agree("waiting holds", |it| it.waiting_figures().totals);
+        self.agree("debts", |it| (it.cart_backlog().0, Vec::from_iter(it.owing_carts(None))));
+        self.agree("whether the gate looks for draws", |it| it.has_draws());
+        self.agree("draws", |it| Vec::from_iter(it.draws_after(ItemNumber(0)).map(|it| it.item)));
+        self.agree("webhooks", |it| Vec::from_iter(it.webhooks()));
+        self.agree("access", |it| {
+            let access = it.access();
+            let (tokens, actions) =
+                (Vec::from_iter(access.tokens()), Vec::from_iter(access.actions()));
+            (access.mark(), tokens, access.tenants(), actions)
+        });
+    }
+
+    fn compare_tenant(&self, tenant: &str) {
+        self.ask(Query::Items { tenant: tenant.into(), after: None, limit: 100 });
+        self.ask(Query::SoldOut { tenant: tenant.into(), after: None, limit: 100 });
+        self.agree(tenant, |it| {
+            (it.remembered_holds(tenant), it.names_at_home(tenant, "", None, 99))
+        });
+        self.agree(tenant, |it| {
+            let has_buyers = |item: &String| {
+                let stock = it.stock_here(NameRef { tenant, item });
+                stock.is_some_and(|(it, _)| it.buckets.iter().any(|it| it.held + it.sold > 0))
+            };
+            let busiest = it.busiest_items(tenant, 100).into_iter().map(|(_, item)| item);
+            BTreeSet::from_iter(busiest.filter(has_buyers))
+        });
+    }
+
+    fn compare_name(&self, owned: &ItemName) {
+        let name = owned.borrowed();
+        self.agree(name, |it| (it.stock_here(name), it.default_region(name), it.opening_of(name)));
+        if self.running.stock_here(name).is_none() {
+            return;
+        }
+        for query in [Query::Item, Query::Availability, Query::Audit, Query::Sums] {
+            self.ask(query(owned.clone()));
+        }
+        self.ask(Query::Recount { name: owned.clone(), from: None });
+        let holds = |buyer, limit| Query::Holds {
+            name: owned.clone(),
+            buyer,
+            state: None,
+            after: None,
+            limit,
+        };
+        let mut waiting = holds(None, 100);
+        waiting.only_waiting();
+        [holds(None, 8), holds(Some("b1".into()), 8), waiting]
+            .into_iter()
+            .for_each(|it| self.ask(it));
+        self.agree(name, |it| (it.has_unfinished_carts(name), it.are_units_alike(name)));
+        self.agree(name, |it| (it.waiting_for(name), it.adjustments(owned, u64::MAX, 100)));
+        self.agree(name, |it| it.draw_named(name).map(|draw| draw.item));
+        self.compare_prechecks(name);
+    }
+
+    /// Compares what the gate decides about new placements of every buyer.
+    fn compare_prechecks(&self, name: NameRef<'_>) {
+        let buyers = Vec::from_iter((0..BUYERS).map(|buyer| format!("b{buyer}")));
+        let (region, key, ttl_ms, reference) = (None, "new", None, None);
+        let nobody = PlaceRef { name, region, buyer: None, key, quantity: 2, ttl_ms, reference };
+        let of_buyers = buyers.iter().map(|buyer| PlaceRef { buyer: Some(buyer), ..nobody });
+        let places = Vec::from_iter(of_buyers.chain([nobody]));
+        self.agree(name, |it| {
+            let (mut prefetched, mut foreseen) = (Vec::new(), Vec::new());
+            it.look_at(places.iter().copied().map(Some), &mut prefetched);
+            it.foresee_all(places.iter().copied().map(Some), &prefetched, &mut foreseen);
+            (foreseen, it.foresee_place(places[0], prefetched[0]))
+        });
+        let line = OrderedHold { place: places[0].owned(), options: PlaceOptions::default() };
+        self.agree(name, |it| (it.site_of(&line), format!("{:?}", it.attainable(places[0], None))));
+    }
+
+    /// Compares an item or a copy by its number, even a deleted one.
+    fn compare_item(&self, item: ItemRef) {
+        self.ask(Query::Levels(item));
+        self.ask(Query::Copy { item, shard: ShardId((item.home.0 + 1) % SHARDS) });
+        self.agree(item, |it| (it.item_numbered(item.home, item.item), it.pause_of_copy(item)));
+        self.agree(item, |it| (it.use_of(item), it.draw_of(item).map(facts_of_draw)));
+        let stored = self.running.items.get(&(item.home, item.item)).expect("a listed item");
+        let name = stored.record.name.borrowed();
+        let bucket = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
+        self.agree(item, |it| (it.is_bucket_of(name, bucket), it.has_named_units(name, item.item)));
+    }
+
+    fn compare_hall(&self, name: NameRef<'_>) {
+        self.agree(name, |it| {
+            let hall = it.hall_view(name).ok()?;
+            Some((
+                Vec::from_iter(hall.records().cloned()),
+                hall.plan_tag(),
+                hall.map(None).sections,
+            ))
+        });
+        if self.running.hall_view(name).is_err() {
+            return;
+        }
+        for unit in (1..=8).flat_map(|seat| [format!("A.1.{seat}"), format!("B.2.{seat}")]) {
+            self.agree(&unit, |it| it.hold_of_unit(name, &unit));
+        }
+        let wishes = [3, 2].map(|quantity| UnitWish { choice: None, quantity });
+        self.agree(name, |it| {
+            let halls = [it.hall_now(name), it.hall_without_holds(name)];
+            halls.map(|hall| hall?.serving_order(&wishes))
+        });
+    }
+
+    fn compare_hold(&self, hold: &HoldView) {
+        let (id, tenant) = (hold.id, &hold.name.tenant);
+        self.ask(Query::Hold { id, tenant: tenant.clone() });
+        let extend = Extend { hold: id, tenant: tenant.clone(), key: "new".into(), ttl_ms: None };
+        self.agree(id, |it| (it.is_cart(&id, tenant), it.lowered_extensions_max(&extend)));
+        for key in (0..3).map(|number| operation_key(hold, number)) {
+            let scope = KeyScope { name: hold.name.clone(), region: None, buyer: None, key };
+            self.agree(&scope, |it| it.key_use(&scope));
+        }
+    }
+
+    /// Compares the answers to retries of recent and of old commands.
+    fn compare_retries(&self) {
+        let old = self.past.iter().step_by(self.past.len() / RECENT + 1);
+        for command in self.past.iter().rev().take(RECENT).chain(old) {
+            self.agree(command, |it| it.foresee(command));
+            if let Some(place) = command.placing() {
+                self.ask(Query::Receipt(place.key_scope().owned()));
+            }
+        }
+    }
+}
+
+/// Returns everything from which the gate and the leader decide about a draw.
+fn facts_of_draw(draw: DrawRef<'_>) -> impl PartialEq + std::fmt::Debug {
+    let order =
+        (draw.source, draw.value(), draw.key().commitment(), draw.number("b1"), draw.mark());
+    (order, draw.stock_here(), draw.copies(), draw.is_spread(), draw.is_on_sale(), draw.is_over())
+}

@@ -1,0 +1,159 @@
+//! Reads and writes the roster, which shard 0 stores.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::operation::first_roster;
+use super::order::OrderError;
+use super::removal::{rejection_message, removal_message};
+use crate::server::ledger::{
+    Answer, Command, Found, Query, ROSTER_SHARD, Refusal, Roster, SchemaRange, SchemaVersion,
+    SetRoster, UnixMs,
+};
+use crate::server::peer::PeerId;
+use crate::server::routing::Router;
+use crate::server::runtime::{self, Instant};
+use crate::server::shard::{Outcome, Question};
+
+/// The polling interval while this node catches up with the leader's roster.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// One node's access to cluster membership. Shared by all threads.
+#[derive(Debug)]
+pub(crate) struct Coordinator {
+    pub(super) router: Arc<Router>,
+    /// The reason for this node's removal, once it is known.
+    pub(super) dismissed: watch::Sender<Option<String>>,
+}
+
+impl Coordinator {
+    pub(crate) fn new(router: Arc<Router>) -> Coordinator {
+        Coordinator { router, dismissed: watch::Sender::new(None) }
+    }
+
+    /// Records that the roster lists this node as removed.
+    pub(crate) fn dismiss_self(&self) {
+        self.dismissed.send_replace(Some(removal_message(self.router.own())));
+    }
+
+    /// Subscribes to this node's removal from the cluster.
+    pub(crate) fn dismissed(&self) -> watch::Receiver<Option<String>> {
+        self.dismissed.subscribe()
+    }
+
+    /// Calls `read` with the locally applied roster.
+    pub(crate) fn with_roster<T>(&self, look: impl FnOnce(&Roster) -> T) -> T {
+        match self.router.shard(ROSTER_SHARD) {
+            Some(handle) => look(handle.replica.read().ledger.roster()),
+            None => look(&Roster::default()),
+        }
+    }
+
+    /// Reads the roster and ledger time from the leader of shard 0. Before the first change, the
+    /// roster lists the members of `cluster init`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if shard 0 has no leader.
+    pub(crate) async fn read_roster(&self, deadline: Instant) -> Result<(Roster, UnixMs), String> {
+        let question = Question::query(Query::Roster, Some(ROSTER_SHARD));
+        let outcome = self.router.ask_shard(ROSTER_SHARD, question, deadline).await.outcome;
+        let Outcome::Found(Found::Roster { roster, now }) = outcome else {
+            let cause = describe(&outcome);
+            return Err(format!("the roster cannot be read now ({cause}): try again"));
+        };
+        let is_new = roster.revision == 0;
+        Ok((if is_new { first_roster(&self.router.members(), now) } else { *roster }, now))
+    }
+
+    /// Writes the roster. Returns `Ok(false)` if another change came first.
+    pub(crate) async fn set_roster(
+        &self,
+        roster: Roster,
+        before: Option<UnixMs>,
+        deadline: Instant,
+    ) -> Result<bool, OrderError> {
+        let set = SetRoster { if_revision: roster.revision, before, roster };
+        self.set(Command::SetRoster(Box::new(set)), deadline).await
+    }
+
+    /// Submits a command that is conditional on the roster's revision. Returns whether it matched.
+    pub(crate) async fn set(
+        &self,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<bool, OrderError> {
+        let outcome = self.router.ask_shard(ROSTER_SHARD, command.into(), deadline).await.outcome;
+        if let Outcome::Answered(Answer::Refused(Refusal::Invalid { field, rule })) = &outcome {
+            return Err(OrderError::rule("roster-law", format!("{field} {rule}")));
+        }
+        if let Outcome::Answered(Answer::Refused(Refusal::RevisionMismatch { .. })) = outcome {
+            return Ok(false);
+        }
+        if outcome == Outcome::Answered(Answer::Noted) {
+            return Ok(true);
+        }
+        if outcome == Outcome::Unknown {
+            let message = "the outcome of the change is unknown: check `holdfast node list`";
+            return Err(OrderError::Unknown(message.to_owned()));
+        }
+        let cause = describe(&outcome);
+        Err(OrderError::Unavailable(format!("nothing was changed ({cause}): try again")))
+    }
+
+    pub(crate) fn tag_key(&self) -> [u8; 16] {
+        self.router.shard(ROSTER_SHARD).map_or([0; 16], |handle| handle.replica.settings().tag_key)
+    }
+
+    /// Returns the applied schema version, and the cluster's version if this node cannot read it.
+    pub(crate) fn local_schema(&self) -> (SchemaVersion, Option<SchemaVersion>) {
+        let handle = self.router.shard(ROSTER_SHARD);
+        let active = handle.map(|handle| handle.replica.read().ledger.schema());
+        let beyond = handle.and_then(|handle| handle.replica.beyond());
+        (active.unwrap_or_default(), beyond)
+    }
+
+    /// Returns the schema versions that this node reads.
+    pub(crate) fn supported_schemas(&self) -> SchemaRange {
+        let all = SchemaRange::up_to(SchemaVersion::NEWEST);
+        self.router.shard(ROSTER_SHARD).map_or(all, |handle| handle.replica.reads())
+    }
+
+    /// Returns the schema version as of a roster that was read from its leader.
+    pub(crate) async fn schema_of(
+        &self,
+        roster: &Roster,
+        deadline: Instant,
+    ) -> Result<SchemaVersion, OrderError> {
+        // An upgrade also increments the roster's revision.
+        while self.with_roster(|here| here.revision < roster.revision) {
+            if runtime::now() >= deadline {
+                let message = "this node has not caught up with its leader: try again";
+                return Err(OrderError::Unavailable(message.to_owned()));
+            }
+            runtime::sleep(POLL_INTERVAL).await;
+        }
+        Ok(self.local_schema().0)
+    }
+
+    /// Explains to a non-member why it is rejected.
+    pub(crate) fn rejection_message(&self, peer: &PeerId) -> String {
+        self.with_roster(|roster| rejection_message(roster, peer))
+    }
+}
+
+/// Describes an unexpected outcome for an error message.
+pub(crate) fn describe(outcome: &Outcome) -> String {
+    match outcome {
+        Outcome::Paused(reason) => format!("shard {ROSTER_SHARD} is paused: {}", reason.word()),
+        Outcome::Overloaded => "the queue is full".to_owned(),
+        Outcome::Late => "the deadline passed".to_owned(),
+        Outcome::Unknown => "no answer came in time".to_owned(),
+        Outcome::NotServing(message) => message.clone(),
+        Outcome::Elsewhere { node, .. } => format!("node {node} is the leader now"),
+        Outcome::InFlight => "the request is in flight".to_owned(),
+        Outcome::Answered(_) | Outcome::Found(_) => "unexpected answer".to_owned(),
+    }
+}

@@ -1,0 +1,261 @@
+//! Membership requests between nodes, sent on the connection that belongs to no shard.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::coordinator::Coordinator;
+use super::removal::{MemberStatus, removal_message};
+use super::report::{ClusterView, NodeReport, ReplicaReport};
+use crate::server::codec;
+use crate::server::collect::CollectTree;
+use crate::server::ledger::{NodeId, Roster, RosterNode, SchemaRange, ShardId};
+use crate::server::routing::{MemberSpec, uuid_hex};
+use crate::server::runtime::{self, Instant};
+use crate::server::shard::ShardHandle;
+
+/// The frame kind of a [`MemberRequest`].
+pub(crate) const MEMBER_RPC_FRAME: u16 = 36;
+/// The timeout for a node's report.
+pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The timeout for recording new addresses.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A request to another member. The order of the variants is part of the wire format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MemberRequest {
+    /// Requests the state of the receiver's replicas.
+    Report,
+    /// Hands a shard's leadership to `to`, or to any eligible voter.
+    HandOver { shard: ShardId, to: Option<NodeId> },
+    /// Makes a checkpoint of a shard.
+    Checkpoint { shard: ShardId },
+    /// Notifies the receiver of its removal.
+    Dismiss { why: String },
+    /// Announces the sender's new addresses. It can reach the others though no leader reaches it.
+    Moved(MemberSpec),
+    /// Requests the sender's membership status. Non-members may send only this request.
+    Status,
+    /// Requests the schema versions that the receiver reads.
+    Schema,
+    /// Requests the roster that the receiver has applied.
+    Roster,
+}
+
+/// The response to a [`MemberRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MemberResponse {
+    Report(NodeReport),
+    Done(Result<String, String>),
+    Status(MemberStatus),
+    Schema(SchemaRange),
+    Roster(Box<Roster>),
+}
+
+impl Coordinator {
+    pub(crate) async fn handle(&self, request: MemberRequest) -> MemberResponse {
+        match request {
+            MemberRequest::Report => MemberResponse::Report(self.report()),
+            MemberRequest::HandOver { shard, to } => {
+                MemberResponse::Done(self.hand_over_here(shard, to).await)
+            }
+            MemberRequest::Checkpoint { shard } => {
+                MemberResponse::Done(self.checkpoint_here(shard).await)
+            }
+            MemberRequest::Dismiss { why } => {
+                self.dismissed.send_replace(Some(why));
+                MemberResponse::Done(Ok("told".to_owned()))
+            }
+            MemberRequest::Moved(member) => {
+                MemberResponse::Done(self.update_addresses(member).await)
+            }
+            MemberRequest::Status => MemberResponse::Status(MemberStatus::Member),
+            MemberRequest::Schema => MemberResponse::Schema(self.supported_schemas()),
+            MemberRequest::Roster => {
+                MemberResponse::Roster(Box::new(self.with_roster(Roster::clone)))
+            }
+        }
+    }
+
+    async fn hand_over_here(&self, shard: ShardId, to: Option<NodeId>) -> Result<String, String> {
+        let handle = self.router.shard(shard).ok_or("there is no such shard")?;
+        if handle.fence.leadership().is_none() {
+            return Err(format!("this node no longer leads shard {shard}: try again"));
+        }
+        handle.hand_over(self.router.own(), to).await?;
+        Ok(format!("node {} handed shard {shard} over", self.router.own()))
+    }
+
+    async fn checkpoint_here(&self, shard: ShardId) -> Result<String, String> {
+        let handle = self.router.shard(shard).ok_or("there is no such shard")?;
+        let made = handle.group.checkpoint().await.map_err(|error| error.to_string())?;
+        Ok(format!("a checkpoint of shard {shard} at index {}", made.index))
+    }
+
+    /// Reports the state of this node's replicas.
+    pub(crate) fn report(&self) -> NodeReport {
+        let shards = self.router.shards();
+        let stands = shards.iter().all(|shard| shard.group.is_electable());
+        NodeReport { stands, shards: shards.iter().map(replica_report).collect() }
+    }
+
+    /// Sends a request to a node, which may be this one, and waits for the response.
+    pub(crate) async fn send_request(
+        &self,
+        to: &MemberSpec,
+        request: MemberRequest,
+        deadline: Instant,
+    ) -> Result<MemberResponse, String> {
+        if to.node == self.router.own() {
+            return Ok(self.handle(request).await);
+        }
+        let body = codec::encode(&request).map_err(|error| error.to_string())?;
+        let sent = self.router.link(to).send(MEMBER_RPC_FRAME, Bytes::from(body), deadline);
+        let answer = sent.await.map_err(|error| error.to_string())?;
+        codec::decode(&answer).map_err(|error| error.to_string())
+    }
+
+    /// Sends a request to several nodes concurrently. Returns the responses that `take` accepts.
+    async fn ask_all<T>(
+        &self,
+        to: impl IntoIterator<Item = MemberSpec>,
+        request: MemberRequest,
+        take: fn(MemberResponse) -> Option<T>,
+    ) -> BTreeMap<NodeId, T> {
+        let asked = to.into_iter().map(|member| {
+            let request = request.clone();
+            async move {
+                let deadline = runtime::now() + REPORT_TIMEOUT;
+                let told = self.send_request(&member, request, deadline).await.ok()?;
+                Some((member.node, take(told)?))
+            }
+        });
+        join_all(asked).await.into_iter().flatten().collect_tree()
+    }
+
+    async fn ask_reports(
+        &self,
+        of: impl IntoIterator<Item = MemberSpec>,
+    ) -> BTreeMap<NodeId, NodeReport> {
+        let report =
+            |reply| if let MemberResponse::Report(report) = reply { Some(report) } else { None };
+        self.ask_all(of, MemberRequest::Report, report).await
+    }
+
+    /// Collects a report from every node of a roster.
+    pub(crate) async fn poll_nodes(&self, roster: Roster) -> ClusterView {
+        let told = self.ask_reports(present(&roster)).await;
+        let (schema, reads) = (self.local_schema().0, BTreeMap::new());
+        ClusterView { roster, shards: self.router.shard_count(), told, schema, reads }
+    }
+
+    /// Returns the member that reports the newest leadership of a shard with a fresh quorum.
+    pub(crate) async fn poll_leader(&self, shard: ShardId) -> Option<NodeId> {
+        let told = self.ask_reports(self.router.members()).await;
+        let view = ClusterView { told, ..ClusterView::default() };
+        view.leader(shard).map(|(node, _)| node)
+    }
+
+    /// Asks every node of a roster which schema versions it reads.
+    pub(crate) async fn ask_schemas(&self, roster: &Roster) -> BTreeMap<NodeId, SchemaRange> {
+        let reads =
+            |reply| if let MemberResponse::Schema(reads) = reply { Some(reads) } else { None };
+        self.ask_all(present(roster), MemberRequest::Schema, reads).await
+    }
+
+    /// Notifies a node of its removal. Fails if the node does not respond.
+    pub(crate) async fn notify_removed(&self, member: &MemberSpec) -> Result<(), String> {
+        let why = removal_message(member.node);
+        let deadline = runtime::now() + REPORT_TIMEOUT;
+        self.send_request(member, MemberRequest::Dismiss { why }, deadline).await.map(|_| ())
+    }
+
+    /// Writes the new addresses of a member into the roster.
+    async fn update_addresses(&self, member: MemberSpec) -> Result<String, String> {
+        let deadline = runtime::now() + MOVE_TIMEOUT;
+        let (mut roster, _) = self.read_roster(deadline).await?;
+        let seat = roster.nodes.get_mut(&member.node).ok_or("the roster has no such node")?;
+        if uuid_hex(&seat.log_uuid) != member.log_uuid {
+            return Err("the roster has another log for that node".to_owned());
+        }
+        if (&seat.peer_addr, &seat.http_addr) != (&member.peer_addr, &member.http_addr) {
+            seat.peer_addr = member.peer_addr;
+            seat.http_addr = member.http_addr;
+            if !self.set_roster(roster, None, deadline).await.map_err(|why| why.to_string())? {
+                return Err("another change came first".to_owned());
+            }
+        }
+        Ok("moved".to_owned())
+    }
+
+    /// Announces this node's new addresses. Fails if no member can record them.
+    pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), String> {
+        // Try locally first: if this node leads shard 0, no other member can reach the leader.
+        let Err(mut last) = self.update_addresses(own.clone()).await else { return Ok(()) };
+        for member in self.router.others() {
+            let deadline = runtime::now() + MOVE_TIMEOUT;
+            let request = MemberRequest::Moved(own.clone());
+            match self.send_request(&member, request, deadline).await {
+                Ok(MemberResponse::Done(Ok(_))) => return Ok(()),
+                Ok(MemberResponse::Done(Err(why))) | Err(why) => last = why,
+                Ok(_) => {}
+            }
+        }
+        Err(last)
+    }
+
+    /// Returns the reason for this node's removal, if another member knows of one.
+    pub(crate) async fn poll_removal(&self) -> Option<String> {
+        let ended = |reply| {
+            let MemberResponse::Status(MemberStatus::Ended(why)) = reply else { return None };
+            Some(why)
+        };
+        let told = self.ask_all(self.router.others(), MemberRequest::Status, ended).await;
+        told.into_values().next()
+    }
+
+    /// Returns the newest roster that another member has applied. An applied roster is committed.
+    pub(crate) async fn poll_roster(&self) -> Option<Roster> {
+        let roster =
+            |reply| if let MemberResponse::Roster(roster) = reply { Some(*roster) } else { None };
+        let told = self.ask_all(self.router.others(), MemberRequest::Roster, roster).await;
+        told.into_values().max_by_key(|roster| roster.revision)
+    }
+}
+
+/// Returns the current members of a roster.
+fn present(roster: &Roster) -> impl Iterator<Item = MemberSpec> + '_ {
+    roster.present().map(|(node, seat)| member_spec(node, seat))
+}
+
+/// Converts a roster entry to a [`MemberSpec`].
+pub fn member_spec(node: NodeId, seat: &RosterNode) -> MemberSpec {
+    MemberSpec {
+        node,
+        log_uuid: uuid_hex(&seat.log_uuid),
+        peer_addr: seat.peer_addr.clone(),
+        http_addr: seat.http_addr.clone(),
+        region: seat.region.clone(),
+    }
+}
+
+fn replica_report(shard: &ShardHandle) -> ReplicaReport {
+    let membership = shard.group.membership();
+    let checkpoint = shard.group.checkpoints().current();
+    let checkpoint = checkpoint.and_then(|(_, header)| header.state.position);
+    ReplicaReport {
+        shard: shard.shard(),
+        leads: shard.fence.may_propose().ok(),
+        settled: membership.committed,
+        members: membership.members.keys().copied().collect_tree(),
+        voters: membership.voters,
+        last_log: shard.group.state().last_log,
+        committed: shard.group.committed(),
+        applied: shard.replica.read().applied.map(|at| at.index).unwrap_or_default(),
+        checkpoint: checkpoint.map(|at| at.index).unwrap_or_default(),
+    }
+}

@@ -1,0 +1,137 @@
+//! Starts and cancels operations in a roster.
+
+use super::order::{Order, OrderError};
+use super::preemption::preempt;
+use super::progress::{enter_step, steps_of};
+use super::report::ClusterView;
+use super::token::token_fingerprint;
+use crate::server::collect::CollectTree;
+use crate::server::ledger::{
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterNode,
+    RosterRole, Ticket, UnixMs,
+};
+use crate::server::routing::{MemberSpec, uuid_bytes};
+use crate::server::shard::millis;
+
+/// Makes the roster of a cluster whose membership was never changed.
+pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
+    let seat = |member: &MemberSpec| RosterNode {
+        role: RosterRole::Voter,
+        drained: false,
+        log_uuid: uuid_bytes(&member.log_uuid).unwrap_or_default(),
+        peer_addr: member.peer_addr.clone(),
+        http_addr: member.http_addr.clone(),
+        region: member.region.clone(),
+        since: now,
+    };
+    let last = members.iter().map(|member| member.node.0).max().unwrap_or_default();
+    Roster {
+        revision: 0,
+        next_node: last.saturating_add(1),
+        next_operation: 1,
+        nodes: members.iter().map(|member| (member.node, seat(member))).collect_tree(),
+        operations: Default::default(),
+    }
+}
+
+/// Adds an operation to `roster`, a copy of the view's roster, and returns its id.
+pub(crate) fn begin(
+    roster: &mut Roster,
+    order: &Order,
+    view: &ClusterView,
+    now: UnixMs,
+    secret: &[u8; 16],
+    tag_key: &[u8; 16],
+) -> u64 {
+    let id = roster.next_operation;
+    roster.next_operation = id.saturating_add(1);
+    let kind = order.kind().unwrap_or(OperationKind::Undrain);
+    let superseded = roster.running().filter(|(_, running)| order.supersedes(running, view));
+    let superseded = superseded.map(|(other, _)| other);
+    if let Some(other) = superseded {
+        preempt(roster, other, id, view, now);
+    }
+    let (node, replaces, valid) = if let Order::Add { valid, region, .. } = order {
+        (invite(roster, region.as_deref(), now), None, Some(*valid))
+    } else if let Order::Replace { node, valid } = order {
+        (invite(roster, None, now), Some(*node), Some(*valid))
+    } else {
+        (order.subject().unwrap_or_default(), None, None)
+    };
+    let ticket = valid.map(|valid| Ticket {
+        print: token_fingerprint(tag_key, id, secret),
+        expires_at: UnixMs(now.0.saturating_add(millis(valid))),
+    });
+    let state = if ticket.is_some() { OperationState::Waiting } else { OperationState::Running };
+    let first = match superseded {
+        // Skip the handover: a dead node leads nothing, and shards wait for its vote until it is
+        // leaving.
+        Some(_) if kind == OperationKind::Remove && !view.is_alive(node) => OperationStep::Forget,
+        Some(_) | None => steps_of(kind).first().copied().unwrap_or(OperationStep::End),
+    };
+    let operation = NodeOperation {
+        kind,
+        node,
+        replaces,
+        state,
+        step: first,
+        note: String::new(),
+        ticket,
+        begun_at: now,
+        changed_at: now,
+    };
+    roster.operations.insert(id, operation);
+    // An invited node that never joined is in no Raft group.
+    let never_came = roster.nodes.get(&node).is_some_and(|seat| seat.role == RosterRole::Invited);
+    if kind == OperationKind::Remove && never_came {
+        let invitations = roster.operations.values_mut();
+        for other in invitations.filter(|one| one.node == node && one.ticket.is_some()) {
+            other.state = OperationState::Cancelled;
+            other.ticket = None;
+        }
+        roster.nodes.remove(&node);
+        enter_step(roster, id, OperationStep::End, "it had not come", now);
+    } else {
+        enter_step(roster, id, first, "", now);
+    }
+    id
+}
+
+/// Reserves a node id, optionally for a machine in one region.
+fn invite(roster: &mut Roster, region: Option<&str>, now: UnixMs) -> NodeId {
+    let node = NodeId(roster.next_node);
+    roster.next_node = roster.next_node.saturating_add(1);
+    let region = region.unwrap_or_default().to_owned();
+    roster.nodes.insert(node, RosterNode { since: now, region, ..RosterNode::default() });
+    node
+}
+
+/// Cancels an operation whose machine has not joined yet.
+pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), OrderError> {
+    let Some(operation) = roster.operations.get_mut(&id) else {
+        return Err(OrderError::rule("operation-is-known", format!("there is no operation {id}")));
+    };
+    match operation.state {
+        OperationState::Waiting => {}
+        OperationState::Queued | OperationState::Running => {
+            let words = format!(
+                "operation {id} has begun and cannot be cancelled. To end it, run `holdfast node \
+                 remove` on the node that it adds, or on a dead node that blocks it"
+            );
+            return Err(OrderError::rule("operation-waits", words));
+        }
+        OperationState::Done | OperationState::Cancelled => {
+            return Err(OrderError::rule("operation-waits", format!("operation {id} has ended")));
+        }
+    }
+    operation.state = OperationState::Cancelled;
+    operation.note = "cancelled".to_owned();
+    operation.ticket = None;
+    operation.changed_at = now;
+    let node = operation.node;
+    if roster.nodes.get(&node).is_some_and(|seat| seat.role == RosterRole::Invited) {
+        roster.nodes.remove(&node);
+    }
+    roster.forget_old();
+    Ok(())
+}

@@ -1,0 +1,228 @@
+//! Operators' orders, their outcomes and their errors.
+
+use std::time::Duration;
+
+use super::report::ClusterView;
+use crate::server::ledger::{NodeId, NodeOperation, OperationKind, ShardId};
+
+/// The maximum number of attempts when concurrent roster changes conflict.
+pub(super) const ATTEMPTS_MAX: usize = 8;
+
+/// An operator's request to change the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Order {
+    /// Issues a join token for a new machine.
+    Add {
+        /// Whether the node remains a learner.
+        learner: bool,
+        /// The lifetime of the token.
+        valid: Duration,
+        /// Restricts the token to machines in this region.
+        region: Option<String>,
+    },
+    /// Makes a learner a voter.
+    Promote {
+        /// The node.
+        node: NodeId,
+    },
+    /// Makes a voter a learner.
+    Demote {
+        /// The node.
+        node: NodeId,
+        /// Allows fewer than three voters to remain.
+        fewer: bool,
+    },
+    /// Moves all leaderships away from a node.
+    Drain {
+        /// The node.
+        node: NodeId,
+    },
+    /// Lets a drained node lead again.
+    Undrain {
+        /// The node.
+        node: NodeId,
+    },
+    /// Removes a node permanently.
+    Remove {
+        /// The node.
+        node: NodeId,
+        /// Allows fewer than three voters to remain.
+        fewer: bool,
+    },
+    /// Issues a join token for a machine that replaces a node.
+    Replace {
+        /// The node to replace.
+        node: NodeId,
+        /// The lifetime of the token.
+        valid: Duration,
+    },
+    /// Cancels an operation whose machine has not joined yet.
+    Cancel {
+        /// The operation.
+        operation: u64,
+    },
+    /// Moves a shard's leadership.
+    Transfer {
+        /// The shard.
+        shard: ShardId,
+        /// The new leader, or `None` for any eligible voter.
+        to: Option<NodeId>,
+    },
+    /// Makes a checkpoint of a shard on the node that leads it.
+    Checkpoint {
+        /// The shard.
+        shard: ShardId,
+    },
+    /// Upgrades the cluster to the next schema version.
+    Upgrade,
+}
+
+impl Order {
+    /// Returns the kind of operation that the order starts, or `None` if it completes at once.
+    pub fn kind(&self) -> Option<OperationKind> {
+        match self {
+            Order::Add { learner: false, .. } => Some(OperationKind::Add),
+            Order::Add { learner: true, .. } => Some(OperationKind::AddLearner),
+            Order::Promote { .. } => Some(OperationKind::Promote),
+            Order::Demote { .. } => Some(OperationKind::Demote),
+            Order::Drain { .. } => Some(OperationKind::Drain),
+            Order::Undrain { .. } => Some(OperationKind::Undrain),
+            Order::Remove { .. } => Some(OperationKind::Remove),
+            Order::Replace { .. } => Some(OperationKind::Replace),
+            Order::Cancel { .. }
+            | Order::Transfer { .. }
+            | Order::Checkpoint { .. }
+            | Order::Upgrade => None,
+        }
+    }
+
+    /// Returns the existing node that the order's operation acts on.
+    pub(super) fn subject(&self) -> Option<NodeId> {
+        match self {
+            Order::Promote { node }
+            | Order::Demote { node, .. }
+            | Order::Drain { node }
+            | Order::Undrain { node }
+            | Order::Remove { node, .. }
+            | Order::Replace { node, .. } => Some(*node),
+            Order::Add { .. }
+            | Order::Cancel { .. }
+            | Order::Transfer { .. }
+            | Order::Checkpoint { .. }
+            | Order::Upgrade => None,
+        }
+    }
+
+    /// Returns whether this order repeats a running operation.
+    pub(super) fn repeats(&self, running: &NodeOperation) -> bool {
+        // Every replacement issues its own token, so none is a repeat.
+        running.kind != OperationKind::Replace
+            && self.kind() == Some(running.kind)
+            && self.subject() == Some(running.node)
+    }
+}
+
+/// The result of an accepted order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OrderOutcome {
+    /// The plan of a dry run.
+    Planned(OrderPlan),
+    /// The order started an operation.
+    Begun(Box<StartedOperation>),
+    /// The order is complete. The message describes the result.
+    Done(String),
+}
+
+/// An operation that is recorded in the roster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StartedOperation {
+    /// The operation.
+    pub id: u64,
+    /// The steps and warnings.
+    pub plan: OrderPlan,
+    /// The join token, if the operation waits for a new machine.
+    pub token: Option<String>,
+    /// The state of the cluster when the order was accepted.
+    pub sight: ClusterView,
+}
+
+/// The failure of an order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OrderError {
+    /// The order would break a rule. Nothing was changed.
+    Rule(RuleViolation),
+    /// The cluster could not act. Nothing was changed.
+    Unavailable(String),
+    /// The order may or may not have taken effect.
+    Unknown(String),
+}
+
+impl std::fmt::Display for OrderError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            OrderError::Rule(rule) => write!(f, "{}: {}", rule.name, rule.words),
+            OrderError::Unavailable(words) | OrderError::Unknown(words) => f.write_str(words),
+        }
+    }
+}
+
+impl From<RuleViolation> for OrderError {
+    fn from(rule: RuleViolation) -> OrderError {
+        OrderError::Rule(rule)
+    }
+}
+
+/// The expected effects of an order.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OrderPlan {
+    /// A description of each step.
+    pub steps: Vec<String>,
+    /// Warnings for the operator.
+    pub warnings: Vec<String>,
+}
+
+/// A rule that an order would break.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RuleViolation {
+    /// The rule's name.
+    pub name: &'static str,
+    /// The consequence, with figures, and the remedy.
+    pub words: String,
+}
+
+impl RuleViolation {
+    /// Returns whether the cause may clear by itself, such as an election or a starting node.
+    pub(crate) fn is_transient(&self) -> bool {
+        const TRANSIENT: [&str; 5] = [
+            "every-shard-has-a-leader",
+            "node-answers",
+            "node-stands",
+            "quorum",
+            "somebody-may-lead",
+        ];
+        TRANSIENT.contains(&self.name)
+    }
+}
+
+pub(crate) fn violation<T>(
+    name: &'static str,
+    words: impl Into<String>,
+) -> Result<T, RuleViolation> {
+    Err(RuleViolation { name, words: words.into() })
+}
+
+/// Fails with the named rule unless it `holds`.
+pub(super) fn require(holds: bool, name: &'static str, words: String) -> Result<(), RuleViolation> {
+    if holds { Ok(()) } else { violation(name, words) }
+}
+
+impl OrderError {
+    pub(super) fn rule(name: &'static str, words: impl Into<String>) -> OrderError {
+        OrderError::Rule(RuleViolation { name, words: words.into() })
+    }
+
+    /// The error after [`ATTEMPTS_MAX`] conflicts with concurrent roster changes.
+    pub(super) fn contended() -> OrderError {
+        OrderError::Unavailable("other membership changes are in progress: try again".to_owned())
+    }
+}

@@ -1,0 +1,581 @@
+//! Makes each shard's Raft membership match the roster. The leader of shard 0 also advances the
+//! running operation.
+//!
+//! The task keeps no operation state: each step follows from the roster, the membership and the
+//! nodes' reports. A new leader therefore resumes an operation at any point, even during joint
+//! consensus. A stale decision is harmless: the roster is read from its leader before each change,
+//! and openraft refuses the change if the membership or leadership has changed since.
+//!
+//! The task does track the addresses that a leadership replicates to. A leadership must end when a
+//! member has moved.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+
+use super::admission::{drop_stale_replacement, expire_invitations};
+use super::coordinator::Coordinator;
+use super::member_rpc::member_spec;
+use super::preflight::check_queued;
+use super::progress::{enter_step, leaver, next_step, removes_next, step_status};
+use super::report::{ClusterView, quorum};
+use crate::server::collect::CollectTree;
+use crate::server::ledger::{
+    LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, RosterNode, RosterRole,
+    UnixMs,
+};
+use crate::server::planted::Bug;
+use crate::server::raft::{Member, MemberChange, Membership};
+use crate::server::runtime::{self, Instant};
+use crate::server::shard::{FirstLeadership, ShardHandle, millis};
+
+/// The interval between comparisons of the membership with the roster.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval between checks of the running operation.
+const DRIVE_EVERY: Duration = Duration::from_millis(100);
+/// The timeout for one membership change.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a request to another leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time that a node has to apply all committed entries before its promotion.
+const CATCH_UP_MAX: Duration = Duration::from_millis(500);
+/// A member counts as dead after this time without an acknowledgement.
+const SILENT_AFTER: Duration = Duration::from_secs(1);
+/// The delay after a failed change.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The interval between handover attempts after a member has moved.
+const OFFER_EVERY: Duration = Duration::from_secs(1);
+/// After this time without a successor the leader steps down, which costs an election.
+const OFFER_MAX: Duration = Duration::from_secs(5);
+
+/// Returns whether the operation with this id must wait, because readers of events need the node.
+type ReadersCheck = Box<dyn Fn(u64, NodeId) -> BoxFuture<'static, bool> + Send + Sync>;
+
+/// The task that reconciles one shard's membership. Every node runs one per shard.
+pub struct Reconciler {
+    shard: ShardHandle,
+    coordinator: Arc<Coordinator>,
+    stop: watch::Receiver<bool>,
+    driven_at: Option<Instant>,
+    targets: ReplicationTargets,
+    readers_need: Option<ReadersCheck>,
+    /// The last log message, kept to suppress repeats.
+    last_logged: String,
+}
+
+/// The addresses that a leadership replicates to. openraft keeps a member's first address until the
+/// leadership ends.
+#[derive(Debug, Default)]
+struct ReplicationTargets {
+    leader: Option<LeaderId>,
+    to: BTreeMap<NodeId, String>,
+    /// The times of the first and the latest handover attempt.
+    offered: Option<(Instant, Instant)>,
+}
+
+impl ReplicationTargets {
+    /// Records a leadership's members, and returns one whose address has changed.
+    fn stale_target(
+        &mut self,
+        leader: LeaderId,
+        members: &BTreeMap<NodeId, Member>,
+    ) -> Option<NodeId> {
+        if self.leader != Some(leader) {
+            *self = ReplicationTargets { leader: Some(leader), ..ReplicationTargets::default() };
+        }
+        self.to.retain(|node, _| members.contains_key(node));
+        for (node, member) in members {
+            self.to.entry(*node).or_insert_with(|| member.peer_addr.clone());
+        }
+        let mut others = members.iter().filter(|(node, _)| **node != leader.node);
+        let missed = others.find(|(node, member)| self.to.get(node) != Some(&member.peer_addr));
+        missed.map(|(node, _)| *node)
+    }
+}
+
+/// Converts a roster entry to a Raft member.
+fn member(seat: &RosterNode) -> Member {
+    Member {
+        log_uuid: seat.log_uuid,
+        peer_addr: seat.peer_addr.clone(),
+        http_addr: seat.http_addr.clone(),
+        region: seat.region.clone(),
+    }
+}
+
+/// Returns the next change that the roster requires. The order is: finish a joint membership, add
+/// missing nodes, update addresses, change voters, remove nodes.
+fn due(roster: &Roster, now: &Membership) -> Option<MemberChange> {
+    if roster.revision == 0 || !now.committed {
+        return None;
+    }
+    let mut voters: BTreeSet<NodeId> = roster.seated(RosterRole::Voter).collect_tree();
+    if now.is_joint() {
+        // Voters that are not in the group yet are added afterwards.
+        voters.retain(|node| now.members.contains_key(node));
+        return (!voters.is_empty()).then_some(MemberChange::Voters(voters));
+    }
+    let (mut missing, mut moved) = (BTreeMap::new(), BTreeMap::new());
+    let mut gone: BTreeSet<NodeId> = now.members.keys().copied().collect_tree();
+    let stays = |seat: &RosterNode| matches!(seat.role, RosterRole::Learner | RosterRole::Voter);
+    for (node, seat) in roster.nodes.iter().filter(|(_, seat)| stays(seat)) {
+        gone.remove(node);
+        let wanted = member(seat);
+        let Some(known) = now.members.get(node) else {
+            missing.insert(*node, wanted);
+            continue;
+        };
+        // A member has moved only if it still has the same log.
+        if *known != wanted && known.log_uuid == wanted.log_uuid {
+            moved.insert(*node, wanted);
+        }
+    }
+    if !missing.is_empty() {
+        Some(MemberChange::Learners(missing))
+    } else if !moved.is_empty() {
+        Some(MemberChange::Addresses(moved))
+    } else if now.voters.first() != Some(&voters) && !voters.is_empty() {
+        Some(MemberChange::Voters(voters))
+    } else {
+        (!gone.is_empty()).then_some(MemberChange::Forget(gone))
+    }
+}
+
+/// Returns whether the leader must hand over before a change that demotes or removes it. Otherwise
+/// openraft would move the leadership while the gate is open.
+///
+/// In two cases a demoted leader continues as a learner and hands over before its removal. In a
+/// joint membership, the handover and the change would wait for each other. If no voter remains, as
+/// when the only one is replaced, no successor exists before the change.
+fn hands_over_first(own: NodeId, change: &MemberChange, membership: &Membership) -> bool {
+    match change {
+        MemberChange::Voters(target) => {
+            let somebody_stays = !target.is_disjoint(&membership.all_voters());
+            !target.contains(&own) && !membership.is_joint() && somebody_stays
+        }
+        MemberChange::Forget(gone) => gone.contains(&own),
+        MemberChange::Learners(_) | MemberChange::Addresses(_) => false,
+    }
+}
+
+impl Reconciler {
+    /// Creates the task, which must run on the shard's runtime.
+    pub(crate) fn for_shard(
+        shard: ShardHandle,
+        coordinator: Arc<Coordinator>,
+        stop: watch::Receiver<bool>,
+    ) -> Reconciler {
+        let (driven_at, targets, last_logged) = Default::default();
+        Reconciler { shard, coordinator, stop, driven_at, targets, readers_need: None, last_logged }
+    }
+
+    /// Lets the readers of events delay the removal of a running node.
+    pub(crate) fn wait_for_readers(&mut self, check: ReadersCheck) {
+        self.readers_need = Some(check);
+    }
+
+    /// Reconciles the shard's membership until the node stops.
+    pub async fn run(mut self) {
+        let mut first = FirstLeadership::under(Bug::ReconcilingEnds);
+        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
+            // This runs without a fresh quorum too: the moved member may be the missing vote.
+            self.resign_if_member_moved().await;
+            if self.shard.leads() {
+                self.reconcile().await;
+                self.drive().await;
+            }
+            runtime::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn log_once(&mut self, message: String) {
+        if self.last_logged != message {
+            tracing::info!(shard = %self.shard.shard(), "{message}");
+            self.last_logged = message;
+        }
+    }
+
+    /// Ends a leadership that replicates to a member's old address.
+    async fn resign_if_member_moved(&mut self) {
+        let group = self.shard.group();
+        let Some(leadership) = group.leadership() else { return };
+        let missed = self.targets.stale_target(leadership.id, &group.membership().members);
+        let Some(missed) = missed else { return };
+        let now = runtime::now();
+        let offered = self.targets.offered;
+        if offered.is_some_and(|(_, last)| now - last < OFFER_EVERY) {
+            return;
+        }
+        let since = offered.map_or(now, |(since, _)| since);
+        self.targets.offered = Some((since, now));
+        let Err(why) = self.shard.hand_over(self.coordinator.router.own(), None).await else {
+            return self.last_logged.clear();
+        };
+        if now - since < OFFER_MAX {
+            return self
+                .log_once(format!("node {missed} has moved, and the handover failed: {why}"));
+        }
+        self.log_once(format!(
+            "node {missed} has moved, and no voter can take over: stepping down"
+        ));
+        if let Err(why) = self.shard.give_up(missed).await {
+            self.log_once(format!("node {missed} has moved, and stepping down failed: {why}"));
+        }
+    }
+
+    /// Applies the next membership change that the roster requires.
+    async fn reconcile(&mut self) {
+        // Check the local roster first: that is cheap, and usually no change is due.
+        let membership = self.shard.group().membership();
+        if self.coordinator.with_roster(|roster| due(roster, &membership)).is_none() {
+            return;
+        }
+        let Some(leadership) = self.shard.group().leadership() else { return };
+        let (leader, membership) = (leadership.id, self.shard.group().membership());
+        let read = self.coordinator.read_roster(runtime::now() + REQUEST_TIMEOUT).await;
+        let roster = match read {
+            Ok((roster, _)) => roster,
+            Err(why) => return self.log_once(why),
+        };
+        let Some(change) = due(&roster, &membership) else { return };
+        if let MemberChange::Voters(target) = &change
+            && let Err(why) = self.may_vote(target, &membership, &roster).await
+        {
+            return self.log_once(format!("the voters are not changed yet: {why}"));
+        }
+        if hands_over_first(self.coordinator.router.own(), &change, &membership) {
+            let message = match self.leave(&change, &membership).await {
+                Ok(next) => format!("node {next} leads now, and changes the members"),
+                Err(why) => format!("the members are not changed yet: {why}"),
+            };
+            return self.log_once(message);
+        }
+        self.change(change, leader, &membership).await;
+    }
+
+    async fn change(&mut self, change: MemberChange, leader: LeaderId, membership: &Membership) {
+        let shard = self.shard.shard();
+        tracing::info!(%shard, ?change, "changing the members");
+        let group = self.shard.group().clone();
+        match group.change_members(change, leader, membership.at, CHANGE_TIMEOUT).await {
+            Ok(()) => self.last_logged.clear(),
+            Err(why) => {
+                self.log_once(format!("the members were not changed: {why}"));
+                runtime::sleep(RETRY_DELAY).await;
+            }
+        }
+        // Check at once: a moved member receives nothing until the leadership ends.
+        self.resign_if_member_moved().await;
+    }
+
+    /// Hands leadership to a remaining voter and returns its id.
+    async fn leave(
+        &self,
+        change: &MemberChange,
+        membership: &Membership,
+    ) -> Result<NodeId, String> {
+        let own = self.coordinator.router.own();
+        let stays = |node: &NodeId| match change {
+            MemberChange::Voters(target) => target.contains(node),
+            MemberChange::Forget(gone) => !gone.contains(node),
+            MemberChange::Learners(_) | MemberChange::Addresses(_) => true,
+        };
+        let mut voters = membership.all_voters().into_iter().filter(stays);
+        let next = voters.find(|node| self.shard.could_lead(own, *node));
+        let next = next.ok_or("no remaining voter can lead now")?;
+        self.shard.hand_over(own, Some(next)).await?;
+        Ok(next)
+    }
+
+    /// Checks that a quorum of `target` is alive and that its new voters have caught up.
+    async fn may_vote(
+        &self,
+        target: &BTreeSet<NodeId>,
+        membership: &Membership,
+        roster: &Roster,
+    ) -> Result<(), String> {
+        let own = self.coordinator.router.own();
+        let state = self.shard.group().state();
+        let silent_ms = millis(SILENT_AFTER);
+        let hears = |node: &NodeId| {
+            *node == own || state.heard_ms.get(node).is_some_and(|age| *age <= silent_ms)
+        };
+        let (alive, all) = (target.iter().filter(|node| hears(node)).count(), target.len());
+        if alive < quorum(all) {
+            return Err(format!("{alive} of {all} voters would be alive: needs {}", quorum(all)));
+        }
+        let voted = membership.all_voters();
+        for node in target.difference(&voted) {
+            self.caught_up(*node, roster).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a node itself reports having applied everything committed before this call.
+    /// openraft's view of an empty node can be wrong.
+    async fn caught_up(&self, node: NodeId, roster: &Roster) -> Result<(), String> {
+        let committed = self.shard.group().committed();
+        let deadline = runtime::now() + CATCH_UP_MAX;
+        let mut only = roster.clone();
+        only.nodes.retain(|known, _| *known == node);
+        loop {
+            let view = self.coordinator.poll_nodes(only.clone()).await;
+            let report = view.told.get(&node);
+            let report = report.ok_or_else(|| format!("node {node} does not answer"))?;
+            let applied = report.replica(self.shard.shard()).map(|one| one.applied);
+            let applied = applied.unwrap_or_default();
+            if applied >= committed {
+                return Ok(());
+            }
+            if runtime::now() >= deadline {
+                let lacks = committed.0.saturating_sub(applied.0);
+                return Err(format!("node {node} lacks {lacks} entries"));
+            }
+            runtime::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Advances the running operation, if this is shard 0.
+    async fn drive(&mut self) {
+        if self.shard.shard() != ROSTER_SHARD {
+            return;
+        }
+        let now = runtime::now();
+        if self.driven_at.is_some_and(|at| now - at < DRIVE_EVERY) {
+            return;
+        }
+        self.driven_at = Some(now);
+        let open = |roster: &Roster| {
+            let is_open = roster.operations.values().any(|one| !one.state.has_ended());
+            is_open.then(|| roster.clone())
+        };
+        let Some(roster) = self.coordinator.with_roster(open) else { return };
+        let ledger_time = self.shard.ledger_time().unwrap_or_default();
+        if let Some(next) = self.next(roster, ledger_time).await {
+            let deadline = runtime::now() + REQUEST_TIMEOUT;
+            if let Err(why) = self.coordinator.set_roster(next, None, deadline).await {
+                self.log_once(format!("the roster was not changed: {why}"));
+            }
+        }
+    }
+
+    /// Returns the roster after the next step of an operation, if one is due.
+    async fn next(&mut self, mut roster: Roster, now: UnixMs) -> Option<Roster> {
+        if expire_invitations(&mut roster, now) {
+            return Some(roster);
+        }
+        let Some((id, operation)) = roster.running() else {
+            return self.next_in_the_queue(roster, now).await;
+        };
+        let operation = operation.clone();
+        if operation.step == OperationStep::Tell {
+            return Some(self.finish_removal(roster, id, now).await);
+        }
+        let view: ClusterView = self.coordinator.poll_nodes(roster.clone()).await;
+        let (done, detail) = step_status(operation.step, &operation, &view);
+        if !done {
+            let kind = operation.kind;
+            self.log_once(format!("operation {id} ({kind:?}, {:?}): {detail}", operation.step));
+            return None;
+        }
+        if let Some(readers_need) = self.readers_need.as_ref().filter(|_| removes_next(&operation))
+            && view.is_alive(leaver(&operation))
+            && readers_need(id, leaver(&operation)).await
+        {
+            self.log_once(format!("operation {id} waits for webhooks and readers of events"));
+            return None;
+        }
+        let step = next_step(operation.kind, operation.step);
+        tracing::info!(operation = id, kind = ?operation.kind, ?step, "operation advanced");
+        enter_step(&mut roster, id, step, "", now);
+        Some(roster)
+    }
+
+    /// Starts the oldest queued operation if it is still safe.
+    async fn next_in_the_queue(&mut self, mut roster: Roster, now: UnixMs) -> Option<Roster> {
+        let mut all = roster.operations.iter();
+        let (&id, _) = all.find(|(_, one)| one.state == OperationState::Queued)?;
+        drop_stale_replacement(&mut roster, id);
+        let operation = roster.operations.get(&id)?.clone();
+        let view = self.coordinator.poll_nodes(roster.clone()).await;
+        if let Err(rule) = check_queued(&operation, &view) {
+            self.log_once(format!("operation {id} waits: {}: {}", rule.name, rule.words));
+            return None;
+        }
+        let next = roster.operations.get_mut(&id)?;
+        next.state = OperationState::Running;
+        next.changed_at = now;
+        Some(roster)
+    }
+
+    /// Notifies the removed node and ends the operation. An unreachable node finds out on its
+    /// return.
+    async fn finish_removal(&mut self, mut roster: Roster, id: u64, now: UnixMs) -> Roster {
+        let leaver = roster.operations.get(&id).map(leaver).unwrap_or_default();
+        let note = match roster.nodes.get(&leaver).map(|seat| member_spec(leaver, seat)) {
+            Some(member) => match self.coordinator.notify_removed(&member).await {
+                Ok(()) => format!("node {leaver} was told that it is removed"),
+                Err(_) => format!("node {leaver} did not answer: it is told when it comes back"),
+            },
+            None => String::new(),
+        };
+        enter_step(&mut roster, id, OperationStep::End, &note, now);
+        tracing::info!(operation = id, note, "operation completed");
+        roster
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::storage::LogPosition;
+
+    fn seat(role: RosterRole) -> RosterNode {
+        RosterNode { role, log_uuid: [1; 16], ..RosterNode::default() }
+    }
+
+    fn roster(seats: &[(u64, RosterRole)]) -> Roster {
+        let nodes = seats.iter().map(|(node, role)| (NodeId(*node), seat(*role))).collect();
+        Roster { revision: 1, nodes, ..Roster::default() }
+    }
+
+    fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
+        nodes.iter().copied().map(NodeId).collect()
+    }
+
+    fn group(voters: &[&[u64]], members: &[u64]) -> Membership {
+        let record = member(&seat(RosterRole::Voter));
+        Membership {
+            at: None::<LogPosition>,
+            committed: true,
+            voters: voters.iter().map(|one| set(one)).collect(),
+            members: members.iter().map(|node| (NodeId(*node), record.clone())).collect(),
+        }
+    }
+
+    #[test]
+    fn a_leader_that_goes_hands_over_first_unless_the_change_was_left_half_way() {
+        let (target, six) = (MemberChange::Voters(set(&[1, 2, 3])), NodeId(6));
+        let whole = group(&[&[1, 2, 3, 6]], &[1, 2, 3, 6]);
+        let half_way = group(&[&[1, 2, 3, 6], &[1, 2, 3]], &[1, 2, 3, 6]);
+        assert!(hands_over_first(six, &target, &whole));
+        assert!(!hands_over_first(six, &target, &half_way), "each would wait for the other");
+        assert!(!hands_over_first(NodeId(2), &target, &whole));
+    }
+
+    /// Waiting for a remaining voter would block the replacement of the only voter for ever.
+    #[test]
+    fn the_only_voter_makes_its_replacement_the_voter_and_hands_over_then() {
+        let (one, two) = (NodeId(1), set(&[2]));
+        let replaced = roster(&[(1, RosterRole::Leaving), (2, RosterRole::Voter)]);
+        let before = group(&[&[1]], &[1, 2]);
+        let votes = MemberChange::Voters(two);
+        assert_eq!(due(&replaced, &before), Some(votes.clone()));
+        assert!(!hands_over_first(one, &votes, &before), "there is nobody else to lead");
+        let after = group(&[&[2]], &[1, 2]);
+        let forget = MemberChange::Forget(set(&[1]));
+        assert_eq!(due(&replaced, &after), Some(forget.clone()));
+        assert!(hands_over_first(one, &forget, &after));
+    }
+
+    /// If a leader removed itself, openraft would move the leadership while memory still answers.
+    #[test]
+    fn a_leader_does_not_forget_itself() {
+        let after = group(&[&[1, 2]], &[1, 2, 3]);
+        let forget = MemberChange::Forget(set(&[3]));
+        assert!(hands_over_first(NodeId(3), &forget, &after));
+        assert!(!hands_over_first(NodeId(1), &forget, &after));
+    }
+
+    /// A failed handover must be retried, or the member receives nothing until the next election.
+    #[test]
+    fn a_leadership_misses_a_member_that_moved_until_it_ends() {
+        let leader = |term| LeaderId { term, node: NodeId(1) };
+        let mut members = group(&[&[1, 2]], &[1, 2, 3]).members;
+        let mut targets = ReplicationTargets::default();
+        let move_to = |node, to: &str, members: &mut BTreeMap<NodeId, Member>| {
+            members.get_mut(&NodeId(node)).expect("a member").peer_addr = to.to_owned();
+        };
+        assert_eq!(targets.stale_target(leader(4), &members), None);
+        move_to(1, "own", &mut members);
+        assert_eq!(targets.stale_target(leader(4), &members), None, "it sends nothing to itself");
+        move_to(3, "elsewhere", &mut members);
+        assert_eq!(targets.stale_target(leader(4), &members), Some(NodeId(3)));
+        assert_eq!(
+            targets.stale_target(leader(4), &members),
+            Some(NodeId(3)),
+            "as long as it lasts"
+        );
+        assert_eq!(targets.stale_target(leader(5), &members), None, "the next one begins anew");
+        // A member that is removed and added again is reached at its new address.
+        let three = members.remove(&NodeId(3)).expect("a member");
+        assert_eq!(targets.stale_target(leader(5), &members), None);
+        members.insert(NodeId(3), three);
+        move_to(3, "third", &mut members);
+        assert_eq!(targets.stale_target(leader(5), &members), None);
+    }
+
+    #[test]
+    fn a_membership_is_brought_to_what_the_roster_wants_one_change_at_a_time() {
+        use RosterRole::{Invited, Learner, Leaving, Removed, Voter};
+        let three = [(1, Voter), (2, Voter), (3, Voter)];
+        let with = |more: &[(u64, RosterRole)]| roster(&[&three[..], more].concat());
+        let voters = |nodes: &[u64]| Some(MemberChange::Voters(set(nodes)));
+        let forget = |nodes: &[u64]| Some(MemberChange::Forget(set(nodes)));
+        let learn = Some(MemberChange::Learners(group(&[], &[4]).members));
+        let old = group(&[&[1, 2, 3]], &[1, 2, 3]);
+        for (named, roster, membership, expected) in [
+            ("as it is", with(&[]), old.clone(), None),
+            ("invited only", with(&[(4, Invited)]), old.clone(), None),
+            ("a learner comes", with(&[(4, Learner)]), old.clone(), learn.clone()),
+            ("a voter learns first", with(&[(4, Voter)]), old.clone(), learn),
+            (
+                "then votes",
+                with(&[(4, Voter)]),
+                group(&[&[1, 2, 3]], &[1, 2, 3, 4]),
+                voters(&[1, 2, 3, 4]),
+            ),
+            (
+                "a replaced node goes in the same change",
+                roster(&[(1, Voter), (2, Voter), (3, Leaving), (4, Voter)]),
+                group(&[&[1, 2, 3]], &[1, 2, 3, 4]),
+                voters(&[1, 2, 4]),
+            ),
+            (
+                "a change left half-way is ended first",
+                roster(&[(1, Voter), (2, Voter), (3, Leaving), (4, Voter)]),
+                group(&[&[1, 2, 3], &[1, 2, 4]], &[1, 2, 3, 4]),
+                voters(&[1, 2, 4]),
+            ),
+            (
+                "a learner that leaves is forgotten",
+                roster(&[(1, Voter), (2, Voter), (4, Voter), (3, Leaving)]),
+                group(&[&[1, 2, 4]], &[1, 2, 3, 4]),
+                forget(&[3]),
+            ),
+            (
+                "a removed node is in nothing",
+                roster(&[(1, Voter), (2, Voter), (4, Voter), (3, Removed)]),
+                group(&[&[1, 2, 4]], &[1, 2, 4]),
+                None,
+            ),
+            (
+                "no roster, no change",
+                Roster { revision: 0, ..with(&[(4, Voter)]) },
+                old.clone(),
+                None,
+            ),
+            (
+                "not before the last change is committed",
+                with(&[(4, Learner)]),
+                Membership { committed: false, ..old },
+                None,
+            ),
+        ] {
+            assert_eq!(due(&roster, &membership), expected, "{named}");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Applies the configuration's access keys before the API port opens.
+
+use super::operator_file;
+use crate::server::access::LocalAccess;
+use crate::server::config::{AccessMode, PeerPlain, ServerConfig};
+use crate::server::http::host_name;
+use crate::server::ledger::access::AccessMark;
+use crate::server::node::controller::{NodeController, NodePhase};
+use crate::server::node::{NodeError, files};
+
+impl NodeController {
+    /// Loads the operator token, and closes a new node if `access.mode` requires tokens.
+    pub(in crate::server::node) fn configure_access(
+        &self,
+        server: &ServerConfig,
+        has_members: bool,
+    ) -> Result<(), NodeError> {
+        let is_empty = matches!(*self.phase.lock(), NodePhase::Empty);
+        let mark = match server.access.mode {
+            AccessMode::Required if !has_members => AccessMark::FOUNDER,
+            AccessMode::Open if is_empty => AccessMark::default(),
+            AccessMode::Required | AccessMode::Open => self.access.mark(),
+        };
+        self.reset_access(mark).map_err(|error| NodeError::io("the access mode", error))?;
+        self.access.set_lacks_replica(!has_members);
+        let hosts = server.http.hosts.as_deref().map(|list| {
+            let hosts = list.split(',').chain(self.config.http.advertise.as_deref());
+            hosts.map(|host| host_name(host.trim()).to_owned()).collect::<Vec<_>>()
+        });
+        let local = LocalAccess {
+            operator_hash: self.operator_hash(server)?,
+            hosts,
+            is_public: !self.config.http.listen.ip().to_canonical().is_loopback(),
+            has_api_tls: server.http.tls_cert.is_some(),
+            requires_peer_tls: server.peer.tls_cert.is_some()
+                && server.peer.plain == PeerPlain::Refuse,
+        };
+        self.access.local.get_or_init(|| local);
+        if server.access.mode == AccessMode::Required && !mark.is_required() {
+            tracing::warn!(
+                "`access.mode` applies only to a new cluster, and this cluster is open: run \
+                 `holdfast access require`"
+            );
+        }
+        self.warn_if_exposed();
+        Ok(())
+    }
+
+    /// Replaces the mark of a node that has no members yet, on disk first.
+    pub(in crate::server::node) fn reset_access(&self, mark: AccessMark) -> std::io::Result<()> {
+        if mark != self.access.mark() {
+            files::ACCESS.write(self.disk(), self.dir(), &mark)?;
+            self.access.reset(mark);
+            self.warn_if_exposed();
+        }
+        Ok(())
+    }
+
+    fn warn_if_exposed(&self) {
+        if self.access.is_open_on_public_address() {
+            tracing::warn!(
+                "the API on {} requires no token, so anyone who reaches it has full rights. Run \
+                 `holdfast token create` and `holdfast access require`, or set `access.mode = \
+                 \"required\"` before `cluster init`: see docs/access.md",
+                self.config.http.listen
+            );
+        }
+    }
+
+    fn operator_hash(&self, server: &ServerConfig) -> Result<Option<[u8; 32]>, NodeError> {
+        let configured = &server.access.operator_token_file;
+        let path = configured.clone().unwrap_or_else(|| self.dir().join("operator-token"));
+        match operator_file::load(&path, &*self.parts.random) {
+            Ok(hash) => {
+                tracing::info!("the operator token is in {}", path.display());
+                Ok(Some(hash))
+            }
+            // An open node must start even on a full disk.
+            Err(error) if configured.is_none() && !self.access.is_required() => {
+                tracing::warn!(%error, "no operator token: cannot use {}", path.display());
+                Ok(None)
+            }
+            Err(error) => {
+                Err(NodeError::io(format!("the operator token in {}", path.display()), error))
+            }
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The node's side of `cluster init`: it adopts an identity, then receives the member list.
+
+use std::sync::Arc;
+
+use super::join;
+use crate::server::node::controller::{NodeController, NodePhase};
+use crate::server::node::files::adoption;
+use crate::server::node::limits;
+use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
+use crate::server::service::{Adopt, Adopted};
+use crate::server::storage::{Identity, NodeLog};
+
+impl NodeController {
+    /// Accepts an identity. Repeating the same offer is not an error.
+    pub(crate) async fn adopt(&self, offer: Adopt) -> Result<Adopted, String> {
+        let _one = self.changing.lock().await;
+        let cluster_id = uuid_bytes(&offer.cluster_id)
+            .ok_or("cluster_id must be 32 lower-case hexadecimal digits")?;
+        if offer.node.0 == 0 {
+            return Err("node ids begin at 1".to_owned());
+        }
+        if let Some(identity) = self.identity()? {
+            let same = identity.cluster_id == cluster_id
+                && identity.node == offer.node
+                && identity.settings == offer.settings;
+            if same {
+                return Ok(self.adopted(&identity));
+            }
+            let (node, cluster) = (identity.node, uuid_hex(&identity.cluster_id));
+            return Err(format!("this node is node {node} of cluster {cluster} already"));
+        }
+        if join::is_in_progress(self.disk(), self.dir()) {
+            let message = "this machine was started with --join: the cluster that it joins \
+                           assigns its identity. To make it a node of a new cluster, stop it, \
+                           empty its data directory, and start it without --join";
+            return Err(message.to_owned());
+        }
+        self.create_identity(cluster_id, offer, (self.parts.random)())
+    }
+
+    pub(crate) fn create_identity(
+        &self,
+        cluster_id: [u8; 16],
+        offer: Adopt,
+        log_uuid: [u8; 16],
+    ) -> Result<Adopted, String> {
+        let (disk, dir) = (Arc::clone(&self.parts.disk), self.dir());
+        let identity = Identity {
+            cluster_id,
+            node: offer.node,
+            log_uuid,
+            settings: offer.settings,
+            region: self.config.node.region.clone(),
+            created_at: self.parts.clock.now(),
+        };
+        let kept = |error: std::io::Error| format!("the identity cannot be stored: {error}");
+        adoption::begin(disk.as_ref(), dir).map_err(kept)?;
+        // The log comes first, so that an identity never names a missing log.
+        let options = limits::log_options(&self.config);
+        let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
+            .map_err(|error| error.to_string())?;
+        identity.create(disk.as_ref(), dir).map_err(|error| error.to_string())?;
+        adoption::end(disk.as_ref(), dir).map_err(kept)?;
+        let adopted = self.adopted(&identity);
+        *self.phase.lock() = NodePhase::Adopted { identity, log: Some(log), is_new: true };
+        Ok(adopted)
+    }
+
+    fn adopted(&self, identity: &Identity) -> Adopted {
+        Adopted {
+            log_uuid: uuid_hex(&identity.log_uuid),
+            peer_addr: self.config.peer.advertised(),
+            http_addr: self.config.http.advertised(),
+            region: identity.region.clone(),
+        }
+    }
+
+    /// Accepts the member list, starts the node and initialises its share of the shards.
+    pub(crate) async fn initialize(
+        self: &Arc<NodeController>,
+        mut members: Vec<MemberSpec>,
+    ) -> Result<(), String> {
+        let _one = self.changing.lock().await;
+        members.sort();
+        members.dedup_by_key(|member| member.node);
+        let identity = self.identity()?.ok_or("this node was not adopted: ask /admin/v1/adopt")?;
+        let own = uuid_hex(&identity.log_uuid);
+        if !members.iter().any(|member| member.node == identity.node && member.log_uuid == own) {
+            return Err(format!("node {} with log {own} is not among the members", identity.node));
+        }
+        if let Some(wrong) = members.iter().find(|one| uuid_bytes(&one.log_uuid).is_none()) {
+            return Err(format!("node {}: log_uuid must be 32 hexadecimal digits", wrong.node));
+        }
+        if let Some(running) = self.running() {
+            return if running.service.router.members() == members {
+                running.found(&members).await
+            } else {
+                Err("this node runs with other members".to_owned())
+            };
+        }
+        self.save_members(&members)
+            .map_err(|error| format!("the members cannot be stored: {error}"))?;
+        let running = self.start(members.clone()).await.map_err(|error| error.to_string())?;
+        running.found(&members).await
+    }
+
+    /// Returns the node's identity, or `None` if it is empty. Fails if the node has stopped.
+    pub(super) fn identity(&self) -> Result<Option<Identity>, String> {
+        match &*self.phase.lock() {
+            NodePhase::Empty => Ok(None),
+            NodePhase::Adopted { identity, .. } => Ok(Some(identity.clone())),
+            NodePhase::Running(running) => Ok(Some(running.identity.clone())),
+            NodePhase::Stopped(end) => Err(format!("this node takes no part: {}", end.why)),
+        }
+    }
+}

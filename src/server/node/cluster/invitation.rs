@@ -1,0 +1,41 @@
+//! The node's side of `node add --machine`: a join whose messages the operator carries.
+
+use std::sync::Arc;
+
+use super::join;
+use crate::api;
+use crate::server::node::controller::NodeController;
+use crate::server::routing::uuid_hex;
+
+impl NodeController {
+    /// Returns this node's request to join. A repeated call returns the same request.
+    pub(crate) async fn accept_invitation(&self, token: &str) -> Result<api::Join, String> {
+        let _one = self.changing.lock().await;
+        let claim = if self.identity()?.is_none() { self.claim(token)? } else { None };
+        let claim = claim.ok_or("this node is not empty: it already belongs to a cluster")?;
+        serde_json::from_value(claim).map_err(|error| error.to_string())
+    }
+
+    /// Starts as the admitted node. The admission must name this node's log: otherwise a machine
+    /// could take the id, and with it the vote, of another.
+    pub(crate) async fn accept_admission(
+        self: Arc<NodeController>,
+        response: serde_json::Value,
+    ) -> Result<(), String> {
+        let api::Joined { node, members, .. } =
+            serde_json::from_value(response.clone()).map_err(|error| error.to_string())?;
+        let own_log = {
+            let _one = self.changing.lock().await;
+            match self.identity()? {
+                Some(identity) => Some(identity.log_uuid),
+                None if join::is_in_progress(self.disk(), self.dir()) => self.joining_log_uuid()?,
+                None => None,
+            }
+        };
+        let own_log = uuid_hex(&own_log.ok_or("this node has accepted no invitation")?);
+        if !members.iter().any(|member| member.node == node && member.log_uuid == own_log) {
+            return Err("the admission is for another machine".to_owned());
+        }
+        self.enter(response).await
+    }
+}

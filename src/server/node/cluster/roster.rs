@@ -1,0 +1,263 @@
+//! Applies the roster to this node: its peers, its right to lead and its own membership.
+//!
+//! The node also records the cluster's schema version, and stops if it does not support it.
+//!
+//! While any shard is leaderless, the node polls the other members for their roster. The current
+//! leader may have joined while this node was down, and would otherwise be rejected as unknown.
+//!
+//! A node learns of its removal from the replicated roster, from the node that removed it, or from
+//! that poll. The removal is stored before the node stops, so it survives a restart.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+
+use super::duplicate;
+use crate::server::collect::CollectTree;
+use crate::server::ledger::{NodeId, OperationKind, Roster, RosterRole, SchemaVersion};
+use crate::server::membership::member_spec;
+use crate::server::node::NodeError;
+use crate::server::node::controller::NodeController;
+use crate::server::node::limits;
+use crate::server::node::running::{RunningNode, member_of};
+use crate::server::routing::{LeaderPreference, MemberSpec};
+use crate::server::runtime::{self, vital};
+
+/// Time between checks of the local roster.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Time between membership polls, and between address checks.
+const QUERY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The reason a node must not lead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LeadershipBan {
+    Drained,
+    Demoted,
+    Removed,
+}
+
+impl LeadershipBan {
+    fn message(self) -> &'static str {
+        match self {
+            LeadershipBan::Drained => "it is drained: `holdfast node undrain` lets it lead again",
+            LeadershipBan::Demoted => "it is being demoted: it will follow, without a vote",
+            LeadershipBan::Removed => "it is being removed from the cluster",
+        }
+    }
+}
+
+/// Returns the reason `node` must not lead, if any.
+fn ban(roster: &Roster, node: NodeId) -> Option<LeadershipBan> {
+    let seat = roster.nodes.get(&node)?;
+    let leaves = seat.role == RosterRole::Leaving;
+    if !seat.drained && !leaves {
+        return None;
+    }
+    let kind = roster.running().map(|(_, running)| running);
+    let kind = kind.filter(|one| one.replaces.unwrap_or(one.node) == node).map(|one| one.kind);
+    Some(match kind {
+        Some(OperationKind::Remove | OperationKind::Replace) => LeadershipBan::Removed,
+        Some(OperationKind::Demote) => LeadershipBan::Demoted,
+        Some(_) | None if leaves => LeadershipBan::Removed,
+        Some(_) | None => LeadershipBan::Drained,
+    })
+}
+
+/// Returns the members, and the inputs for choosing preferred leaders.
+fn members_of(roster: &Roster) -> (Vec<MemberSpec>, LeaderPreference) {
+    let (mut members, mut preference) = (Vec::new(), LeaderPreference::default());
+    for (node, seat) in &roster.nodes {
+        match seat.role {
+            RosterRole::Invited | RosterRole::Removed => continue,
+            RosterRole::Voter => {
+                preference.voters.insert(*node);
+                if seat.drained {
+                    preference.drained.insert(*node);
+                }
+            }
+            RosterRole::Learner | RosterRole::Leaving => {}
+        }
+        members.push(member_spec(*node, seat));
+    }
+    (members, preference)
+}
+
+/// Starts the roster tasks, which end when the node stops.
+pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
+    let front = &running.front;
+    let applied_revision = Arc::new(Mutex::new(0));
+    let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
+    let following = follow(controller.clone(), running.clone(), Arc::clone(&applied_revision));
+    front(Box::pin(vital::task("the roster watch", following)));
+    let asking = poll_membership(controller.clone(), running.clone(), applied_revision);
+    front(Box::pin(vital::task("the membership poll", asking)));
+    front(Box::pin(vital::task("the address watch", publish_addresses(controller, running))));
+}
+
+/// Reports this node's addresses to the cluster whenever they differ from the recorded ones.
+///
+/// Only a process with this node's identity can change its address. A recorded address that is
+/// neither ours nor the one found vacant at startup therefore points to a duplicate. If the
+/// duplicate responds, this node stops.
+async fn publish_addresses(controller: Weak<NodeController>, running: Weak<RunningNode>) {
+    let mut vacated_addr = running.upgrade().and_then(|live| live.vacated_addr.clone());
+    while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
+        let members = live.service.router.members();
+        let (peer_addr, http_addr) =
+            (controller.config.peer.advertised(), controller.config.http.advertised());
+        let own = members.into_iter().find(|member| member.node == live.identity.node);
+        if let Some(own) = own {
+            let addr = own.peer_addr.clone();
+            let is_here = addr == peer_addr;
+            if !is_here
+                && vacated_addr.as_ref() != Some(&addr)
+                && duplicate::answers(&live.network, &addr).await
+            {
+                drop(live);
+                let why = NodeError::Twin { node: own.node, addr };
+                return controller.end(why.to_string()).await;
+            }
+            if is_here {
+                vacated_addr = None;
+            }
+            if !is_here || own.http_addr != http_addr {
+                let moved = MemberSpec { peer_addr, http_addr, ..own };
+                match live.service.coordinator.announce_move(moved).await {
+                    Ok(()) => tracing::info!("reported this node's new addresses"),
+                    Err(why) => tracing::warn!(why, "could not report this node's new addresses"),
+                }
+            }
+        }
+        drop((controller, live));
+        runtime::sleep(QUERY_INTERVAL).await;
+    }
+}
+
+/// Follows the local roster. `applied_revision` is the last revision applied from any source.
+async fn follow(
+    controller: Weak<NodeController>,
+    running: Weak<RunningNode>,
+    applied_revision: Arc<Mutex<u64>>,
+) {
+    let mut schema = SchemaVersion::FIRST;
+    while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
+        let mut known = applied_revision.lock().await;
+        let newer = |roster: &Roster| (roster.revision > *known).then(|| roster.clone());
+        if let Some(roster) = live.service.coordinator.with_roster(newer) {
+            apply_roster(&controller, &live, &roster);
+            *known = roster.revision;
+        }
+        drop(known);
+        let (active, beyond) = live.service.coordinator.local_schema();
+        live.shards.iter().for_each(|shard| shard.write_as(active));
+        if active.max(beyond.unwrap_or_default()) > schema {
+            schema = active.max(beyond.unwrap_or_default());
+            tracing::info!(%schema, "the cluster's schema version");
+            controller.save_schema(schema);
+        }
+        if let Some(beyond) = beyond {
+            let why = limits::supported_schemas(&controller.config).beyond(beyond);
+            drop(live);
+            return controller.end(why).await;
+        }
+        let reported = live.service.coordinator.dismissed().borrow().clone();
+        drop(live);
+        if let Some(why) = reported {
+            return controller.leave_cluster(why).await;
+        }
+        drop(controller);
+        runtime::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Applies a roster: the members, the leader preferences and this node's own role.
+fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster) {
+    let own = live.identity.node;
+    match roster.nodes.get(&own).map(|seat| seat.role) {
+        Some(RosterRole::Removed) => return live.service.coordinator.dismiss_self(),
+        // A lagging replica may show a roster from before this node joined.
+        Some(RosterRole::Invited) | None => return,
+        Some(RosterRole::Learner | RosterRole::Voter | RosterRole::Leaving) => {}
+    }
+    let (members, preference) = members_of(roster);
+    live.directory.replace(members.iter().filter_map(member_of).collect_tree());
+    live.service.router.follow_members(members.clone(), preference);
+    *live.drained.lock() = ban(roster, own).map(|why| why.message().to_owned());
+    if let Err(error) = controller.save_members(&members) {
+        tracing::error!(%error, "could not store the members; retrying at the next change");
+    }
+    let nodes = members.len();
+    tracing::info!(revision = roster.revision, nodes, "the roster of nodes has changed");
+}
+
+/// Polls the other members at startup and while any shard is leaderless. A node that was removed
+/// while it was down has no other way to find out.
+async fn poll_membership(
+    controller: Weak<NodeController>,
+    running: Weak<RunningNode>,
+    applied_revision: Arc<Mutex<u64>>,
+) {
+    let mut first = true;
+    while let Some(live) = running.upgrade() {
+        if first || live.shards.iter().any(|shard| shard.is_leaderless()) {
+            let ended = live.service.coordinator.poll_removal().await;
+            if let Some(why) = ended {
+                drop(live);
+                if let Some(controller) = controller.upgrade() {
+                    controller.leave_cluster(why).await;
+                }
+                return;
+            }
+            let reported = live.service.coordinator.poll_roster().await;
+            let mut known = applied_revision.lock().await;
+            if let Some(roster) = reported.filter(|roster| roster.revision > *known)
+                && let Some(controller) = controller.upgrade()
+            {
+                apply_roster(&controller, &live, &roster);
+                *known = roster.revision;
+            }
+        }
+        first = false;
+        drop(live);
+        runtime::sleep(QUERY_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::ledger::{NodeOperation, OperationState, OperationStep, RosterNode, UnixMs};
+
+    /// A node that is being removed must not advise the operator to undrain it.
+    #[test]
+    fn a_node_that_may_not_lead_says_which_operation_wants_it_so() {
+        let roster = |kind: Option<OperationKind>, role| {
+            let seat = RosterNode { role, drained: true, ..RosterNode::default() };
+            let running = kind.map(|kind| NodeOperation {
+                kind,
+                node: NodeId(2),
+                replaces: None,
+                state: OperationState::Running,
+                step: OperationStep::HandOver,
+                note: String::new(),
+                ticket: None,
+                begun_at: UnixMs(1),
+                changed_at: UnixMs(1),
+            });
+            let operations = running.map(|one| (1, one)).into_iter().collect();
+            Roster { nodes: [(NodeId(2), seat)].into(), operations, ..Roster::default() }
+        };
+        for (kind, role, expected) in [
+            (None, RosterRole::Voter, LeadershipBan::Drained),
+            (Some(OperationKind::Drain), RosterRole::Voter, LeadershipBan::Drained),
+            (Some(OperationKind::Demote), RosterRole::Voter, LeadershipBan::Demoted),
+            (Some(OperationKind::Remove), RosterRole::Voter, LeadershipBan::Removed),
+            (None, RosterRole::Leaving, LeadershipBan::Removed),
+        ] {
+            let reported = ban(&roster(kind, role), NodeId(2));
+            assert_eq!(reported, Some(expected), "{kind:?} {role:?}");
+        }
+        assert!(!LeadershipBan::Removed.message().contains("drain"));
+    }
+}

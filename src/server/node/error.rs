@@ -1,0 +1,127 @@
+//! The errors that keep a node from starting, with their remedies.
+
+use crate::server::storage::is_full;
+
+/// Advice appended to an error caused by a full disk.
+const FULL_DISK_ADVICE: &str = ". The disk is full: free space and start again; nothing is lost";
+
+/// The reason a node failed to start.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    DataDir(#[from] crate::server::storage::DataDirError),
+    /// The identity cannot be used.
+    #[error(transparent)]
+    Identity(#[from] crate::server::storage::IdentityError),
+    /// The log cannot be used: this node does not vote.
+    #[error("{error}{}", log_advice(.error))]
+    Log {
+        /// The underlying error.
+        #[from]
+        error: crate::server::storage::LogError,
+    },
+    /// The page databases cannot be used.
+    #[error("{error}{}", pages_advice(.error))]
+    Pages {
+        /// The underlying error.
+        #[from]
+        error: crate::server::storage::CheckpointError,
+    },
+    /// The node has taken part in a cluster, but its `members` file is missing.
+    #[error(
+        "the file `members` is missing, but this node has taken part in its cluster: copy \
+         `members` from the data directory of any other node of the cluster (it is the same on \
+         every node) \
+         into {} and start again",
+        dir.display()
+    )]
+    MembersLost {
+        /// The data directory.
+        dir: std::path::PathBuf,
+    },
+    /// `holdfast recover` gave this directory's state to a new cluster.
+    #[error(
+        "{} is given up: its state was recovered into the new cluster named in the file `{}`. \
+         Starting it again would sell the same stock twice",
+        dir.display(),
+        crate::server::storage::read_only::RETIRED_FILE
+    )]
+    Retired {
+        /// The data directory.
+        dir: std::path::PathBuf,
+    },
+    /// Another process runs with a copy of this node's data.
+    #[error(
+        "node {node} runs already, at {addr}: one of the two data directories is a copy. Two \
+         processes that vote as one node could sell the same stock twice. Stop the unwanted \
+         process and remove its directory. To add a machine, run `holdfast node add` and start in \
+         an empty directory"
+    )]
+    Twin {
+        /// The id that both processes use.
+        node: crate::server::ledger::NodeId,
+        /// The peer address of the other process.
+        addr: String,
+    },
+    /// A shard failed to start.
+    #[error(transparent)]
+    Shard(#[from] crate::server::raft::StartError),
+    /// A listener, a thread or a file failed.
+    #[error("{what}: {error}")]
+    Io {
+        /// The operation that failed.
+        what: String,
+        /// The underlying error.
+        error: std::io::Error,
+    },
+    /// This node does not support the cluster's schema version.
+    #[error("{}", reads.beyond(*active))]
+    Schema {
+        /// The cluster's schema version.
+        active: crate::server::ledger::SchemaVersion,
+        /// The versions that this node supports.
+        reads: crate::server::ledger::SchemaRange,
+    },
+    /// The configuration or the build does not match the node's state.
+    #[error("{0}")]
+    Mismatch(String),
+}
+
+/// Returns the operator's remedy for a log error, if any.
+fn log_advice(error: &crate::server::storage::LogError) -> &'static str {
+    use crate::server::storage::LogError;
+    match error {
+        LogError::Lost { .. } | LogError::Foreign { .. } | LogError::Damaged { .. } => {
+            ". This node has lost votes or entries that it acknowledged, so it must not vote \
+             under this id again. The other nodes keep the cluster running. Bring this machine \
+             back under a new id: run `holdfast node replace ID` on another node, move this \
+             directory away, and start with the token; see docs/operations.md"
+        }
+        LogError::Io { source, .. } if is_full(source) => FULL_DISK_ADVICE,
+        LogError::Exists { .. } | LogError::Options(_) | LogError::Io { .. } => "",
+    }
+}
+
+/// Returns the operator's remedy for a page database error, if any.
+fn pages_advice(error: &crate::server::storage::CheckpointError) -> &'static str {
+    use crate::server::storage::CheckpointError;
+    match error {
+        CheckpointError::Foreign { .. } => {
+            ". Somebody mixed up data directories: give this node its own again"
+        }
+        CheckpointError::Io(error) if is_full(error) => FULL_DISK_ADVICE,
+        CheckpointError::Io(_)
+        | CheckpointError::Busy(_)
+        | CheckpointError::NeedsWhole(_)
+        | CheckpointError::IsCurrent(_)
+        | CheckpointError::Damaged { .. }
+        | CheckpointError::Refused(_) => "",
+    }
+}
+
+impl NodeError {
+    pub(crate) fn io(what: impl Into<String>, error: std::io::Error) -> NodeError {
+        NodeError::Io { what: what.into(), error }
+    }
+}

@@ -1,0 +1,239 @@
+//! Implements the API that the HTTP layer calls, in every phase of the node.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+use super::controller::{NodeController, NodePhase};
+use super::health::full_disk::floor_bytes;
+use super::health::log_status::{log_status, sync_seconds};
+use super::limits;
+use super::running::run_on;
+use crate::api;
+use crate::server::access::{AccessControl, AccessSurvey};
+use crate::server::feed::EventFeed;
+use crate::server::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
+use crate::server::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
+use crate::server::routing::{MemberSpec, uuid_hex};
+use crate::server::runtime::{self, Instant};
+use crate::server::service::{
+    Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Service, Timers,
+};
+use crate::server::shard::{Histogram, Reply, Request};
+
+/// The HTTP layer's handle to a node.
+#[derive(Debug, Clone)]
+pub struct NodeHandle(pub Arc<NodeController>);
+
+impl NodeHandle {
+    /// Returns the service alone, so that a pending request does not delay the node's shutdown.
+    fn service(&self) -> Option<Arc<Service>> {
+        self.0.running().map(|running| Arc::clone(&running.service))
+    }
+
+    /// Runs a phase change in its own task, so that a disconnecting client cannot cancel it
+    /// halfway.
+    fn run_to_completion<T, F>(
+        &self,
+        change: impl FnOnce(Arc<NodeController>) -> F,
+    ) -> BoxFuture<'static, Result<T, String>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, String>> + Send + 'static,
+    {
+        let work = change(Arc::clone(&self.0));
+        let front = Arc::clone(&self.0.front);
+        Box::pin(async move {
+            run_on(&front, work).await.map_err(|error| format!("the node is stopping: {error}"))?
+        })
+    }
+}
+
+impl NodeApi for NodeHandle {
+    fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
+        match self.service() {
+            Some(service) => Box::pin(async move { service.answer(request).await }),
+            None => Box::pin(ready(self.0.not_serving())),
+        }
+    }
+
+    fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>> {
+        match self.service() {
+            Some(service) => Box::pin(async move { service.answer_all(requests).await }),
+            None => Box::pin(ready(vec![self.0.not_serving(); requests.len()])),
+        }
+    }
+
+    fn status(&self) -> NodeStatus {
+        let uptime = runtime::now() - self.0.started;
+        let raft = &self.0.config.raft;
+        let mut status = NodeStatus {
+            http_addr: self.0.config.http.advertised(),
+            region: self.0.config.node.region.clone(),
+            data_dir: self.0.dir().display().to_string(),
+            uptime_ms: u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX),
+            wall_clock: UnixMs(self.0.parts.clock.now().0),
+            name: self.0.config.node.name.clone(),
+            timers: Timers {
+                heartbeat: raft.heartbeat_ms,
+                election_min: raft.election_min_ms,
+                election_max: raft.election_max_ms,
+                pause_after: raft.pause_after_ms,
+            },
+            schema: SchemaStatus {
+                reads: limits::supported_schemas(&self.0.config),
+                ..SchemaStatus::default()
+            },
+            ..NodeStatus::default()
+        };
+        match &*self.0.phase.lock() {
+            NodePhase::Empty => {}
+            NodePhase::Adopted { identity, .. } => status.node = identity.node,
+            NodePhase::Stopped(end) => {
+                status.stopped = Some(end.why.clone());
+                status.ended_for_good = end.removed;
+                status.log = end.log.clone();
+                if let Some(identity) = &end.identity {
+                    status.cluster_id = Some(uuid_hex(&identity.cluster_id));
+                    status.node = identity.node;
+                }
+            }
+            NodePhase::Running(running) => {
+                status.cluster_id = Some(uuid_hex(&running.identity.cluster_id));
+                status.node = running.identity.node;
+                status.members = running.service.router.members();
+                status.shards = running.shards.iter().map(|shard| shard.status()).collect();
+                status.clocks = running.clocks.status();
+                status.abstains = running.abstains.lock().clone();
+                status.schema.active = running.service.coordinator.local_schema().0;
+                status.stock = running.service.exchange.traffic();
+                status.log = log_status(running);
+            }
+        }
+        // Disk figures are reported in every phase.
+        let (disk, dir) = (self.0.disk(), self.0.dir());
+        status.log.disk_free_bytes = disk.free_bytes(dir).unwrap_or(0);
+        status.log.disk_total_bytes = disk.total_bytes(dir).unwrap_or(0);
+        status.log.disk_floor_bytes = floor_bytes(&self.0.config);
+        status
+    }
+
+    fn shards(&self) -> Vec<ShardId> {
+        let running = self.0.running();
+        running.map(|own| own.shards.iter().map(|one| one.shard()).collect()).unwrap_or_default()
+    }
+
+    fn read_replica(&self, shard: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
+        let Some(running) = self.0.running() else { return };
+        let Some(place) = running.service.router.shard(shard) else { return };
+        let state = place.replica.read();
+        read(&state.ledger, state.applied.map_or(LogIndex(0), |at| at.index));
+    }
+
+    fn hasten_replica(&self, shard: ShardId) {
+        if let Some(running) = self.0.running()
+            && let Some(handle) = running.service.router.shard(shard)
+        {
+            handle.replica.awaited.notify_one();
+        }
+    }
+
+    fn log_sync_seconds(&self) -> Option<Histogram> {
+        self.0.running().map(|running| sync_seconds(&running))
+    }
+
+    fn schema(&self) -> SchemaVersion {
+        self.0.running().map(|own| own.service.coordinator.local_schema().0).unwrap_or_default()
+    }
+
+    fn access(&self) -> Option<Arc<AccessControl>> {
+        Some(Arc::clone(&self.0.access))
+    }
+
+    fn events(&self) -> Option<Arc<EventFeed>> {
+        self.0.running().map(|running| Arc::clone(&running.feed))
+    }
+
+    fn survey_access(
+        &self,
+        with_anonymous: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'static, AccessSurvey> {
+        let service = self.service();
+        Box::pin(async move {
+            let Some(service) = service else { return AccessSurvey::default() };
+            service.survey_access(with_anonymous, deadline).await
+        })
+    }
+
+    fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
+        self.run_to_completion(|controller| async move { controller.adopt(offer).await })
+    }
+
+    fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>> {
+        self.run_to_completion(|controller| async move { controller.initialize(members).await })
+    }
+
+    fn accept_invitation(&self, token: String) -> BoxFuture<'static, Result<api::Join, String>> {
+        self.run_to_completion(|node| async move { node.accept_invitation(&token).await })
+    }
+
+    fn accept_admission(
+        &self,
+        response: serde_json::Value,
+    ) -> BoxFuture<'static, Result<(), String>> {
+        self.run_to_completion(|node| node.accept_admission(response))
+    }
+
+    fn sight(&self, deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
+        let running = self.0.require_running();
+        Box::pin(async move {
+            let service = Arc::clone(&running?.service);
+            Ok(service.coordinator.view(deadline).await?.0)
+        })
+    }
+
+    fn order(
+        &self,
+        order: Order,
+        rehearsal: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<OrderOutcome, OrderError>> {
+        let running = self.0.require_running();
+        let secret = (self.0.parts.random)();
+        Box::pin(async move {
+            let (service, feed) = running.map(|node| (node.service.clone(), node.feed.clone()))?;
+            let mut warning = None;
+            if let Order::Remove { node, .. } | Order::Replace { node, .. } = order {
+                // The order keeps most of its time, even if a member does not answer.
+                let now = runtime::now();
+                warning = feed.loss_warning(node, (deadline.max(now) - now) / 8).await;
+            }
+            let mut outcome = service.coordinator.order(order, rehearsal, secret, deadline).await?;
+            match &mut outcome {
+                OrderOutcome::Planned(plan) => plan.warnings.extend(warning),
+                OrderOutcome::Begun(started) => started.plan.warnings.extend(warning),
+                OrderOutcome::Done(_) => {}
+            }
+            Ok(outcome)
+        })
+    }
+
+    fn admit(
+        &self,
+        claim: JoinClaim,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
+        let running = self.0.require_running();
+        Box::pin(async move {
+            let running = running?;
+            let (cluster_id, settings) =
+                (running.identity.cluster_id, running.identity.settings.clone());
+            let service = Arc::clone(&running.service);
+            drop(running);
+            let admission = service.coordinator.admit(claim, deadline).await?;
+            Ok(JoinGrant { cluster_id, settings, admission })
+        })
+    }
+}

@@ -1,0 +1,173 @@
+//! The node's response to a full disk.
+//!
+//! Free space is checked once a second, and event files are deleted first when it runs short.
+//!
+//! Below [`floor_bytes`] the node sheds new placements,
+//! deletes its ballast file and checkpoints every shard so that the log can be purged. The health
+//! monitor meanwhile transfers leaderships to members with space, and a log that runs out of space
+//! waits instead of failing. When space returns, the node restores the ballast and accepts
+//! placements again.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use crate::server::config::Config;
+use crate::server::node::parts::Parts;
+use crate::server::node::running::{RunningNode, run_on};
+use crate::server::runtime;
+use crate::server::storage::{Ballast, Disk};
+
+/// Time between checks of free space.
+const SPACE_EVERY: Duration = Duration::from_secs(1);
+
+/// The action that the free space calls for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DiskSpace {
+    /// No change.
+    Enough,
+    /// Shed placements, release the ballast and purge the log.
+    Full,
+    /// Restore the ballast and accept placements again.
+    Recovered,
+}
+
+/// The thresholds of the disk watch.
+pub(super) struct SpaceLimits {
+    /// The free bytes below which placements are shed.
+    pub(super) floor_bytes: u64,
+    pub(super) ballast_bytes: u64,
+}
+
+/// Returns the ballast: a file that reserves the space for checkpoints on a full disk.
+pub(crate) fn ballast(config: &Config, disk: &Arc<dyn Disk>) -> Ballast {
+    Ballast::new(Arc::clone(disk), config.node.data_dir.clone(), config.log.ballast_bytes)
+}
+
+/// Returns the free bytes below which placements are shed: two segments plus the ballast.
+pub(crate) fn floor_bytes(config: &Config) -> u64 {
+    config.log.segment_bytes.saturating_mul(2).saturating_add(config.log.ballast_bytes)
+}
+
+/// Releases the ballast if loading the data may need its space. The disk watch restores it later.
+pub(crate) fn release_ballast_for_start(config: &Config, parts: &Parts) {
+    match ballast(config, &parts.disk).release_for_start() {
+        Ok(true) => tracing::warn!("the disk is nearly full: released the ballast to start"),
+        Ok(false) => {}
+        Err(error) => tracing::warn!(%error, "could not read the free disk space"),
+    }
+}
+
+/// Checks the free space until the node stops.
+pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits) {
+    while let Some(live) = running.upgrade() {
+        let ballast = Arc::clone(&live.ballast);
+        let probed =
+            live.page_worker.run(move || Ok((ballast.free_bytes()?, ballast.is_there()))).await;
+        let probed: std::io::Result<(u64, bool)> = probed.flatten();
+        match probed {
+            Ok((free, held)) => {
+                let holds_ballast = limits.ballast_bytes == 0 || held;
+                live.ballast_released.store(!holds_ballast, Ordering::Relaxed);
+                let for_ballast = if holds_ballast { 0 } else { limits.ballast_bytes };
+                if live.feed.store().give_way(free, for_ballast.saturating_mul(2)).await {
+                    continue;
+                }
+                let full = live.disk_full.load(Ordering::Relaxed);
+                match classify_space(free, full, holds_ballast, &limits) {
+                    DiskSpace::Enough => {}
+                    DiskSpace::Full => make_room(&live, free, full).await,
+                    DiskSpace::Recovered => recover(&live, full).await,
+                }
+            }
+            Err(error) => tracing::warn!(%error, "could not read the free disk space"),
+        }
+        drop(live);
+        runtime::sleep(SPACE_EVERY).await;
+    }
+}
+
+/// Classifies `free` bytes, given whether the disk was full and whether the ballast exists.
+fn classify_space(free: u64, full: bool, holds_ballast: bool, limits: &SpaceLimits) -> DiskSpace {
+    let ballast = if holds_ballast { 0 } else { limits.ballast_bytes };
+    // Recovery needs a quarter more than the floor, to prevent flapping.
+    let enough = limits.floor_bytes.saturating_add(limits.floor_bytes / 4);
+    // The ballast is restored only if twice its size is free.
+    let back = enough.saturating_add(ballast.saturating_mul(2));
+    match (free < limits.floor_bytes, free >= back) {
+        (true, _) => DiskSpace::Full,
+        (false, true) if full || !holds_ballast => DiskSpace::Recovered,
+        (false, true | false) => DiskSpace::Enough,
+    }
+}
+
+/// Sheds placements. When the disk first fills, also releases the ballast and purges the log.
+async fn make_room(live: &RunningNode, free: u64, was_full: bool) {
+    for shard in &live.shards {
+        shard.shed_places(true);
+    }
+    live.disk_full.store(true, Ordering::Relaxed);
+    if was_full {
+        return;
+    }
+    tracing::error!(free, "the disk is full: new holds are refused until space is freed");
+    let ballast = Arc::clone(&live.ballast);
+    match live.page_worker.run(move || ballast.release()).await.flatten() {
+        Ok(true) => tracing::warn!("released the ballast to checkpoint each shard"),
+        Ok(false) => {}
+        Err(error) => tracing::error!(%error, "the ballast could not be released"),
+    }
+    for (shard, spawner) in live.shards.iter().zip(&live.spawners) {
+        let group = shard.group().clone();
+        match run_on(spawner, async move { group.checkpoint_to_make_room().await }).await {
+            Ok(Ok(position)) => {
+                let (shard, index) = (shard.shard(), position.index);
+                tracing::warn!(%shard, %index, "purged to make room");
+            }
+            Ok(Err(error)) | Err(error) => {
+                tracing::warn!(shard = %shard.shard(), %error, "full-disk checkpoint failed");
+            }
+        }
+    }
+}
+
+/// Restores the ballast and accepts placements again.
+async fn recover(live: &RunningNode, was_full: bool) {
+    let ballast = Arc::clone(&live.ballast);
+    match live.page_worker.run(move || ballast.restore()).await.flatten() {
+        Ok(held) => live.ballast_released.store(!held, Ordering::Relaxed),
+        Err(error) => return tracing::warn!(%error, "the ballast could not be restored"),
+    }
+    if was_full {
+        tracing::warn!("there is room on the disk again: new holds are accepted");
+        live.disk_full.store(false, Ordering::Relaxed);
+        for shard in &live.shards {
+            shard.shed_places(false);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_sheds_until_there_is_room_for_the_ballast_and_a_quarter_more() {
+        let limits = SpaceLimits { floor_bytes: 100, ballast_bytes: 50 };
+        for (free, full, held, expected) in [
+            (1_000, false, true, DiskSpace::Enough),
+            (100, false, true, DiskSpace::Enough),
+            (99, false, true, DiskSpace::Full),
+            (149, true, false, DiskSpace::Enough),
+            (99, true, false, DiskSpace::Full),
+            (224, true, false, DiskSpace::Enough),
+            (225, true, false, DiskSpace::Recovered),
+            (225, false, false, DiskSpace::Recovered),
+            (124, true, true, DiskSpace::Enough),
+            (125, true, true, DiskSpace::Recovered),
+        ] {
+            let judged = classify_space(free, full, held, &limits);
+            assert_eq!(judged, expected, "{free} free, full: {full}, ballast: {held}");
+        }
+    }
+}

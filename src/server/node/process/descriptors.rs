@@ -1,0 +1,156 @@
+//! The budget of file descriptors: clients get only those that the log, pages and peers can spare.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::server::config::Config;
+use crate::server::http::{Connections, TURNED_AWAY_MAX};
+use crate::server::node::NodeError;
+use crate::server::node::controller::NodeController;
+use crate::server::peer::PeerLimits;
+use crate::server::runtime;
+
+/// Below this limit even a small node cannot keep its files apart from its clients.
+const LIMIT_MIN: usize = 192;
+/// Standard streams, listeners, small files, and segments that the log has yet to open.
+const FIXED: usize = 96;
+/// An event loop and its copy of a listener.
+const PER_THREAD: usize = 6;
+/// Both page databases, a private copy, an event file, and files that are being sealed.
+const PER_SHARD: usize = 7;
+/// Votes, heartbeats, appends, digests and checkpoints, in both directions.
+const PER_SHARD_AND_PEER: usize = 8;
+/// A connection, and a name lookup or an idle connection.
+const PER_WEBHOOK: usize = 2;
+/// Peers that are always planned for: those of a cluster of three.
+const PEERS_MIN: usize = 2;
+/// Peers that may join while the clients hold their whole share.
+const JOINING_PEERS: usize = 2;
+/// Clients keep at least 1/N of the descriptors, even if the estimated reserve would take them all.
+const CLIENT_SHARE_MIN: usize = 8;
+/// Time between updates of the reserve from the shard, member and segment counts.
+const REVIEW_EVERY: Duration = Duration::from_secs(1);
+
+/// The process's limit, and the counts that decide how much of it is reserved.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DescriptorBudget {
+    limit: usize,
+    connections_max: usize,
+    threads: usize,
+    shards: usize,
+    peers: usize,
+    segments: usize,
+    webhooks: usize,
+}
+
+impl DescriptorBudget {
+    /// Raises the soft limit to the hard limit, and plans for a cluster of three.
+    ///
+    /// # Errors
+    ///
+    /// [`NodeError::Io`] when the limit is too low to run a node.
+    pub(crate) fn claim(config: &Config, shard_threads: u16) -> Result<Self, NodeError> {
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+            tracing::warn!(%error, "the limit of open files could not be raised");
+        }
+        let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
+        let budget = DescriptorBudget {
+            limit: limit.unwrap_or(usize::MAX),
+            connections_max: config.http.connections_max,
+            threads: 1 + config.http.thread_count() + usize::from(shard_threads),
+            shards: config.cluster.shards.into(),
+            peers: PEERS_MIN,
+            segments: 0,
+            webhooks: 0,
+        };
+        if budget.limit < LIMIT_MIN {
+            let what = format!("a node needs at least {LIMIT_MIN} open files");
+            return Err(NodeError::io(what, std::io::Error::other(budget.advice())));
+        }
+        budget.warn_if_short();
+        Ok(budget)
+    }
+
+    /// Returns how many HTTP connections fit.
+    pub(crate) fn clients(&self) -> usize {
+        let spare = self.limit.saturating_sub(self.reserve());
+        spare.max(self.limit / CLIENT_SHARE_MIN).min(self.connections_max)
+    }
+
+    /// Keeps the ceiling of `connections` up to date until the node is dropped.
+    pub(crate) async fn enforce(
+        mut self,
+        controller: Weak<NodeController>,
+        connections: Connections,
+    ) {
+        while let Some(running) = controller.upgrade().map(|controller| controller.running()) {
+            if let Some(running) = running {
+                let before = (self.shards, self.peers);
+                self.shards = running.shards.len();
+                self.peers =
+                    running.service.router.members().len().saturating_sub(1).max(PEERS_MIN);
+                self.segments = running.log.health().segments;
+                let first = running.shards.first();
+                self.webhooks = first.map_or(0, |it| it.replica.read().ledger.webhooks().count());
+                connections.set_ceiling(self.clients());
+                if before != (self.shards, self.peers) {
+                    self.warn_if_short();
+                }
+            }
+            runtime::sleep(REVIEW_EVERY).await;
+        }
+    }
+
+    fn reserve(&self) -> usize {
+        let files = FIXED + self.threads * PER_THREAD + self.shards * PER_SHARD + self.segments;
+        // Each thread and the clock poll have a forwarding connection, in both directions.
+        let per_peer = self.shards * PER_SHARD_AND_PEER + 2 * (self.threads + 1);
+        let unadmitted = PeerLimits::default().handshakes_max + TURNED_AWAY_MAX;
+        files + (self.peers + JOINING_PEERS) * per_peer + unadmitted + self.webhooks * PER_WEBHOOK
+    }
+
+    fn warn_if_short(&self) {
+        let (clients, advice) = (self.clients(), self.advice());
+        if clients + self.reserve() > self.limit {
+            tracing::warn!(clients, "the log and the peers may run out of open files: {advice}");
+        } else if clients < self.connections_max {
+            tracing::warn!("http.connections_max is lowered to {clients}: {advice}");
+        }
+    }
+
+    fn advice(&self) -> String {
+        format!(
+            "the limit of open files is {}; raise it above {} (`ulimit -n`, or LimitNOFILE in the \
+             systemd unit)",
+            self.limit,
+            self.reserve() + self.connections_max
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_get_the_descriptors_that_the_node_can_spare() {
+        let usual = DescriptorBudget {
+            limit: 1_024,
+            connections_max: 10_000,
+            threads: 4,
+            shards: 4,
+            peers: 2,
+            segments: 0,
+            webhooks: 0,
+        };
+        assert_eq!(usual.clients(), 580);
+        assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 480);
+        assert_eq!(DescriptorBudget { webhooks: 50, ..usual }.clients(), usual.clients() - 100);
+        assert_eq!(DescriptorBudget { peers: 4, ..usual }.clients(), 496);
+        assert_eq!(DescriptorBudget { shards: 64, ..usual }.clients(), 128);
+        assert_eq!(DescriptorBudget { limit: usize::MAX, ..usual }.clients(), 10_000);
+    }
+}

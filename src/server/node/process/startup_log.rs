@@ -1,0 +1,41 @@
+//! Logs the progress of a start: the node's identity, then its readiness.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use crate::server::http;
+use crate::server::node::controller::NodeController;
+use crate::server::node::handle::NodeHandle;
+use crate::server::runtime;
+use crate::server::service::NodeApi;
+
+/// Time between status checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Logs the node's identity whenever it changes, until the node is first ready.
+pub(crate) async fn log_startup(controller: Weak<NodeController>) {
+    let mut logged = None;
+    while let Some(status) = controller.upgrade().map(|node| NodeHandle(node).status()) {
+        let line = match (&status.cluster_id, &status.stopped) {
+            (Some(cluster), None) => Some(format!("node {} of cluster {cluster}", status.node)),
+            (None, None) => {
+                let message = "empty: waiting for `--join`, or for `holdfast cluster init --nodes \
+                               URL,URL,URL`";
+                Some(message.to_owned())
+            }
+            // The node is starting, or the reason it stopped has already been logged.
+            (_, Some(_)) => None,
+        };
+        if let Some(message) = &line
+            && logged != line
+        {
+            tracing::info!("{message}");
+            logged = line;
+        }
+        if http::unready(&status).is_empty() {
+            tracing::info!("ready");
+            return;
+        }
+        runtime::sleep(POLL_INTERVAL).await;
+    }
+}

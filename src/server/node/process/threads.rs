@@ -1,0 +1,313 @@
+//! Runs a node on real threads: shard threads, HTTP threads and the caller's control thread.
+//!
+//! Each thread has its own single-threaded runtime, so a shard's Raft core, batcher and apply never
+//! wait for HTTP, and watchdogs never run on the thread they watch. With fewer cores than shards,
+//! shards share threads, which saves cross-thread wake-ups. `storage` owns the threads for the log
+//! and the pages.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use socket2::Socket;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::watch;
+
+use super::certificates::{self, CertificateWatcher};
+use super::descriptors::DescriptorBudget;
+use super::memory::{release_unused, warm};
+use super::startup_log::log_startup;
+use crate::server::clock::WallClock;
+use crate::server::config::{Config, NodeConfig};
+use crate::server::http::{self, ServiceStage};
+use crate::server::node::NodeError;
+use crate::server::node::controller::{NodeController, StopReason};
+use crate::server::node::handle::NodeHandle;
+use crate::server::node::health::full_disk;
+use crate::server::node::limits;
+use crate::server::node::parts::{NetworkOf, Parts, PlaceOf, sled_pages};
+use crate::server::node::webhooks::WebhookDuty;
+use crate::server::peer::{Network, PeerLimits, Spawner};
+#[cfg(feature = "sim")]
+use crate::server::peer::{SimDefaults, SimNetwork};
+use crate::server::runtime::{self, vital};
+use crate::server::storage::read_only::RETIRED_FILE;
+use crate::server::storage::{DataDir, Disk, PageWorker, RealDisk};
+use crate::server::tls::port::PortTls;
+use crate::server::trace::Tracer;
+
+/// A running node of this process.
+pub struct Node {
+    controller: Arc<NodeController>,
+    front: Arc<http::Front>,
+    /// Signals the HTTP threads to stop.
+    stop: watch::Sender<bool>,
+    http: Vec<std::thread::JoinHandle<()>>,
+    drain_max: Duration,
+    _certificates: Option<CertificateWatcher>,
+    _data_dir: DataDir,
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Node").field("controller", &self.controller).finish_non_exhaustive()
+    }
+}
+
+/// Time allowed for each of two shutdown steps: transferring leaderships and stopping the shards.
+const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_millis(900);
+/// Time allowed for the HTTP threads beyond their drain timeout.
+const GRACE: Duration = Duration::from_millis(200);
+
+fn event_loop() -> std::io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
+}
+
+/// Starts a thread with a runtime of its own, which lives as long as the process.
+fn thread(name: String, warm_bytes: u64) -> std::io::Result<Spawner> {
+    let (ready, handle) = std::sync::mpsc::sync_channel(1);
+    std::thread::Builder::new().name(name).spawn(move || {
+        warm(warm_bytes);
+        let made = event_loop();
+        let handle = made.as_ref().map(|runtime| runtime.handle().clone());
+        let sent = ready
+            .send(handle.map_err(|error| std::io::Error::new(error.kind(), error.to_string())));
+        if let (Ok(()), Ok(runtime)) = (sent, made) {
+            runtime.block_on(std::future::pending::<()>());
+        }
+    })?;
+    let handle = handle.recv().map_err(std::io::Error::other)??;
+    Ok(spawner(handle))
+}
+
+/// Returns the number of shard threads: `wanted`, or the core count if that is 0, at most `shards`.
+fn shard_thread_count(wanted: u16, shards: u16) -> u16 {
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let cores = u16::try_from(cores).unwrap_or(u16::MAX);
+    let wanted = if wanted > 0 { wanted } else { cores };
+    wanted.min(shards).max(1)
+}
+
+/// Returns the placement of shards on `threads` threads. Each starts on first use, and pre-faults
+/// `warm_bytes`.
+fn shard_threads(threads: u16, warm_bytes: u64) -> PlaceOf {
+    let started = Mutex::new(vec![None; usize::from(threads)]);
+    Arc::new(move |shard| {
+        let at = usize::from(shard.0 % threads);
+        match &mut started.lock()[at] {
+            Some(thread) => Ok(Spawner::clone(thread)),
+            vacant => Ok(vacant.insert(thread(format!("shard-{at}"), warm_bytes)?).clone()),
+        }
+    })
+}
+
+fn spawner(handle: Handle) -> Spawner {
+    Arc::new(move |work| {
+        handle.spawn(work);
+    })
+}
+
+impl Node {
+    /// Starts a node on its own threads. Must be called on a tokio runtime, which then serves the
+    /// peer port and runs phase changes.
+    ///
+    /// Raises the process's soft limit of open files. Returns once the data is loaded; `/livez`
+    /// answers before that.
+    ///
+    /// # Errors
+    ///
+    /// [`NodeError`], whose message names the remedy.
+    pub async fn start(config: Config) -> Result<Node, NodeError> {
+        Node::start_with(config.into()).await
+    }
+
+    /// Like [`Node::start`], with the settings for TLS, access control and tracing.
+    pub(crate) async fn start_with(config: NodeConfig) -> Result<Node, NodeError> {
+        let NodeConfig { base: config, server } = config;
+        if cfg!(feature = "sim") {
+            let message = "this binary was built for the simulator, which runs no real node";
+            return Err(NodeError::Mismatch(message.to_owned()));
+        }
+        let tls = certificates::load(&server)?;
+        let sending = WebhookDuty::configure(&server)?;
+        let _certificates = CertificateWatcher::start(tls.clone())?;
+        let threads = shard_thread_count(config.node.shard_threads, config.cluster.shards);
+        let budget = DescriptorBudget::claim(&config, threads)?;
+        let data_dir = DataDir::lock(config.node.data_dir.clone())?;
+        if data_dir.path().join(RETIRED_FILE).exists() {
+            return Err(NodeError::Retired { dir: data_dir.path().to_path_buf() });
+        }
+        let socket = addresses(&config)?;
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        if let Err(error) = full_disk::ballast(&config, &disk).restore() {
+            tracing::warn!(%error, "no ballast: a full disk will have no room for a checkpoint");
+        }
+        let page_worker =
+            PageWorker::start().map_err(|e| NodeError::io("starting the page worker", e))?;
+        let limits = limits::peer(&config);
+        let parts = Parts {
+            disk,
+            pages: Arc::new(sled_pages),
+            desk: page_worker,
+            network: network_factory(limits, tls.peer.clone()),
+            clock: WallClock::system(),
+            place: shard_threads(threads, config.memory.warm_bytes / u64::from(threads)),
+            random: Arc::new(rand::random),
+        };
+        let (stop, stopped) = watch::channel(false);
+        let control = spawner(Handle::current());
+        let (controller, members) =
+            NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
+        controller.events_config.get_or_init(|| server.events.clone());
+        controller.configure_access(&server, members.is_some())?;
+        let front =
+            http::Front::new(Arc::new(NodeHandle(Arc::clone(&controller))), limits::http(&config));
+        if let Some(endpoint) = &server.trace.endpoint {
+            let tracer =
+                Tracer::start(endpoint, config.http.advertised()).map_err(NodeError::Mismatch)?;
+            front.tracer.get_or_init(|| tracer);
+        }
+        front.connections().set_ceiling(budget.clients());
+        front.tls.get_or_init(|| tls);
+        front.webhooks.get_or_init(|| Arc::clone(&sending.webhooks));
+        if members.is_some() {
+            front.lifecycle.enter(ServiceStage::Loading);
+        }
+        let http = serve_http(&config, socket, &front, &stopped)?;
+        let drain_max = Duration::from_millis(config.http.drain_ms);
+        let node =
+            Node { controller, front, stop, http, drain_max, _certificates, _data_dir: data_dir };
+        let loaded = match members {
+            Some(members) => node.controller.start(members).await.map(drop),
+            None => Ok(()),
+        };
+        node.front.lifecycle.enter(ServiceStage::Serving);
+        if let Err(error) = loaded {
+            node.shutdown().await;
+            return Err(error);
+        }
+        let weak = Arc::downgrade(&node.controller);
+        control(Box::pin(vital::task("webhooks", sending.run(weak.clone()))));
+        control(Box::pin(release_unused(weak.clone())));
+        control(Box::pin(log_startup(weak.clone())));
+        control(Box::pin(budget.enforce(weak, node.front.connections())));
+        Ok(node)
+    }
+
+    /// Makes `/readyz` answer 503 and every response close its connection, while the node goes on
+    /// serving. Call it some seconds before [`Node::shutdown`], so that balancers can react.
+    pub fn announce_shutdown(&self) {
+        self.front.lifecycle.enter(ServiceStage::Stopping);
+    }
+
+    /// Returns the node's controller.
+    pub fn office(&self) -> &Arc<NodeController> {
+        &self.controller
+    }
+
+    /// Waits until the node has failed and the process should exit.
+    pub async fn failed(&self) -> StopReason {
+        tokio::select! {
+            end = self.controller.failed() => end,
+            why = vital::lost() => StopReason { why, is_fatal: true },
+        }
+    }
+
+    /// Transfers leaderships, answers requests in flight and stops the node, within `http.drain_ms`
+    /// plus two seconds.
+    pub async fn shutdown(self) {
+        if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.drain()).await.is_err() {
+            tracing::warn!("a leadership was not handed over in time");
+        }
+        self.stop.send_replace(true);
+        let threads = self.http;
+        let (done, joined) = tokio::sync::oneshot::channel();
+        // Detached, so that a stuck HTTP thread cannot block the exit.
+        std::thread::spawn(move || {
+            for thread in threads {
+                if thread.join().is_err() {
+                    tracing::error!("an HTTP thread had panicked");
+                }
+            }
+            done.send(()).ok();
+        });
+        if runtime::timeout(self.drain_max + GRACE, joined).await.is_err() {
+            tracing::warn!("requests were still in flight when the node stopped");
+        }
+        if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.stop()).await.is_err() {
+            tracing::warn!("the shards did not stop in time");
+        }
+    }
+}
+
+/// Listens on `socket` and starts the HTTP threads.
+fn serve_http(
+    config: &Config,
+    socket: Socket,
+    front: &Arc<http::Front>,
+    stopped: &watch::Receiver<bool>,
+) -> Result<Vec<std::thread::JoinHandle<()>>, NodeError> {
+    let listener =
+        http::listen(socket).map_err(|e| listen_error("http.listen", config.http.listen, e))?;
+    if let Ok(bound) = listener.local_addr() {
+        tracing::info!("HTTP on {bound}, advertised as {}", config.http.advertised());
+    }
+    let mut threads = Vec::new();
+    let connections = front.connections();
+    for at in 0..config.http.thread_count() {
+        let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
+        let dispatcher = http::Dispatcher::of(front);
+        let (limits, connections) = (limits::http(config), connections.clone());
+        let tls = front.tls.get().and_then(|tls| tls.http.clone());
+        let mut stopped = stopped.clone();
+        let work = async move {
+            let stop = async move {
+                stopped.wait_for(|stop| *stop).await.ok();
+            };
+            let served = http::serve_with(socket, dispatcher, limits, connections, tls, stop).await;
+            if let Err(error) = served {
+                vital::report(format!("an HTTP thread ended: {error}"));
+            }
+        };
+        let run = move || match event_loop() {
+            Ok(runtime) => runtime.block_on(vital::task("an HTTP thread", work)),
+            Err(error) => vital::report(format!("an HTTP thread did not start: {error}")),
+        };
+        let spawned = std::thread::Builder::new().name(format!("http-{at}")).spawn(run);
+        threads.push(spawned.map_err(|e| NodeError::io("an HTTP thread", e))?);
+    }
+    Ok(threads)
+}
+
+/// Returns a factory for TCP networks.
+#[cfg(not(feature = "sim"))]
+pub(crate) fn network_factory(limits: PeerLimits, tls: Option<Arc<PortTls>>) -> NetworkOf {
+    Arc::new(move |local| Network::tcp_with(local, limits.clone(), tls.clone()))
+}
+
+/// Returns a factory for an empty network: [`Node::start`] refuses to run in a simulated build.
+#[cfg(feature = "sim")]
+pub(crate) fn network_factory(limits: PeerLimits, _: Option<Arc<PortTls>>) -> NetworkOf {
+    let nobody = SimNetwork::new(0, SimDefaults::default());
+    Arc::new(move |local| Network::sim(&nobody, local, limits.clone()))
+}
+
+fn listen_error(key: &str, address: SocketAddr, error: std::io::Error) -> NodeError {
+    let message = format!(
+        "cannot listen on {address}: stop the process that uses it, or change the key `{key}`"
+    );
+    NodeError::io(message, error)
+}
+
+/// Binds the HTTP address and checks that the peer address is free. An empty node opens its peer
+/// port only later, when it enters a cluster.
+fn addresses(config: &Config) -> Result<Socket, NodeError> {
+    let (peer, http) = (config.peer.listen, config.http.listen);
+    // It does not listen, so that no peer is accepted and then dropped.
+    let tried = http::bind(peer).map_err(|error| listen_error("peer.listen", peer, error))?;
+    let socket = http::bind(http).map_err(|error| listen_error("http.listen", http, error))?;
+    tracing::info!("peers on {peer}, advertised as {}", config.peer.advertised());
+    drop(tried);
+    Ok(socket)
+}

@@ -1,0 +1,193 @@
+//! The components of a running node, and its control over elections and shutdown.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{oneshot, watch};
+
+use super::health::clocks::Clocks;
+use crate::server::collect::CollectTree;
+use crate::server::feed::EventFeed;
+use crate::server::ledger::NodeId;
+use crate::server::peer::{Listener, Network, Spawner};
+use crate::server::raft::{Group, Member, PeerDirectory};
+use crate::server::routing::{LeaderPreference, MemberSpec, uuid_bytes};
+use crate::server::runtime;
+use crate::server::service::Service;
+use crate::server::shard::{FenceCause, ShardHandle};
+use crate::server::storage::{Ballast, Identity, NodeLog, PageWorker};
+
+/// The log, shards and peer listener of a running node.
+pub(crate) struct RunningNode {
+    pub(super) identity: Identity,
+    pub(super) service: Arc<Service>,
+    pub(super) feed: Arc<EventFeed>,
+    pub(super) shards: Vec<ShardHandle>,
+    pub(super) log: NodeLog,
+    pub(super) clocks: Arc<Clocks>,
+    pub(super) ballast: Arc<Ballast>,
+    pub(super) page_worker: PageWorker,
+    /// Whether the disk is full and placements are shed.
+    pub(super) disk_full: AtomicBool,
+    /// Whether the ballast is currently released.
+    pub(super) ballast_released: AtomicBool,
+    /// The node's previous peer address, at which no duplicate responded during startup.
+    pub(super) vacated_addr: Option<String>,
+    /// The reason this node does not stand for election, if any.
+    pub(super) abstains: Mutex<Option<String>>,
+    /// The reason the roster bars this node from leading, if any.
+    pub(super) drained: Mutex<Option<String>>,
+    /// The peers that may connect.
+    pub(super) directory: PeerDirectory,
+    /// Whether the node is shutting down and will not stand for election again.
+    pub(super) stopping: AtomicBool,
+    pub(super) network: Network,
+    pub(super) front: Spawner,
+    pub(super) listener: Listener,
+    pub(super) spawners: Vec<Spawner>,
+    pub(super) stop: watch::Sender<bool>,
+}
+
+/// Time allowed for stopping one shard or closing the log.
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Runs a future on `spawner` and awaits its result.
+pub(crate) async fn run_on<T: Send + 'static>(
+    spawner: &Spawner,
+    work: impl Future<Output = T> + Send + 'static,
+) -> std::io::Result<T> {
+    let (done, outcome) = oneshot::channel();
+    spawner(Box::pin(async move {
+        done.send(work.await).ok();
+    }));
+    outcome.await.map_err(|_| std::io::Error::other("the shard's thread has stopped"))
+}
+
+/// Reads a member's record from its wire form.
+pub(crate) fn member_of(spec: &MemberSpec) -> Option<(NodeId, Member)> {
+    let log_uuid = uuid_bytes(&spec.log_uuid)?;
+    let member = Member {
+        log_uuid,
+        peer_addr: spec.peer_addr.clone(),
+        http_addr: spec.http_addr.clone(),
+        region: spec.region.clone(),
+    };
+    Some((spec.node, member))
+}
+
+impl RunningNode {
+    /// Initialises the shards whose preferred leader is this node. Idempotent.
+    pub(super) async fn found(&self, members: &[MemberSpec]) -> Result<(), String> {
+        let voters: BTreeMap<NodeId, Member> = members.iter().filter_map(member_of).collect_tree();
+        let preference = LeaderPreference::of(members.iter().map(|member| member.node));
+        for (shard, spawner) in self.shards.iter().zip(&self.spawners) {
+            if preference.preferred(shard.shard()).unwrap_or_default() == self.identity.node {
+                let (group, voters) = (shard.group().clone(), voters.clone());
+                let founded = run_on(spawner, async move { group.found(voters).await });
+                founded.await.map_err(|error| error.to_string())??;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps this node from standing for election for `reason`, or lifts that with `None`.
+    pub(super) fn abstain(&self, reason: Option<String>) {
+        let stopping = || "it is stopping".to_owned();
+        let reason = if self.stopping.load(Ordering::Acquire) { Some(stopping()) } else { reason };
+        let mut abstains = self.abstains.lock();
+        if *abstains == reason {
+            return;
+        }
+        match &reason {
+            Some(why) if self.stopping.load(Ordering::Acquire) => {
+                tracing::debug!(%why, "no election")
+            }
+            Some(why) => tracing::warn!(%why, "this node does not stand for election"),
+            None => tracing::warn!("this node stands for election again"),
+        }
+        for shard in &self.shards {
+            shard.stand(FenceCause::Node, reason.is_none());
+        }
+        *abstains = reason;
+        drop(abstains);
+        self.publish_electability();
+    }
+
+    /// Sets whether an abstaining node stands for one shard anyway. It still reports itself as
+    /// unelectable, so leadership moves on to any other eligible node.
+    pub(super) fn stand_as_last_resort(&self, shard: &ShardHandle, stands: bool) {
+        let abstains = self.abstains.lock();
+        if abstains.is_some() && !self.stopping.load(Ordering::Acquire) {
+            shard.stand(FenceCause::Node, stands);
+        }
+    }
+
+    /// Publishes whether this node accepts leadership transfers. A node with a full disk declines
+    /// them, but still stands for election in case no other node can.
+    pub(super) fn publish_electability(&self) {
+        let stands = self.abstains.lock().is_none() && !self.disk_full.load(Ordering::Relaxed);
+        self.clocks.set_electable(stands);
+    }
+
+    /// Stops standing for election permanently and transfers all leaderships.
+    pub(super) async fn drain(&self) {
+        self.stopping.store(true, Ordering::Release);
+        self.feed.close();
+        self.abstain(None);
+        self.transfer_leaderships().await;
+    }
+
+    /// Transfers every leadership for which another node is eligible.
+    pub(super) async fn transfer_leaderships(&self) {
+        let own = self.identity.node;
+        if self.service.router.members().iter().all(|member| member.node == own) {
+            return;
+        }
+        let handovers = self.shards.iter().map(|shard| async move {
+            let preferred = self.service.router.preferred(shard.shard());
+            match shard.hand_over_rather(own, preferred).await {
+                Ok(()) => {}
+                // Expected on the last node of a cluster that is shutting down.
+                Err(why) if self.stopping.load(Ordering::Acquire) => {
+                    tracing::info!(shard = %shard.shard(), %why, "leadership was not handed over");
+                }
+                Err(why) => {
+                    tracing::warn!(shard = %shard.shard(), %why, "leadership was not handed over");
+                }
+            }
+        });
+        futures_util::future::join_all(handovers).await;
+    }
+
+    /// Stops every shard and closes the log.
+    pub(super) async fn stop(self) {
+        self.stop_shards().await;
+        match runtime::timeout(STOP_TIMEOUT, self.log.close()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::error!(%error, "the log did not close cleanly"),
+            Err(_) => tracing::error!("the log did not close in time: its disk hangs"),
+        }
+    }
+
+    /// Stops all shards concurrently, with a timeout in case the disk hangs.
+    pub(super) async fn stop_shards(&self) {
+        self.stop.send_replace(true);
+        self.feed.close();
+        self.listener.close();
+        let ends = self.shards.iter().zip(&self.spawners).map(|(shard, spawner)| async move {
+            let group: Group = shard.group().clone();
+            let ended = run_on(spawner, async move { group.shutdown().await });
+            match runtime::timeout(STOP_TIMEOUT, ended).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => {
+                    tracing::warn!(shard = %shard.shard(), %error, "a shard did not stop cleanly");
+                }
+                Err(_) => tracing::warn!(shard = %shard.shard(), "a shard did not stop in time"),
+            }
+        });
+        futures_util::future::join_all(ends).await;
+    }
+}

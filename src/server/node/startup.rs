@@ -1,0 +1,279 @@
+//! Starts the components of a node that belongs to a cluster: log, shards and peer port.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::NodeError;
+use super::cluster::duplicate;
+use super::controller::NodeController;
+use super::health::clocks::Clocks;
+use super::health::full_disk;
+use super::limits::{self, ms};
+use super::peer_port::PeerService;
+use super::running::{RunningNode, member_of, run_on};
+use crate::server::collect::CollectTree;
+use crate::server::config::EventsConfig;
+use crate::server::feed::EventFeed;
+use crate::server::http::encode_event;
+use crate::server::ledger::ShardId;
+use crate::server::peer::{LocalIdentity, Network, PeerId, Spawner};
+use crate::server::planted::{Fault, planted};
+use crate::server::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
+use crate::server::routing::MemberSpec;
+use crate::server::runtime::{self, Instant};
+use crate::server::service::{SURVEY_TIMEOUT, Service};
+use crate::server::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
+use crate::server::storage::events::{EVENTS_DIR, EventStore, EventStoreOptions};
+use crate::server::storage::{Checkpoints, Identity, NodeLog};
+use crate::server::transfer::SalesRatePolicy;
+
+/// How long a start without a checkpoint asks the members for one.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most shards that load at once. Each needs a copy of its checkpoint on the disk.
+const OPENED_AT_ONCE: usize = 4;
+
+/// The inputs for starting a node.
+pub(super) struct NodeStartup<'a> {
+    pub(super) controller: &'a NodeController,
+    pub(super) identity: Identity,
+    pub(super) members: Vec<MemberSpec>,
+    /// Whether this process created the log, in which case the node has never voted.
+    pub(super) is_new: bool,
+}
+
+/// The node-wide resources that a shard needs to open.
+#[derive(Clone, Copy)]
+struct ShardContext<'a> {
+    log: &'a NodeLog,
+    network: &'a Network,
+    directory: &'a PeerDirectory,
+    clocks: &'a Arc<Clocks>,
+    events: &'a Arc<EventStore>,
+    abstaining: &'a Abstaining,
+}
+
+impl NodeStartup<'_> {
+    /// Opens the log unless it is given, starts every shard and listens for peers.
+    pub(super) async fn open(self, log: Option<NodeLog>) -> Result<RunningNode, NodeError> {
+        let NodeController { config, parts, front, access, events_config, .. } = self.controller;
+        let events_config = events_config.get_or_init(EventsConfig::default);
+        let began = runtime::now();
+        let log = log.map_or_else(|| self.controller.open_log(&self.identity), Ok)?;
+        let events = self.start_event_store(events_config.bytes_max)?;
+        let local = LocalIdentity {
+            cluster_id: self.identity.cluster_id,
+            id: PeerId { node: self.identity.node, log_uuid: self.identity.log_uuid },
+        };
+        let network = (parts.network)(local);
+        let directory =
+            PeerDirectory::new(self.members.iter().filter_map(member_of).collect_tree());
+        let abstaining = Abstaining::default();
+        let (node, wall) = (self.identity.node, parts.clock.clone());
+        let offset_ms_max = config.clock.offset_ms_max;
+        let clocks = Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone());
+        let clocks = Arc::new(clocks);
+        let context = ShardContext {
+            log: &log,
+            network: &network,
+            directory: &directory,
+            clocks: &clocks,
+            events: &events,
+            abstaining: &abstaining,
+        };
+        let (shards, spawners) = self.open_shards(context).await?;
+        let (members, policy) = (self.members.clone(), Arc::new(SalesRatePolicy));
+        let transfer = limits::transfer(config);
+        let service = Service::open(node, &shards, members, network.clone(), transfer, policy);
+        service.attach_access(access);
+        let (router, readers_max) = (Arc::clone(&service.router), events_config.readers_max);
+        let feed = EventFeed::start(events, router, &self.identity, readers_max, encode_event)
+            .map_err(|error| NodeError::io("the reader of events", error))?;
+        let feed = Arc::clone(service.feed.get_or_init(|| feed));
+        let (stop, stopped) = watch::channel(false);
+        for (shard, spawner) in shards.iter().zip(&spawners) {
+            for task in service.background_tasks(shard, limits::maintenance(config, node), &stopped)
+            {
+                spawner(task);
+            }
+        }
+        let vacated_addr = if self.has_granted_no_lease() {
+            None
+        } else {
+            self.wait_out_leases(&network, &service, began).await?
+        };
+        let peers = PeerService {
+            directory: directory.clone(),
+            groups: shards.iter().map(|shard| shard.group().clone()).collect(),
+            spawners: spawners.clone(),
+            service: Arc::clone(&service),
+            front: front.clone(),
+            page_worker: parts.desk.clone(),
+            clocks: Arc::clone(&clocks),
+        };
+        let addr = config.peer.listen.to_string();
+        let listener = network
+            .listen(&addr, Arc::new(peers))
+            .await
+            .map_err(|error| NodeError::io(format!("listening for peers on {addr}"), error))?;
+        for shard in &shards {
+            shard.stand(FenceCause::Node, true);
+        }
+        Ok(RunningNode {
+            ballast: Arc::new(full_disk::ballast(config, &parts.disk)),
+            identity: self.identity,
+            feed,
+            service,
+            shards,
+            log,
+            clocks,
+            page_worker: parts.desk.clone(),
+            disk_full: AtomicBool::new(false),
+            ballast_released: AtomicBool::new(false),
+            vacated_addr,
+            abstains: Mutex::new(None),
+            drained: Mutex::new(None),
+            directory,
+            stopping: AtomicBool::new(false),
+            network,
+            front: front.clone(),
+            listener,
+            spawners,
+            stop,
+        })
+    }
+
+    fn start_event_store(&self, bytes_max: u64) -> Result<Arc<EventStore>, NodeError> {
+        let floor_bytes = full_disk::floor_bytes(&self.controller.config);
+        let options = EventStoreOptions {
+            disk: Arc::clone(&self.controller.parts.disk),
+            dir: self.controller.dir().join(EVENTS_DIR),
+            cluster_id: self.identity.cluster_id,
+            shards: self.identity.settings.shards,
+            bytes_max,
+            // Events give way well before the disk counts as full.
+            free_bytes_min: floor_bytes.saturating_add(floor_bytes / 2),
+        };
+        EventStore::start(options).map_err(|error| NodeError::io("the writer of events", error))
+    }
+
+    /// Waits until every lease granted before the restart has expired, because leases are not
+    /// persisted. Only then may the node open its peer port and stand for election. Meanwhile
+    /// checks for a duplicate, and returns the node's previous address if it has moved.
+    async fn wait_out_leases(
+        &self,
+        network: &Network,
+        service: &Arc<Service>,
+        began: Instant,
+    ) -> Result<Option<String>, NodeError> {
+        let (node, config) = (self.identity.node, &self.controller.config);
+        // The cluster may have required or revoked tokens while this node was down.
+        let survey = Box::pin(service.survey_access(false, runtime::now() + SURVEY_TIMEOUT));
+        // Prefer the peers' roster: the local member list may predate the node's last move.
+        let (reported, _) =
+            futures_util::future::join(service.coordinator.poll_roster(), survey).await;
+        self.controller.access.await_known_revision();
+        let reported =
+            reported.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);
+        let stored = self.members.iter().find(|member| member.node == node);
+        let known = reported.or_else(|| stored.map(|member| member.peer_addr.clone()));
+        let known = known.filter(|addr| *addr != config.peer.advertised());
+        if let Some(addr) = &known
+            && duplicate::answers(network, addr).await
+        {
+            return Err(NodeError::Twin { node, addr: addr.clone() });
+        }
+        if duplicate::has_own_address(network, &config.peer).await {
+            return Err(NodeError::Twin { node, addr: config.peer.advertised() });
+        }
+        runtime::sleep_until(began + ms(config.raft.election_max_ms)).await;
+        Ok(known)
+    }
+
+    /// Returns whether no leader can hold a lease from this node, so it may vote and stand at once.
+    fn has_granted_no_lease(&self) -> bool {
+        self.is_new || planted(Fault::PortAtOnce)
+    }
+
+    /// Opens all shards, several at a time, each on its own thread.
+    async fn open_shards(
+        &self,
+        context: ShardContext<'_>,
+    ) -> Result<(Vec<ShardHandle>, Vec<Spawner>), NodeError> {
+        let mut placed = Vec::new();
+        for shard in (0..self.identity.settings.shards).map(ShardId) {
+            let spawner = (self.controller.parts.place)(shard)
+                .map_err(|error| NodeError::io(format!("the thread of shard {shard}"), error))?;
+            placed.push((shard, spawner));
+        }
+        let mut shards = Vec::new();
+        for some in placed.chunks(OPENED_AT_ONCE) {
+            let open = |at: usize| self.open_shard(some[at].0, &some[at].1, context);
+            let results = futures_util::future::join_all((0..some.len()).map(open)).await;
+            for (at, mut opened) in results.into_iter().enumerate() {
+                // The disk may have room for only one private copy of a checkpoint.
+                if some.len() > 1
+                    && matches!(opened, Err(NodeError::Shard(StartError::DiskFull { .. })))
+                {
+                    opened = Box::pin(open(at)).await;
+                }
+                shards.push(opened?);
+            }
+        }
+        Ok((shards, placed.into_iter().map(|(_, spawner)| spawner).collect()))
+    }
+
+    async fn open_shard(
+        &self,
+        shard: ShardId,
+        spawner: &Spawner,
+        context: ShardContext<'_>,
+    ) -> Result<ShardHandle, NodeError> {
+        let ShardContext { log, network, directory, clocks, events, abstaining } = context;
+        let events = Some(events.shard(shard));
+        let dir = self.controller.dir().join(format!("shard-{shard}"));
+        let store = (self.controller.parts.pages)(shard, dir)
+            .map_err(|error| NodeError::io(format!("the pages of shard {shard}"), error))?;
+        let page_worker = self.controller.parts.desk.clone();
+        let checkpoints =
+            Checkpoints::open(store, self.identity.origin(shard), page_worker.clone()).await?;
+        let options = self.start_options(shard, directory.clone());
+        let stands = options.electable;
+        let (log, network) = (log.shard(shard), network.clone());
+        let limits = limits::shard(&self.controller.config);
+        let (clocks, abstaining) = (Arc::clone(clocks), abstaining.clone());
+        let agreed: AgreedClock = Arc::new(move || clocks.agreed());
+        let opened = run_on(spawner, async move {
+            let group =
+                start_group_with(log, checkpoints, page_worker, network, options, events).await?;
+            let service = open_shard(group, limits, agreed, abstaining);
+            // A separate cause, so that lifting another one does not make the node electable.
+            service.stand(FenceCause::Node, stands);
+            Ok::<_, StartError>(service)
+        });
+        let gone = |error| NodeError::io(format!("the thread of shard {shard}"), error);
+        Ok(opened.await.map_err(gone)??)
+    }
+
+    fn start_options(&self, shard: ShardId, peers: PeerDirectory) -> StartOptions {
+        let config = &self.controller.config;
+        StartOptions {
+            node: self.identity.node,
+            shard,
+            settings: self.identity.settings.clone(),
+            peers,
+            heartbeat: ms(config.raft.heartbeat_ms),
+            election_min: ms(config.raft.election_min_ms),
+            election_max: ms(config.raft.election_max_ms),
+            append_bytes_max: usize::try_from(config.peer.append_bytes_max).unwrap_or(1 << 20),
+            cut_pages: config.checkpoint.cut_pages,
+            chunk_timeout: ms(config.peer.chunk_timeout_ms),
+            electable: self.has_granted_no_lease(),
+            fetch_max: FETCH_TIMEOUT,
+            reads: limits::supported_schemas(config),
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Keeps a recovered cluster closed. The lost end of the log may have revoked any token.
+
+use std::path::Path;
+
+use super::pause::apply_command;
+use crate::server::ledger::access::{AccessMark, TokenState};
+use crate::server::ledger::envelope::Enveloped;
+use crate::server::ledger::{AccessReply, Ledger, ROSTER_SHARD, SetAccess};
+use crate::server::node::files;
+use crate::server::storage::RealDisk;
+
+/// Suspends all active tokens, and requires tokens if a directory knows of a later order to do so.
+/// Returns the mark for the new directory.
+pub(super) fn secure<'a>(
+    ledgers: &mut [Ledger],
+    dirs: impl Iterator<Item = &'a Path>,
+) -> Result<AccessMark, String> {
+    let shard = usize::from(ROSTER_SHARD.0);
+    let access = ledgers[shard].access();
+    let damaged = Some(AccessMark { revision: u64::MAX, required: Some(true) });
+    let marks = dirs.filter_map(|dir| files::ACCESS.read(&RealDisk, dir).unwrap_or(damaged));
+    let is_required = marks.fold(access.mark(), AccessMark::merge).is_required();
+    if access.mark().revision == 0 {
+        return Ok(if is_required { AccessMark::FOUNDER } else { AccessMark::default() });
+    }
+    let changes: Vec<SetAccess> = access
+        .tokens()
+        .filter(|token| token.state == TokenState::Active)
+        .map(|token| SetAccess::TokenState { id: token.id.clone(), state: TokenState::Suspended })
+        .chain(is_required.then_some(SetAccess::Mode { required: true }))
+        .collect();
+    for change in changes {
+        let answer = change.wrap().ok().and_then(|set| apply_command(ledgers, ROSTER_SHARD, set));
+        if !matches!(answer.as_ref().and_then(SetAccess::reply), Some(AccessReply::Done(_))) {
+            return Err(format!("the tokens cannot be suspended: {answer:?}"));
+        }
+    }
+    Ok(ledgers[shard].access().mark())
+}

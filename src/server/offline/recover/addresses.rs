@@ -1,0 +1,60 @@
+//! The addresses that data directories record for their cluster, and a probe of a peer port.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use super::ClusterRecovery;
+use crate::server::collect::CollectTree;
+use crate::server::ledger::RosterRole;
+use crate::server::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};
+use crate::server::node::files;
+use crate::server::node::process::threads;
+use crate::server::peer::{
+    Address, Lane, LocalIdentity, MEMBER_NEEDS_TLS, PeerError, PeerId, PeerLimits,
+};
+use crate::server::routing::{MemberSpec, uuid_bytes};
+use crate::server::storage::ReadOnlyDisk;
+use crate::server::{codec, runtime};
+
+/// Reads the members that a data directory lists. Its node may be running.
+///
+/// # Errors
+///
+/// When the list is missing or damaged.
+pub(crate) fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
+    let missing =
+        || std::io::Error::other("no file `members`: this is not a member's data directory");
+    files::MEMBERS.read(&ReadOnlyDisk, dir)?.ok_or_else(missing)
+}
+
+impl ClusterRecovery {
+    /// Returns every member on record. A node that has moved may appear with each of its addresses.
+    pub(crate) fn members(&self) -> BTreeSet<MemberSpec> {
+        let listed = self.sources.iter().flat_map(|source| source.members.iter().cloned());
+        let seats = self.ledgers.first().into_iter().flat_map(|ledger| &ledger.roster().nodes);
+        let seats = seats
+            .filter(|(_, seat)| !matches!(seat.role, RosterRole::Invited | RosterRole::Removed));
+        listed.chain(seats.map(|(node, seat)| member_spec(*node, seat))).collect_tree()
+    }
+
+    /// Returns whether a member answers on its peer port. The request changes nothing, and is
+    /// answered even if the first directory's node was removed from the cluster.
+    pub(crate) async fn peer_answers(&self, member: &MemberSpec, within: Duration) -> bool {
+        let (Some(source), Some(log_uuid), Ok(request)) = (
+            self.sources.first(),
+            uuid_bytes(&member.log_uuid),
+            codec::encode(&MemberRequest::Status),
+        ) else {
+            return false;
+        };
+        let id = PeerId { node: source.identity.node, log_uuid: source.identity.log_uuid };
+        let local = LocalIdentity { cluster_id: source.identity.cluster_id, id };
+        let network = threads::network_factory(PeerLimits::default(), None)(local);
+        let to = Address { node: member.node, log_uuid, addr: member.peer_addr.clone() };
+        let link = network.link(to, None, Lane::Forward);
+        let answer = link.send(MEMBER_RPC_FRAME, request.into(), runtime::now() + within).await;
+        link.close();
+        answer.is_ok() || matches!(answer, Err(PeerError::Refused(why)) if why == MEMBER_NEEDS_TLS)
+    }
+}

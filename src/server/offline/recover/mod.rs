@@ -1,0 +1,364 @@
+//! Builds a new cluster from the surviving directories of one that lost its quorum, for `holdfast
+//! recover`.
+//!
+//! A minority cannot know which writes were acknowledged without it, so recovery is never
+//! automatic. For each shard it takes the most advanced surviving log and treats all of it as
+//! committed, which preserves every acknowledged write that survives. It pauses every item for an
+//! operator's review. The new cluster has a new id, so old nodes cannot connect to it.
+//!
+//! Shards may end at different moments: one may have accepted stock that another has not sent, or
+//! know an item that another does not. `reconciliation.rs` brings them into agreement and reports
+//! the cases that an operator must decide.
+//!
+//! The only change to the old directories is a marker that keeps nodes from starting in them. The
+//! new directory appears atomically, after all old ones are marked.
+
+mod access;
+mod addresses;
+mod majority;
+mod pause;
+mod reconciliation;
+mod retirement;
+mod roster;
+mod source;
+#[cfg(test)]
+mod tests;
+mod transfers;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf, absolute};
+use std::sync::Arc;
+
+use serde::Serialize;
+
+pub(crate) use self::addresses::members_in;
+pub use self::majority::Voters;
+use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
+pub use self::retirement::RetiredDirectory;
+use self::source::{SourceDirectory, recover_shard};
+use crate::server::clock::WallClock;
+use crate::server::collect::CollectTree;
+use crate::server::config::Config;
+use crate::server::ledger::cart::BrokenCart;
+use crate::server::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, ShardId};
+use crate::server::node::files;
+use crate::server::node::limits;
+use crate::server::node::running::member_of;
+use crate::server::raft::{StoredVote, bootstrap_recovered};
+use crate::server::routing::{MemberSpec, uuid_hex};
+use crate::server::storage::pages::SledPages;
+use crate::server::storage::{
+    Checkpoints, DataDirError, Disk, Identity, LogPosition, NodeLog, PageWorker, RealDisk,
+};
+
+/// The reason a recovery failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoverError {
+    /// A directory cannot be read, or a node is running in it.
+    #[error(transparent)]
+    Dir(#[from] DataDirError),
+    /// A description of the problem and its remedy.
+    #[error("{0}")]
+    Words(String),
+}
+
+fn refusal(what: impl Into<String>) -> RecoverError {
+    RecoverError::Words(what.into())
+}
+
+/// The recovered state of one shard.
+#[derive(Debug, Clone, Serialize)]
+pub struct RecoveredShard {
+    /// The shard.
+    pub shard: ShardId,
+    /// The directory with the most advanced state.
+    pub from: String,
+    /// The index of the checkpoint from which the log was replayed.
+    pub checkpoint: Option<u64>,
+    /// The last recovered index. Later entries on other nodes are lost.
+    pub last: u64,
+    /// The leadership that wrote it.
+    pub leader: LeaderId,
+    /// Ledger time at that index, in Unix ms. Writes acknowledged later may be missing.
+    pub ledger_now_ms: u64,
+    /// The number of items whose home is this shard.
+    pub items: usize,
+    /// Units held.
+    pub held: u64,
+    /// Units sold.
+    pub sold: u64,
+}
+
+impl RecoveredShard {
+    /// Returns the last recovered position.
+    fn end(&self) -> LogPosition {
+        LogPosition { leader: self.leader, index: LogIndex(self.last) }
+    }
+}
+
+/// An item that needs an operator's decision before it is resumed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ItemWarning {
+    /// The tenant.
+    pub tenant: String,
+    /// The item id.
+    pub item: String,
+    /// Units that are held and sold beyond its total.
+    pub units_over: u64,
+    /// The problem and its remedy.
+    pub why: String,
+}
+
+impl ItemWarning {
+    fn new(name: &ItemName, units_over: u64, why: String) -> ItemWarning {
+        ItemWarning { tenant: name.tenant.clone(), item: name.item.clone(), units_over, why }
+    }
+}
+
+/// The state that a recovery would preserve.
+#[derive(Debug, Clone, Serialize)]
+pub struct RecoveryPlan {
+    /// The cluster id, in hex.
+    pub cluster_id: String,
+    /// The members recorded in the directories.
+    pub members: Vec<u64>,
+    /// The nodes whose directories were given.
+    pub given: Vec<u64>,
+    /// The shards, in order.
+    pub shards: Vec<RecoveredShard>,
+    /// The number of items that the recovery pauses.
+    pub paused: usize,
+    /// The items that need an operator's decision.
+    pub doubts: Vec<ItemWarning>,
+    /// Directories retired by an earlier recovery.
+    pub given_up: Vec<RetiredDirectory>,
+    /// The voters, and whether a majority survives.
+    pub voters: Voters,
+}
+
+/// Operator overrides for the safety checks of a recovery.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RecoverOverrides {
+    /// The cluster previously recovered from these directories is permanently gone.
+    pub again: bool,
+    /// Recover even though a majority of the old cluster survives.
+    pub despite_majority: bool,
+}
+
+/// The cluster that a recovery created.
+#[derive(Debug, Clone, Serialize)]
+pub struct RecoveredCluster {
+    /// The new cluster id, in hex.
+    pub cluster_id: String,
+    /// The cluster's only node.
+    pub node: NodeId,
+    /// The new data directory.
+    pub dir: String,
+}
+
+/// The state of every shard, with every item paused, ready to be written.
+pub struct ClusterRecovery {
+    left: RecoveryPlan,
+    broken_carts: Vec<BrokenCart>,
+    own: Option<MemberSpec>,
+    node: NodeId,
+    term: u64,
+    ledgers: Vec<Ledger>,
+    sources: Vec<SourceDirectory>,
+}
+
+impl std::fmt::Debug for ClusterRecovery {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ClusterRecovery").field("left", &self.left).finish_non_exhaustive()
+    }
+}
+
+impl ClusterRecovery {
+    /// Reads the directories and reconstructs every shard, writing only temporary copies in
+    /// `scratch`. With `damaged_logs`, a damaged log is read up to the damage.
+    ///
+    /// # Errors
+    ///
+    /// [`RecoverError`]; the directories are unchanged.
+    pub fn read(
+        dirs: &[PathBuf],
+        scratch: &Path,
+        damaged_logs: bool,
+    ) -> Result<ClusterRecovery, RecoverError> {
+        let sources = dirs.iter().map(|dir| SourceDirectory::open(dir, damaged_logs));
+        let sources = sources.collect::<Result<Vec<_>, _>>()?;
+        let first = sources.first().ok_or_else(|| refusal("name a data directory"))?;
+        let (cluster, settings) = (first.identity.cluster_id, &first.identity.settings);
+        for other in &sources[1..] {
+            if other.identity.cluster_id != cluster || other.identity.settings != *settings {
+                let dir = other.visit.path().display();
+                return Err(refusal(format!(
+                    "{dir} belongs to a different cluster than the first directory"
+                )));
+            }
+            if sources.iter().filter(|one| one.identity.node == other.identity.node).count() > 1 {
+                return Err(refusal("two of the directories belong to the same node"));
+            }
+        }
+        let (mut shards, mut ledgers, mut term) = (Vec::new(), Vec::new(), 0);
+        for shard in (0..settings.shards).map(ShardId) {
+            let (left, ledger) = recover_shard(&sources, shard, scratch)?;
+            term = term.max(left.leader.term);
+            shards.push(left);
+            ledgers.push(ledger);
+        }
+        let votes = sources.iter().flat_map(|source| source.log.shards().into_values());
+        let votes = votes.filter_map(|log| StoredVote::read(&log.vote?).ok());
+        let term = votes.map(|vote| vote.leader.term).fold(term, u64::max) + 1;
+        let Reconciliation { paused, doubts, broken_carts } =
+            reconcile_shards(&mut ledgers).map_err(refusal)?;
+        let given_up =
+            sources.iter().filter_map(|one| RetiredDirectory::read(one.visit.path())).collect();
+        let roster = ledgers.first().map(|ledger| ledger.roster().clone()).unwrap_or_default();
+        let members = sources.iter().flat_map(|source| &source.members);
+        let members: BTreeMap<NodeId, MemberSpec> =
+            members.map(|member| (member.node, member.clone())).collect_tree();
+        let given = sources.iter().map(|source| source.identity.node.0);
+        // Node ids are not reused even across clusters, to avoid confusion.
+        let last = members.keys().copied().chain(sources.iter().map(|one| one.identity.node));
+        let node = NodeId(last.map(|node| node.0 + 1).max().unwrap_or(1).max(roster.next_node));
+        Ok(ClusterRecovery {
+            left: RecoveryPlan {
+                cluster_id: uuid_hex(&cluster),
+                members: members.keys().map(|node| node.0).collect(),
+                given: given.collect(),
+                shards,
+                paused,
+                doubts,
+                given_up,
+                voters: Voters::count(&sources, &roster),
+            },
+            broken_carts,
+            own: members.get(&first.identity.node).cloned(),
+            node,
+            term,
+            ledgers,
+            sources,
+        })
+    }
+
+    /// Returns the state that the recovery would preserve.
+    pub fn left(&self) -> &RecoveryPlan {
+        &self.left
+    }
+
+    /// Returns the carts that are sold only in part. [`RecoveryPlan::doubts`] has them in words.
+    pub(crate) fn broken_carts(&self) -> &[BrokenCart] {
+        &self.broken_carts
+    }
+
+    /// Writes the data directory of a new single-node cluster. The old directories are retired
+    /// before it appears, so two clusters never sell the same stock. Ledger time advances to
+    /// `wall`, which makes the new hold ids differ from those of any other recovery.
+    ///
+    /// # Errors
+    ///
+    /// [`RecoverError`] if writing fails, in which case the call can be repeated. Also if the
+    /// directories are already retired or a majority survives, unless [`RecoverOverrides`] allows
+    /// it.
+    pub async fn write(
+        mut self,
+        to: &Path,
+        wall: &WallClock,
+        overrides: RecoverOverrides,
+    ) -> Result<RecoveredCluster, RecoverError> {
+        // A bare file name has no parent to sync.
+        let to = &absolute(to).map_err(|error| refusal(format!("{}: {error}", to.display())))?;
+        if !overrides.again {
+            retirement::refuse_second_recovery(&self.left.given_up, to)?;
+        }
+        if self.left.voters.is_majority && !overrides.despite_majority {
+            return Err(refusal(
+                "a majority of the nodes survives with intact logs, so no new cluster was made: \
+                 start these nodes as they are, and nothing is lost. To create a new cluster \
+                 anyway, with every item paused, repeat the command with --despite-majority",
+            ));
+        }
+        let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
+        if to.exists() && std::fs::read_dir(to).map_err(failed)?.next().is_some() {
+            return Err(refusal(format!("{} already exists and is not empty", to.display())));
+        }
+        let staging_dir = staging_dir(to);
+        let identity = Identity {
+            cluster_id: rand::random(),
+            node: self.node,
+            log_uuid: rand::random(),
+            created_at: wall.now(),
+            ..self.sources[0].identity.clone()
+        };
+        let spec = MemberSpec {
+            node: self.node,
+            log_uuid: uuid_hex(&identity.log_uuid),
+            ..self.own.clone().unwrap_or_default()
+        };
+        set_lost_ids_aside(&mut self.ledgers, identity.created_at);
+        roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
+        let dirs = self.sources.iter().map(|source| source.visit.path());
+        let mark = access::secure(&mut self.ledgers, dirs).map_err(refusal)?;
+        if staging_dir.exists() {
+            std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
+        }
+        let written = write_new(&staging_dir, &identity, &spec, self.ledgers, self.term).await;
+        written.map_err(failed)?;
+        if mark != Default::default() {
+            files::ACCESS.write(&RealDisk, &staging_dir, &mark).map_err(failed)?;
+        }
+        let cluster_id = uuid_hex(&identity.cluster_id);
+        if let Err(error) = retirement::retire(&self.sources, &cluster_id, to) {
+            // A complete staging directory could be mistaken for the result.
+            std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
+            return Err(error);
+        }
+        if to.exists() {
+            std::fs::remove_dir(to).map_err(failed)?;
+        }
+        std::fs::rename(&staging_dir, to).map_err(failed)?;
+        RealDisk.sync_dir(to.parent().unwrap_or(Path::new("."))).map_err(failed)?;
+        retirement::mark_complete(&self.sources, &cluster_id, to);
+        Ok(RecoveredCluster { cluster_id, node: self.node, dir: to.display().to_string() })
+    }
+}
+
+fn staging_dir(to: &Path) -> PathBuf {
+    let mut name = to.file_name().unwrap_or_default().to_os_string();
+    name.push(".unfinished");
+    to.with_file_name(name)
+}
+
+async fn write_new(
+    dir: &Path,
+    identity: &Identity,
+    spec: &MemberSpec,
+    ledgers: Vec<Ledger>,
+    term: u64,
+) -> io::Result<()> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    std::fs::create_dir_all(dir)?;
+    let options = limits::log_options(&Config::default());
+    let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
+        .map_err(io::Error::other)?;
+    let page_worker = PageWorker::start()?;
+    let member = member_of(spec).ok_or_else(|| io::Error::other("a member without a log"))?;
+    let leader = LeaderId { term, node: identity.node };
+    for (shard, ledger) in (0..identity.settings.shards).map(ShardId).zip(ledgers) {
+        let store = SledPages::new(dir.join(format!("shard-{shard}"))).map_err(io::Error::other)?;
+        let origin = identity.origin(shard);
+        let checkpoints = Checkpoints::open(Arc::new(store), origin, page_worker.clone()).await?;
+        // The new membership entry follows all recovered entries.
+        let index = LogIndex(ledger.applied().0 + 1);
+        let position = LogPosition { leader, index };
+        let state = (shard, identity.settings.clone(), ledger);
+        bootstrap_recovered(&log.shard(shard), &checkpoints, state, position, member.clone())
+            .await?;
+        checkpoints.settle().await?;
+    }
+    log.close().await?;
+    files::MEMBERS.write(disk.as_ref(), dir, &vec![spec.clone()])?;
+    identity.create(disk.as_ref(), dir).map_err(io::Error::other)
+}

@@ -1,0 +1,256 @@
+//! Pauses every item of the recovered ledgers with ordinary commands: first on its home shard, then
+//! in every copy.
+//!
+//! A copy may be ahead of its home shard. If the home shard cannot pause it, the copy is paused
+//! directly and reported, so one item never blocks the recovery.
+
+use std::collections::BTreeMap;
+
+use super::ItemWarning;
+use crate::server::ledger::{
+    Answer, Batch, Command, CopyAnswered, Define, Definition, Delete, Duty, Found, HoldRules,
+    ItemCursor, ItemName, ItemNumber, ItemRef, ItemSummary, Ledger, LogIndex, Mode, Precheck,
+    Query, Refusal, Retire, SetMode, ShardId, home_shard,
+};
+
+/// The most duties fetched by one query.
+const DUTIES_PER_QUERY: u32 = 4_096;
+
+/// Pauses every item in `ledgers`, which is indexed by shard. Returns the number of items paused
+/// and a warning for each whose copy had to be paused directly.
+///
+/// # Errors
+///
+/// A message if an item is still open, which is a bug.
+pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<ItemWarning>), String> {
+    let open = |ledgers: &[Ledger]| -> Vec<ItemSummary> {
+        let all = ledgers.iter().flat_map(Ledger::roll);
+        all.filter(|entry| entry.mode == Mode::Open && !entry.is_going).collect()
+    };
+    let homes: Vec<ItemSummary> = open(ledgers).into_iter().filter(|one| one.is_home).collect();
+    for entry in &homes {
+        set_mode(ledgers, entry, Mode::Paused);
+    }
+    restore_copies(ledgers);
+    let divergent_copies = loop {
+        let mut progressed = settle_copies(ledgers);
+        progressed |= abort_deletions(ledgers);
+        let divergent_copies = divergent_copies(ledgers);
+        for (_, copy) in &divergent_copies {
+            progressed |= advance_home_past(ledgers, copy);
+        }
+        if !progressed {
+            break divergent_copies;
+        }
+    };
+    let doubts = pause_directly(ledgers, divergent_copies);
+    match open(ledgers).first() {
+        None => Ok((homes.len(), doubts)),
+        Some(entry) => Err(format!(
+            "item {} of tenant {} cannot be paused: report this, with the output of `holdfast \
+             doctor`",
+            entry.name.item, entry.name.tenant
+        )),
+    }
+}
+
+fn set_mode(ledgers: &mut [Ledger], entry: &ItemSummary, mode: Mode) {
+    let command = Command::SetMode(SetMode { name: entry.name.clone(), mode });
+    apply_command(ledgers, entry.item.home, command);
+}
+
+/// Sends every copy its home shard's definition. A home shard that has logged a copy's answer never
+/// repeats the definition, although the copy's shard may have lost it.
+fn restore_copies(ledgers: &mut [Ledger]) {
+    let spread =
+        ledgers.iter().flat_map(|home| home.spread_from(ItemCursor::default(), usize::MAX).0);
+    for (item, _) in spread.collect::<Vec<_>>() {
+        for shard in (0_u16..).map(ShardId).take(ledgers.len()) {
+            let found = ledgers[usize::from(item.home.0)].query(&Query::Copy { item, shard });
+            if let Found::Copy(configure) = found {
+                apply_command(ledgers, shard, Command::Configure(configure));
+            }
+        }
+    }
+}
+
+/// Updates every copy that its home shard knows to be behind. Returns whether a home shard changed.
+fn settle_copies(ledgers: &mut [Ledger]) -> bool {
+    let mut progressed = false;
+    for home in 0..ledgers.len() {
+        let query = Query::Duties { after: None, limit: DUTIES_PER_QUERY };
+        let Found::Duties(duties) = ledgers[home].query(&query) else { continue };
+        let home_shard = ShardId(u16::try_from(home).unwrap_or(u16::MAX));
+        for duty in duties {
+            let (shard, item, command) = match duty {
+                Duty::Configure { shard, configure } => {
+                    (shard, configure.item, Command::Configure(configure))
+                }
+                Duty::Erase { shard, erase } => (shard, erase.item, Command::EraseCopy(erase)),
+                // Transfers and pending operations resume once the cluster runs.
+                Duty::Deliver { .. } | Duty::Lower { .. } | Duty::Delete { .. } => continue,
+            };
+            if let Some(Answer::Copy(state)) = apply_command(ledgers, shard, command) {
+                let answered = Command::CopyAnswered(CopyAnswered { item, shard, state });
+                if matches!(ledgers[home].foresee(&answered), Precheck::Admit(_)) {
+                    apply_command(ledgers, home_shard, answered);
+                    progressed = true;
+                }
+            }
+        }
+    }
+    progressed
+}
+
+/// Aborts deletions that are blocked by holds, and pauses their items. The new cluster would abort
+/// them too, reopening the items without review. Returns whether there were any.
+fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
+    let going: Vec<ItemSummary> =
+        ledgers.iter().flat_map(Ledger::roll).filter(|entry| entry.is_going).collect();
+    let mut were_any = false;
+    for entry in going {
+        let delete = Delete { name: entry.name.clone(), item: entry.item.item };
+        let Some(home) = ledgers.get(usize::from(entry.item.home.0)) else { continue };
+        let foreseen = home.foresee(&Command::DeleteCommit(delete.clone()));
+        if let Precheck::Answer(Answer::Refused(Refusal::OpenHolds { .. })) = foreseen {
+            apply_command(ledgers, entry.item.home, Command::DeleteAbort(delete));
+            set_mode(ledgers, &entry, Mode::Paused);
+            were_any = true;
+        }
+    }
+    were_any
+}
+
+/// Returns the revision that the home shard requires of copies, or `None` if it lacks the item.
+fn home_revision(ledgers: &[Ledger], item: ItemRef) -> Option<u64> {
+    let found = ledgers.get(usize::from(item.home.0))?.query(&Query::Levels(item));
+    let Found::Levels(levels) = found else { return None };
+    levels.layout_version
+}
+
+/// Returns the copies that disagree with their home shard.
+fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, ItemSummary)> {
+    let copies = (0_u16..).map(ShardId).zip(ledgers).flat_map(|(shard, ledger)| {
+        let copies = ledger.roll().into_iter().filter(|entry| !entry.is_home);
+        copies.map(move |copy| (shard, copy))
+    });
+    let is_divergent = |copy: &ItemSummary| match home_revision(ledgers, copy.item) {
+        // A closed copy stays closed.
+        Some(revision) => {
+            copy.mode == Mode::Open || (copy.mode == Mode::Paused && copy.revision != revision)
+        }
+        None => true,
+    };
+    copies.filter(|(_, copy)| is_divergent(copy)).collect()
+}
+
+/// Advances the home shard's revision past that of `copy`. Returns whether it advanced.
+fn advance_home_past(ledgers: &mut [Ledger], copy: &ItemSummary) -> bool {
+    let mut progressed = false;
+    while let Some(before) = home_revision(ledgers, copy.item).filter(|home| *home <= copy.revision)
+    {
+        // Has an effect only if the copy outlived a deletion that is still pending on the home
+        // shard.
+        let delete = Delete { name: copy.name.clone(), item: copy.item.item };
+        apply_command(ledgers, copy.item.home, Command::DeleteAbort(delete));
+        set_mode(ledgers, copy, Mode::Open);
+        set_mode(ledgers, copy, Mode::Paused);
+        if home_revision(ledgers, copy.item) == Some(before) {
+            break;
+        }
+        progressed = true;
+    }
+    progressed
+}
+
+/// Pauses copies that their home shard does not know or cannot update.
+fn pause_directly(
+    ledgers: &mut [Ledger],
+    divergent_copies: Vec<(ShardId, ItemSummary)>,
+) -> Vec<ItemWarning> {
+    let mut doubts: BTreeMap<ItemRef, ItemWarning> = BTreeMap::new();
+    let mut unknown: BTreeMap<ShardId, ItemNumber> = BTreeMap::new();
+    for (shard, copy) in divergent_copies {
+        let (mut held, mut sold) = (0_u64, 0_u64);
+        if let Some(ledger) = ledgers.get(usize::from(shard.0)) {
+            if let Found::Levels(levels) = ledger.query(&Query::Levels(copy.item)) {
+                held = levels.buckets.iter().map(|bucket| bucket.held).sum();
+                sold = levels.buckets.iter().map(|bucket| bucket.sold).sum();
+            }
+            if copy.mode == Mode::Open
+                && let Some(configure) = ledger.pause_of_copy(copy.item)
+            {
+                apply_command(ledgers, shard, Command::Configure(Box::new(configure)));
+            }
+        }
+        let why = if home_revision(ledgers, copy.item).is_none() {
+            let last = unknown.entry(copy.item.home).or_insert(copy.item.item);
+            *last = copy.item.item.max(*last);
+            format!(
+                "it was created or deleted right before the loss: shard {shard} has it ({held} \
+                 held, {sold} sold), and its home shard does not. It sells nothing; if it is still \
+                 wanted, create it again with what is left of its stock"
+            )
+        } else {
+            format!(
+                "shard {shard} has a later layout of it ({held} held, {sold} sold there) than its \
+                 home shard, and stays paused. Sell the rest, or create it again under another name"
+            )
+        };
+        doubts.entry(copy.item).or_insert_with(|| ItemWarning::new(&copy.name, 0, why));
+    }
+    for (home, last) in unknown {
+        skip_item_numbers(ledgers, home, last);
+    }
+    doubts.into_values().collect()
+}
+
+/// Consumes item numbers up to `last`. Otherwise the home shard would reuse them, and new items
+/// would inherit the orphaned copies and their counters.
+fn skip_item_numbers(ledgers: &mut [Ledger], home: ShardId, last: ItemNumber) {
+    let Some(ledger) = ledgers.get(usize::from(home.0)) else { return };
+    let shards = u16::try_from(ledgers.len()).unwrap_or(u16::MAX);
+    let names = (0_u64..).map(|number| ItemName {
+        tenant: "holdfast".to_owned(),
+        item: format!("number-not-to-be-used-{number}"),
+    });
+    let is_free = |name: &ItemName| {
+        home_shard(name.borrowed(), shards) == home
+            && ledger.query(&Query::Item(name.clone())) == Found::NotFound
+    };
+    let Some(name) = names.into_iter().find(is_free) else { return };
+    let definition = Definition {
+        rules: HoldRules::default(),
+        limit_per_buyer: None,
+        opens_at: None,
+        closes_at: None,
+        metadata: BTreeMap::new(),
+    };
+    let define = Define {
+        name: name.clone(),
+        total: Some(0),
+        regions: BTreeMap::new(),
+        definition,
+        if_revision: None,
+    };
+    while let Some(Answer::Item { item, created: true, .. }) =
+        apply_command(ledgers, home, Command::Define(define.clone()))
+    {
+        apply_command(ledgers, home, Command::Retire(Retire { name: name.clone() }));
+        if item.number >= last {
+            return;
+        }
+    }
+}
+
+/// Applies one command as the next entry of a shard's log would.
+pub(super) fn apply_command(
+    ledgers: &mut [Ledger],
+    shard: ShardId,
+    command: Command,
+) -> Option<Answer> {
+    let ledger = ledgers.get_mut(usize::from(shard.0))?;
+    let next = LogIndex(ledger.applied().0 + 1);
+    let batch = Batch { stamp: ledger.now(), commands: vec![command] };
+    ledger.apply(next, &batch).into_iter().next()
+}

@@ -1,0 +1,81 @@
+//! Turns the shards' last states into the first state of a new cluster.
+//!
+//! | step | reason for its place |
+//! |---|---|
+//! | suspend the waiting lists | any entry can make offers, even the one that pauses an item |
+//! | reconcile carts | a cart whose confirm was lost must be sold before time expires it |
+//! | advance all shards to the latest one's time | expired holds block no deletion or transfer |
+//! | pause every item | the copies that it restores can receive stock |
+//! | reconcile transfers | |
+//! | set the lost ids aside | only this step reads a clock, so the report does not depend on one |
+
+use super::{ItemWarning, pause, transfers};
+use crate::server::ledger::cart::{BrokenCart, CartHold, reconcile_carts};
+use crate::server::ledger::{Batch, Ledger, LogIndex, UnixMs};
+
+/// The most that a recovery adds to a ledger time that is ahead of the wall clock, in ms. Holds
+/// expire that much earlier.
+const AHEAD_MS_MAX: u64 = 10_000;
+
+/// The findings of [`reconcile_shards`].
+#[derive(Debug)]
+pub(super) struct Reconciliation {
+    /// The number of items that were open.
+    pub(super) paused: usize,
+    pub(super) doubts: Vec<ItemWarning>,
+    pub(super) broken_carts: Vec<BrokenCart>,
+}
+
+/// Brings `ledgers`, which is indexed by shard, into agreement and pauses every item.
+///
+/// # Errors
+///
+/// A message if an item is still open, which is a bug.
+pub(super) fn reconcile_shards(ledgers: &mut [Ledger]) -> Result<Reconciliation, String> {
+    ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
+    let broken_carts = reconcile_carts(ledgers);
+    let stamp = latest_time(ledgers);
+    for ledger in &mut *ledgers {
+        ledger.apply(LogIndex(ledger.applied().0 + 1), &Batch { stamp, commands: Vec::new() });
+    }
+    let (paused, mut doubts) = pause::pause_all(ledgers)?;
+    doubts.extend(transfers::reconcile(ledgers));
+    for cart in &broken_carts {
+        doubts.extend(cart.missing.iter().map(|hold| cart_warning(cart, hold)));
+    }
+    Ok(Reconciliation { paused, doubts, broken_carts })
+}
+
+/// Gives the new cluster hold ids of its own. They depend on the moment of the recovery, which must
+/// therefore differ between two recoveries of the same data, even if `wall` is behind that data.
+pub(super) fn set_lost_ids_aside(ledgers: &mut [Ledger], wall: UnixMs) {
+    let end = latest_time(ledgers);
+    let moment = if wall >= end { wall } else { UnixMs(end.0 + wall.0 % AHEAD_MS_MAX) };
+    ledgers.iter_mut().for_each(|ledger| ledger.set_lost_ids_aside(moment));
+}
+
+fn latest_time(ledgers: &[Ledger]) -> UnixMs {
+    ledgers.iter().map(Ledger::now).max().unwrap_or_default()
+}
+
+/// Warns about the item of a missing hold. If that item is lost too, warns about a sold hold's.
+fn cart_warning(cart: &BrokenCart, missing: &CartHold) -> ItemWarning {
+    let BrokenCart { tenant, cart: id, buyer, sold, .. } = cart;
+    let hold = missing.line.map_or("its own hold".to_owned(), |line| format!("its line {line}"));
+    let state = missing.state;
+    let problem = match missing.item {
+        Some(_) => format!(
+            "{hold} on this item is {state}, so those units can sell again. Take them off sale, or \
+             refund the buyer"
+        ),
+        None => format!(
+            "{hold} is lost together with its item. Create that item again without those units, or \
+             refund the buyer"
+        ),
+    };
+    let sold_items: Vec<&str> = sold.iter().filter_map(|hold| hold.item.as_deref()).collect();
+    let item = missing.item.as_deref().or(sold_items.first().copied()).unwrap_or_default();
+    let sold_items = sold_items.join(", ");
+    let why = format!("cart {id} of buyer {buyer:?} has bought {sold_items}, but {problem}");
+    ItemWarning { tenant: tenant.clone(), item: item.to_owned(), units_over: 0, why }
+}

@@ -1,0 +1,54 @@
+//! Resets the roster to the single node of a recovered cluster.
+//!
+//! The roster is part of shard 0's ledger. Left unchanged, it would make the new cluster add the
+//! old nodes again.
+
+use super::pause::apply_command;
+use crate::server::ledger::{
+    Answer, Command, Ledger, OperationState, ROSTER_SHARD, RosterNode, RosterRole, SetRoster,
+};
+use crate::server::routing::MemberSpec;
+
+/// Marks all old nodes as removed, cancels their operations and adds the new node. A roster at
+/// revision 0 is empty and stays so.
+///
+/// # Errors
+///
+/// A message if the ledger refuses the roster.
+pub(super) fn reset(
+    ledgers: &mut [Ledger],
+    own: &MemberSpec,
+    log_uuid: [u8; 16],
+) -> Result<(), String> {
+    let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0)) else { return Ok(()) };
+    let (known, now) = (ledger.roster().clone(), ledger.now());
+    if known.revision == 0 {
+        return Ok(());
+    }
+    let mut roster = known.clone();
+    for seat in roster.nodes.values_mut().filter(|seat| seat.role != RosterRole::Removed) {
+        (seat.role, seat.drained, seat.since) = (RosterRole::Removed, false, now);
+    }
+    let open = roster.operations.values_mut().filter(|operation| !operation.state.has_ended());
+    for operation in open {
+        operation.state = OperationState::Cancelled;
+        operation.note = "its cluster lost its quorum; this one was made of what was left".into();
+        (operation.ticket, operation.changed_at) = (None, now);
+    }
+    let seat = RosterNode {
+        role: RosterRole::Voter,
+        drained: false,
+        log_uuid,
+        peer_addr: own.peer_addr.clone(),
+        http_addr: own.http_addr.clone(),
+        region: own.region.clone(),
+        since: now,
+    };
+    roster.nodes.insert(own.node, seat);
+    roster.next_node = own.node.0 + 1;
+    let set = SetRoster { if_revision: known.revision, before: None, roster };
+    match apply_command(ledgers, ROSTER_SHARD, Command::SetRoster(Box::new(set))) {
+        Some(Answer::Noted) => Ok(()),
+        other => Err(format!("the roster of nodes cannot be reset: {other:?}")),
+    }
+}

@@ -1,0 +1,189 @@
+//! Opens the surviving directories and reconstructs each shard from the most advanced one.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use super::{RecoverError, RecoveredShard, refusal};
+use crate::server::ledger::{Ledger, SchemaRange, SchemaVersion, ShardId, Turn};
+use crate::server::node::files;
+use crate::server::offline::pages::load_ledger;
+use crate::server::raft::replay;
+use crate::server::routing::MemberSpec;
+use crate::server::storage::pages::{AtRest, PageError, PageStore, SledPages};
+use crate::server::storage::read_only::RETIRED_FILE;
+use crate::server::storage::{
+    CheckpointHeader, Identity, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog,
+};
+
+/// Bytes read from a log in one step.
+const READ_BYTES: usize = 4 << 20;
+
+/// A surviving data directory.
+pub(super) struct SourceDirectory {
+    pub(super) visit: ReadOnlyDir,
+    pub(super) identity: Identity,
+    pub(super) log: ReadOnlyLog,
+    /// Whether a gap ends the log instead of invalidating it.
+    stop_at_damage: bool,
+    pub(super) members: Vec<MemberSpec>,
+    /// Whether a node could start here with all its votes and entries intact.
+    pub(super) can_start: bool,
+}
+
+impl SourceDirectory {
+    pub(super) fn open(dir: &Path, stop_at_damage: bool) -> Result<SourceDirectory, RecoverError> {
+        let visit = ReadOnlyDir::begin(dir)?;
+        let disk = visit.disk();
+        let in_dir = |what: &dyn Display| refusal(format!("{}: {what}", dir.display()));
+        let identity = Identity::read(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
+        let active = files::read_schema(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
+        let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
+        if !reads.has(active) {
+            return Err(in_dir(&reads.beyond(active)));
+        }
+        let (at, uuid) = (dir.join("log"), identity.log_uuid);
+        let read = ReadOnlyLog::open(disk.as_ref(), &at, uuid);
+        let is_whole = read.is_ok();
+        let log = match read {
+            Err(LogError::Damaged { .. }) if stop_at_damage => {
+                ReadOnlyLog::open_to_the_damage(disk.as_ref(), &at, uuid)
+            }
+            Err(error @ LogError::Damaged { .. }) => {
+                let words = "to read it up to the damage, pass --damaged-log";
+                return Err(in_dir(&format!("{error}; {words}")));
+            }
+            read => read,
+        };
+        let log = log.map_err(|error| in_dir(&error))?;
+        let members = files::MEMBERS.read(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
+        let members = members.unwrap_or_default();
+        let can_start = is_whole
+            && !members.is_empty()
+            && !dir.join(RETIRED_FILE).exists()
+            && matches!(files::REMOVAL.read(disk.as_ref(), dir), Ok(None));
+        Ok(SourceDirectory { visit, identity, log, stop_at_damage, members, can_start })
+    }
+
+    fn pages(&self, shard: ShardId, scratch: &Path) -> SledPages {
+        SledPages::to_look_at(self.visit.path().join(format!("shard-{shard}")), scratch)
+    }
+
+    /// Returns the shard's databases that have a valid header.
+    fn databases(&self, store: &SledPages, shard: ShardId) -> Vec<(Turn, CheckpointHeader)> {
+        let mut databases = Vec::new();
+        for turn in [Turn::A, Turn::B] {
+            let Ok(AtRest::Closed { header }) = store.look(turn) else { continue };
+            let Ok(header) = CheckpointHeader::open(&header) else { continue };
+            if self.identity.origin(shard).differs(&header.origin).is_none() {
+                databases.push((turn, header));
+            }
+        }
+        databases
+    }
+
+    /// Returns the position that a shard reaches if its data is sound: the end of the log or the
+    /// newest checkpoint, which a damaged log may not reach.
+    fn last_position(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
+        let log = self.log.shards().get(&shard).and_then(|log| log.last);
+        let databases = self.databases(&self.pages(shard, scratch), shard);
+        let databases = databases.into_iter().filter_map(|(_, header)| header.state.position);
+        databases.chain(log).max()
+    }
+}
+
+/// Reconstructs a shard from the directory with its most advanced state.
+pub(super) fn recover_shard(
+    sources: &[SourceDirectory],
+    shard: ShardId,
+    scratch: &Path,
+) -> Result<(RecoveredShard, Ledger), RecoverError> {
+    let last_position = sources.iter().map(|source| (source.last_position(shard, scratch), source));
+    let mut in_order: Vec<(Option<LogPosition>, &SourceDirectory)> = last_position.collect();
+    // Raft's order of logs: the later leadership, then the longer log.
+    in_order.sort_by_key(|(expected, _)| std::cmp::Reverse(*expected));
+    let mut best: Option<(RecoveredShard, Ledger)> = None;
+    let mut errors = Vec::new();
+    for (expected, source) in in_order {
+        let reached = best.as_ref().map(|(left, _)| left.end());
+        // An earlier candidate may have fallen short of its expected position.
+        if reached.is_some() && reached >= expected {
+            break;
+        }
+        match replay_shard(source, shard, scratch) {
+            Ok(found) if Some(found.0.end()) > reached => best = Some(found),
+            Ok(_) => {}
+            Err(why) => errors.push(format!("{}: {why}", source.visit.path().display())),
+        }
+    }
+    best.ok_or_else(|| refusal(format!("nothing is left of shard {shard}: {}", errors.join("; "))))
+}
+
+fn replay_shard(
+    source: &SourceDirectory,
+    shard: ShardId,
+    scratch: &Path,
+) -> Result<(RecoveredShard, Ledger), String> {
+    let state = source.log.shards().get(&shard).cloned().unwrap_or_default();
+    let purged = state.purged.map(|at| at.index.0);
+    let store = source.pages(shard, scratch);
+    let (mut ledger, begin) = match load_newest(&store, source, shard, purged)? {
+        Some((ledger, position)) => (ledger, Some(position)),
+        None if purged.is_none() => (Ledger::new(shard, source.identity.settings.clone()), None),
+        None => return Err(format!("no good database reaches index {purged:?}")),
+    };
+    let mut end = begin;
+    let mut next = begin.map_or(0, |at| at.index.0 + 1);
+    let behind = state.last.map_or(0, |at| at.index.0 + 1);
+    while next < behind {
+        let entries = source.log.read(shard, next..behind, READ_BYTES);
+        let entries = entries.map_err(|error| error.to_string())?;
+        // Entries after a missing segment must not be applied.
+        let first = entries.first().map(|entry| entry.position.index.0);
+        if first != Some(next) {
+            if source.stop_at_damage && end.is_some() {
+                break;
+            }
+            return Err(format!("its log has no entry {next}"));
+        }
+        end = entries.last().map(|entry| entry.position);
+        replay(&mut ledger, entries).map_err(|error| error.to_string())?;
+        next = end.map_or(behind, |at| at.index.0 + 1);
+    }
+    let last = end.ok_or("its log is empty")?;
+    let (figures, roll) = (ledger.figures(), ledger.roll());
+    let left = RecoveredShard {
+        shard,
+        from: source.visit.path().display().to_string(),
+        checkpoint: begin.map(|at| at.index.0),
+        last: last.index.0,
+        leader: last.leader,
+        ledger_now_ms: ledger.now().0,
+        items: roll.iter().filter(|entry| entry.is_home).count(),
+        held: figures.units_held,
+        sold: figures.units_sold,
+    };
+    Ok((left, ledger))
+}
+
+/// Loads the newest good database that reaches the purge point.
+fn load_newest(
+    store: &SledPages,
+    source: &SourceDirectory,
+    shard: ShardId,
+    purged: Option<u64>,
+) -> Result<Option<(Ledger, LogPosition)>, String> {
+    let mut databases = source.databases(store, shard);
+    databases.sort_by_key(|(_, header)| std::cmp::Reverse(header.sequence));
+    for (turn, CheckpointHeader { state, .. }) in databases {
+        let Some(position) = state.position.filter(|at| Some(at.index.0) >= purged) else {
+            continue;
+        };
+        match load_ledger(store, turn, shard, &source.identity) {
+            Ok(ledger) if ledger.digest() == state.digest => return Ok(Some((ledger, position))),
+            Ok(_) | Err(PageError::Damaged(_)) => {}
+            // A full scratch directory does not mean that the database is damaged.
+            Err(error @ (PageError::Io(_) | PageError::Bound(_))) => return Err(error.to_string()),
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,32 @@
+//! The adapter to openraft, which no other module names.
+//!
+//! Higher layers see a shard's Raft group as a [`Group`], which takes proposals, reports its
+//! leadership and creates checkpoints. Below it are the write-ahead log and the page databases.
+
+mod checkpoint;
+#[cfg(test)]
+mod conformance;
+mod entry;
+#[cfg(test)]
+pub(crate) mod fixtures;
+mod group;
+mod log;
+mod network;
+mod recovery;
+mod replica;
+mod stored;
+
+pub use entry::encode::EntryBuilder;
+pub use entry::packed::{PackedCommand, PackedPlace, PackedPlaces, Packer, packed};
+pub use entry::{Applied, Member, Payload};
+pub use group::membership::{MemberChange, Membership};
+pub(crate) use group::start::start_group_with;
+pub use group::start::{StartError, StartOptions, start_group};
+pub use group::{Group, GroupState, Leadership, Proposal, ProposeError, Role};
+pub use network::directory::PeerDirectory;
+pub use network::server::{RaftConversation, SnapshotConversation};
+pub use recovery::{bootstrap_recovered, replay};
+#[cfg(feature = "sim")]
+pub use replica::observer::{ApplyObserver, set_apply_observer};
+pub use replica::{AppliedState, DigestMismatch, EntryTimer, Replica};
+pub use stored::{StoredMembers, StoredVote};

@@ -1,0 +1,512 @@
+//! Sends Raft messages. Votes and heartbeats, appends and checkpoints use three separate lanes.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::Stream;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::network::v2::RaftNetworkV2;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::VoteOf;
+use openraft::{OptionalSend, RaftNetworkFactory};
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::directory::address;
+use super::kind;
+use super::pacing::{Pacing, StreamPacer};
+use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
+use crate::server::codec;
+use crate::server::ledger::{LogIndex, NodeId, ShardId};
+use crate::server::peer::{Address, Lane, Link, Network, PeerError, Pending};
+use crate::server::raft::checkpoint::snapshot::{
+    DATABASE_TIMEOUT, Snapshot, SnapshotHandle, WirePage, chunk_bytes, to_wire,
+};
+use crate::server::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
+use crate::server::raft::entry::{Member, TypeConfig};
+use crate::server::raft::log::end::LogEnd;
+use crate::server::runtime;
+use crate::server::storage::{CheckpointError, PinnedCheckpoint};
+
+/// The most entries in one append. An append of this many entries, or of [`FULL_BYTES`], shows that
+/// the peer is catching up.
+pub(crate) const APPEND_ENTRIES_MAX: u16 = 300;
+const FULL_BYTES: usize = 512 << 10;
+/// Appends of this size gain nothing from being joined.
+const PACED_BYTES_MAX: usize = 64 << 10;
+
+/// Timeout of the liveness probe that precedes a checkpoint transfer.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The most appends in flight on one connection.
+const APPENDS_IN_FLIGHT: usize = 16;
+/// Bytes in flight on one connection at which sending pauses: further appends would only queue.
+const BYTES_IN_FLIGHT: usize = 4 << 20;
+
+/// How long successive elections share a vote link that uses TLS.
+const VOTE_LINK_REUSE: Duration = Duration::from_secs(5);
+
+/// Creates the clients of one shard.
+#[derive(Clone)]
+pub(crate) struct RaftClientFactory {
+    network: Network,
+    shard: ShardId,
+    appended: LogEnd,
+    throttle: Throttle,
+    pub(crate) pacing: Pacing,
+    /// Recent vote links, each with the end of its reuse.
+    vote_links: Arc<Mutex<Vec<(Link, runtime::Instant)>>>,
+}
+
+impl RaftClientFactory {
+    pub(crate) fn new(
+        network: Network,
+        shard: ShardId,
+        appended: LogEnd,
+        throttle: Throttle,
+    ) -> RaftClientFactory {
+        let (pacing, vote_links) = (Pacing::default(), Arc::default());
+        RaftClientFactory { network, shard, appended, throttle, pacing, vote_links }
+    }
+
+    /// openraft makes a client for each vote and drops it at the vote's timeout. If that cancelled
+    /// a slow TLS handshake, no election would succeed, so such a link outlives its client.
+    fn vote_link(&self, to: Address) -> Link {
+        if !self.network.has_tls() {
+            return self.network.link(to, Some(self.shard), Lane::Vote);
+        }
+        let (now, mut links) = (runtime::now(), self.vote_links.lock());
+        links.retain(|(_, until)| now < *until);
+        if let Some((link, _)) = links.iter().find(|(link, _)| *link.to() == to) {
+            return link.clone();
+        }
+        let link = self.network.link(to, Some(self.shard), Lane::Vote);
+        links.push((link.clone(), now + VOTE_LINK_REUSE));
+        link
+    }
+
+    fn client(&self, target: u64, member: &Member, appends: Lane) -> RaftClient {
+        let votes = self.vote_link(address(NodeId(target), member));
+        let link =
+            |lane| self.network.link(address(NodeId(target), member), Some(self.shard), lane);
+        RaftClient {
+            // A new leader's first heartbeat must not wait for another handshake.
+            appends: if appends == Lane::Vote && self.network.has_tls() {
+                votes.clone()
+            } else {
+                link(appends)
+            },
+            votes,
+            snapshots: link(Lane::Snapshot),
+            chunk_bytes: chunk_bytes(self.network.limits()),
+            in_flight: None,
+            pacing: self.pacing.clone(),
+            appended: self.appended.clone(),
+            throttle: self.throttle.clone(),
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for RaftClientFactory {
+    type Network = RaftClient;
+
+    async fn new_client(&mut self, target: u64, node: &Member) -> RaftClient {
+        self.client(target, node, Lane::Append)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> RaftClient {
+        // Each heartbeat is a stream of its own. In the shared state it would take the place of the
+        // follower's replication stream, which would then miss its wake-up for the next entry.
+        let (pacing, appended) = (Pacing::default(), LogEnd::default());
+        RaftClient { pacing, appended, ..self.client(target, node, Lane::Vote) }
+    }
+}
+
+/// One peer of one shard. Its connections are dialled on first use.
+pub(crate) struct RaftClient {
+    votes: Link,
+    appends: Link,
+    snapshots: Link,
+    /// The most bytes of pages in one message.
+    chunk_bytes: usize,
+    /// The checkpoint being sent. Holding it keeps its private copy for the next attempt.
+    in_flight: Option<PinnedCheckpoint>,
+    pacing: Pacing,
+    appended: LogEnd,
+    throttle: Throttle,
+}
+
+type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+
+fn rpc_error(error: PeerError) -> RPCError<TypeConfig> {
+    match error {
+        PeerError::NotSent(_) | PeerError::Refused(_) => {
+            RPCError::Unreachable(Unreachable::from_string(error))
+        }
+        PeerError::Unknown(_) | PeerError::TooLarge { .. } | PeerError::Deadline { .. } => {
+            RPCError::Network(NetworkError::from_string(error))
+        }
+    }
+}
+
+fn invalid(error: impl std::fmt::Display) -> RPCError<TypeConfig> {
+    RPCError::Network(NetworkError::from_string(error))
+}
+
+fn streaming(error: RPCError<TypeConfig>) -> StreamingError<TypeConfig> {
+    match error {
+        RPCError::Unreachable(error) => StreamingError::Unreachable(error),
+        RPCError::Timeout(error) => StreamingError::Timeout(error),
+        other @ (RPCError::Network(_) | RPCError::RemoteError(_)) => {
+            StreamingError::Network(NetworkError::from_string(other))
+        }
+    }
+}
+
+fn encode<T: Serialize>(value: &T) -> RpcResult<Bytes> {
+    codec::encode(value).map(Bytes::from).map_err(invalid)
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
+    codec::decode(bytes).map_err(invalid)
+}
+
+/// Returns the extra timeout for `bytes`: one microsecond each, as at 8 Mbit/s. Without it, a
+/// lagging peer on a slow link would time out on the same entries forever.
+fn transmission_time(bytes: usize) -> Duration {
+    Duration::from_micros(u64::try_from(bytes).unwrap_or(u64::MAX))
+}
+
+async fn call<Q: Serialize, A: DeserializeOwned>(
+    link: &Link,
+    kind: u16,
+    question: &Q,
+    limit: Duration,
+) -> RpcResult<A> {
+    let body = encode(question)?;
+    let deadline = runtime::now() + limit + transmission_time(body.len());
+    let answer = link.send(kind, body, deadline).await.map_err(rpc_error)?;
+    decode(&answer)
+}
+
+impl RaftNetworkV2<TypeConfig> for RaftClient {
+    type SnapshotData = SnapshotHandle;
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+        let result: WireAppendResult =
+            call(&self.appends, kind::APPEND, &rpc, option.hard_ttl()).await?;
+        Ok(result.into_raft().into())
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let appends = AppendStream {
+            link: self.appends.clone(),
+            appended: self.appended.clone(),
+            throttle: self.throttle.clone(),
+            pacer: self.pacing.stream(self.appends.to().node.0),
+            last_sent: 0,
+            step: None,
+            catch_up: CatchUpProgress::default(),
+            pause: None,
+            option,
+            input: Some(input),
+            sent: VecDeque::new(),
+            ended: false,
+        };
+        let stream: BoxStream<'s, _> = Box::pin(appends);
+        Box::pin(std::future::ready(Ok(stream)))
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.request_vote(kind::VOTE, rpc, option.hard_ttl()).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.request_vote(kind::PRE_VOTE, rpc, option.hard_ttl()).await
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        req: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
+        call(&self.votes, kind::TRANSFER, &req, option.hard_ttl()).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<TypeConfig>,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let pinned = match snapshot.snapshot {
+            SnapshotHandle::Current(pinned) => pinned,
+            SnapshotHandle::Received(_) => {
+                let message = "a received checkpoint cannot be forwarded";
+                return Err(StreamingError::Network(NetworkError::from_string(message)));
+            }
+            SnapshotHandle::Absent => {
+                self.in_flight = None;
+                let message = "no usable checkpoint: the next one will be sent";
+                return Err(StreamingError::Unreachable(Unreachable::from_string(message)));
+            }
+        };
+        // Probe first, to avoid making or keeping a database copy for a node that is down.
+        let hello = encode(&LogIndex::default()).map_err(streaming)?;
+        let answered = self.votes.send(kind::DIGEST, hello, runtime::now() + PROBE_TIMEOUT).await;
+        if let Err(error) = answered {
+            self.in_flight = None;
+            return Err(StreamingError::Unreachable(Unreachable::from_string(error)));
+        }
+        self.in_flight = Some(pinned.clone());
+        let send = self.send_checkpoint(vote, &pinned, option.hard_ttl());
+        tokio::select! {
+            biased;
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = send => sent,
+        }
+    }
+}
+
+impl RaftClient {
+    async fn request_vote(
+        &self,
+        kind: u16,
+        request: VoteRequest<TypeConfig>,
+        limit: Duration,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let request = WireVoteRequest::from(request);
+        let response: WireVoteResponse = call(&self.votes, kind, &request, limit).await?;
+        Ok(response.into())
+    }
+
+    /// Sends a pinned checkpoint in throttled chunks. `limit` is the timeout of one chunk.
+    async fn send_checkpoint(
+        &self,
+        vote: VoteOf<TypeConfig>,
+        pinned: &PinnedCheckpoint,
+        limit: Duration,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        // `Unreachable` makes openraft back off, as each attempt may copy the whole database.
+        let unread =
+            |error: CheckpointError| StreamingError::Unreachable(Unreachable::from_string(error));
+        let (link, header) = (&self.snapshots, pinned.header());
+        let end = header.state.position.map(|at| at.index).unwrap_or_default();
+        let _pin = self.throttle.pin_log(link.to().node.0, end);
+        let mut step = self.throttle.begin();
+        // The first read copies the whole database. Do it before announcing the transfer, or the
+        // receiver may time out.
+        let mut pages = pinned.read_chunk(None, self.chunk_bytes).await.map_err(unread)?;
+        let begin = (vote, header.as_ref());
+        let long_limit = limit.max(DATABASE_TIMEOUT);
+        let () = call(link, kind::SNAPSHOT_BEGIN, &begin, long_limit).await.map_err(streaming)?;
+        while let Some((last, _)) = pages.last() {
+            let after = Some(last.clone());
+            let wire: Vec<WirePage> = to_wire(pages);
+            let () = call(link, kind::SNAPSHOT_PAGES, &wire, limit).await.map_err(streaming)?;
+            runtime::sleep(self.throttle.pause_after(step)).await;
+            step = self.throttle.begin();
+            pages = pinned.read_chunk(after, self.chunk_bytes).await.map_err(unread)?;
+        }
+        // The receiver loads, closes and installs the checkpoint before it responds.
+        call(link, kind::SNAPSHOT_END, &(), long_limit).await.map_err(streaming)
+    }
+}
+
+/// The pipelined stream of appends to one peer. Results are returned in request order. While
+/// requests are in flight, another is sent only if it carries entries; a bare commit can wait.
+///
+/// A result is held until every request up to the same index is answered. openraft dates an
+/// acknowledgement by the last such request, even if only an earlier one was answered. The lease
+/// relies on that date, so the peer must have seen that request.
+///
+/// A learner that is far behind gets one full request at a time, throttled.
+struct AppendStream<S> {
+    link: Link,
+    appended: LogEnd,
+    throttle: Throttle,
+    pacer: StreamPacer,
+    /// The last index of the latest request.
+    last_sent: u64,
+    /// The full request in flight to a learner, and its last index.
+    step: Option<(ThrottledStep, u64)>,
+    catch_up: CatchUpProgress,
+    pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    option: RPCOption,
+    input: Option<S>,
+    sent: VecDeque<SentAppend<Pending>>,
+    ended: bool,
+}
+
+/// A request that is in flight, or answered and waiting for others up to the same index.
+struct SentAppend<A> {
+    /// The request's last index.
+    last: u64,
+    bytes: usize,
+    answer: A,
+    result: Option<StreamAppendResult<TypeConfig>>,
+}
+
+/// Polls the responses in order and returns the first result that may be released. An error
+/// discards held results; the next stream learns them again.
+fn poll_sent<A>(
+    sent: &mut VecDeque<SentAppend<A>>,
+    cx: &mut Context<'_>,
+) -> Poll<RpcResult<StreamAppendResult<TypeConfig>>>
+where
+    A: Future<Output = Result<Bytes, PeerError>> + Unpin,
+{
+    let first = sent.front().map_or(0, |sent| sent.last);
+    for request in sent.iter_mut().take_while(|request| request.last <= first) {
+        if matches!(request.result, Some(Ok(_))) {
+            continue;
+        }
+        let answer = std::task::ready!(Pin::new(&mut request.answer).poll(cx));
+        let result = answer.map_err(rpc_error).and_then(|bytes| decode(&bytes));
+        match result.map(WireAppendResult::into_raft) {
+            Ok(Ok(matching)) => request.result = Some(Ok(matching)),
+            ended => return Poll::Ready(ended),
+        }
+    }
+    let result = sent.pop_front().and_then(|sent| sent.result);
+    result.map_or(Poll::Pending, |result| Poll::Ready(Ok(result)))
+}
+
+impl<S> AppendStream<S> {
+    fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
+        let body = encode(request)?;
+        let bytes = body.len();
+        // Acknowledgements are dated by their requests, so a late one cannot extend a lease.
+        let deadline = runtime::now()
+            + self.option.hard_ttl()
+            + transmission_time(self.bytes_in_flight() + bytes);
+        let is_full =
+            request.entries.len() >= usize::from(APPEND_ENTRIES_MAX) || body.len() >= FULL_BYTES;
+        let is_throttled = is_full && self.throttle.is_learner(self.link.to().node.0);
+        let step = is_throttled.then(|| self.throttle.begin());
+        let answer = self.link.send(kind::APPEND, body, deadline);
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let last = last.map_or(0, |last| last.index());
+        self.step = step.map(|step| (step, last));
+        self.last_sent = last;
+        let may_wait = bytes < PACED_BYTES_MAX && self.appended.beyond(last) == 0;
+        self.pacer.sent(self.throttle.followers_needed(self.link.to().node.0).filter(|_| may_wait));
+        self.sent.push_back(SentAppend { last, bytes, answer, result: None });
+        Ok(())
+    }
+
+    fn bytes_in_flight(&self) -> usize {
+        self.sent.iter().map(|sent| sent.bytes).sum()
+    }
+
+    /// Returns whether another request may be sent. If not, `cx` is woken when that changes.
+    fn takes_more(&mut self, cx: &mut Context<'_>) -> bool {
+        if self.is_paused(cx) {
+            return false;
+        }
+        let target = self.link.to().node.0;
+        let has_entries = self.appended.is_beyond(self.last_sent, target, cx.waker());
+        if self.pacer.holds(has_entries, cx) {
+            return false;
+        }
+        if self.sent.is_empty() {
+            return true;
+        }
+        let is_held = self.sent.front().is_some_and(|first| first.result.is_some());
+        self.sent.len() < APPENDS_IN_FLIGHT
+            && self.bytes_in_flight() < BYTES_IN_FLIGHT
+            && !is_held
+            && has_entries
+    }
+
+    /// Returns whether a throttled request is in flight or its pause is running. `cx` is woken when
+    /// the pause ends.
+    fn is_paused(&mut self, cx: &mut Context<'_>) -> bool {
+        if let Some((step, reached)) = self.step {
+            if !self.sent.is_empty() {
+                return true;
+            }
+            self.step = None;
+            let pause = self.throttle.pause_after(step);
+            if self.catch_up.has_improved(self.appended.beyond(reached)) && !pause.is_zero() {
+                self.pause = Some(Box::pin(runtime::sleep(pause)));
+            }
+        }
+        if self.pause.as_mut().is_some_and(|pause| pause.as_mut().poll(cx).is_pending()) {
+            return true;
+        }
+        self.pause = None;
+        false
+    }
+}
+
+impl<S> Stream for AppendStream<S>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+{
+    type Item = RpcResult<StreamAppendResult<TypeConfig>>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = &mut *self;
+        if this.ended {
+            return Poll::Ready(None);
+        }
+        while this.takes_more(cx) {
+            let Some(input) = &mut this.input else { break };
+            match Pin::new(input).poll_next(cx) {
+                Poll::Ready(Some(request)) => {
+                    if let Err(error) = this.send(&request) {
+                        this.ended = true;
+                        return Poll::Ready(Some(Err(error)));
+                    }
+                }
+                Poll::Ready(None) => this.input = None,
+                Poll::Pending => break,
+            }
+        }
+        if this.sent.is_empty() {
+            // With nothing in flight, the input, the pause or the pacer has registered the waker.
+            return if this.input.is_none() { Poll::Ready(None) } else { Poll::Pending };
+        }
+        let Poll::Ready(result) = poll_sent(&mut this.sent, cx) else { return Poll::Pending };
+        if let Ok(Ok(Some(matching))) = &result {
+            this.pacer.acknowledged(matching.index());
+        }
+        this.ended = !matches!(result, Ok(Ok(_)));
+        Poll::Ready(Some(result))
+    }
+}
+
+#[cfg(test)]
+mod tests;

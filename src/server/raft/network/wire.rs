@@ -1,0 +1,197 @@
+//! Votes and append results as they cross the wire.
+//!
+//! bincode names no fields, so a change to one of openraft's messages would make two builds
+//! unreadable to each other. These types fix the bytes; an upgrade of openraft changes only the
+//! conversions. The tests also pin the messages that still travel in openraft's own types.
+
+use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
+use openraft::type_config::alias::VoteOf;
+use serde::{Deserialize, Serialize};
+
+use crate::server::ledger::LeaderId;
+use crate::server::raft::entry::{TypeConfig, leader_of, log_id_of, position_of, raft_leader};
+use crate::server::storage::LogPosition;
+
+/// A vote for a leader.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WireVote {
+    leader: LeaderId,
+    committed: bool,
+}
+
+impl From<VoteOf<TypeConfig>> for WireVote {
+    fn from(vote: VoteOf<TypeConfig>) -> Self {
+        WireVote { leader: leader_of(&vote.leader_id), committed: vote.committed }
+    }
+}
+
+impl From<WireVote> for VoteOf<TypeConfig> {
+    fn from(vote: WireVote) -> Self {
+        openraft::Vote { leader_id: raft_leader(vote.leader), committed: vote.committed }
+    }
+}
+
+/// A request for a vote or a pre-vote.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WireVoteRequest {
+    vote: WireVote,
+    last_log: Option<LogPosition>,
+    leadership_transfer: bool,
+}
+
+impl From<VoteRequest<TypeConfig>> for WireVoteRequest {
+    fn from(request: VoteRequest<TypeConfig>) -> Self {
+        let VoteRequest { vote, last_log_id, leadership_transfer } = request;
+        let last_log = last_log_id.as_ref().map(position_of);
+        WireVoteRequest { vote: vote.into(), last_log, leadership_transfer }
+    }
+}
+
+impl From<WireVoteRequest> for VoteRequest<TypeConfig> {
+    fn from(request: WireVoteRequest) -> Self {
+        let WireVoteRequest { vote, last_log, leadership_transfer } = request;
+        VoteRequest { vote: vote.into(), last_log_id: last_log.map(log_id_of), leadership_transfer }
+    }
+}
+
+/// The response to a [`WireVoteRequest`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WireVoteResponse {
+    vote: WireVote,
+    vote_granted: bool,
+    last_log: Option<LogPosition>,
+}
+
+impl From<VoteResponse<TypeConfig>> for WireVoteResponse {
+    fn from(response: VoteResponse<TypeConfig>) -> Self {
+        let VoteResponse { vote, vote_granted, last_log_id } = response;
+        let last_log = last_log_id.as_ref().map(position_of);
+        WireVoteResponse { vote: vote.into(), vote_granted, last_log }
+    }
+}
+
+impl From<WireVoteResponse> for VoteResponse<TypeConfig> {
+    fn from(response: WireVoteResponse) -> Self {
+        let WireVoteResponse { vote, vote_granted, last_log } = response;
+        VoteResponse { vote: vote.into(), vote_granted, last_log_id: last_log.map(log_id_of) }
+    }
+}
+
+/// The response to an append: the last matching entry, or the reason for a rejection.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WireAppendResult(Result<Option<LogPosition>, AppendRejection>);
+
+#[derive(Debug, Serialize, Deserialize)]
+enum AppendRejection {
+    Conflict(LogPosition),
+    HigherVote(WireVote),
+}
+
+impl From<StreamAppendResult<TypeConfig>> for WireAppendResult {
+    fn from(result: StreamAppendResult<TypeConfig>) -> Self {
+        WireAppendResult(match result {
+            Ok(matching) => Ok(matching.as_ref().map(position_of)),
+            Err(StreamAppendError::Conflict(at)) => {
+                Err(AppendRejection::Conflict(position_of(&at)))
+            }
+            Err(StreamAppendError::HigherVote(vote)) => {
+                Err(AppendRejection::HigherVote(vote.into()))
+            }
+        })
+    }
+}
+
+impl WireAppendResult {
+    /// Converts the response to openraft's type.
+    pub(crate) fn into_raft(self) -> StreamAppendResult<TypeConfig> {
+        match self.0 {
+            Ok(matching) => Ok(matching.map(log_id_of)),
+            Err(AppendRejection::Conflict(at)) => Err(StreamAppendError::Conflict(log_id_of(at))),
+            Err(AppendRejection::HigherVote(vote)) => {
+                Err(StreamAppendError::HigherVote(vote.into()))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::EntryPayload;
+    use openraft::raft::{
+        AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    };
+    use openraft::type_config::alias::{EntryOf, LogIdOf};
+    use serde::de::DeserializeOwned;
+
+    use super::*;
+    use crate::server::codec;
+    use crate::server::raft::Payload;
+    use crate::server::raft::fixtures::position;
+
+    const VOTE: &str = "0700000000000000 0200000000000000 01";
+    const LOG_ID: &str = "0600000000000000 0100000000000000 0900000000000000";
+
+    fn vote() -> VoteOf<TypeConfig> {
+        VoteOf::<TypeConfig>::new_committed(7, 2)
+    }
+
+    fn log_id() -> LogIdOf<TypeConfig> {
+        log_id_of(position(6, 9))
+    }
+
+    /// Asserts the encoding of a value and returns the value decoded again.
+    fn pinned<T: Serialize + DeserializeOwned>(value: &T, hex: &str) -> T {
+        let bytes = codec::encode(value).expect("it encodes");
+        let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(found, hex.replace(' ', ""));
+        codec::decode(&bytes).expect("it decodes")
+    }
+
+    #[test]
+    fn votes_keep_their_released_bytes() {
+        for (last_log_id, last) in [(None, "00".into()), (Some(log_id()), format!("01 {LOG_ID}"))] {
+            for (flag, byte) in [(false, "00"), (true, "01")] {
+                let request = VoteRequest { vote: vote(), last_log_id, leadership_transfer: flag };
+                let wire = WireVoteRequest::from(request.clone());
+                assert_eq!(request, pinned(&wire, &format!("{VOTE} {last} {byte}")).into());
+                let response = VoteResponse { vote: vote(), vote_granted: flag, last_log_id };
+                let wire = WireVoteResponse::from(response.clone());
+                assert_eq!(response, pinned(&wire, &format!("{VOTE} {byte} {last}")).into());
+            }
+        }
+    }
+
+    #[test]
+    fn append_results_keep_their_released_bytes() {
+        let cases: [(StreamAppendResult<TypeConfig>, String); 4] = [
+            (Ok(None), "00000000 00".to_owned()),
+            (Ok(Some(log_id())), format!("00000000 01 {LOG_ID}")),
+            (Err(StreamAppendError::Conflict(log_id())), format!("01000000 00000000 {LOG_ID}")),
+            (Err(StreamAppendError::HigherVote(vote())), format!("01000000 01000000 {VOTE}")),
+        ];
+        for (result, hex) in cases {
+            assert_eq!(pinned(&WireAppendResult::from(result.clone()), &hex).into_raft(), result);
+        }
+    }
+
+    /// If an upgrade of openraft fails here, the changed message needs a type in this file.
+    #[test]
+    fn messages_in_openrafts_types_keep_their_released_bytes() {
+        pinned(&vote(), VOTE);
+        pinned(&SnapshotResponse::<TypeConfig> { vote: vote() }, VOTE);
+        let transfer = TransferLeaderRequest::<TypeConfig>::new(vote(), 3, Some(log_id()));
+        pinned(&transfer, &format!("{VOTE} 0300000000000000 01 {LOG_ID}"));
+        let (expected, actual) = (Some(log_id()), None);
+        let behind = TransferLeaderError::<TypeConfig>::LogNotFlushed { expected, actual };
+        pinned(&behind, &format!("01000000 01 {LOG_ID} 00"));
+        let payload = EntryPayload::Normal(Payload(vec![0xab].into()));
+        let append = AppendEntriesRequest::<TypeConfig> {
+            vote: vote(),
+            prev_log_id: None,
+            entries: vec![EntryOf::<TypeConfig> { log_id: log_id(), payload }],
+            leader_commit: Some(log_id()),
+        };
+        let one = "0100000000000000";
+        pinned(&append, &format!("{VOTE} 00 {one} {LOG_ID} 01000000 {one} ab 01 {LOG_ID}"));
+    }
+}

@@ -1,0 +1,583 @@
+//! One shard's in-memory state: the ledger and its applied position, under one lock.
+//!
+//! Apply writes one entry at a time; the gate, queries and checkpoints read. A caller that answers
+//! from this state must check the leadership fence *after* reading, because the node may have lost
+//! its leadership in between.
+
+pub(super) mod active_schema;
+pub(super) mod digest;
+pub(super) mod leader_contact;
+#[cfg(feature = "sim")]
+pub(super) mod observer;
+pub(super) mod rebuild;
+pub(super) mod state_machine;
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use openraft::type_config::alias::StoredMembershipOf;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
+
+use self::active_schema::ActiveSchema;
+use self::leader_contact::LeaderContact;
+use super::checkpoint::CheckpointLock;
+use super::entry::{Applied, Member, TypeConfig};
+use crate::server::ledger::{
+    CommandOf, Commands, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings, ShardId,
+    Turn, UnixMs,
+};
+use crate::server::planted::{Fault, planted};
+use crate::server::runtime::{self, Instant, suspend};
+use crate::server::storage::events::ShardEvents;
+use crate::server::storage::pages::PageChange;
+use crate::server::storage::{CheckpointState, LogPosition};
+
+/// How many digest marks are kept for comparison with the other replicas.
+const DIGEST_MARKS_KEPT: usize = 16;
+
+/// The ledger and how far it has been applied.
+#[derive(Debug)]
+pub struct AppliedState {
+    /// The ledger.
+    pub ledger: Ledger,
+    /// The last entry applied.
+    pub applied: Option<LogPosition>,
+    /// The base of ledger time: the last applied stamp and its entry's arrival time. Entries from
+    /// before this node's start, or with possibly old stamps, do not set it.
+    pub stamped: Option<(UnixMs, Instant)>,
+    /// The last entry that did more than advance ledger time.
+    pub(super) changed: Option<LogPosition>,
+    digest_marks: DigestMarks,
+    membership: StoredMembershipOf<TypeConfig>,
+    /// Incremented whenever the ledger is replaced.
+    generation: u64,
+}
+
+/// The digests after recent `Advance` entries, at which replicas are compared.
+#[derive(Debug, Default)]
+pub(super) struct DigestMarks(VecDeque<(LogIndex, u128)>);
+
+impl DigestMarks {
+    /// Records the digest if the entry contains an `Advance`.
+    pub(super) fn note(&mut self, index: LogIndex, batch: &impl Commands, ledger: &Ledger) {
+        let mut others = (0..batch.count()).filter_map(|at| batch.other(at));
+        if others.any(|command| matches!(command, CommandOf::Advance)) {
+            if self.0.len() == DIGEST_MARKS_KEPT {
+                self.0.pop_front();
+            }
+            self.0.push_back((index, ledger.digest()));
+        }
+    }
+}
+
+/// A callback that receives the time taken to apply each entry.
+pub type EntryTimer = Box<dyn Fn(Duration) + Send + Sync>;
+
+/// A notice that this replica's digest differs from the majority's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DigestMismatch {
+    /// The index.
+    pub index: LogIndex,
+    /// The majority's digest at that index.
+    pub digest: u128,
+}
+
+/// One shard's state on this node.
+pub struct Replica {
+    shard: ShardId,
+    settings: Settings,
+    state: RwLock<AppliedState>,
+    progress: watch::Sender<Option<LogPosition>>,
+    /// Notified when a request waits for an entry that this replica has not applied.
+    pub(crate) awaited: Notify,
+    /// Commands applied since the start, for the rule that makes checkpoints due.
+    commands: AtomicU64,
+    /// Bytes of entries applied since the start, for the same rule.
+    bytes: AtomicU64,
+    /// The timing of messages from the leader.
+    pub(super) leader_contact: Arc<LeaderContact>,
+    timer: OnceLock<EntryTimer>,
+    /// Receives the events of each entry, if this node records them.
+    pub(super) events: OnceLock<ShardEvents>,
+    /// The schema version in which new entries are written.
+    pub(crate) schema: ActiveSchema,
+    /// The schema versions that this node reads.
+    reads: OnceLock<SchemaRange>,
+    /// The cluster's schema version, if this node does not support it.
+    beyond: OnceLock<SchemaVersion>,
+    /// Whether the state has diverged from the log. A suspect state is never checkpointed.
+    suspect: AtomicBool,
+    /// Serialises checkpoints.
+    pub(super) checkpoint_lock: CheckpointLock,
+    accusation: Mutex<Option<DigestMismatch>>,
+    checkpoint_failures: AtomicU64,
+    /// When the last checkpoint was made or received.
+    checkpoint_made: Mutex<Option<Instant>>,
+    /// The error of the last checkpoint, if it failed.
+    checkpoint_error: Mutex<Option<String>>,
+}
+
+impl std::fmt::Debug for Replica {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Replica").field("shard", &self.shard).finish_non_exhaustive()
+    }
+}
+
+impl Replica {
+    pub(super) fn new(
+        shard: ShardId,
+        settings: Settings,
+        ledger: Ledger,
+        applied: Option<LogPosition>,
+        membership: StoredMembershipOf<TypeConfig>,
+    ) -> Replica {
+        let state = AppliedState {
+            ledger,
+            applied,
+            stamped: None,
+            changed: applied,
+            digest_marks: DigestMarks::default(),
+            membership,
+            generation: 0,
+        };
+        Replica {
+            shard,
+            settings,
+            state: RwLock::new(state),
+            progress: watch::Sender::new(applied),
+            awaited: Notify::new(),
+            commands: AtomicU64::new(0),
+            bytes: AtomicU64::new(0),
+            leader_contact: Arc::default(),
+            timer: OnceLock::new(),
+            events: OnceLock::new(),
+            schema: ActiveSchema::default(),
+            reads: OnceLock::new(),
+            beyond: OnceLock::new(),
+            suspect: AtomicBool::new(false),
+            checkpoint_lock: CheckpointLock::default(),
+            accusation: Mutex::new(None),
+            checkpoint_failures: AtomicU64::new(0),
+            checkpoint_made: Mutex::new(None),
+            checkpoint_error: Mutex::new(None),
+        }
+    }
+
+    /// Records the events of all further entries.
+    pub(super) fn record_events(&self, events: ShardEvents) {
+        self.state.write().ledger.record_events();
+        self.events.get_or_init(|| events);
+    }
+
+    /// Continues to record events after the ledger was replaced.
+    fn resume_events(&self, state: &mut AppliedState) {
+        let Some(events) = self.events.get() else { return };
+        if !planted(Fault::SwapEndsEvents) {
+            state.ledger.record_events();
+        }
+        events.continue_at(state.applied.map_or(0, |at| at.index.0));
+    }
+
+    /// Records the outcome of a checkpoint.
+    pub(super) fn note_checkpoint(&self, failed: Option<String>) {
+        if failed.is_some() {
+            self.checkpoint_failures.fetch_add(1, Ordering::Relaxed);
+        } else {
+            *self.checkpoint_made.lock() = Some(runtime::now());
+        }
+        *self.checkpoint_error.lock() = failed;
+    }
+
+    /// Returns the number of failed checkpoints since the start, and the last checkpoint's error if
+    /// it failed.
+    pub fn checkpoint_failures(&self) -> (u64, Option<String>) {
+        let count = self.checkpoint_failures.load(Ordering::Relaxed);
+        (count, self.checkpoint_error.lock().clone())
+    }
+
+    /// Returns how long ago this node made or received its last checkpoint; `None` when it has not
+    /// since it started.
+    pub fn checkpoint_age(&self) -> Option<Duration> {
+        let made = *self.checkpoint_made.lock();
+        made.map(|at| runtime::now() - at)
+    }
+
+    /// Reports each entry's apply time to `timer`. Only the first call has an effect.
+    pub fn time_entries(&self, timer: EntryTimer) {
+        self.timer.set(timer).ok();
+    }
+
+    /// Sets the supported schema versions. Only the first call has an effect.
+    pub(super) fn set_readable_schemas(&self, reads: SchemaRange) {
+        self.reads.set(reads).ok();
+    }
+
+    /// Returns the schema versions that this node reads.
+    pub fn reads(&self) -> SchemaRange {
+        let all = SchemaRange::up_to(SchemaVersion::NEWEST);
+        self.reads.get().copied().unwrap_or(all)
+    }
+
+    /// Returns the unsupported schema version that stopped this replica, if any.
+    pub fn beyond(&self) -> Option<SchemaVersion> {
+        self.beyond.get().copied()
+    }
+
+    /// Fails, and records `active`, if this node does not support that version.
+    pub(super) fn require_schema(&self, active: SchemaVersion) -> std::io::Result<()> {
+        if self.reads().has(active) {
+            return Ok(());
+        }
+        self.beyond.set(active).ok();
+        Err(std::io::Error::other(self.reads().beyond(active)))
+    }
+
+    /// Returns whether the next entry may change an answer from `state`, because a deadline has
+    /// passed or the cluster has been upgraded.
+    pub(crate) fn is_outdated(&self, state: &AppliedState) -> bool {
+        state.is_behind() || self.schema.is_ahead_of(&state.ledger)
+    }
+
+    /// Sets whether the state has diverged from the log.
+    pub fn set_suspect(&self, suspect: bool) {
+        self.suspect.store(suspect, Ordering::Release);
+    }
+
+    /// Returns whether the state is known to have diverged from the log.
+    pub fn is_suspect(&self) -> bool {
+        self.suspect.load(Ordering::Acquire)
+    }
+
+    /// Records another node's report that this replica differs from the majority.
+    pub fn accuse(&self, accusation: DigestMismatch) {
+        *self.accusation.lock() = Some(accusation);
+    }
+
+    /// Takes the last mismatch report, for verification.
+    pub fn take_accusation(&self) -> Option<DigestMismatch> {
+        self.accusation.lock().take()
+    }
+
+    /// Changes the ledger outside the log, to test divergence handling.
+    #[doc(hidden)]
+    pub fn corrupt_for_test(&self, change: impl FnOnce(&mut Ledger)) {
+        change(&mut self.state.write().ledger);
+    }
+
+    /// Returns the shard.
+    pub fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    /// Locks the state for reading. Release it quickly: it blocks apply.
+    pub fn read(&self) -> RwLockReadGuard<'_, AppliedState> {
+        self.state.read()
+    }
+
+    /// Locks the state for a caller that may hold a read lock on any replica. It does not queue
+    /// behind a waiting writer, so two such callers cannot deadlock.
+    pub(crate) fn read_nested(&self) -> RwLockReadGuard<'_, AppliedState> {
+        self.state.read_recursive()
+    }
+
+    /// Returns whether this is a follower that receives entries as they are committed.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.leader_contact.is_caught_up()
+    }
+
+    /// Locks the state for reading if that does not block.
+    pub fn try_read(&self) -> Option<RwLockReadGuard<'_, AppliedState>> {
+        self.state.try_read()
+    }
+
+    /// Returns a channel that carries the last applied position.
+    pub fn progress(&self) -> watch::Receiver<Option<LogPosition>> {
+        self.progress.subscribe()
+    }
+
+    /// Returns commands and bytes applied since this node started.
+    pub fn volume(&self) -> (u64, u64) {
+        (self.commands.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
+    }
+
+    /// Returns the cluster-wide settings.
+    pub(crate) fn settings(&self) -> Settings {
+        self.settings.clone()
+    }
+
+    /// Begins a cut. Returns the ledger's generation and the state that the cut captures.
+    pub(super) fn begin_cut(
+        &self,
+        turn: Turn,
+        whole: bool,
+        membership: Vec<u8>,
+    ) -> (u64, CheckpointState) {
+        let mut state = self.state.write();
+        state.ledger.begin_cut(turn, whole);
+        let cut = CheckpointState {
+            position: state.applied,
+            membership,
+            ledger_now: state.ledger.now(),
+            digest: state.ledger.digest(),
+        };
+        (state.generation, cut)
+    }
+
+    /// Encodes more pages of the cut. Returns `None` if the ledger has been replaced.
+    pub(super) fn take_cut(&self, generation: u64, pages: usize) -> Option<Vec<PageChange>> {
+        let mut state = self.state.write();
+        (state.generation == generation).then(|| state.ledger.take_cut(pages))
+    }
+
+    /// Ends the cut.
+    pub(super) fn end_cut(&self, generation: u64, durable: bool) {
+        let mut state = self.state.write();
+        if state.generation == generation {
+            state.ledger.end_cut(durable);
+        }
+    }
+
+    pub(super) fn membership(&self) -> StoredMembershipOf<TypeConfig> {
+        self.state.read().membership.clone()
+    }
+
+    pub(super) fn apply_batch(
+        &self,
+        position: LogPosition,
+        batch: &impl Commands,
+        bytes: usize,
+        answered: bool,
+    ) -> Applied {
+        let began = runtime::now();
+        let mut guard = self.state.write();
+        let state = &mut *guard;
+        let due = state.ledger.next_due();
+        let answers = if answered {
+            state.ledger.apply(position.index, batch)
+        } else {
+            state.ledger.apply_unanswered(position.index, batch);
+            Vec::new()
+        };
+        if let Some(events) = self.events.get() {
+            events.append(position.index.0, |out| state.ledger.take_events(out));
+        }
+        let now = state.ledger.now();
+        state.applied = Some(position);
+        let is_advance = |at| matches!(batch.other(at), Some(CommandOf::Advance));
+        if !(0..batch.count()).all(is_advance) || due.is_some_and(|due| due <= now) {
+            state.changed = Some(position);
+        }
+        if let Some(arrived_at) = self.leader_contact.arrived_at(position.index) {
+            state.stamped = Some((now, arrived_at));
+        }
+        self.schema.raise(state.ledger.schema());
+        state.digest_marks.note(position.index, batch, &state.ledger);
+        #[cfg(feature = "sim")]
+        observer::notify(self.shard, position, &state.ledger);
+        drop(guard);
+        if let Some(timer) = self.timer.get() {
+            timer(runtime::now() - began);
+        }
+        self.commands.fetch_add(batch.count() as u64, Ordering::Relaxed);
+        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        Applied { position, now, answers }
+    }
+
+    /// Applies an entry without commands: a blank one, or a new `membership`.
+    pub(super) fn apply_control(
+        &self,
+        position: LogPosition,
+        membership: Option<StoredMembershipOf<TypeConfig>>,
+    ) -> Applied {
+        let mut state = self.state.write();
+        state.applied = Some(position);
+        state.changed = Some(position);
+        if let Some(events) = self.events.get() {
+            events.append(position.index.0, |_| {});
+        }
+        if let Some(membership) = membership {
+            state.membership = membership;
+        }
+        #[cfg(feature = "sim")]
+        observer::notify(self.shard, position, &state.ledger);
+        Applied { position, now: state.ledger.now(), answers: Vec::new() }
+    }
+
+    /// Publishes the applied position.
+    pub(super) fn announce(&self, position: LogPosition) {
+        self.progress.send_replace(Some(position));
+    }
+
+    /// Replaces the state with a received checkpoint.
+    pub(super) fn swap(
+        &self,
+        ledger: Ledger,
+        applied: Option<LogPosition>,
+        membership: StoredMembershipOf<TypeConfig>,
+    ) {
+        let mut state = self.state.write();
+        state.ledger = ledger;
+        state.applied = applied;
+        state.changed = applied;
+        state.membership = membership;
+        state.generation += 1;
+        state.stamped = None;
+        self.resume_events(&mut state);
+        state.digest_marks = DigestMarks::default();
+        #[cfg(feature = "sim")]
+        if let Some(position) = applied {
+            observer::notify(self.shard, position, &state.ledger);
+        }
+        drop(state);
+        *self.checkpoint_made.lock() = Some(runtime::now());
+        self.set_suspect(false);
+        self.progress.send_replace(applied);
+    }
+
+    /// Installs a rebuilt ledger if `position` is still the applied position. Otherwise returns it.
+    pub(super) fn swap_rebuilt(
+        &self,
+        ledger: Ledger,
+        position: Option<LogPosition>,
+        marks: DigestMarks,
+    ) -> Result<(), Box<(Ledger, DigestMarks)>> {
+        let mut state = self.state.write();
+        if state.applied != position {
+            return Err(Box::new((ledger, marks)));
+        }
+        state.ledger = ledger;
+        state.digest_marks = marks;
+        self.resume_events(&mut state);
+        state.generation += 1;
+        Ok(())
+    }
+}
+
+impl AppliedState {
+    /// Estimates ledger time now, as an entry would be stamped; `None` without a base.
+    pub fn time(&self) -> Option<UnixMs> {
+        let (base, at) = self.stamped?;
+        let since = suspend::elapsed(at, suspend::now()).as_millis();
+        Some(UnixMs(base.0.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))))
+    }
+
+    /// Returns whether a deadline or a sale's opening or closing time may have passed since the
+    /// last entry. A refusal from this state could then be wrong.
+    pub fn is_behind(&self) -> bool {
+        let known = self.ledger.now();
+        let next = [self.ledger.next_due(), self.ledger.next_turn()];
+        let has_come = |at: UnixMs| self.time().is_none_or(|now| at <= now);
+        next.into_iter().flatten().any(|at| at > known && has_come(at))
+    }
+
+    /// Returns the member's record, if the node is a member.
+    pub fn member(&self, node: NodeId) -> Option<Member> {
+        self.membership.get_node(&node.0).cloned()
+    }
+
+    /// Returns all members, voters or not.
+    pub fn members(&self) -> Vec<(NodeId, Member)> {
+        self.membership.nodes().map(|(id, member)| (NodeId(*id), member.clone())).collect()
+    }
+
+    pub(super) fn membership(&self) -> &StoredMembershipOf<TypeConfig> {
+        &self.membership
+    }
+
+    /// Returns the digest that was marked at this index, if it is still remembered.
+    pub fn digest_at(&self, index: LogIndex) -> Option<u128> {
+        self.digest_marks.0.iter().find(|(at, _)| *at == index).map(|(_, digest)| *digest)
+    }
+
+    /// Returns the last index at which a digest was marked.
+    pub fn last_digest_mark(&self) -> Option<(LogIndex, u128)> {
+        self.digest_marks.0.back().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::storage::RaftLogStorageExt;
+    use openraft::type_config::alias::EntryOf;
+
+    use super::*;
+    use crate::server::raft::fixtures::{Opened, Site, apply, entry, run};
+    use crate::server::raft::log::store::LogStore;
+    use crate::server::storage::SimDisk;
+    use crate::server::storage::pages::SimPages;
+
+    /// A node that appends entries and applies them later.
+    struct Follower {
+        store: LogStore,
+        replica: Arc<Replica>,
+    }
+
+    impl Follower {
+        fn new(opened: &Opened, node: NodeId) -> Follower {
+            let replica = opened.empty_replica();
+            let leader_contact = Arc::clone(&replica.leader_contact);
+            Follower {
+                store: LogStore::new(opened.shard_log(), 1 << 20, node, leader_contact),
+                replica,
+            }
+        }
+
+        async fn append(&mut self, entries: &[EntryOf<TypeConfig>]) {
+            self.store.blocking_append(entries.to_vec()).await.expect("appended");
+        }
+
+        fn apply(&self, entry: &EntryOf<TypeConfig>) -> Option<(UnixMs, Instant)> {
+            apply(&self.replica, entry);
+            self.replica.read().stamped
+        }
+    }
+
+    /// A node that takes an old stamp for the current time would later lead with a clock that is
+    /// hours late.
+    #[test]
+    fn what_is_sent_after_an_absence_does_not_tell_the_time() {
+        run(async {
+            let site = Site::simulated(NodeId(2), &SimDisk::new(), &SimPages::new(3));
+            let opened = site.open().await.expect("the site opens");
+            let mut follower = Follower::new(&opened, NodeId(2));
+            let entries: Vec<_> = (0..=4).map(|index| entry(1, index)).collect();
+            follower.append(&entries[..=1]).await;
+            follower.apply(&entries[0]);
+            assert_eq!(follower.apply(&entries[1]), None, "nobody knows how old it is");
+            let ago = |ms| runtime::now() - Duration::from_millis(ms);
+            follower.replica.leader_contact.note(ago(300), LogIndex(2), LogIndex(2));
+            follower.append(&entries[2..=2]).await;
+            let told = follower.apply(&entries[2]).map(|(stamp, _)| stamp);
+            assert_eq!(told, Some(UnixMs(2_000)), "it follows from moment to moment");
+            // Entries inherited from the previous leader were stamped before the election.
+            let next = entry(2, 4);
+            follower.append(&[entries[3].clone(), next.clone()]).await;
+            let told = follower.apply(&entries[3]).map(|(stamp, _)| stamp);
+            assert_eq!(told, Some(UnixMs(2_000)), "it was passed on");
+            assert_eq!(follower.apply(&next).map(|(stamp, _)| stamp), Some(UnixMs(4_000)));
+            opened.close().await;
+        });
+    }
+
+    /// A dead leader's last entries are applied after the election. Ledger time must not lose the
+    /// election's duration.
+    #[test]
+    fn entry_that_is_applied_late_is_as_old_as_it_is() {
+        run(async {
+            let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
+            let opened = site.open().await.expect("the site opens");
+            let mut leader = Follower::new(&opened, NodeId(1));
+            leader.append(&[entry(1, 0), entry(1, 1)]).await;
+            let appended = runtime::now();
+            leader.apply(&entry(1, 0));
+            let (stamp, at) = leader.apply(&entry(1, 1)).expect("it was proposed here");
+            assert_eq!(stamp, UnixMs(1_000));
+            assert!(at <= appended, "the time until it was committed counts");
+            opened.close().await;
+        });
+    }
+}

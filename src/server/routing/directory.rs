@@ -1,0 +1,184 @@
+//! Caches the layouts of spread items.
+//!
+//! An item with one bucket needs no entry: its name determines its home shard. A stale entry is
+//! safe, because the wrong shard answers `not-owner` and the router then fetches the layout again.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use parking_lot::RwLock;
+
+use crate::server::ledger::{
+    BucketId, BucketPlacement, BucketRef, ItemRef, ItemView, NameRef, RegionOrdinal, ScopeRef,
+    ShardId,
+};
+
+/// The maximum number of cached layouts. The lowest item numbers are evicted first.
+const LAYOUTS_MAX: usize = 65_536;
+
+/// The layout of one item that is spread over several buckets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SpreadLayout {
+    view: ItemView,
+}
+
+impl SpreadLayout {
+    /// Returns an item's layout, or `None` if it has only one bucket.
+    pub(crate) fn of(view: &ItemView) -> Option<SpreadLayout> {
+        (view.buckets.len() > 1).then(|| SpreadLayout { view: view.clone() })
+    }
+
+    /// Returns the item's reference.
+    pub(crate) fn item(&self) -> ItemRef {
+        ItemRef { home: self.view.home, item: self.view.number }
+    }
+
+    /// Returns the item as it was read.
+    pub(crate) fn view(&self) -> &ItemView {
+        &self.view
+    }
+
+    /// Returns the bucket that owns a buyer or key, or `None` for an unknown region.
+    pub(crate) fn owner(&self, scope: ScopeRef<'_>) -> Option<BucketPlacement> {
+        self.view.owner(scope.region, scope.buyer, scope.key)
+    }
+
+    /// Returns where a bucket lives.
+    pub(crate) fn place_of(&self, bucket: BucketId) -> Option<BucketPlacement> {
+        self.view.buckets.iter().find(|place| place.bucket == bucket).copied()
+    }
+
+    /// Returns a bucket's region.
+    pub(crate) fn region_of(&self, bucket: BucketId) -> Option<RegionOrdinal> {
+        self.place_of(bucket).map(|place| place.region)
+    }
+
+    /// Returns all buckets.
+    pub(crate) fn buckets(&self) -> &[BucketPlacement] {
+        &self.view.buckets
+    }
+
+    /// Returns the reference to one of the item's buckets.
+    pub(crate) fn bucket(&self, bucket: BucketId) -> BucketRef {
+        BucketRef { home: self.view.home, item: self.view.number, bucket }
+    }
+
+    /// Returns the distinct shards of the item's buckets, home shard first.
+    pub(crate) fn shards(&self) -> Vec<ShardId> {
+        let mut shards = vec![self.view.home];
+        for place in &self.view.buckets {
+            if !shards.contains(&place.shard) {
+                shards.push(place.shard);
+            }
+        }
+        shards
+    }
+}
+
+#[derive(Debug, Default)]
+struct Layouts {
+    /// By tenant, then by item.
+    by_name: HashMap<String, HashMap<String, ItemRef>>,
+    by_number: BTreeMap<ItemRef, Arc<SpreadLayout>>,
+}
+
+impl Layouts {
+    fn named(&self, name: NameRef<'_>) -> Option<ItemRef> {
+        self.by_name.get(name.tenant)?.get(name.item).copied()
+    }
+}
+
+/// One node's cache of layouts. Shared by all threads.
+#[derive(Debug, Default)]
+pub(crate) struct Directory {
+    known: RwLock<Layouts>,
+    count: AtomicUsize,
+}
+
+impl Directory {
+    /// Returns whether the cache is empty, without taking the lock.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.count.load(Ordering::Acquire) == 0
+    }
+
+    /// Returns the layout of an item, if it is spread and known here.
+    pub(crate) fn named(&self, name: NameRef<'_>) -> Option<Arc<SpreadLayout>> {
+        if self.is_empty() {
+            return None;
+        }
+        let known = self.known.read();
+        known.named(name).and_then(|item| known.by_number.get(&item)).cloned()
+    }
+
+    /// Returns the layout of the item with this number, if it is spread and known here.
+    pub(crate) fn numbered(&self, item: ItemRef) -> Option<Arc<SpreadLayout>> {
+        if self.is_empty() {
+            return None;
+        }
+        self.known.read().by_number.get(&item).cloned()
+    }
+
+    /// Returns all cached layouts.
+    pub(crate) fn all(&self) -> Vec<Arc<SpreadLayout>> {
+        self.known.read().by_number.values().cloned().collect()
+    }
+
+    /// Caches an item's layout unless the cached one is at least as new.
+    pub(crate) fn learn(&self, view: &ItemView) {
+        let name = view.name.borrowed();
+        let Some(layout) = SpreadLayout::of(view) else { return self.forget(name, view.number.0) };
+        let item = layout.item();
+        let is_newer = |known: &Layouts| {
+            known.by_number.get(&item).is_none_or(|old| old.view.revision < view.revision)
+        };
+        if !is_newer(&self.known.read()) {
+            return;
+        }
+        let mut known = self.known.write();
+        if !is_newer(&known) {
+            return;
+        }
+        if known.by_number.len() >= LAYOUTS_MAX {
+            known.by_number.pop_first();
+        }
+        // A deleted item stays cached by number, because hold ids refer to it.
+        known.by_number.insert(item, Arc::new(layout));
+        if known.named(name).is_none_or(|old| old.item <= view.number) {
+            let tenant = known.by_name.entry(view.name.tenant.clone()).or_default();
+            tenant.insert(view.name.item.clone(), item);
+        }
+        self.count.store(known.by_number.len(), Ordering::Release);
+    }
+
+    /// Drops a name's mapping unless it refers to an item newer than `number`.
+    fn forget(&self, name: NameRef<'_>, number: u64) {
+        if self.is_empty() {
+            return;
+        }
+        let mut known = self.known.write();
+        if known.named(name).is_some_and(|item| item.item.0 <= number)
+            && let Some(tenant) = known.by_name.get_mut(name.tenant)
+        {
+            tenant.remove(name.item);
+        }
+    }
+
+    /// Drops the mapping of a name that its home shard does not know.
+    pub(crate) fn forget_name(&self, name: NameRef<'_>) {
+        self.forget(name, u64::MAX);
+    }
+
+    /// Returns the shard of a bucket, if known. Bucket 0 always lives on the home shard.
+    pub(crate) fn shard_of_bucket(&self, bucket: BucketRef) -> Option<ShardId> {
+        if bucket.bucket == BucketId(0) {
+            return Some(bucket.home);
+        }
+        Some(self.numbered(item_of(bucket))?.place_of(bucket.bucket)?.shard)
+    }
+}
+
+/// Returns the item that a bucket belongs to.
+pub(crate) fn item_of(bucket: BucketRef) -> ItemRef {
+    ItemRef { home: bucket.home, item: bucket.item }
+}

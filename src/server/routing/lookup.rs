@@ -1,0 +1,256 @@
+//! Resolves questions to shards, and fetches the layouts that this requires.
+//!
+//! A layout comes from the local replica of the item's home shard, or else from that shard's
+//! leader. It only selects the shard to ask; the ledger decides.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+
+use super::bucket_rpc::{BucketRequest, BucketResponse};
+use super::directory::item_of;
+use super::replies::{PartialReplies, Positioned, ShardGroups, no_such_shard};
+use super::router::Router;
+use super::target::{LastRoute, item_of_key_lookup, item_routed_by_buyer, unlocated_bucket};
+use crate::server::collect::CollectTree;
+use crate::server::ledger::{
+    Answer, BucketRef, Found, ItemCursor, ItemName, NameRef, PauseReason, Query, Scope, ShardId,
+    home_shard,
+};
+use crate::server::runtime::Instant;
+use crate::server::shard::{
+    Addressed, Consistency, Outcome, Question, Reply, Request, is_expired, late_or_paused,
+};
+
+/// The layouts that could not be fetched.
+#[derive(Debug, Default)]
+pub(crate) struct LookupFailures {
+    /// Buckets that certainly do not exist.
+    absent: Vec<BucketRef>,
+    /// Items whose home shard did not respond.
+    silent: BTreeSet<ItemName>,
+    /// Whether the caller's deadline ended a lookup.
+    is_late: bool,
+}
+
+impl LookupFailures {
+    /// Returns whether a question is about a key whose item's layout could not be refreshed.
+    pub(crate) fn blocks(&self, question: &Question) -> bool {
+        !self.silent.is_empty()
+            && item_of_key_lookup(question).is_some_and(|name| self.silent.contains(&name.owned()))
+    }
+}
+
+impl Router {
+    /// Groups requests by shard. Answers local reads and unroutable requests at once.
+    pub(crate) async fn group(
+        &self,
+        requests: Vec<Request>,
+        deadline: Instant,
+    ) -> (ShardGroups, PartialReplies) {
+        let questions = requests.iter().map(|request| &request.question);
+        let failures = self.learn_missing(questions, deadline).await;
+        if let Some(first) = requests.first() {
+            self.learn_first(&first.question);
+        }
+        let mut replies = PartialReplies::new(requests.len());
+        let (mut groups, mut last) = (ShardGroups::default(), LastRoute::default());
+        for (at, Request { question, consistency, .. }) in requests.into_iter().enumerate() {
+            let shard = last.shard_of(&question, self.shard_count(), &self.directory);
+            let shard = shard.filter(|_| !failures.blocks(&question));
+            let Some(handle) = shard.and_then(|shard| self.shard(shard)) else {
+                replies.put(at, self.unroutable(&question, &failures));
+                continue;
+            };
+            if consistency == Consistency::Local
+                && let Some(reply) = handle.answer_from_memory(&question, consistency)
+            {
+                replies.put(at, reply);
+            } else {
+                groups.push(at, Addressed { shard: handle.shard(), question, consistency });
+            }
+        }
+        (groups, replies)
+    }
+
+    /// Fetches the missing layouts for these questions, and refreshes those for voids and receipts.
+    ///
+    /// A deleted item remains on its other shards until they learn of the deletion. With a stale
+    /// layout, a key could be voided in the deleted item and still place a hold in its successor.
+    pub(crate) async fn learn_missing(
+        &self,
+        questions: impl IntoIterator<Item = &Question>,
+        deadline: Instant,
+    ) -> LookupFailures {
+        let mut asked: Vec<BucketRef> = Vec::new();
+        let mut stale_layouts: BTreeSet<ItemName> = BTreeSet::new();
+        for question in questions {
+            if let Some(bucket) = unlocated_bucket(question, &self.directory)
+                && !asked.contains(&bucket)
+            {
+                asked.push(bucket);
+            }
+            if let Some(name) = item_of_key_lookup(question)
+                && self.directory.named(name).is_some()
+            {
+                stale_layouts.insert(name.owned());
+            }
+        }
+        let mut failures = LookupFailures::default();
+        for bucket in asked {
+            if Box::pin(self.is_absent(bucket, deadline)).await {
+                failures.absent.push(bucket);
+            }
+            failures.is_late = is_expired(deadline);
+        }
+        for name in stale_layouts {
+            if !Box::pin(self.learn(name.borrowed(), deadline)).await {
+                failures.silent.insert(name);
+                failures.is_late = is_expired(deadline);
+            }
+        }
+        failures
+    }
+
+    /// Looks up a bucket in the local replica of its home shard, then at that shard's leader.
+    /// Returns whether the bucket is known not to exist.
+    async fn is_absent(&self, bucket: BucketRef, deadline: Instant) -> bool {
+        let item = item_of(bucket);
+        let Some(handle) = self.shard(item.home) else { return true };
+        let here = handle.replica.read().ledger.item_numbered(item.home, item.item);
+        if let Some(view) = here {
+            self.directory.learn(&view);
+        }
+        if self.directory.shard_of_bucket(bucket).is_some() {
+            return false;
+        }
+        let response = if handle.is_leader() {
+            self.local_layout(item.home, item)
+        } else {
+            self.call_leader(item.home, BucketRequest::Layout(item), deadline).await
+        };
+        let Some(BucketResponse::Layout(view)) = response else { return false };
+        let Some(view) = view else { return true };
+        self.directory.learn(&view);
+        self.directory.shard_of_bucket(bucket).is_none()
+    }
+
+    /// Returns the reply to a question that could not be routed.
+    pub(crate) fn unroutable(&self, question: &Question, failures: &LookupFailures) -> Reply {
+        let bucket = unlocated_bucket(question, &self.directory);
+        let may_exist = bucket.is_some_and(|bucket| !failures.absent.contains(&bucket));
+        if may_exist || failures.blocks(question) {
+            return late_or_paused(failures.is_late, PauseReason::QuorumLost);
+        }
+        no_such_shard()
+    }
+
+    /// Groups misrouted questions by their correct shard, fetching layouts if the cache has no
+    /// better route. Also returns the replies for failed lookups. Questions with no other route are
+    /// omitted.
+    pub(crate) async fn regroup(
+        &self,
+        misrouted: Positioned,
+        deadline: Instant,
+    ) -> (ShardGroups, Vec<(usize, Reply)>) {
+        let instead = |asked: &Addressed| {
+            self.shard_for(&asked.question).filter(|shard| *shard != asked.shard)
+        };
+        let stale = misrouted.iter().filter(|(_, asked)| instead(asked).is_none());
+        let stale = stale.filter_map(|(_, asked)| item_routed_by_buyer(&asked.question));
+        let stale: BTreeSet<ItemName> = stale.map(|name| name.owned()).collect_tree();
+        let learned =
+            join_all(stale.iter().map(|name| self.learn(name.borrowed(), deadline))).await;
+        let silent = stale.into_iter().zip(learned).filter(|(_, learned)| !learned);
+        let silent: BTreeSet<_> = silent.map(|(name, _)| name).collect_tree();
+        let mut groups = ShardGroups::default();
+        let mut unknown = Vec::new();
+        for (at, asked) in misrouted {
+            let Some(name) = item_routed_by_buyer(&asked.question) else {
+                // Buckets never move, so a missing bucket means that the item and its holds were
+                // deleted. For other questions the first reply stands.
+                if is_of_a_hold(&asked.question) {
+                    unknown.push((at, no_such_shard()));
+                }
+                continue;
+            };
+            if let Some(shard) = instead(&asked) {
+                groups.push(at, Addressed { shard, ..asked });
+            } else if silent.contains(&name.owned()) {
+                // The owner is unknown, so the first reply proves nothing.
+                unknown.push((at, late_or_paused(is_expired(deadline), PauseReason::Moving)));
+            }
+        }
+        (groups, unknown)
+    }
+
+    /// Fetches an item's layout from its home shard's leader. Returns whether the leader answered.
+    pub(crate) async fn learn(&self, name: NameRef<'_>, deadline: Instant) -> bool {
+        let home = home_shard(name, self.shard_count());
+        let question = Question::query(Query::Item(name.owned()), Some(home));
+        let outcome = self.ask_shard(home, question, deadline).await.outcome;
+        if let Outcome::Found(Found::Item(view)) = &outcome {
+            self.directory.learn(view);
+        } else if outcome == Outcome::Found(Found::NotFound) {
+            self.directory.forget_name(name);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Caches the layout of a batch's first item from the local replica. Batches usually name one
+    /// item, and without the layout of a new item most of the batch would be misrouted.
+    fn learn_first(&self, question: &Question) {
+        let Some(name) = item_routed_by_buyer(question) else { return };
+        if self.directory.named(name).is_some() {
+            return;
+        }
+        let Some(handle) = self.shard(home_shard(name, self.shard_count())) else { return };
+        let Some(state) = handle.replica.try_read() else { return };
+        let found = state.ledger.query(&Query::Item(name.owned()));
+        drop(state);
+        if let Found::Item(view) = found
+            && view.buckets.len() > 1
+        {
+            self.directory.learn(&view);
+        }
+    }
+
+    /// Caches the layouts of up to `steps` items of a local replica and returns the next cursor.
+    pub(crate) fn scan_layouts(
+        &self,
+        shard: ShardId,
+        from: ItemCursor,
+        steps: usize,
+    ) -> ItemCursor {
+        let Some(handle) = self.shard(shard) else { return from };
+        let state = handle.replica.read();
+        let (items, next) = state.ledger.spread_from(from, steps);
+        let views: Vec<_> = items
+            .into_iter()
+            .filter(|(item, revision)| {
+                let known = self.directory.numbered(*item);
+                known.is_none_or(|layout| layout.view().revision < *revision)
+            })
+            .filter_map(|(item, _)| state.ledger.item_numbered(item.home, item.item))
+            .collect();
+        drop(state);
+        for view in views {
+            self.directory.learn(&view);
+        }
+        next
+    }
+
+    /// Caches the layout of an item that an answer contains.
+    pub(crate) fn learn_from(&self, outcome: &Outcome) {
+        if let Outcome::Answered(Answer::Item { item, .. }) = outcome {
+            self.directory.learn(item);
+        }
+    }
+}
+
+/// Returns whether a question is a command on an existing hold.
+fn is_of_a_hold(question: &Question) -> bool {
+    matches!(question, Question::Command(command) if matches!(command.scope(), Scope::Hold { .. }))
+}

@@ -1,0 +1,105 @@
+//! Collects replies and identifies the questions that need a second attempt.
+//!
+//! A question is retried only if it certainly had no effect.
+
+use std::collections::BTreeMap;
+
+use crate::server::ledger::{Answer, Found, PauseReason, Refusal, ShardId};
+use crate::server::shard::{Addressed, Outcome, Reply};
+
+/// Returns whether a reply may come from the wrong shard. Such a shard reports a receipt as not
+/// found, as it does for an unknown item.
+pub(crate) fn is_misrouted(reply: &Reply) -> bool {
+    matches!(
+        &reply.outcome,
+        Outcome::Answered(Answer::Refused(Refusal::NotOwner)) | Outcome::Found(Found::NotFound)
+    )
+}
+
+/// The replies to a list of questions, filled in as they arrive.
+#[derive(Debug)]
+pub(crate) struct PartialReplies(Vec<Option<Reply>>);
+
+impl PartialReplies {
+    pub(crate) fn new(count: usize) -> PartialReplies {
+        PartialReplies(std::iter::repeat_with(|| None).take(count).collect())
+    }
+
+    /// Returns whether no reply has arrived.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.iter().all(Option::is_none)
+    }
+
+    pub(crate) fn put(&mut self, at: usize, reply: Reply) {
+        self.0[at] = Some(reply);
+    }
+
+    pub(crate) fn put_all(&mut self, order: Vec<usize>, replies: Vec<Reply>) {
+        for (at, reply) in order.into_iter().zip(replies) {
+            self.put(at, reply);
+        }
+    }
+
+    /// Returns all replies. A missing reply becomes [`Outcome::Unknown`].
+    pub(crate) fn finish(self) -> Vec<Reply> {
+        self.0.into_iter().map(|one| one.unwrap_or_else(Reply::unknown)).collect()
+    }
+}
+
+pub(crate) fn is_moving(reply: &Reply) -> bool {
+    matches!(reply.outcome, Outcome::Paused(PauseReason::Moving))
+}
+
+/// Returns whether a placement found too little stock in its bucket.
+pub(crate) fn is_dry(reply: &Reply) -> bool {
+    matches!(&reply.outcome, Outcome::Answered(Answer::Refused(Refusal::InsufficientStock { .. })))
+}
+
+/// Returns the reply for a hold or bucket that does not exist.
+pub(crate) fn no_such_shard() -> Reply {
+    Reply::bare(Outcome::Answered(Answer::Refused(Refusal::HoldNotFound)))
+}
+
+/// Questions, each with the position of its reply.
+pub(crate) type Positioned = Vec<(usize, Addressed)>;
+
+/// The replies of one shard, and the questions that may succeed on a second attempt.
+#[derive(Debug, Default)]
+pub(crate) struct Routed {
+    pub(crate) replies: Vec<Reply>,
+    /// Placements that found too little stock in a bucket that this node leads.
+    pub(crate) dry: Positioned,
+    /// Questions that this node rejected because its leadership is moving.
+    pub(super) moved: Positioned,
+    /// Questions that may belong to another shard.
+    pub(crate) misrouted: Positioned,
+}
+
+impl Routed {
+    /// Gives all `count` questions the same final outcome.
+    pub(super) fn all(outcome: Outcome, count: usize) -> Routed {
+        Routed { replies: vec![Reply::bare(outcome); count], ..Routed::default() }
+    }
+}
+
+/// Returns the questions whose replies match.
+pub(super) fn select(
+    replies: &[Reply],
+    matches: fn(&Reply) -> bool,
+    question_at: impl Fn(usize) -> Addressed,
+) -> Positioned {
+    (0..replies.len()).filter(|at| matches(&replies[*at])).map(|at| (at, question_at(at))).collect()
+}
+
+/// Questions grouped by shard, with the positions of their replies.
+#[derive(Debug, Default)]
+pub(crate) struct ShardGroups(pub(crate) BTreeMap<ShardId, (Vec<usize>, Vec<Addressed>)>);
+
+impl ShardGroups {
+    #[inline]
+    pub(super) fn push(&mut self, at: usize, asked: Addressed) {
+        let (positions, questions) = self.0.entry(asked.shard).or_default();
+        positions.push(at);
+        questions.push(asked);
+    }
+}

@@ -1,0 +1,102 @@
+//! Maps a question to its shard.
+
+use super::directory::Directory;
+use crate::server::ledger::{
+    BucketRef, Destination, NameRef, Placement, Query, ROSTER_SHARD, ShardId, home_shard,
+};
+use crate::server::raft::{PackedCommand, PackedPlace};
+use crate::server::shard::Question;
+
+fn named(question: &Question) -> Destination<'_> {
+    match question {
+        Question::Query { shard: Some(shard), .. } => Destination::Shard(*shard),
+        Question::Query { query, shard: None } => match &**query {
+            Query::Hold { id, .. } => Destination::of_hold(id),
+            Query::Receipt(scope) => Destination::Owner(scope.borrowed()),
+            Query::Item(name)
+            | Query::Availability(name)
+            | Query::Audit(name)
+            | Query::Sums(name)
+            | Query::Recount { name, .. }
+            | Query::Holds { name, .. } => Destination::Home(name.borrowed()),
+            Query::Levels(item) | Query::Copy { item, .. } => Destination::Shard(item.home),
+            Query::Items { .. } | Query::SoldOut { .. } | Query::Duties { .. } => {
+                Destination::Unspecified
+            }
+            Query::Roster => Destination::Shard(ROSTER_SHARD),
+        },
+        Question::Command(PackedCommand::Place(place)) => {
+            Destination::Owner(place.asked().key_scope())
+        }
+        Question::Command(PackedCommand::Other(command)) => command.destination(),
+    }
+}
+
+/// Returns a question's shard. Returns `None` if the question has no target, or targets a bucket
+/// whose layout is not cached.
+pub(crate) fn shard_of(question: &Question, shards: u16, directory: &Directory) -> Option<ShardId> {
+    match named(question) {
+        Destination::Shard(shard) => Some(shard),
+        Destination::Home(name) => Some(home_shard(name, shards)),
+        Destination::Owner(scope) => {
+            let name = scope.name;
+            let owner = directory.named(name).and_then(|layout| layout.owner(scope));
+            // The home shard answers for single-bucket items and unknown regions. Otherwise it
+            // replies `not-owner`.
+            Some(owner.map_or_else(|| home_shard(name, shards), |place| place.shard))
+        }
+        Destination::Bucket(bucket) => directory.shard_of_bucket(bucket),
+        Destination::Unspecified => None,
+    }
+}
+
+/// Caches the last placement's shard, since neighbours in a batch usually name the same item.
+#[derive(Debug, Default)]
+pub(crate) struct LastRoute(Option<(PackedPlace, ShardId)>);
+
+impl LastRoute {
+    /// Calls [`shard_of`] unless the cached shard applies.
+    pub(crate) fn shard_of(
+        &mut self,
+        question: &Question,
+        shards: u16,
+        directory: &Directory,
+    ) -> Option<ShardId> {
+        let Question::Command(PackedCommand::Place(place)) = question else {
+            return shard_of(question, shards, directory);
+        };
+        if let Some((last, home)) = &self.0
+            && place.is_beside(last)
+        {
+            return Some(*home);
+        }
+        let shard = shard_of(question, shards, directory)?;
+        // For a spread item, the shard depends on the buyer.
+        let is_spread = directory.named(place.asked().name).is_some();
+        self.0 = (!is_spread).then(|| (place.clone(), shard));
+        Some(shard)
+    }
+}
+
+/// Returns the bucket that a question targets, if its shard is not cached.
+pub(crate) fn unlocated_bucket(question: &Question, directory: &Directory) -> Option<BucketRef> {
+    if is_place(question) {
+        return None;
+    }
+    let Destination::Bucket(bucket) = named(question) else { return None };
+    directory.shard_of_bucket(bucket).is_none().then_some(bucket)
+}
+
+fn is_place(question: &Question) -> bool {
+    matches!(question, Question::Command(command) if command.is_place())
+}
+
+/// Returns the item of a void or a receipt query.
+pub(crate) fn item_of_key_lookup(question: &Question) -> Option<NameRef<'_>> {
+    if is_place(question) { None } else { item_routed_by_buyer(question) }
+}
+
+/// Returns the item of a question that is routed by its buyer or key.
+pub(crate) fn item_routed_by_buyer(question: &Question) -> Option<NameRef<'_>> {
+    if let Destination::Owner(scope) = named(question) { Some(scope.name) } else { None }
+}

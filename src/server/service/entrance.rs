@@ -1,0 +1,230 @@
+//! The path of every request: route it; if its bucket is dry, wait for stock; route it again.
+//!
+//! Only the leader of a bucket waits for stock. A node that forwards a request passes the leader's
+//! reply on unchanged.
+
+use std::sync::{Arc, OnceLock};
+
+use futures_util::future::{BoxFuture, join_all};
+use tokio::sync::watch;
+
+use crate::server::access::AccessControl;
+use crate::server::duties::{
+    CartSettlement, Comparison, Maintenance, MaintenanceConfig, raise_marks,
+};
+use crate::server::feed::EventFeed;
+use crate::server::ledger::{Command, NodeId, ShardId};
+use crate::server::membership::{Coordinator, Reconciler};
+use crate::server::peer::Network;
+use crate::server::planted::{Bug, Fault, planted};
+use crate::server::raft::PackedCommand;
+use crate::server::routing::{
+    MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, no_such_shard,
+};
+use crate::server::runtime::Instant;
+use crate::server::shard::{Addressed, Consistency, Hop, Question, Reply, Request, ShardHandle};
+use crate::server::transfer::{Balancer, Delivery, StockExchange, StockPolicy, TransferLimits};
+
+/// The entrance for all requests to a running node. Shared by all threads.
+#[derive(Debug)]
+pub struct Service {
+    pub(crate) router: Arc<Router>,
+    pub(crate) exchange: Arc<StockExchange>,
+    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) feed: OnceLock<Arc<EventFeed>>,
+    pub(super) access: OnceLock<Arc<AccessControl>>,
+}
+
+impl Service {
+    /// Creates the service of a node from its open shards, which must be ordered by shard id.
+    pub fn open(
+        node: NodeId,
+        shards: &[ShardHandle],
+        members: Vec<MemberSpec>,
+        network: Network,
+        limits: TransferLimits,
+        policy: Arc<dyn StockPolicy>,
+    ) -> Arc<Service> {
+        let router = Arc::new(Router::new(node, shards.to_vec(), members, network));
+        let exchange = Arc::new(StockExchange::new(Arc::clone(&router), limits, policy));
+        let coordinator = Arc::new(Coordinator::new(Arc::clone(&router)));
+        let (feed, access) = (OnceLock::new(), OnceLock::new());
+        Arc::new(Service { router, exchange, coordinator, feed, access })
+    }
+
+    /// Returns the tasks to spawn on a shard's runtime. They end when `stop` becomes true.
+    pub(crate) fn background_tasks(
+        &self,
+        shard: &ShardHandle,
+        config: MaintenanceConfig,
+        stop: &watch::Receiver<bool>,
+    ) -> [BoxFuture<'static, ()>; 7] {
+        let Service { router, exchange, coordinator, .. } = self;
+        let (shard, stop) = (|| shard.clone(), || stop.clone());
+        let mut reconciler = Reconciler::for_shard(shard(), Arc::clone(coordinator), stop());
+        if let Some(feed) = self.feed.get().cloned() {
+            reconciler.wait_for_readers(Box::new(move |operation, leaving| {
+                let feed = Arc::clone(&feed);
+                Box::pin(async move { feed.delays_removal(operation, leaving).await })
+            }));
+        }
+        [
+            Box::pin(Maintenance::for_shard(shard(), Arc::clone(router), config, stop()).run()),
+            Box::pin(Comparison::for_shard(shard(), Arc::clone(router), config, stop()).run()),
+            Box::pin(raise_marks(shard(), Arc::clone(router), stop())),
+            Box::pin(CartSettlement::run(shard(), Arc::clone(router), stop())),
+            Box::pin(Delivery::for_shard(shard(), Arc::clone(exchange), stop()).run()),
+            Box::pin(Balancer::for_shard(shard(), Arc::clone(exchange), stop()).run()),
+            Box::pin(reconciler.run()),
+        ]
+    }
+
+    /// Answers one request by its deadline.
+    pub async fn answer(self: Arc<Self>, request: Request) -> Reply {
+        let Request { question, deadline, consistency, hop } = request;
+        let router = &self.router;
+        // Most requests for a sold-out item end here, without leaving this thread.
+        if let Some(shard) = router.shard_for(&question)
+            && let Some(handle) = router.shard(shard)
+            && let Some(mut reply) = handle.answer_from_memory(&question, consistency)
+            && !is_misrouted(&reply)
+        {
+            if !Bug::LocalRefusalIsFree.is_planted() {
+                handle.count_refusal(&question, &mut reply);
+            }
+            let asked = Addressed { shard, question, consistency };
+            return self.exchange.wait_if_dry(asked, reply, deadline).await;
+        }
+        let failures = router.learn_missing([&question], deadline).await;
+        let Some(shard) = router.shard_for(&question).filter(|_| !failures.blocks(&question))
+        else {
+            return router.unroutable(&question, &failures);
+        };
+        let asked = Addressed { shard, question, consistency };
+        if consistency == Consistency::Local
+            && let Some(reply) = router.answer_from_memory(&asked)
+        {
+            return reply;
+        }
+        let mut replies = self.answer_shard(shard, vec![asked], deadline, hop).await;
+        let reply = replies.pop().unwrap_or_else(Reply::unknown);
+        router.learn_from(&reply.outcome);
+        reply
+    }
+
+    /// Answers each request, in order. The deadline and hop of the first apply to all.
+    pub async fn answer_all(self: Arc<Self>, requests: Vec<Request>) -> Vec<Reply> {
+        let Some(&Request { deadline, hop, .. }) = requests.first() else { return Vec::new() };
+        let (mut groups, mut replies) = self.router.group(requests, deadline).await;
+        // If one shard gets all requests, its replies are already in order.
+        if groups.0.len() == 1
+            && replies.is_empty()
+            && let Some((shard, (_, questions))) = groups.0.pop_first()
+        {
+            return self.answer_shard(shard, questions, deadline, hop).await;
+        }
+        let mut misrouted = Vec::new();
+        for (positions, routed) in self.attempt_all(groups, deadline, hop).await {
+            misrouted.extend(routed.misrouted.into_iter().map(|(at, one)| (positions[at], one)));
+            replies.put_all(positions, routed.replies);
+        }
+        for (at, reply) in self.reroute(misrouted, deadline, hop).await {
+            replies.put(at, reply);
+        }
+        replies.finish()
+    }
+
+    /// Answers questions that another node forwarded. They are never forwarded again.
+    pub(super) async fn answer_forwarded(
+        &self,
+        shard: ShardId,
+        questions: Vec<(Question, Consistency)>,
+        deadline: Instant,
+    ) -> Vec<Reply> {
+        let Some(handle) = self.router.shard(shard) else {
+            return vec![no_such_shard(); questions.len()];
+        };
+        // The sender of a conditional deletion has checked that the cluster writes its version.
+        // This node may lag, and under the older rules a successor would reuse the revision.
+        for (question, _) in &questions {
+            if let Question::Command(PackedCommand::Other(command)) = question
+                && matches!(**command, Command::DeleteBegin(_))
+                && !planted(Fault::UpgradeMissed)
+            {
+                handle.write_as(command.since());
+            }
+        }
+        let address = |(question, consistency)| Addressed { shard, question, consistency };
+        let mut questions: Vec<_> = questions.into_iter().map(address).collect();
+        if questions.len() == 1
+            && let Some(mut reply) = self.router.answer_from_memory(&questions[0])
+        {
+            if !Bug::ForwardedRefusalIsFree.is_planted() {
+                handle.count_refusal(&questions[0].question, &mut reply);
+            }
+            return vec![self.exchange.wait_if_dry(questions.remove(0), reply, deadline).await];
+        }
+        let mut routed = self.router.ask_local(questions, deadline).await;
+        self.exchange.wait_for_dry(&mut routed, deadline).await;
+        routed.replies
+    }
+
+    /// Answers questions that all appear to belong to one shard.
+    async fn answer_shard(
+        &self,
+        shard: ShardId,
+        questions: Vec<Addressed>,
+        deadline: Instant,
+        hop: Hop,
+    ) -> Vec<Reply> {
+        let mut routed = self.attempt(shard, questions, deadline, hop).await;
+        for (at, reply) in self.reroute(routed.misrouted, deadline, hop).await {
+            routed.replies[at] = reply;
+        }
+        routed.replies
+    }
+
+    /// Routes questions to one shard, waits for stock if needed, and follows a moving leader.
+    async fn attempt(
+        &self,
+        shard: ShardId,
+        questions: Vec<Addressed>,
+        deadline: Instant,
+        hop: Hop,
+    ) -> Routed {
+        let mut routed = self.router.route(shard, questions, deadline, hop).await;
+        self.exchange.wait_for_dry(&mut routed, deadline).await;
+        self.router.forward_moved(&mut routed, deadline, hop).await;
+        routed
+    }
+
+    /// Runs one attempt per shard concurrently, so a slow shard delays no other shard's pull.
+    async fn attempt_all(
+        &self,
+        groups: ShardGroups,
+        deadline: Instant,
+        hop: Hop,
+    ) -> Vec<(Vec<usize>, Routed)> {
+        let attempts = groups.0.into_iter().map(|(shard, (positions, questions))| async move {
+            (positions, self.attempt(shard, questions, deadline, hop).await)
+        });
+        join_all(attempts).await
+    }
+
+    /// Retries misrouted questions once, with fresh layouts. Returns only the changed replies.
+    pub(super) async fn reroute(
+        &self,
+        misrouted: Positioned,
+        deadline: Instant,
+        hop: Hop,
+    ) -> Vec<(usize, Reply)> {
+        if misrouted.is_empty() {
+            return Vec::new();
+        }
+        let (groups, mut replies) = Box::pin(self.router.regroup(misrouted, deadline)).await;
+        for (positions, routed) in self.attempt_all(groups, deadline, hop).await {
+            replies.extend(positions.into_iter().zip(routed.replies));
+        }
+        replies
+    }
+}

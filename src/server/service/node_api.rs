@@ -1,0 +1,161 @@
+//! The interface that a node offers to the HTTP layer.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+
+use super::status::NodeStatus;
+use crate::api;
+use crate::server::access::{AccessControl, AccessSurvey};
+use crate::server::feed::EventFeed;
+use crate::server::ledger::{Ledger, LogIndex, NodeId, SchemaVersion, ShardId};
+use crate::server::membership::{
+    Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome,
+};
+use crate::server::routing::MemberSpec;
+use crate::server::runtime::Instant;
+use crate::server::shard::{Histogram, Reply, Request};
+
+/// The operations that a node offers to its HTTP handlers.
+pub trait NodeApi: Send + Sync + 'static {
+    /// Answers one request by its deadline, on this node or at the shard's leader.
+    fn ask(&self, request: Request) -> BoxFuture<'static, Reply>;
+
+    /// Answers each request independently and returns the replies in order.
+    fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>>;
+
+    /// Returns the status of the node and its shards.
+    fn status(&self) -> NodeStatus;
+
+    /// Returns the ids of the node's shards. Prefer this to [`NodeApi::status`], which collects
+    /// every metric.
+    fn shards(&self) -> Vec<ShardId> {
+        self.status().shards.iter().map(|shard| shard.shard).collect()
+    }
+
+    /// Calls `read` once with this node's replica of a shard and its applied log index, or not at
+    /// all if the node has no such replica. `read` must be brief: the shard waits for it.
+    ///
+    /// Without this method adjustments cannot be listed, and every shortage counts as retryable.
+    fn read_replica(&self, _shard: ShardId, _read: &mut dyn FnMut(&Ledger, LogIndex)) {}
+
+    /// Notes that a request waits for this node's replica of a shard. The node then asks the leader
+    /// for the entries that it holds back under load.
+    fn hasten_replica(&self, _shard: ShardId) {}
+
+    /// Returns the durations of the log's syncs since the start, in seconds; `None` without a log.
+    fn log_sync_seconds(&self) -> Option<Histogram> {
+        None
+    }
+
+    /// Returns the active schema version as this node has applied it.
+    fn schema(&self) -> SchemaVersion {
+        self.status().schema.active
+    }
+
+    /// Returns the node's access state. Without one the API is open, so a wrapper around another
+    /// node must pass this call on.
+    fn access(&self) -> Option<Arc<AccessControl>> {
+        None
+    }
+
+    /// Returns the event feed of a running node.
+    fn events(&self) -> Option<Arc<EventFeed>> {
+        None
+    }
+
+    /// Collects the members' access state, optionally with their callers that sent no token.
+    fn survey_access(
+        &self,
+        _with_anonymous: bool,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, AccessSurvey> {
+        Box::pin(async { AccessSurvey::default() })
+    }
+
+    /// Runs the first step of `cluster init`: an empty node takes the offered identity, creates its
+    /// log and returns the log's UUID. The call is idempotent.
+    fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>>;
+
+    /// Runs the second step of `cluster init`: opens the shards with these members. Each shard's
+    /// preferred leader initialises its Raft group.
+    fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>>;
+
+    /// Reads the roster and collects every node's report.
+    fn sight(&self, _deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
+        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
+    }
+
+    /// Checks an order and, unless this is a dry run, carries it out.
+    fn order(
+        &self,
+        _order: Order,
+        _rehearsal: bool,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, Result<OrderOutcome, OrderError>> {
+        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
+    }
+
+    /// Admits a new machine that presents a valid token.
+    fn admit(
+        &self,
+        _claim: JoinClaim,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
+        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
+    }
+
+    /// Returns the request with which this node would join. Fails unless the node is empty.
+    fn accept_invitation(&self, _token: String) -> BoxFuture<'static, Result<api::Join, String>> {
+        Box::pin(async { Err(CANNOT_JOIN.to_owned()) })
+    }
+
+    /// Starts this node with a response of `/admin/v1/join`. Fails if that admits another machine.
+    fn accept_admission(
+        &self,
+        _response: serde_json::Value,
+    ) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async { Err(CANNOT_JOIN.to_owned()) })
+    }
+}
+
+const CANNOT_JOIN: &str = "this node cannot join a cluster";
+
+/// The error of membership calls on a node without a cluster.
+const NO_NODES: &str = "this node belongs to no cluster";
+
+/// Everything that an admitted machine needs to start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JoinGrant {
+    /// The cluster.
+    pub cluster_id: [u8; 16],
+    /// The settings that all replicas share.
+    pub settings: crate::server::ledger::Settings,
+    /// The node's id and the members.
+    pub admission: Admission,
+}
+
+/// The identity that `cluster init` gives to an empty node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adopt {
+    /// The cluster, 16 random bytes in hex.
+    pub cluster_id: String,
+    /// The node's new id.
+    pub node: NodeId,
+    /// The settings that all replicas share.
+    pub settings: crate::server::ledger::Settings,
+}
+
+/// An empty node's response to [`Adopt`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adopted {
+    /// The new log's UUID: 16 random bytes in hex.
+    pub log_uuid: String,
+    /// The address for other nodes.
+    pub peer_addr: String,
+    /// The address for HTTP clients.
+    pub http_addr: String,
+    /// The node's region.
+    pub region: String,
+}

@@ -1,0 +1,118 @@
+//! Serves other members: forwarded questions, bucket RPCs and member RPCs.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::Serialize;
+
+use super::access::ACCESS_FRAME;
+use super::entrance::Service;
+use crate::server::codec;
+use crate::server::feed::{EVENTS_FRAME, UNKNOWN_FRAME};
+use crate::server::membership::MEMBER_RPC_FRAME;
+use crate::server::peer::{Conversation, ReplyTo};
+use crate::server::routing::{
+    BUCKET_RPC_FRAME, BucketRequest, BucketResponse, FORWARD_FRAME, ShardEnvelope,
+    TRACED_FORWARD_FRAME,
+};
+use crate::server::runtime;
+use crate::server::shard::{Consistency, Question};
+use crate::server::trace::Recorder;
+
+/// The maximum number of questions in one frame.
+const QUESTIONS_MAX: usize = 1024;
+
+/// The serving side of a forwarding connection.
+pub struct ForwardConversation {
+    service: Arc<Service>,
+}
+
+impl ForwardConversation {
+    /// Creates the conversation for one connection.
+    pub fn new(service: Arc<Service>) -> ForwardConversation {
+        ForwardConversation { service }
+    }
+}
+
+impl Conversation for ForwardConversation {
+    fn frame(&mut self, kind: u16, body: Bytes, reply_to: ReplyTo) {
+        let service = Arc::clone(&self.service);
+        match kind {
+            FORWARD_FRAME | TRACED_FORWARD_FRAME => serve_forwarded(service, kind, &body, reply_to),
+            BUCKET_RPC_FRAME => serve_bucket_rpc(service, &body, reply_to),
+            MEMBER_RPC_FRAME => serve_member_rpc(service, &body, reply_to),
+            ACCESS_FRAME => serve_access(&service, &body, reply_to),
+            EVENTS_FRAME => serve_events(&service, &body, reply_to),
+            _ => reply_to.refuse(UNKNOWN_FRAME),
+        }
+    }
+}
+
+fn serve_forwarded(service: Arc<Service>, kind: u16, body: &Bytes, reply_to: ReplyTo) {
+    let call: ShardEnvelope<Vec<(Question, Consistency)>> = match codec::decode(body) {
+        Ok(call) => call,
+        Err(error) => return reply_to.refuse(error.to_string()),
+    };
+    if call.request.len() > QUESTIONS_MAX {
+        return reply_to.refuse(format!("more than {QUESTIONS_MAX} questions in a frame"));
+    }
+    runtime::spawn(async move {
+        let deadline = call.deadline();
+        let answer = || service.answer_forwarded(call.shard, call.request, deadline);
+        if kind == TRACED_FORWARD_FRAME {
+            respond(reply_to, &Recorder::record(Box::pin(answer())).await);
+        } else {
+            respond(reply_to, &answer().await);
+        }
+    });
+}
+
+fn serve_bucket_rpc(service: Arc<Service>, body: &Bytes, reply_to: ReplyTo) {
+    let call: ShardEnvelope<BucketRequest> = match codec::decode(body) {
+        Ok(call) => call,
+        Err(error) => return reply_to.refuse(error.to_string()),
+    };
+    runtime::spawn(async move {
+        let (shard, deadline, exchange) = (call.shard, call.deadline(), &service.exchange);
+        let response = match call.request {
+            BucketRequest::Levels(item) => exchange.report_levels(shard, item),
+            BucketRequest::Pull(pull) => exchange.give(shard, pull, deadline).await,
+            BucketRequest::SoldOut(item, region) if item.home == shard => {
+                exchange.sold_out_verdict(item, region, deadline).await
+            }
+            BucketRequest::SoldOut(..) => None,
+            BucketRequest::Layout(item) => service.router.local_layout(shard, item),
+        };
+        respond(reply_to, &response.unwrap_or(BucketResponse::NotHere));
+    });
+}
+
+fn serve_member_rpc(service: Arc<Service>, body: &Bytes, reply_to: ReplyTo) {
+    let request = match codec::decode(body) {
+        Ok(request) => request,
+        Err(error) => return reply_to.refuse(error.to_string()),
+    };
+    runtime::spawn(async move { respond(reply_to, &service.coordinator.handle(request).await) });
+}
+
+fn serve_access(service: &Service, body: &Bytes, reply_to: ReplyTo) {
+    match codec::decode(body).ok().and_then(|request| service.access_report(request)) {
+        Some(report) => respond(reply_to, &report),
+        None => reply_to.refuse("this node cannot answer the access survey"),
+    }
+}
+
+fn serve_events(service: &Service, body: &Bytes, reply_to: ReplyTo) {
+    let Some((feed, request)) = service.feed.get().cloned().zip(codec::decode(body).ok()) else {
+        return reply_to.refuse("this node cannot answer the request for events");
+    };
+    runtime::spawn(async move { respond(reply_to, &feed.serve(request).await) });
+}
+
+/// Sends a response, or drops it if encoding fails. A refusal would claim that nothing was done.
+pub(super) fn respond(reply_to: ReplyTo, response: &impl Serialize) {
+    match codec::encode(response) {
+        Ok(bytes) => reply_to.send(Bytes::from(bytes)),
+        Err(error) => tracing::error!(%error, "cannot encode a response to a peer"),
+    }
+}

@@ -1,0 +1,431 @@
+//! Tests leadership changes, quorum loss and forwarding with three nodes on the loopback.
+
+// A test expects one answer and panics on any other.
+#![allow(clippy::wildcard_enum_match_arm)]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::entrance::Service;
+use super::peers::ForwardConversation;
+use crate::server::ledger::draw::DrawRules;
+use crate::server::ledger::{
+    Answer, Command, Confirm, Found, HoldId, ItemSettings, KeyScope, PauseReason, Place, Placement,
+    Query, Receipt, Refusal, ShardId, UnixMs,
+};
+use crate::server::raft::fixtures::{Three, apply_on, define, item, run, until, uuid};
+use crate::server::routing::{MemberSpec, uuid_hex};
+use crate::server::runtime;
+use crate::server::shard::{
+    Addressed, Consistency, Hop, NotAdmitted, Outcome, Question, Reply, Request, ShardHandle,
+    ShardLimits, open_shard,
+};
+use crate::server::transfer::{NoTransfers, TransferLimits};
+
+const LONG: Duration = Duration::from_secs(10);
+
+/// Three nodes with one shard and one item.
+struct Cluster {
+    three: Three,
+    shards: Vec<ShardHandle>,
+    services: Vec<Arc<Service>>,
+}
+
+impl Cluster {
+    async fn open(total: u64) -> Cluster {
+        let three = Three::start().await;
+        let members: Vec<MemberSpec> = three
+            .book
+            .members()
+            .into_iter()
+            .map(|(node, member)| MemberSpec {
+                node,
+                log_uuid: uuid_hex(&uuid(node)),
+                peer_addr: member.peer_addr,
+                ..MemberSpec::default()
+            })
+            .collect();
+        let (mut shards, mut services) = (Vec::new(), Vec::new());
+        for (seat, forward) in three.seats.iter().zip(&three.forwards) {
+            let shard = open_shard(
+                seat.group.clone(),
+                ShardLimits::for_tests(),
+                Arc::new(|| None),
+                Default::default(),
+            );
+            let network = seat.network.clone();
+            let handles = std::slice::from_ref(&shard);
+            let policy = Arc::new(NoTransfers);
+            let service = Service::open(
+                seat.node,
+                handles,
+                members.clone(),
+                network,
+                TransferLimits::for_tests(),
+                policy,
+            );
+            let answering = Arc::downgrade(&service);
+            *forward.lock() = Some(Box::new(move || {
+                let service = answering.upgrade().expect("the node is up");
+                Box::new(ForwardConversation::new(service))
+            }));
+            shards.push(shard);
+            services.push(service);
+        }
+        let cluster = Cluster { three, shards, services };
+        let leader = cluster.leader().await;
+        apply_on(&cluster.three.seats[leader].group, &define(item(1), total)).await;
+        cluster.three.agreed().await;
+        cluster
+    }
+
+    /// Waits until a node may answer as leader, and returns its index.
+    async fn leader(&self) -> usize {
+        let place = || {
+            self.shards.iter().position(|shard| {
+                let applied = shard.replica().read().applied;
+                shard.fence.may_answer(applied).is_ok()
+            })
+        };
+        until("a leader that grants", || place().is_some()).await;
+        place().expect("just seen")
+    }
+
+    async fn ask(&self, at: usize, question: Question, time: Duration) -> Reply {
+        self.ask_as(at, question, time, Consistency::Leader).await
+    }
+
+    async fn ask_as(
+        &self,
+        at: usize,
+        question: Question,
+        time: Duration,
+        consistency: Consistency,
+    ) -> Reply {
+        let deadline = runtime::now() + time;
+        let request = Request { question, deadline, consistency, hop: Hop::Forward };
+        let answer = Arc::clone(&self.services[at]).answer(request);
+        runtime::timeout(time + LONG, answer).await.expect("an answer by its deadline")
+    }
+}
+
+fn place(key: &str) -> Question {
+    Question::from(Command::Place(Place {
+        name: item(1),
+        region: None,
+        buyer: None,
+        key: key.to_owned(),
+        quantity: 1,
+        ttl_ms: None,
+        reference: None,
+    }))
+}
+
+fn availability() -> Question {
+    Question::query(Query::Availability(item(1)), None)
+}
+
+fn held(reply: Reply) -> HoldId {
+    match reply.outcome {
+        Outcome::Answered(Answer::Placed(placed)) => placed.id,
+        Outcome::Answered(Answer::Hold { hold, .. }) => hold.id,
+        other => panic!("no hold: {other:?}"),
+    }
+}
+
+fn available(reply: Reply) -> u64 {
+    match reply.outcome {
+        Outcome::Found(Found::Availability(stock)) => stock.buckets[0].available,
+        other => panic!("no stock: {other:?}"),
+    }
+}
+
+#[test]
+fn a_question_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() {
+    run(async {
+        let cluster = Cluster::open(5).await;
+        let leader = cluster.leader().await;
+        let other = (leader + 1) % 3;
+        let hold = held(cluster.ask(other, place("k"), LONG).await);
+        assert_eq!(cluster.shards[other].meter.traffic().forwarded, 1);
+        assert_eq!(held(cluster.ask(leader, place("k"), LONG).await), hold);
+        for at in 0..3 {
+            let linearizable = Consistency::Linearizable;
+            let read = cluster.ask_as(at, availability(), LONG, linearizable).await;
+            assert_eq!(available(read), 4, "asked at {at}");
+        }
+    });
+}
+
+#[test]
+fn short_deadline_in_a_healthy_shard_is_late_and_no_lost_quorum() {
+    run(async {
+        let cluster = Cluster::open(5).await;
+        // The leader's read index, then a follower's forward. Either may also win its race, and a
+        // busy machine may really lose the quorum for a moment.
+        for offset in [0, 1] {
+            let until = runtime::now() + LONG;
+            loop {
+                let at = (cluster.leader().await + offset) % 3;
+                let deadline = runtime::now() - Duration::from_millis(5);
+                let (question, consistency) = (availability(), Consistency::Linearizable);
+                let request = Request { question, deadline, consistency, hop: Hop::Forward };
+                let reply = Arc::clone(&cluster.services[at]).answer(request).await;
+                if reply.outcome == Outcome::Late {
+                    break;
+                }
+                assert!(runtime::now() < until, "{reply:?}");
+                cluster.ask_as(at, availability(), LONG, consistency).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn a_transferred_leadership_answers_nothing_and_its_questions_move_on() {
+    run(async {
+        let cluster = Cluster::open(1).await;
+        let old = cluster.leader().await;
+        let hold = held(cluster.ask(old, place("k"), LONG).await);
+        let own = cluster.three.seats[old].node;
+        let applied = cluster.shards[old].replica().read().applied;
+        cluster.shards[old].hand_over(own, None).await.expect("somebody has caught up");
+        let fence = &cluster.shards[old].fence;
+        assert_eq!(fence.may_answer(applied), Err(PauseReason::Moving));
+        let new = cluster.leader().await;
+        assert_ne!(new, old);
+        until("news of the leader", || {
+            let place = &cluster.shards[old];
+            let leader = place.group.leader() == Some(cluster.three.seats[new].node);
+            leader && !place.fence.leader_is_silent()
+        })
+        .await;
+        // The old leader forwards, so the receipt and the refusal come from the new one.
+        assert_eq!(held(cluster.ask(old, place("k"), LONG).await), hold);
+        let refused = cluster.ask(old, place("other"), LONG).await;
+        let commit = refused.commit.clone().expect("it rests on a shard's state");
+        assert_eq!(commit.leader.node, cluster.three.seats[new].node);
+        let sold_out =
+            matches!(refused.outcome, Outcome::Answered(Answer::Refused(Refusal::SoldOut { .. })));
+        assert!(sold_out, "{refused:?}");
+    });
+}
+
+#[test]
+fn many_questions_of_a_leadership_that_is_moving_go_to_the_next_leader() {
+    run(async {
+        let cluster = Cluster::open(5).await;
+        let old = cluster.leader().await;
+        let own = cluster.three.seats[old].node;
+        let keys = ["a", "b", "c"];
+        let requests = || {
+            let deadline = runtime::now() + LONG;
+            let request = |key: &&str| Request {
+                question: place(key),
+                deadline,
+                consistency: Consistency::Leader,
+                hop: Hop::Forward,
+            };
+            keys.iter().map(request).collect::<Vec<_>>()
+        };
+        let first = Arc::clone(&cluster.services[old]).answer_all(requests()).await;
+        cluster.shards[old].hand_over(own, None).await.expect("somebody has caught up");
+        let new = cluster.leader().await;
+        assert_ne!(new, old);
+        until("news of the leader", || {
+            let place = &cluster.shards[old];
+            let leader = place.group.leader() == Some(cluster.three.seats[new].node);
+            leader && !place.fence.leader_is_silent()
+        })
+        .await;
+        let second = Arc::clone(&cluster.services[old]).answer_all(requests()).await;
+        let holds = |replies: Vec<Reply>| replies.into_iter().map(held).collect::<Vec<_>>();
+        assert_eq!(holds(first), holds(second));
+    });
+}
+
+#[test]
+fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
+    run(async {
+        let mut cluster = Cluster::open(5).await;
+        let leader = cluster.leader().await;
+        let hold = held(cluster.ask(leader, place("before"), LONG).await);
+        let last = cluster.three.seats.split_off(leader + 1);
+        let first = cluster.three.seats.drain(..leader).collect::<Vec<_>>();
+        for seat in first.into_iter().chain(last) {
+            seat.stop().await;
+        }
+        let shard = &cluster.shards[leader];
+        let begun = runtime::now();
+        // The request is proposed while the quorum seems fresh, or refused at once. It never hangs.
+        let time = Duration::from_millis(600);
+        let proposed = cluster.ask(leader, place("proposed"), time).await;
+        assert!(runtime::now() - begun < time + Duration::from_millis(400));
+        let known = matches!(
+            proposed.outcome,
+            Outcome::Unknown | Outcome::Paused(PauseReason::QuorumLost | PauseReason::Moving)
+        );
+        assert!(known, "{proposed:?}");
+        until("a stale quorum", || shard.fence.leadership().is_none() || shard.fence.is_stale())
+            .await;
+        for question in [place("before"), place("new"), availability()] {
+            let asked_at = runtime::now();
+            let reply = cluster.ask(leader, question, LONG).await;
+            let paused = matches!(reply.outcome, Outcome::Paused(_));
+            assert!(paused, "{reply:?}");
+            assert!(runtime::now() - asked_at < LONG / 2, "at once");
+        }
+        let linearizable = Consistency::Linearizable;
+        let short = Duration::from_millis(300);
+        let read = cluster.ask_as(leader, availability(), short, linearizable).await;
+        assert!(matches!(read.outcome, Outcome::Paused(_)), "{read:?}");
+        // Stale reads still work.
+        let stale = cluster.ask_as(leader, availability(), LONG, Consistency::Local).await;
+        assert_eq!(available(stale), 4);
+        let query = Query::Hold { id: hold, tenant: "t".to_owned() };
+        let query = Question::query(query, None);
+        let stale = cluster.ask_as(leader, query, LONG, Consistency::Local).await;
+        assert!(matches!(stale.outcome, Outcome::Found(Found::Hold(_))));
+    });
+}
+
+/// After `not-owner`, a node asks the home shard for the layout. If that shard has no leader, the
+/// receipt may still exist, and a 404 would mislead the caller.
+#[test]
+fn failed_layout_lookup_does_not_report_a_missing_receipt() {
+    run(async {
+        let mut cluster = Cluster::open(1).await;
+        let leader = cluster.leader().await;
+        let receipt = || {
+            let key = "k".to_owned();
+            let scope = KeyScope { name: item(1), region: None, buyer: None, key };
+            let question = Question::query(Query::Receipt(scope), None);
+            vec![(7, Addressed { shard: ShardId(0), question, consistency: Consistency::Leader })]
+        };
+        let service = Arc::clone(&cluster.services[leader]);
+        let reroute = async |time| {
+            Box::pin(service.reroute(receipt(), runtime::now() + time, Hop::Forward)).await
+        };
+        let answered = reroute(LONG).await;
+        assert_eq!(answered, [], "the home knows no better place: what it said stands");
+        let last = cluster.three.seats.split_off(leader + 1);
+        for seat in cluster.three.seats.drain(..leader).chain(last) {
+            seat.stop().await;
+        }
+        let fence = &cluster.shards[leader].fence;
+        until("a stale quorum", || fence.leadership().is_none() || fence.is_stale()).await;
+        let answered = reroute(Duration::from_millis(300)).await;
+        let [(7, Reply { outcome, .. })] = &answered[..] else { panic!("{answered:?}") };
+        assert_eq!(*outcome, Outcome::Paused(PauseReason::Moving));
+    });
+}
+
+#[test]
+fn retry_of_a_key_in_flight_without_quorum_is_unknown_too() {
+    run(async {
+        let mut cluster = Cluster::open(1).await;
+        let leader = cluster.leader().await;
+        let last = cluster.three.seats.split_off(leader + 1);
+        let first = cluster.three.seats.drain(..leader).collect::<Vec<_>>();
+        for seat in first.into_iter().chain(last) {
+            // Stop abruptly, so that the leader gets no notice.
+            drop(seat);
+        }
+        let short = Duration::from_millis(150);
+        let proposed = cluster.ask(leader, place("k"), short).await;
+        if proposed.outcome != Outcome::Unknown {
+            assert!(matches!(proposed.outcome, Outcome::Paused(_)), "{proposed:?}");
+            return;
+        }
+        let in_flight = cluster.shards[leader].meter.traffic().in_flight;
+        assert_eq!(in_flight, 1, "a deadline does not decide");
+        let retry = cluster.ask(leader, place("k"), short).await;
+        assert_eq!(retry.outcome, Outcome::Unknown, "it joined the first");
+    });
+}
+
+#[test]
+fn dropping_the_service_drops_the_pending_calls() {
+    run(async {
+        let mut cluster = Cluster::open(1).await;
+        let leader = cluster.leader().await;
+        held(cluster.ask(leader, place("k"), LONG).await);
+        let service = cluster.services.remove(leader);
+        let home = Arc::downgrade(&service.router.pending_calls());
+        assert!(
+            Arc::ptr_eq(&home.upgrade().expect("open"), &service.router.pending_calls()),
+            "one a thread"
+        );
+        drop(service);
+        until("its end", || home.upgrade().is_none()).await;
+    });
+}
+
+#[test]
+fn thread_with_a_new_runtime_gets_new_pending_calls() {
+    let alone = run(async {
+        let cluster = Cluster::open(1).await;
+        let service = Arc::clone(&cluster.services[0]);
+        service.router.pending_calls();
+        service
+    });
+    assert!(alone.router.calls_are_closed());
+    run(async {
+        let command = Question::from(Command::Advance);
+        let consistency = Consistency::Leader;
+        let asked = Addressed { shard: ShardId(0), question: command, consistency };
+        let sent =
+            alone.router.pending_calls().send(vec![asked], runtime::now() + LONG).expect("a slot");
+        // The shard's runtime has ended too, so the call is rejected.
+        let replies =
+            runtime::timeout(LONG, sent.answers).await.expect("in time").expect("an answer");
+        assert_eq!(replies[0].outcome, Outcome::Paused(PauseReason::Restoring));
+    });
+}
+
+#[test]
+fn leader_that_was_suspended_answers_nothing_from_memory() {
+    run(async {
+        let cluster = Cluster::open(1).await;
+        let leader = &cluster.shards[cluster.three.led().await];
+        let may_answer = || leader.fence.may_answer(leader.replica().read().applied);
+        until("a fresh quorum", || may_answer().is_ok()).await;
+        runtime::suspend::tests::suspend_for_an_hour();
+        assert_eq!(may_answer(), Err(PauseReason::QuorumLost));
+        until("a fresh quorum again", || cluster.shards.iter().any(ShardHandle::leads)).await;
+    });
+}
+
+/// A shard's copy of a spread item can have holds from before its draw. Here they bypass the gate.
+#[test]
+fn buyer_whom_a_draw_has_not_admitted_cannot_reacquire() {
+    run(async {
+        let cluster = Cluster::open(5).await;
+        let leader = cluster.leader().await;
+        let group = &cluster.three.seats[leader].group;
+        let Command::Define(mut drawn) = define(item(2), 5) else { panic!("a definition") };
+        let draw = Some(DrawRules { source: "dice".to_owned() });
+        drawn.definition = drawn.definition.with_settings(&ItemSettings { draw, waiting: None });
+        for opens_at in [Some(UnixMs(1 << 45)), None] {
+            drawn.definition.opens_at = opens_at;
+            apply_on(group, &Command::Define(drawn.clone())).await;
+        }
+        let (buyer, key) = (Some("ann".to_owned()), "k".to_owned());
+        let (name, ttl_ms) = (item(2), Some(1));
+        let brief = Place { name, region: None, buyer, key, quantity: 1, ttl_ms, reference: None };
+        apply_on(group, &Command::Place(brief.clone())).await;
+        apply_on(group, &Command::Advance).await;
+        let receipt = Query::Receipt(brief.asked().key_scope().owned());
+        let found = group.replica().read().ledger.query(&receipt);
+        let Found::Receipt(Receipt::Committed(hold)) = found else { panic!("{found:?}") };
+        let (hold, tenant, key) = (hold.id, hold.name.tenant, "pay".to_owned());
+        let again = Confirm { hold, tenant, key, quantity: None, reacquire: true, reference: None };
+        for at in 0..3 {
+            let reply = cluster.ask(at, Command::Confirm(again.clone()).into(), LONG).await;
+            let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else {
+                panic!("{reply:?}")
+            };
+            assert!(NotAdmitted::within(why).is_some(), "{why:?}");
+        }
+    });
+}

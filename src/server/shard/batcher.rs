@@ -1,0 +1,374 @@
+//! The single writer of a shard.
+//!
+//! The batcher gathers the commands that arrived during the previous commit into one log entry and
+//! proposes it. Two entries may be in flight. It runs on one thread, decides in order of arrival,
+//! and bounds every wait.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::mpsc;
+
+use self::linger::Linger;
+use self::load::SustainedLoad;
+use super::call::{CallBatch, GateLane, QueuedQuestion};
+use super::deadline::time_between;
+use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
+use super::in_flight::InFlightClaim;
+use super::ledger_time::StampSource;
+use super::limits::ShardLimits;
+use super::question::{Outcome, Reply};
+use crate::server::ledger::{Answer, Demand, LeaderId, PauseReason, UnixMs};
+use crate::server::planted::{Bug, Fault, planted};
+use crate::server::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
+use crate::server::runtime::{self, Instant, suspend};
+
+/// Returns the wall clock, or `None` while it does not agree with a majority of the members.
+pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
+
+/// An entry that was handed to Raft and is not decided.
+#[derive(Debug)]
+struct ProposedEntry {
+    ticket: u64,
+    leader: LeaderId,
+    proposed_at: Instant,
+    commands: Vec<AdmittedCommand>,
+    /// Whether Raft reported an unknown outcome, so that only the log can decide the entry.
+    in_doubt: bool,
+}
+
+/// An entry that is ready to be proposed.
+#[derive(Debug)]
+struct PreparedEntry {
+    ticket: u64,
+    leader: LeaderId,
+    payload: Payload,
+}
+
+/// One shard's single writer.
+pub(crate) struct Batcher {
+    group: Group,
+    gate: Gate,
+    limits: ShardLimits,
+    clock: AgreedClock,
+    stamps: StampSource,
+    proposed: VecDeque<ProposedEntry>,
+    next_ticket: u64,
+    linger: Linger,
+    load: SustainedLoad,
+}
+
+type Decision = futures_util::future::BoxFuture<'static, (u64, Result<Applied, ProposeError>)>;
+
+/// The maximum number of call batches received between two proposals.
+const BATCHES_PER_LOOP: usize = 1024;
+/// The interval between fence checks while questions wait.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+impl Batcher {
+    pub(crate) fn new(
+        group: Group,
+        gate: Gate,
+        limits: ShardLimits,
+        clock: AgreedClock,
+    ) -> Batcher {
+        Batcher {
+            group,
+            gate,
+            limits,
+            clock,
+            stamps: StampSource::default(),
+            proposed: VecDeque::new(),
+            next_ticket: 0,
+            linger: Linger::default(),
+            load: SustainedLoad::default(),
+        }
+    }
+
+    /// Runs until all senders are dropped.
+    pub(crate) async fn run(mut self, mut deliveries: mpsc::Receiver<CallBatch>) {
+        let mut progress = self.group.replica().progress();
+        let mut proposals = FuturesUnordered::<Decision>::new();
+        loop {
+            tokio::select! {
+                biased;
+                Some((ticket, result)) = proposals.next(), if !proposals.is_empty() => {
+                    self.decided(ticket, result);
+                    while let Some(Some((ticket, result))) = proposals.next().now_or_never() {
+                        self.decided(ticket, result);
+                    }
+                }
+                delivery = deliveries.recv() => {
+                    let Some(delivery) = delivery else { return };
+                    self.receive(delivery);
+                    for _ in 1..BATCHES_PER_LOOP {
+                        let Ok(delivery) = deliveries.try_recv() else { break };
+                        self.receive(delivery);
+                    }
+                }
+                _ = progress.changed(), if self.proposed.iter().any(|entry| entry.in_doubt) => {}
+                () = runtime::sleep(self.next_wakeup()), if self.is_waiting() => {}
+            }
+            self.work(&mut proposals).await;
+        }
+    }
+
+    /// Processes results, sheds old questions, retries parked ones and proposes new entries.
+    async fn work(&mut self, proposals: &mut FuturesUnordered<Decision>) {
+        // Take ready results first, so that they are not mistaken for lost ones.
+        while let Some(Some((ticket, result))) = proposals.next().now_or_never() {
+            self.decided(ticket, result);
+        }
+        self.resolve_in_doubt();
+        if planted(Fault::KeyDropped) {
+            self.drop_unwanted();
+        }
+        self.reject_if_paused();
+        let (now, age_max) = (runtime::now(), self.limits.queue_age_max);
+        self.gate.shed_old(|ask| time_between(ask.sent_at(), now) > age_max);
+        loop {
+            self.gate.unpark();
+            match self.propose().await {
+                Some(decision) => proposals.push(decision),
+                // A dropped command may have released units that a parked question needs.
+                None if self.gate.has_released => {}
+                None => break,
+            }
+        }
+        self.gate.meter.depth(self.gate.in_flight.len(), self.gate.parked.len());
+        self.gate.flush_replies();
+    }
+
+    /// Returns the time until the batcher must run without a new event.
+    fn next_wakeup(&self) -> Duration {
+        let remaining = self.linger.remaining(runtime::now());
+        if self.under_way().0 == 0 && !remaining.is_zero() { remaining } else { POLL_INTERVAL }
+    }
+
+    fn is_waiting(&self) -> bool {
+        !self.proposed.is_empty() || !self.gate.parked.is_empty() || self.queued() > 0
+    }
+
+    fn receive(&mut self, delivery: CallBatch) {
+        self.gate.take_all(delivery.asks);
+    }
+
+    /// Rejects all queued questions if this node may not propose.
+    fn reject_if_paused(&mut self) {
+        let has_waiters = self.queued() > 0 || !self.gate.parked.is_empty();
+        if has_waiters && let Err(reason) = self.gate.fence.may_propose() {
+            self.gate.reject_queued(reason);
+        }
+    }
+
+    /// Returns the numbers of entries and commands whose results are expected.
+    fn under_way(&self) -> (usize, usize) {
+        let undecided = self.proposed.iter().filter(|entry| !entry.in_doubt);
+        undecided.fold((0, 0), |(count, sum), entry| (count + 1, sum + entry.commands.len()))
+    }
+
+    /// Returns the number of commands that wait for an entry.
+    fn queued(&self) -> usize {
+        self.gate.places.len() + self.gate.finishes.len()
+    }
+
+    /// Proposes one entry if enough commands are queued and the in-flight limit allows it.
+    async fn propose(&mut self) -> Option<Decision> {
+        let PreparedEntry { ticket, leader, payload } = self.gather()?;
+        runtime::work(self.proposed.back().map_or(0, |entry| entry.commands.len())).await;
+        let proposal = self.group.propose(payload, leader).await;
+        Some(Box::pin(async move { proposal?.await }.map(move |result| (ticket, result))))
+    }
+
+    /// Builds one entry from the queues. Its commands count as proposed from now on.
+    fn gather(&mut self) -> Option<PreparedEntry> {
+        let (entries, commands) = self.under_way();
+        let waiting = self.queued();
+        if entries >= self.limits.entries_in_flight_max
+            || !self.linger.is_enough(waiting, commands, runtime::now())
+            || (entries > 0 && waiting < linger::WELL_FILLED && self.serves_backlog())
+        {
+            return None;
+        }
+        let leader = self.gate.fence.may_propose().ok()?;
+        if self.queued() == 0 {
+            return None;
+        }
+        // Without a stamp the commands stay queued, up to their age limit.
+        let stamp = self.stamp(leader)?;
+        let schema = self.group.replica().schema.version();
+        let mut builder = EntryBuilder::new(self.limits.entry_bytes_max, schema);
+        let mut commands = Vec::new();
+        // The finish lane goes first, but leaves half of the entry to waiting placements.
+        let half = self.limits.entry_bytes_max / 2;
+        let share = if self.gate.places.is_empty() { usize::MAX } else { half };
+        self.fill(GateLane::Finish, share, &mut builder, &mut commands);
+        self.fill(GateLane::Place, usize::MAX, &mut builder, &mut commands);
+        self.fill(GateLane::Finish, usize::MAX, &mut builder, &mut commands);
+        if commands.is_empty() {
+            return None;
+        }
+        let ticket = self.next_ticket;
+        self.next_ticket += 1;
+        let proposed_at = runtime::now();
+        self.group.pacing.set_busy(self.load.is_busy(proposed_at));
+        self.gate.meter.proposed(builder.count());
+        self.proposed.push_back(ProposedEntry {
+            ticket,
+            leader,
+            proposed_at,
+            commands,
+            in_doubt: false,
+        });
+        Some(PreparedEntry { ticket, leader, payload: builder.finish(stamp) })
+    }
+
+    /// Returns whether every entry also makes a full share of a waiting list's offers. A second
+    /// small entry in flight would then only queue behind the first on every replica.
+    fn serves_backlog(&self) -> bool {
+        self.group.replica().read().ledger.has_list_backlog()
+    }
+
+    fn fill(
+        &mut self,
+        lane: GateLane,
+        bytes_share: usize,
+        builder: &mut EntryBuilder,
+        commands: &mut Vec<AdmittedCommand>,
+    ) {
+        while builder.bytes() < bytes_share {
+            let queue = self.gate.queue(lane);
+            let Some(next) = queue.front() else { return };
+            if !builder.push(next.ask.command()) {
+                return;
+            }
+            let Some(next) = queue.pop_front() else { return };
+            if next.ask.propose() {
+                commands.push(next);
+            } else {
+                builder.pop();
+                self.gate.leave(lane);
+                self.gate.settle(&next.claim);
+            }
+        }
+    }
+
+    fn stamp(&mut self, leader: LeaderId) -> Option<UnixMs> {
+        let state = self.group.replica().read();
+        let (applied, stamped) = (state.ledger.now(), state.stamped);
+        drop(state);
+        self.stamps.stamp(leader, suspend::now(), applied, stamped, (self.clock)())
+    }
+
+    fn decided(&mut self, ticket: u64, result: Result<Applied, ProposeError>) {
+        let Some(at) = self.proposed.iter().position(|entry| entry.ticket == ticket) else {
+            return;
+        };
+        match result {
+            Ok(applied) => {
+                let Some(entry) = self.proposed.remove(at) else { return };
+                let callers = entry.commands.len() + self.under_way().1 + self.queued();
+                self.linger.answered(callers, runtime::now());
+                self.load.answered(callers, runtime::now());
+                self.gate.meter.committed(runtime::now() - entry.proposed_at);
+                self.answer_all(entry, applied);
+            }
+            Err(ProposeError::NotAppended { .. }) => {
+                let Some(entry) = self.proposed.remove(at) else { return };
+                for AdmittedCommand { ask, claim } in entry.commands {
+                    // The command had no effect. A retry here could spin: openraft can refuse
+                    // entries while this node leads with a fresh quorum.
+                    self.gate.answer(&ask, Reply::paused(PauseReason::Moving));
+                    self.gate.settle(&claim);
+                }
+            }
+            Err(ProposeError::Unknown(why)) => {
+                let shard = self.gate.shard;
+                tracing::warn!(%shard, %why, "the outcome of an entry is unknown");
+                self.proposed[at].in_doubt = true;
+            }
+        }
+    }
+
+    fn answer_all(&mut self, entry: ProposedEntry, applied: Applied) {
+        let mut answers = applied.answers.into_iter();
+        self.gate.out.expect(entry.commands.len());
+        // All replies share one commit point.
+        let Reply { commit, leader, .. } =
+            reply_at(Outcome::Unknown, self.gate.shard, Some(applied.position));
+        for AdmittedCommand { ask, claim } in entry.commands {
+            // The ledger returns one answer per command, in order.
+            let outcome = match answers.next() {
+                Some(answer) => {
+                    self.gate.meter.answered(&answer, false);
+                    if let Answer::Hold { hold, replayed: false } = &answer
+                        && ask.command().is_place()
+                        && !hold.is_waiting()
+                    {
+                        self.gate.meter.granted_with_facts();
+                    }
+                    Outcome::Answered(answer)
+                }
+                None => Outcome::Unknown,
+            };
+            let reply = Reply { outcome, commit: commit.clone(), leader };
+            self.gate.answer(&ask, reply);
+            self.gate.settle(&claim);
+        }
+    }
+
+    /// Resolves entries whose results were lost. Such an entry is decided once an entry of a
+    /// greater leader id is applied, and the receipts then show its outcome.
+    fn resolve_in_doubt(&mut self) {
+        let applied = self.group.replica().read().applied;
+        let Some(applied) = applied else { return };
+        let is_decided = |entry: &ProposedEntry| entry.leader < applied.leader;
+        while let Some(at) = self.proposed.iter().position(is_decided) {
+            let Some(entry) = self.proposed.remove(at) else { return };
+            for AdmittedCommand { ask, claim } in entry.commands {
+                self.answer_from_receipt(&ask);
+                if !Bug::LostClaimsKept.is_planted() {
+                    self.gate.settle(&claim);
+                }
+            }
+        }
+    }
+
+    /// A planted fault: releases the claims of proposed commands whose callers have timed out.
+    fn drop_unwanted(&mut self) {
+        for admitted in self.proposed.iter_mut().flat_map(|entry| &mut entry.commands) {
+            if !admitted.ask.is_wanted() {
+                let nothing = InFlightClaim::new(None, &Demand::default());
+                let claim = std::mem::replace(&mut admitted.claim, nothing);
+                self.gate.settle(&claim);
+            }
+        }
+    }
+
+    fn answer_from_receipt(&mut self, ask: &QueuedQuestion) {
+        let command = ask.command();
+        match receipt_of(self.group.replica(), command) {
+            Some((answer, position)) => {
+                self.gate.meter.answered(&answer, false);
+                let outcome = Outcome::Answered(answer);
+                let reply = reply_at(outcome, self.gate.shard, Some(position));
+                self.gate.answer(ask, reply);
+            }
+            // No receipt exists, so the command had no effect and never will. The next leader can
+            // answer it.
+            None if command.is_keyed() => {
+                self.gate.answer(ask, Reply::paused(PauseReason::Moving));
+            }
+            // A command without a key leaves no receipt, so it may have taken effect.
+            None => self.gate.answer(ask, Reply::bare(Outcome::Unknown)),
+        }
+    }
+}
+
+mod linger;
+mod load;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,27 @@
+//! Saturating time arithmetic for deadlines.
+
+use std::time::Duration;
+
+use super::question::{Outcome, Reply};
+use crate::server::ledger::PauseReason;
+use crate::server::runtime::{self, Instant};
+
+/// Returns the time from `start` to `end`, or zero if `end` is earlier.
+pub(crate) fn time_between(start: Instant, end: Instant) -> Duration {
+    if end > start { end - start } else { Duration::ZERO }
+}
+
+/// Converts a duration to whole milliseconds.
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns whether a deadline has passed. Peers receive it in whole ms and may stop 1 ms early.
+pub(crate) fn is_expired(deadline: Instant) -> bool {
+    runtime::now() + Duration::from_millis(1) >= deadline
+}
+
+/// Returns the reply after a failed lookup. A caller's short deadline is not reported as a pause.
+pub(crate) fn late_or_paused(is_late: bool, reason: PauseReason) -> Reply {
+    Reply::bare(if is_late { Outcome::Late } else { Outcome::Paused(reason) })
+}

@@ -1,0 +1,240 @@
+//! Decides when a leader may answer from memory.
+//!
+//! A refusal, replay or `not_found` is sent only if three conditions hold *after the memory was
+//! read*. An entry of this leadership has been applied. The leadership is not marked for transfer.
+//! The last quorum acknowledgement is younger than `pause_after`, which is shorter than the lease.
+//!
+//! No other leader can then have granted anything that the memory lacks. A successor needs a quorum
+//! that has not heard this leader for a whole lease, and an acknowledgement is dated by when its
+//! request was *sent*. A process that was stopped or suspended finds the acknowledgement too old.
+//!
+//! A voter gives up this leader's lease early only for a transfer that this leader ordered, and the
+//! gate closes before that order. A delayed request from an earlier leader's transfer does not
+//! count (`raft/group/votes.rs`). A voter that lacks this leader's entries could otherwise grant
+//! it, and then help to elect a third node while its acknowledgement is still fresh here.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::server::ledger::{LeaderId, PauseReason};
+use crate::server::planted::{Fault, planted};
+use crate::server::raft::{Group, Leadership};
+use crate::server::runtime::{self, Instant, suspend};
+use crate::server::storage::LogPosition;
+
+/// One shard's fence.
+#[derive(Debug)]
+pub(crate) struct Fence {
+    group: Group,
+    pause_after: Duration,
+    lease: Duration,
+    /// The leadership that was marked for transfer or for the node's stop.
+    closed: Mutex<Option<Closed>>,
+    /// The pause that follows a stale quorum.
+    pause: Mutex<Option<Pause>>,
+    /// The reason why this node may not answer, per [`FenceCause`].
+    barred: Mutex<[Option<PauseReason>; 2]>,
+    /// Whether this node abstains from elections, per [`FenceCause`].
+    abstains: Mutex<[bool; 2]>,
+}
+
+/// A cause that stops a node from serving a shard. Each cause is set and cleared independently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FenceCause {
+    /// The node itself is unfit, for example because its log has failed or hangs.
+    Node,
+    /// The digest comparison found that the state in memory may not match the log.
+    Digest,
+}
+
+/// A leadership whose gate is closed.
+#[derive(Debug, Clone, Copy)]
+struct Closed {
+    leadership: LeaderId,
+    /// Set if no transfer was requested, so that every voter still honours the lease. The gate
+    /// opens once a quorum acknowledges a message sent after this time.
+    opens_after: Option<Instant>,
+}
+
+impl Closed {
+    fn is_open(&self, leadership: &Leadership) -> bool {
+        self.leadership != leadership.id
+            || self.opens_after.is_some_and(|after| leadership.acked.is_some_and(|at| at > after))
+    }
+}
+
+/// A pause that ends with the second fresh acknowledgement. A single one could be the last from a
+/// failing quorum.
+#[derive(Debug, Clone, Copy)]
+struct Pause {
+    leadership: LeaderId,
+    seen: Instant,
+    fresh: u32,
+}
+
+/// The number of acknowledgements that end a pause.
+const FRESH_TO_RESUME: u32 = 2;
+
+impl Pause {
+    /// Records the latest acknowledgement and returns whether the pause is over.
+    fn is_over(&mut self, leadership: LeaderId, acked: Instant) -> bool {
+        if self.leadership != leadership {
+            return true;
+        }
+        if acked > self.seen {
+            self.seen = acked;
+            self.fresh += 1;
+        }
+        self.fresh >= FRESH_TO_RESUME
+    }
+}
+
+impl Fence {
+    pub(crate) fn new(group: Group, pause_after: Duration, lease: Duration) -> Fence {
+        let (closed, pause, barred, abstains) = Default::default();
+        Fence { group, pause_after, lease, closed, pause, barred, abstains }
+    }
+
+    /// Returns this node's leadership, fresh or not.
+    pub(crate) fn leadership(&self) -> Option<Leadership> {
+        self.group.leadership()
+    }
+
+    /// Closes the gate of the current leadership before a transfer, and returns that leadership.
+    pub(crate) fn close(&self) -> Option<LeaderId> {
+        let leadership = self.leadership()?;
+        let closed = Closed { leadership: leadership.id, opens_after: None };
+        if !planted(Fault::OpenInTransfer) {
+            *self.closed.lock() = Some(closed);
+        }
+        Some(leadership.id)
+    }
+
+    /// Reopens the gate after an aborted transfer, once a quorum acknowledges a new message.
+    pub(crate) fn reopen(&self, leadership: LeaderId) {
+        if let Some(closed) = &mut *self.closed.lock()
+            && closed.leadership == leadership
+        {
+            closed.opens_after = Some(runtime::now());
+        }
+    }
+
+    /// Sets or clears one cause's reason for not answering.
+    pub(crate) fn bar(&self, cause: FenceCause, reason: Option<PauseReason>) {
+        self.barred.lock()[cause as usize] = reason;
+    }
+
+    /// Sets whether one cause allows this node to stand for election.
+    pub(crate) fn stand(&self, cause: FenceCause, stands: bool) {
+        let mut abstains = self.abstains.lock();
+        abstains[cause as usize] = !stands;
+        self.group.set_electable(!abstains.contains(&true));
+    }
+
+    fn barred(&self) -> Option<PauseReason> {
+        self.barred.lock().iter().flatten().next().copied()
+    }
+
+    /// Checks that this node leads with an open gate and a fresh quorum.
+    pub(crate) fn may_propose(&self) -> Result<LeaderId, PauseReason> {
+        if let Some(reason) = self.barred() {
+            return Err(reason);
+        }
+        let Some(leadership) = self.leadership() else { return Err(PauseReason::Moving) };
+        if self.closed.lock().is_some_and(|closed| !closed.is_open(&leadership)) {
+            return Err(PauseReason::Moving);
+        }
+        if !self.is_fresh(&leadership) {
+            return Err(PauseReason::QuorumLost);
+        }
+        Ok(leadership.id)
+    }
+
+    /// Checks that an answer may be sent. The answer must have been read from memory *before this
+    /// call*, at the log position `applied`.
+    pub(crate) fn may_answer(&self, applied: Option<LogPosition>) -> Result<LeaderId, PauseReason> {
+        let leader = match self.may_propose() {
+            Err(PauseReason::QuorumLost) if planted(Fault::StoppedMemory) => {
+                self.leadership().ok_or(PauseReason::QuorumLost)?.id
+            }
+            may => may?,
+        };
+        let is_own = applied.map(|position| position.leader) == Some(leader);
+        if is_own || planted(Fault::DeposedMemory) {
+            Ok(leader)
+        } else {
+            Err(PauseReason::Restoring)
+        }
+    }
+
+    /// Returns whether this node leads and its quorum is not fresh.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.leadership().is_some_and(|leadership| !self.is_fresh(&leadership))
+    }
+
+    /// Returns whether this node is a follower that has heard no leader for a whole lease.
+    pub(crate) fn leader_is_silent(&self) -> bool {
+        self.leadership().is_none() && !self.group.heard_leader_within(self.lease)
+    }
+
+    fn is_fresh(&self, leadership: &Leadership) -> bool {
+        // A leadership that no quorum has acknowledged yet grants nothing, and is not paused.
+        let Some(acked) = leadership.acked else { return false };
+        if planted(Fault::NeverStale) {
+            return true;
+        }
+        let now = suspend::now();
+        let mut pause = self.pause.lock();
+        if now > acked && suspend::elapsed(acked, now) >= self.pause_after {
+            *pause = Some(Pause { leadership: leadership.id, seen: acked, fresh: 0 });
+            return false;
+        }
+        let is_over = pause.as_mut().is_none_or(|pause| pause.is_over(leadership.id, acked));
+        if is_over {
+            *pause = None;
+        }
+        is_over
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::ledger::NodeId;
+
+    const OWN: LeaderId = LeaderId { term: 3, node: NodeId(1) };
+    const NEXT: LeaderId = LeaderId { term: 4, node: NodeId(1) };
+
+    fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn a_pause_ends_with_the_second_fresh_acknowledgement() {
+        crate::server::raft::fixtures::run(async {
+            let at = runtime::now();
+            let mut pause = Pause { leadership: OWN, seen: at, fresh: 0 };
+            assert!(!pause.is_over(OWN, at), "the one that grew old");
+            assert!(!pause.is_over(OWN, at + ms(1)), "the first");
+            assert!(!pause.is_over(OWN, at + ms(1)), "the first, looked at again");
+            assert!(pause.is_over(OWN, at + ms(2)), "the second");
+            let mut pause = Pause { leadership: OWN, seen: at, fresh: 0 };
+            assert!(pause.is_over(NEXT, at), "another leadership was not paused");
+        });
+    }
+
+    #[test]
+    fn gate_needs_a_later_acknowledgement_after_a_failed_transfer() {
+        crate::server::raft::fixtures::run(async {
+            let at = runtime::now();
+            let leads = |id, acked| Leadership { id, acked: Some(acked) };
+            let mut closed = Closed { leadership: OWN, opens_after: None };
+            assert!(!closed.is_open(&leads(OWN, at + ms(9_000))), "the transfer is under way");
+            assert!(closed.is_open(&leads(NEXT, at)), "only that leadership was marked");
+            closed.opens_after = Some(at + ms(5));
+            assert!(!closed.is_open(&leads(OWN, at + ms(5))), "sent before");
+            assert!(closed.is_open(&leads(OWN, at + ms(6))));
+        });
+    }
+}

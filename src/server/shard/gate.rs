@@ -1,0 +1,467 @@
+//! Decides whether a question is answered from memory, waits, or enters the log.
+//!
+//! Receipts always come before stock. A question whose key is in flight joins that key. Otherwise
+//! applied state may replay or refuse it, if the fence allows that and the state has missed no
+//! deadline. A question that is blocked only by in-flight units is parked until their entries are
+//! decided: refusing it would not be linearizable, as they may never commit. All others are
+//! admitted.
+//!
+//! A wrong admission is safe, because the ledger checks everything again. The exception is a draw,
+//! which only the gate enforces.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use super::admission::{DrawAdmission, may_gain_draw};
+use super::call::{GateLane, Lanes, QueuedQuestion, ReplyBuffer};
+use super::fence::Fence;
+use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
+use super::limits::ShardLimits;
+use super::meter::Meter;
+use super::question::{Consistency, Outcome, Question, Reply};
+use super::quotas::{HoldEstimates, Quotas};
+use super::unit_claims::{NamedUnits, UnitClaims};
+use crate::server::ledger::{
+    Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
+    Prefetched, Query, Receipt, Refusal, SchemaVersion, Scope, ShardId,
+};
+use crate::server::planted::{Bug, Fault, planted};
+use crate::server::raft::{AppliedState, Group, PackedCommand, Replica};
+use crate::server::storage::LogPosition;
+
+/// A question that was admitted and waits for its entry.
+#[derive(Debug)]
+pub(crate) struct AdmittedCommand {
+    pub(crate) ask: QueuedQuestion,
+    pub(crate) claim: InFlightClaim,
+}
+
+/// A chunk of questions, and the lookups for its placements, made under one read lock.
+#[derive(Debug, Default)]
+pub(crate) struct Intake {
+    asks: Vec<QueuedQuestion>,
+    seen: Vec<Prefetched>,
+    keys: Vec<Option<FlightKey>>,
+    foreseen: Vec<Option<Precheck>>,
+}
+
+impl Intake {
+    /// Looks up all placements of the chunk in the ledger.
+    fn prefetch(&mut self, ledger: &Ledger) {
+        let Intake { asks, seen, keys, foreseen } = self;
+        let places: SmallVec<[_; PREFETCH_MAX]> =
+            asks.iter().map(QueuedQuestion::placing).collect();
+        let places = || places.iter().copied();
+        ledger.look_at(places(), seen);
+        let mut names = ledger.key_names();
+        keys.clear();
+        keys.extend(
+            places()
+                .zip(&*seen)
+                .map(|(place, seen)| Some(FlightKey::placing(names.of(place?.key_scope(), *seen)))),
+        );
+        ledger.foresee_all(places(), seen, foreseen);
+    }
+}
+
+/// One shard's gate, owned by its batcher.
+#[derive(Debug)]
+pub(crate) struct Gate {
+    pub(crate) shard: ShardId,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) fence: Arc<Fence>,
+    pub(crate) meter: Arc<Meter>,
+    pub(crate) filter: Arc<InFlightFilter>,
+    pub(crate) quotas: Quotas,
+    pub(crate) admission: Arc<DrawAdmission>,
+    holds: HoldEstimates,
+    pub(crate) in_flight: InFlightTable,
+    named: UnitClaims,
+    pub(crate) places: VecDeque<AdmittedCommand>,
+    pub(crate) finishes: VecDeque<AdmittedCommand>,
+    pub(crate) parked: VecDeque<QueuedQuestion>,
+    /// The number of parked placements. They have a limit separate from other questions.
+    pub(crate) parked_places: usize,
+    pub(crate) park_max: usize,
+    /// Whether a claim was released since the parked questions were last retried.
+    pub(crate) has_released: bool,
+    pub(crate) out: ReplyBuffer,
+    /// A reusable buffer.
+    pub(crate) intake: Intake,
+    /// The number of questions that left each lane since the last meter update.
+    pub(crate) left: Lanes<u64>,
+}
+
+/// The gate's decision on a question.
+enum GateDecision {
+    Reply(Reply),
+    Join(FlightKey),
+    Park,
+    Admit(InFlightClaim),
+}
+
+impl Gate {
+    pub(crate) fn new(group: &Group, limits: ShardLimits) -> Gate {
+        Gate {
+            shard: group.shard(),
+            replica: Arc::clone(group.replica()),
+            fence: Arc::new(Fence::new(group.clone(), limits.pause_after, limits.lease)),
+            meter: Arc::default(),
+            filter: Arc::default(),
+            quotas: Quotas::default(),
+            admission: Arc::new(DrawAdmission::new(group.shard())),
+            holds: HoldEstimates::default(),
+            in_flight: InFlightTable::default(),
+            named: UnitClaims::default(),
+            places: VecDeque::new(),
+            finishes: VecDeque::new(),
+            parked: VecDeque::new(),
+            parked_places: 0,
+            park_max: limits.park_max,
+            has_released: false,
+            out: ReplyBuffer::default(),
+            intake: Intake::default(),
+            left: Lanes::default(),
+        }
+    }
+
+    /// Answers, joins, parks or admits each question. Works in chunks to keep the read lock short.
+    pub(crate) fn take_all(&mut self, asks: impl IntoIterator<Item = QueuedQuestion>) {
+        let replica = Arc::clone(&self.replica);
+        let mut asks = asks.into_iter();
+        let mut intake = std::mem::take(&mut self.intake);
+        loop {
+            intake.asks.extend(asks.by_ref().take(PREFETCH_MAX));
+            if intake.asks.is_empty() {
+                break;
+            }
+            let (state, may_propose) = (replica.read(), self.fence.may_propose());
+            intake.prefetch(&state.ledger);
+            let known = intake.keys.drain(..).zip(intake.foreseen.drain(..));
+            for (ask, (key, foreseen)) in intake.asks.drain(..).zip(known) {
+                self.dispatch(ask, key.zip(foreseen), &state, may_propose);
+            }
+        }
+        self.intake = intake;
+    }
+
+    fn dispatch(
+        &mut self,
+        ask: QueuedQuestion,
+        placing: Option<(FlightKey, Precheck)>,
+        state: &AppliedState,
+        may_propose: Result<LeaderId, PauseReason>,
+    ) {
+        if !ask.is_wanted() {
+            self.leave(ask.lane());
+            return;
+        }
+        let decision = match ask.question() {
+            Question::Query { query, .. } => {
+                GateDecision::Reply(self.query(query, ask.consistency(), state))
+            }
+            Question::Command(command) => self.judge_command(command, placing, state, may_propose),
+        };
+        match decision {
+            GateDecision::Reply(reply) => self.answer(&ask, reply),
+            GateDecision::Join(key) => {
+                if ask.join() {
+                    self.in_flight.join(key, ask);
+                } else {
+                    self.leave(ask.lane());
+                }
+            }
+            GateDecision::Park => self.park(ask),
+            GateDecision::Admit(claim) => {
+                let named = NamedUnits::of(ask.command(), &claim);
+                if named.as_ref().is_some_and(|units| self.named.overlap(units)) {
+                    return self.park(ask);
+                }
+                if let Some(reply) = self.veto(ask.command(), state) {
+                    return self.answer(&ask, reply);
+                }
+                self.in_flight.take(&claim, &self.filter);
+                if let Some(units) = named {
+                    self.named.insert(units);
+                }
+                self.queue(ask.lane()).push_back(AdmittedCommand { ask, claim });
+            }
+        }
+    }
+
+    /// Returns the reply to a command that the ledger would accept but that must not be proposed.
+    /// Every command passes here on its way to the log.
+    #[inline]
+    fn veto(&mut self, command: &PackedCommand, state: &AppliedState) -> Option<Reply> {
+        if command.has_options()
+            && let Some(reply) = self.veto_schema(SchemaVersion::ENVELOPES)
+        {
+            return Some(reply);
+        }
+        let PackedCommand::Other(other) = command else {
+            let leader = state.applied.map(|at| at.leader);
+            return self.holds.throttle(self.quotas.active()?, command, &state.ledger, leader);
+        };
+        self.veto_schema(other.since())
+    }
+
+    /// An older replica would refuse an envelope or a placement with options as invalid, and
+    /// diverge instead of stopping.
+    fn veto_schema(&self, needs: SchemaVersion) -> Option<Reply> {
+        let active = self.replica.schema.version();
+        (needs >= SchemaVersion::ENVELOPES && needs > active).then(|| {
+            let why = active.lacks("this change", needs, "an older node could not apply it");
+            Reply::bare(Outcome::NotServing(why))
+        })
+    }
+
+    /// Parks a question until the entries that block it are decided.
+    fn park(&mut self, ask: QueuedQuestion) {
+        let is_place = ask.lane() == GateLane::Place;
+        let lane =
+            if is_place { self.parked_places } else { self.parked.len() - self.parked_places };
+        if lane >= self.park_max {
+            return self.answer(&ask, Reply::bare(Outcome::Overloaded));
+        }
+        self.parked_places += usize::from(is_place);
+        self.parked.push_back(ask);
+    }
+
+    fn take_parked(&mut self) -> VecDeque<QueuedQuestion> {
+        self.parked_places = 0;
+        std::mem::take(&mut self.parked)
+    }
+
+    /// Notes that a question has left its lane.
+    pub(crate) fn leave(&mut self, lane: GateLane) {
+        *self.left.of_mut(lane) += 1;
+    }
+
+    /// Updates the meter and sends the buffered replies.
+    pub(crate) fn flush_replies(&mut self) {
+        for lane in [GateLane::Place, GateLane::Finish] {
+            self.meter.leave(lane, std::mem::take(self.left.of_mut(lane)));
+        }
+        self.out.flush();
+    }
+
+    /// Buffers a reply.
+    pub(crate) fn answer(&mut self, ask: &QueuedQuestion, reply: Reply) {
+        self.leave(ask.lane());
+        if ask.is_wanted() {
+            // The caller's thread has already counted an abandoned question.
+            self.meter.count_failure(&reply.outcome);
+        }
+        self.out.push(ask, reply);
+    }
+
+    fn judge_command(
+        &self,
+        command: &PackedCommand,
+        placing: Option<(FlightKey, Precheck)>,
+        state: &AppliedState,
+        may_propose: Result<LeaderId, PauseReason>,
+    ) -> GateDecision {
+        let (key, foreseen) = match placing {
+            Some((key, foreseen)) => (Some(key), Some(foreseen)),
+            None => (flight_key(&state.ledger, command.scope()), None),
+        };
+        if let Some(key) = key
+            && self.in_flight.holds(key)
+            && !planted(Fault::KeyNotJoined)
+        {
+            return GateDecision::Join(key);
+        }
+        let applied = state.applied;
+        let admit = |demand: &Demand| match may_propose {
+            Ok(_) => GateDecision::Admit(InFlightClaim::new(key, demand)),
+            Err(reason) => GateDecision::Reply(Reply::paused(reason)),
+        };
+        let foreseen = foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger));
+        if let Some(exclusion) = self.admission.exclude(command, &foreseen, state)
+            && !(Bug::NewLeaderSkipsDraw.is_planted() && self.fence.may_answer(applied).is_err())
+        {
+            return self.reply_from_memory(exclusion.answer, applied);
+        }
+        match foreseen {
+            // The next entry applies the current time or rules, and answers the command.
+            Precheck::Answer(answer)
+                if self.replica.is_outdated(state)
+                    && (!may_gain_draw(command, &answer)
+                        || self.fence.may_answer(applied).is_ok()) =>
+            {
+                admit(&Demand::default())
+            }
+            Precheck::Answer(answer) => self.reply_from_memory(answer, applied),
+            Precheck::Admit(demand) if self.in_flight.has_room_for(&demand) => admit(&demand),
+            Precheck::Admit(_)
+                if refuses_in_flight(key.is_some_and(|key| self.in_flight.holds(key))) =>
+            {
+                let answer = Answer::Refused(Refusal::SoldOut { may_return: false });
+                GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
+            }
+            Precheck::Admit(_) => GateDecision::Park,
+        }
+    }
+
+    /// Replies with an answer from the state at `applied`, if the fence allows it.
+    fn reply_from_memory(&self, answer: Answer, applied: Option<LogPosition>) -> GateDecision {
+        if let Err(reason) = self.fence.may_answer(applied) {
+            return GateDecision::Reply(Reply::paused(reason));
+        }
+        self.meter.answered(&answer, true);
+        GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
+    }
+
+    /// Answers a query. A receipt query first checks the keys in flight.
+    fn query(&self, query: &Query, consistency: Consistency, state: &AppliedState) -> Reply {
+        if let Query::Receipt(scope) = query
+            && flight_key(&state.ledger, Scope::Placing(scope.borrowed()))
+                .is_some_and(|key| self.in_flight.holds(key))
+        {
+            return Reply::bare(Outcome::InFlight);
+        }
+        fenced_reply(state.ledger.query(query), state.applied, &self.fence, self.shard, consistency)
+    }
+
+    /// Retries all parked questions in order of arrival if a claim was released. Otherwise they
+    /// could wait for entries that no longer exist.
+    pub(crate) fn unpark(&mut self) {
+        if std::mem::take(&mut self.has_released) {
+            let parked = self.take_parked();
+            self.take_all(parked);
+        }
+    }
+
+    /// Sheds queued and parked questions that have waited too long.
+    pub(crate) fn shed_old(&mut self, is_old: impl Fn(&QueuedQuestion) -> bool) {
+        for lane in [GateLane::Place, GateLane::Finish] {
+            while let Some(old) = self.queue(lane).pop_front_if(|next| is_old(&next.ask)) {
+                self.settle(&old.claim);
+                self.answer(&old.ask, Reply::bare(Outcome::Overloaded));
+            }
+        }
+        while let Some(old) = self.parked.pop_front_if(|next| is_old(next)) {
+            let is_place = old.lane() == GateLane::Place;
+            self.parked_places -= usize::from(is_place);
+            self.answer(&old, Reply::bare(Outcome::Overloaded));
+        }
+    }
+
+    pub(crate) fn queue(&mut self, lane: GateLane) -> &mut VecDeque<AdmittedCommand> {
+        match lane {
+            GateLane::Place => &mut self.places,
+            GateLane::Finish => &mut self.finishes,
+        }
+    }
+
+    /// Releases a claim and retries the questions that joined its key.
+    pub(crate) fn settle(&mut self, claim: &InFlightClaim) {
+        self.has_released = true;
+        self.named.release(claim);
+        for ask in self.in_flight.give_back(claim, &self.filter) {
+            if ask.requeue() {
+                self.take_all([ask]);
+            } else {
+                self.leave(ask.lane());
+            }
+        }
+    }
+
+    /// Rejects every question that has not been proposed.
+    pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
+        let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
+        for AdmittedCommand { ask, claim } in queued {
+            if !Bug::QueuedSeatsKept.is_planted() {
+                self.named.release(&claim);
+            }
+            for waiting in self.in_flight.give_back(&claim, &self.filter) {
+                self.answer(&waiting, Reply::paused(reason));
+            }
+            self.answer(&ask, Reply::paused(reason));
+        }
+        for ask in self.take_parked() {
+            self.answer(&ask, Reply::paused(reason));
+        }
+        self.has_released = false;
+    }
+}
+
+/// Returns whether a planted fault refuses a question that should be parked.
+fn refuses_in_flight(own_key_is_in_flight: bool) -> bool {
+    planted(Fault::RefusesInFlight) || own_key_is_in_flight && planted(Fault::KeyNotJoined)
+}
+
+/// Returns the in-flight key of an idempotency scope.
+pub(crate) fn flight_key(ledger: &Ledger, scope: Scope<'_>) -> Option<FlightKey> {
+    FlightKey::of(scope, &mut ledger.key_names())
+}
+
+/// Builds a reply that is based on the state at `applied`.
+pub(crate) fn reply_at(outcome: Outcome, shard: ShardId, applied: Option<LogPosition>) -> Reply {
+    let commit = |at: LogPosition| CommitPoint { shard, leader: at.leader, index: at.index };
+    let commit = applied.map(|at| Arc::new(commit(at)));
+    Reply { outcome, commit, leader: applied.map(|at| at.leader.node) }
+}
+
+/// Builds the reply to a query, after checking the fence if the consistency requires it.
+/// For [`Consistency::Linearizable`], the caller has already waited for a read index.
+pub(super) fn fenced_reply(
+    found: Found,
+    applied: Option<LogPosition>,
+    fence: &Fence,
+    shard: ShardId,
+    consistency: Consistency,
+) -> Reply {
+    let allowed = match consistency {
+        Consistency::Local | Consistency::Linearizable => Ok(()),
+        Consistency::Leader => fence.may_answer(applied).map(|_| ()),
+    };
+    match allowed {
+        Ok(()) => reply_at(Outcome::Found(found), shard, applied),
+        Err(reason) => Reply::paused(reason),
+    }
+}
+
+/// Recovers the answer to a decided command from the receipt of its key. Returns `None` if the key
+/// has no receipt.
+pub(crate) fn receipt_of(
+    replica: &Replica,
+    command: &PackedCommand,
+) -> Option<(Answer, LogPosition)> {
+    let state = replica.read();
+    let applied = state.applied?;
+    let Precheck::Answer(foreseen) = command.foreseen_by(&state.ledger) else { return None };
+    if shows_receipt(&foreseen) {
+        return Some((foreseen, applied));
+    }
+    // A replay is refused if the hold has ended since, but this placement did succeed.
+    let Scope::Placing(scope) = command.scope() else { return None };
+    if !command.is_place() {
+        return None;
+    }
+    let found = state.ledger.query(&Query::Receipt(scope.owned()));
+    let Found::Receipt(Receipt::Committed(hold)) = found else { return None };
+    Some((Answer::Hold { hold, replayed: true }, applied))
+}
+
+/// Returns whether a predicted answer is based on a receipt of the command's own key.
+fn shows_receipt(answer: &Answer) -> bool {
+    match answer {
+        Answer::Placed(_) | Answer::Hold { .. } | Answer::Voided { .. } => true,
+        Answer::Item { replayed, .. } | Answer::Moved { replayed, .. } => *replayed,
+        Answer::Refused(refusal) => {
+            matches!(refusal, Refusal::KeyReused { .. } | Refusal::KeyVoided)
+        }
+        Answer::Retired { .. }
+        | Answer::Advanced { .. }
+        | Answer::BucketOpen
+        | Answer::Sent { .. }
+        | Answer::Accepted { .. }
+        | Answer::Settled
+        | Answer::Copy(_)
+        | Answer::Noted => false,
+    }
+}

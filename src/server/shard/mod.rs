@@ -1,0 +1,38 @@
+//! One Raft group as its leader sees it.
+//!
+//! A question waits in the `pending_calls` of its caller's thread and crosses to the shard's
+//! thread. There the `gate` answers it from memory or admits it, and the `batcher` proposes it.
+//! The `fence` decides whether this leader may answer at all.
+
+mod admission;
+mod batcher;
+mod call;
+mod deadline;
+mod fast_path;
+mod fence;
+mod first_leadership;
+mod gate;
+mod handle;
+mod handover;
+mod in_flight;
+mod ledger_time;
+mod limits;
+mod meter;
+mod not_admitted;
+mod pending_calls;
+mod question;
+mod quotas;
+mod status;
+mod unit_claims;
+
+pub use batcher::AgreedClock;
+pub(crate) use call::Addressed;
+pub(crate) use deadline::{is_expired, late_or_paused, millis, time_between};
+pub use fence::FenceCause;
+pub(crate) use first_leadership::FirstLeadership;
+pub use handle::{Abstaining, ShardHandle, open_shard};
+pub use limits::ShardLimits;
+pub(crate) use not_admitted::NotAdmitted;
+pub(crate) use pending_calls::PendingCalls;
+pub use question::{Consistency, Hop, Outcome, Question, Reply, Request};
+pub use status::{DigestStatus, Histogram, Role, ShardStatus, Traffic};

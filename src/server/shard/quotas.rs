@@ -1,0 +1,142 @@
+//! The tenants' limits that a shard's leader enforces: buyers' attempts and remembered holds.
+//!
+//! Neither limit applies to a key that has a receipt.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use super::fence::Fence;
+use super::not_admitted::NotAdmitted;
+use super::question::{Outcome, Reply};
+use crate::server::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
+use crate::server::ledger::cart::{CartRole, LinePart, is_line_key};
+use crate::server::ledger::{Answer, HoldRefusal, LeaderId, Ledger, PlaceRef, Precheck, Refusal};
+use crate::server::planted::Bug;
+use crate::server::raft::PackedCommand;
+use crate::server::runtime::{self, Instant};
+
+/// The least time between two counts of a tenant's holds. A count misses those in flight.
+const RECOUNT_AFTER: Duration = Duration::from_secs(1);
+/// The `Retry-After` at the limit of holds. Room returns only when retention ends.
+const HOLDS_WAIT: Duration = Duration::from_secs(60);
+
+/// A shard's reference to the node's access state. Without one, no limit applies.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Quotas(Arc<OnceLock<Arc<AccessControl>>>);
+
+impl Quotas {
+    pub(crate) fn attach(&self, access: &Arc<AccessControl>) {
+        self.0.get_or_init(|| Arc::clone(access));
+    }
+
+    /// Returns the access state if any tenant limits its placements.
+    #[inline]
+    pub(crate) fn active(&self) -> Option<&Arc<AccessControl>> {
+        self.0.get().filter(|access| access.limits_placements())
+    }
+
+    /// Returns whether the command is a placement whose tenant limits buyers' attempts.
+    pub(super) fn limits_buyer(&self, command: &PackedCommand) -> bool {
+        let placing = self.0.get().zip(command.placing());
+        placing.is_some_and(|(access, place)| access.limits_attempts(place.name.tenant))
+    }
+
+    /// Counts a placement against its buyer's rate, and returns the refusal if it is above it.
+    /// `counts` is called only for a buyer that has a limit.
+    #[inline]
+    pub(super) fn throttle_buyer(
+        &self,
+        command: &PackedCommand,
+        fence: &Fence,
+        counts: impl FnOnce() -> bool,
+    ) -> Option<Reply> {
+        let (access, place) = (self.active()?, command.placing()?);
+        let buyer = place.buyer?;
+        let quota = access.limits_of(place.name.tenant).buyer_attempts_per_minute?;
+        let attempt = attempt_of(place).filter(|it| *it == AttemptKind::Probe || counts())?;
+        let leadership = fence.leadership().map(|leadership| leadership.id);
+        let leadership = leadership.filter(|_| !Bug::AttemptsKept.is_planted());
+        let scope = AttemptScope { item: place.name, buyer, leadership };
+        access.count_attempt(scope, attempt, quota.get()).err().map(refusal)
+    }
+}
+
+/// Returns how a placement counts, so that a cart is one attempt on each of its items.
+fn attempt_of(place: PlaceRef<'_>) -> Option<AttemptKind> {
+    match place.detach_options().and_then(|(_, options)| options.cart).as_deref() {
+        Some(CartRole::Probe { .. }) if is_line_key(place.key) => Some(AttemptKind::Probe),
+        Some(CartRole::Line { part: LinePart { cart, .. }, bucket, .. }) => {
+            let is_carts_item = (cart.home, cart.item) == (bucket.home, bucket.item);
+            (!is_carts_item).then_some(AttemptKind::OfCart(*cart))
+        }
+        Some(CartRole::Probe { .. } | CartRole::Cart(_)) | None => Some(AttemptKind::Single),
+    }
+}
+
+/// Returns whether an answer refuses an unused key on the shard that owns it.
+pub(super) fn refuses_new_attempt(answer: &Answer) -> bool {
+    use Refusal::{BuyerLimit, InsufficientStock, SaleNotOpen, SoldOut};
+    let Answer::Refused(refusal) = answer else { return false };
+    matches!(
+        refusal,
+        SoldOut { .. } | InsufficientStock { .. } | BuyerLimit { .. } | SaleNotOpen { .. }
+    ) || HoldRefusal::is_shortage(refusal)
+        || NotAdmitted::within(refusal).is_some()
+}
+
+/// Returns whether a placement competes for stock, unlike a replay or an invalid request.
+pub(super) fn is_new_attempt(foreseen: &Precheck) -> bool {
+    match foreseen {
+        Precheck::Admit(_) => true,
+        Precheck::Answer(answer) => refuses_new_attempt(answer),
+    }
+}
+
+fn refusal(throttled: Throttled) -> Reply {
+    Reply::bare(Outcome::Answered(Answer::Refused(throttled.into_refusal())))
+}
+
+/// Estimates each limited tenant's holds as its last count plus the placements admitted since.
+#[derive(Debug, Default)]
+pub(crate) struct HoldEstimates {
+    /// The leadership and the generation of the limits under which the estimates were made.
+    valid_for: Option<(Option<LeaderId>, u64)>,
+    /// The estimate and the time of its count.
+    tenants: BTreeMap<String, (u64, Instant)>,
+}
+
+impl HoldEstimates {
+    /// Counts a placement that is about to be admitted, or returns its refusal. `leader` is that of
+    /// the last applied entry.
+    pub(super) fn throttle(
+        &mut self,
+        access: &AccessControl,
+        command: &PackedCommand,
+        ledger: &Ledger,
+        leader: Option<LeaderId>,
+    ) -> Option<Reply> {
+        let is_counted =
+            |it: &PlaceRef<'_>| !(Bug::LineIsNoHold.is_planted() && is_line_key(it.key));
+        let tenant = command.placing().filter(is_counted)?.name.tenant;
+        let quota = access.limits_of(tenant).holds?.get();
+        let leader = leader.filter(|_| !Bug::HoldCountKept.is_planted());
+        let valid_for = Some((leader, access.generation()));
+        if self.valid_for != valid_for {
+            *self = HoldEstimates { valid_for, tenants: BTreeMap::new() };
+        }
+        let is_due =
+            |&(holds, at): &(u64, Instant)| holds >= quota && runtime::now() - at >= RECOUNT_AFTER;
+        if self.tenants.get(tenant).is_none_or(is_due) {
+            let counted = (ledger.remembered_holds(tenant), runtime::now());
+            self.tenants.insert(tenant.to_owned(), counted);
+        }
+        let (holds, _) = self.tenants.get_mut(tenant)?;
+        if *holds < quota {
+            *holds += 1;
+            return None;
+        }
+        let throttled = Throttled::new(LimitPolicy::Holds, quota, HOLDS_WAIT);
+        is_new_attempt(&command.foreseen_by(ledger)).then(|| refusal(throttled))
+    }
+}

@@ -1,0 +1,143 @@
+//! The `identity` file, which names the cluster, node and log that own a data directory.
+//!
+//! The file is one envelope, whose version is the format of the whole directory. `cluster init` and
+//! `join` write it before the first vote. A node refuses to start if the named log is missing,
+//! empty or different.
+//!
+//! The file is replaced atomically and durably. An unreadable file stops the node, and a directory
+//! with data but no identity is never treated as empty.
+
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::checkpoint::CheckpointOrigin;
+use super::disk::if_exists;
+use super::{Disk, read_if_exists, write_durably};
+use crate::server::codec::{self, CodecError};
+use crate::server::ledger::{NodeId, Settings, ShardId, UnixMs};
+
+/// The name of the identity file within the data directory.
+pub const IDENTITY_FILE: &str = "identity";
+/// The envelope kind of an identity.
+const IDENTITY_KIND: u16 = 0x0313;
+/// The format of a data directory that this build reads and writes.
+pub const FORMAT: u16 = 1;
+/// The largest identity file, in bytes.
+const IDENTITY_BYTES_MAX: u64 = 16 << 10;
+
+/// The owner of a data directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identity {
+    /// The cluster's random id, assigned by `cluster init`.
+    pub cluster_id: [u8; 16],
+    /// The node's id, assigned by the cluster and never reused.
+    pub node: NodeId,
+    /// The random uuid of the only log with which this node may vote.
+    pub log_uuid: [u8; 16],
+    /// The settings that all replicas share for the life of the cluster.
+    pub settings: Settings,
+    /// The node's region at its creation.
+    pub region: String,
+    /// The creation time by this node's wall clock. Informative only.
+    pub created_at: UnixMs,
+}
+
+/// A failure to read or write the identity.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// The directory has neither an identity nor data.
+    #[error("this node is not initialised: there is no identity in its data directory")]
+    NotInitialised,
+    /// The directory has data but no identity, so the node must not start.
+    #[error(
+        "the identity file is missing, but the data directory holds `{0}`: restore that same file. \
+         Without it this node cannot take part: `holdfast node replace ID` on another node brings \
+         this machine back under a new id, with an empty directory; see docs/operations.md"
+    )]
+    Lost(String),
+    /// The file is corrupt.
+    #[error(
+        "the identity file is damaged ({0}): this node cannot take part without it. `holdfast node \
+         replace ID` on another node brings this machine back under a new id, with an empty \
+         directory; see docs/operations.md"
+    )]
+    Damaged(CodecError),
+    /// This build does not read the directory's format.
+    #[error("the data directory has format {found}, and this build reads format {FORMAT} only")]
+    OtherFormat {
+        /// The format found.
+        found: u16,
+    },
+    /// An identity already exists.
+    #[error("this node is initialised already")]
+    Exists,
+    /// The disk failed.
+    #[error("identity file: {0}")]
+    Io(#[from] io::Error),
+}
+
+impl Identity {
+    /// Reads the identity of a data directory.
+    ///
+    /// # Errors
+    ///
+    /// [`IdentityError`]. Only [`IdentityError::NotInitialised`] permits creating a node here.
+    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Identity, IdentityError> {
+        let bytes = read_if_exists(disk, &dir.join(IDENTITY_FILE), IDENTITY_BYTES_MAX + 1)?;
+        let Some(bytes) = bytes else { return Err(missing(disk, dir)?) };
+        if bytes.len() as u64 > IDENTITY_BYTES_MAX {
+            return Err(IdentityError::Damaged(CodecError::Envelope("far too long")));
+        }
+        let opened = codec::open(IDENTITY_KIND, FORMAT, &bytes);
+        match opened.and_then(codec::decode) {
+            Ok(identity) => Ok(identity),
+            Err(CodecError::Version { found, .. }) => Err(IdentityError::OtherFormat { found }),
+            Err(error) => Err(IdentityError::Damaged(error)),
+        }
+    }
+
+    /// Durably writes the first identity of a data directory.
+    ///
+    /// # Errors
+    ///
+    /// [`IdentityError::Exists`] if the file exists, even damaged. After [`IdentityError::Io`], the
+    /// file is complete or absent.
+    pub fn create(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
+        match if_exists(disk.open(&dir.join(IDENTITY_FILE)))? {
+            Some(_) => Err(IdentityError::Exists),
+            None => self.replace(disk, dir),
+        }
+    }
+
+    /// Replaces the identity atomically and durably.
+    ///
+    /// # Errors
+    ///
+    /// After [`IdentityError::Io`], either the old or the new file exists in full.
+    pub fn replace(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
+        let payload = codec::encode(self).map_err(IdentityError::Damaged)?;
+        let sealed = codec::seal(IDENTITY_KIND, FORMAT, &payload);
+        if sealed.len() as u64 > IDENTITY_BYTES_MAX {
+            let reason = "the identity does not fit its file";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
+        }
+        Ok(write_durably(disk, dir, IDENTITY_FILE, &sealed)?)
+    }
+
+    /// Returns the origin that one shard's page databases must have.
+    pub fn origin(&self, shard: ShardId) -> CheckpointOrigin {
+        CheckpointOrigin::new(self.cluster_id, &self.settings, shard)
+    }
+}
+
+/// Distinguishes an uninitialised directory from one that has lost its identity.
+fn missing(disk: &dyn Disk, dir: &Path) -> io::Result<IdentityError> {
+    let names = if_exists(disk.list(dir))?.unwrap_or_default();
+    let is_data = |name: &String| {
+        let holds_something = |dir: &Path| disk.list(dir).is_ok_and(|names| !names.is_empty());
+        (name == "log" && holds_something(&dir.join(name))) || name.starts_with("shard-")
+    };
+    Ok(names.into_iter().find(is_data).map_or(IdentityError::NotInitialised, IdentityError::Lost))
+}

@@ -1,0 +1,94 @@
+//! The state that all transfers of one node share.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::meter::{StockMeter, StockTraffic};
+use super::policy::StockPolicy;
+use super::verdict_cache::VerdictCache;
+use super::waiters::{StockWaiters, TransferLimits};
+use crate::server::ledger::{Answer, Command, Duty, Found, Query, ShardId, UnixMs};
+use crate::server::routing::{Router, item_of};
+use crate::server::runtime::{self, Instant};
+
+/// The maximum number of duties examined for the in-transit metric.
+const DUTIES_MAX: u32 = 1_000;
+
+/// Moves stock to and from the buckets that this node leads. Shared by all threads.
+#[derive(Debug)]
+pub(crate) struct StockExchange {
+    pub(super) router: Arc<Router>,
+    pub(super) waiters: Arc<StockWaiters>,
+    pub(super) policy: Arc<dyn StockPolicy>,
+    pub(super) meter: StockMeter,
+    pub(super) verdicts: VerdictCache,
+}
+
+impl StockExchange {
+    pub(crate) fn new(
+        router: Arc<Router>,
+        limits: TransferLimits,
+        policy: Arc<dyn StockPolicy>,
+    ) -> Self {
+        let (meter, verdicts) = Default::default();
+        StockExchange { router, waiters: StockWaiters::new(limits), policy, meter, verdicts }
+    }
+
+    /// Returns this node's transfer metrics.
+    pub(crate) fn traffic(&self) -> StockTraffic {
+        StockTraffic {
+            waiting: self.waiters.waiting() as u64,
+            in_transit: self.in_transit(),
+            transit_percent_max: self.waiters.limits.transit_percent_max,
+            ..self.meter.traffic()
+        }
+    }
+
+    /// Returns the maximum units in transit from one bucket, which is all that a partition can
+    /// strand.
+    pub(crate) fn bound(&self, total: u64, largest: u64) -> u64 {
+        let share = u128::from(total) * u128::from(self.waiters.limits.transit_percent_max);
+        let share = u64::try_from(share.div_ceil(100)).unwrap_or(u64::MAX);
+        share.max(largest).max(1)
+    }
+
+    /// Estimates the current ledger time of a local replica.
+    pub(crate) fn ledger_time(&self, shard: ShardId) -> UnixMs {
+        let Some(handle) = self.router.shard(shard) else { return UnixMs(0) };
+        let state = handle.replica.read();
+        state.time().unwrap_or_else(|| state.ledger.now())
+    }
+
+    /// Returns the unacknowledged units sent by buckets that this node leads.
+    pub(crate) fn in_transit(&self) -> u64 {
+        let mut units = 0_u64;
+        for handle in self.router.shards().iter().filter(|handle| handle.is_leader()) {
+            let state = handle.replica.read();
+            let query = Query::Duties { after: None, limit: DUTIES_MAX };
+            let Found::Duties(duties) = state.ledger.query(&query) else { continue };
+            let mut owing = BTreeSet::new();
+            for duty in duties.iter() {
+                if let Duty::Deliver { accept, .. } = duty {
+                    owing.insert(item_of(accept.to));
+                }
+            }
+            for item in owing {
+                if let Found::Levels(levels) = state.ledger.query(&Query::Levels(item)) {
+                    let under_way = levels.buckets.iter().map(|level| level.in_transit);
+                    units = units.saturating_add(under_way.sum());
+                }
+            }
+        }
+        units
+    }
+
+    /// Returns the deadline for a step of background work that begins now.
+    pub(super) fn step_deadline(&self) -> Instant {
+        runtime::now() + self.waiters.limits.step_timeout()
+    }
+
+    /// Sends a command to the leader of any shard, and returns the ledger's answer if one arrives.
+    pub(super) async fn execute(&self, shard: ShardId, command: Command) -> Option<Answer> {
+        self.router.ask_shard(shard, command.into(), self.step_deadline()).await.into_answer()
+    }
+}

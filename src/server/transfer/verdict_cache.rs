@@ -1,0 +1,74 @@
+//! Caches sold-out verdicts on the leader of an item's home shard.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Mutex as AsyncMutex;
+
+use super::waiters::TransferLimits;
+use crate::server::ledger::{BucketId, ItemRef, RegionOrdinal};
+use crate::server::routing::{BucketResponse, StockFinding};
+use crate::server::runtime::{Instant, suspend};
+use crate::server::shard::time_between;
+
+/// The cache is cleared when it exceeds this many entries.
+const ITEMS_MAX: usize = 4_096;
+
+/// A verdict and its timing.
+#[derive(Debug, Clone)]
+pub(super) struct CachedVerdict {
+    pub(super) began: Instant,
+    /// The end of the first round. A sold-out verdict was true just after this instant.
+    pub(super) first_ended: Instant,
+    pub(super) finding: StockFinding,
+    pub(super) credits: Vec<(BucketId, u64)>,
+}
+
+/// An item and the buyers' region.
+type VerdictKey = (ItemRef, RegionOrdinal);
+
+type VerdictCell = Arc<AsyncMutex<Option<CachedVerdict>>>;
+
+/// The latest verdicts. Each entry's lock also serialises its checks.
+#[derive(Debug, Default)]
+pub(crate) struct VerdictCache {
+    cells: Mutex<HashMap<VerdictKey, VerdictCell>>,
+}
+
+impl VerdictCache {
+    pub(super) fn cell(&self, asked: VerdictKey) -> VerdictCell {
+        let mut cells = self.cells.lock();
+        if cells.len() >= ITEMS_MAX && !cells.contains_key(&asked) {
+            cells.clear();
+        }
+        Arc::clone(cells.entry(asked).or_default())
+    }
+}
+
+impl CachedVerdict {
+    fn age(&self, now: Instant) -> Duration {
+        let awake = time_between(self.first_ended, now);
+        awake + suspend::since(self.first_ended)
+    }
+
+    pub(super) fn response(&self, now: Instant) -> BucketResponse {
+        let age_us = u64::try_from(self.age(now).as_micros()).unwrap_or(u64::MAX).saturating_add(1);
+        BucketResponse::Verdict { finding: self.finding, age_us, credits: self.credits.clone() }
+    }
+
+    /// Returns whether this verdict may answer a request that arrived at `asked_at`.
+    pub(super) fn serves(&self, asked_at: Instant, now: Instant, limits: &TransferLimits) -> bool {
+        if self.began >= asked_at {
+            return true;
+        }
+        match self.finding {
+            StockFinding::SoldOut { .. } => self.age(now) <= limits.sold_out_age_max / 2,
+            // These findings promise nothing. Reusing them only limits the rate of checks.
+            StockFinding::SomeLeft { .. } | StockFinding::Unclear => {
+                now - self.began < limits.collect_every
+            }
+        }
+    }
+}

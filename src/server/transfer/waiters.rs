@@ -1,0 +1,389 @@
+//! The queues of placements that wait for stock at this node's dry buckets.
+//!
+//! Waits are bounded in number and duration, and propose nothing. Waiters are woken in order of
+//! arrival, as far as the stock covers them, and then ask the gate again. One pull task serves all
+//! waiters of a bucket.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use crate::server::ledger::{BucketRef, UnixMs};
+use crate::server::planted::{Fault, planted};
+use crate::server::routing::Rank;
+use crate::server::runtime::{Instant, suspend};
+use crate::server::shard::time_between;
+
+/// Limits on waiting for stock, sold-out verdicts and units in transit.
+#[derive(Debug, Clone, Copy)]
+pub struct TransferLimits {
+    /// The maximum time that a request waits for stock. The timeouts of transfers grow with it.
+    pub wait_max: Duration,
+    /// The maximum number of waiting requests on this node.
+    pub waiters_max: usize,
+    /// The maximum age of the evidence for a `sold-out` refusal.
+    pub sold_out_age_max: Duration,
+    /// The interval between sold-out checks of an item that is not sold out.
+    pub collect_every: Duration,
+    /// The limit on one bucket's units in transit, in percent of the item's total.
+    pub transit_percent_max: u64,
+}
+
+#[cfg(test)]
+impl TransferLimits {
+    /// Returns limits for tests.
+    pub(crate) fn for_tests() -> TransferLimits {
+        let ms = Duration::from_millis;
+        TransferLimits {
+            wait_max: ms(250),
+            waiters_max: 64,
+            sold_out_age_max: ms(100),
+            collect_every: ms(50),
+            transit_percent_max: 5,
+        }
+    }
+}
+
+/// The reason for waking a waiter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WaiterNotice {
+    /// Stock may be available.
+    Retry,
+    /// No unit was free at some instant during or just before the wait.
+    SoldOut {
+        /// Whether held units may return to stock.
+        may_return: bool,
+    },
+    /// All buckets together have less than the requested quantity.
+    TooLittle {
+        /// The free units observed.
+        free: u64,
+    },
+}
+
+#[derive(Debug)]
+struct Waiter {
+    quantity: u64,
+    since: UnixMs,
+    arrived: Instant,
+    sender: oneshot::Sender<WaiterNotice>,
+}
+
+/// A sold-out verdict received from the home shard.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SoldOutVerdict {
+    pub(crate) may_return: bool,
+    /// The bucket's credits at the time of the check. Any change invalidates the verdict.
+    pub(crate) credits: u64,
+    /// The time of the request for the verdict.
+    pub(crate) asked_at: Instant,
+    /// The verdict was true at most this long before `asked_at`.
+    pub(crate) age: Duration,
+}
+
+impl SoldOutVerdict {
+    fn age(&self, now: Instant) -> Duration {
+        let since = time_between(self.asked_at, now);
+        self.age + since + suspend::since(self.asked_at)
+    }
+
+    /// Returns whether nothing was free at some moment after `arrived`.
+    fn is_after(&self, arrived: Instant) -> bool {
+        arrived + self.age <= self.asked_at
+    }
+}
+
+#[derive(Debug, Default)]
+struct DryBucket {
+    waiters: BTreeMap<u64, Waiter>,
+    is_pulling: bool,
+    verdict: Option<SoldOutVerdict>,
+}
+
+#[derive(Debug, Default)]
+struct WaiterTable {
+    buckets: BTreeMap<BucketRef, DryBucket>,
+    next: u64,
+    waiting: usize,
+}
+
+/// A summary of one bucket's waiters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct QueueSummary {
+    /// The sum of the requested quantities.
+    pub(crate) units: u64,
+    /// The largest quantity.
+    pub(crate) largest: u64,
+    /// The part of `units` that the free stock covers, in order of arrival.
+    pub(crate) servable: u64,
+    /// The ledger time at which the oldest waiter arrived.
+    pub(crate) since: Option<UnixMs>,
+}
+
+impl QueueSummary {
+    /// Returns the bucket's priority, if it has waiters.
+    pub(crate) fn rank(&self, bucket: BucketRef) -> Option<Rank> {
+        self.since.map(|since| Rank { since, bucket: bucket.bucket })
+    }
+}
+
+/// The waiters of all dry buckets on one node. Shared by all threads.
+#[derive(Debug)]
+pub(crate) struct StockWaiters {
+    pub(crate) limits: TransferLimits,
+    table: Mutex<WaiterTable>,
+}
+
+/// A position in a bucket's queue. Dropping it leaves the queue.
+#[derive(Debug)]
+pub(crate) struct Wait {
+    waiters: Arc<StockWaiters>,
+    bucket: BucketRef,
+    number: u64,
+    receiver: oneshot::Receiver<WaiterNotice>,
+    /// Whether this waiter must start the bucket's pull task.
+    pub(crate) begins_pull: bool,
+}
+
+impl Wait {
+    /// Waits for a notice. Returns `None` if the pull task has ended.
+    pub(crate) async fn notice(&mut self) -> Option<WaiterNotice> {
+        (&mut self.receiver).await.ok()
+    }
+}
+
+impl Drop for Wait {
+    fn drop(&mut self) {
+        let mut table = self.waiters.table.lock();
+        let Some(dry) = table.buckets.get_mut(&self.bucket) else { return };
+        if dry.waiters.remove(&self.number).is_some() {
+            table.waiting = table.waiting.saturating_sub(1);
+        }
+    }
+}
+
+impl StockWaiters {
+    pub(crate) fn new(limits: TransferLimits) -> Arc<StockWaiters> {
+        Arc::new(StockWaiters { limits, table: Mutex::default() })
+    }
+
+    /// Queues a request at a bucket. Returns `None` if the node has too many waiters.
+    pub(crate) fn wait(
+        self: &Arc<StockWaiters>,
+        bucket: BucketRef,
+        quantity: u64,
+        since: UnixMs,
+        arrived: Instant,
+    ) -> Option<Wait> {
+        let mut table = self.table.lock();
+        if table.waiting >= self.limits.waiters_max {
+            return None;
+        }
+        table.waiting += 1;
+        table.next += 1;
+        let number = table.next;
+        let (sender, receiver) = oneshot::channel();
+        let dry = table.buckets.entry(bucket).or_default();
+        dry.waiters.insert(number, Waiter { quantity, since, arrived, sender });
+        let begins_pull = !std::mem::replace(&mut dry.is_pulling, true);
+        Some(Wait { waiters: Arc::clone(self), bucket, number, receiver, begins_pull })
+    }
+
+    /// Marks the pull as ended unless the bucket has waiters. Returns whether it ended.
+    pub(crate) fn end_pull(&self, bucket: BucketRef) -> bool {
+        let mut table = self.table.lock();
+        let Some(dry) = table.buckets.get_mut(&bucket) else { return true };
+        if !dry.waiters.is_empty() {
+            return false;
+        }
+        dry.is_pulling = false;
+        if dry.verdict.is_none() {
+            table.buckets.remove(&bucket);
+        }
+        true
+    }
+
+    /// Ends a bucket's pull and wakes all its waiters to retry.
+    pub(crate) fn abandon_pull(&self, bucket: BucketRef) {
+        let mut table = self.table.lock();
+        let Some(dry) = table.buckets.remove(&bucket) else { return };
+        table.waiting = table.waiting.saturating_sub(dry.waiters.len());
+        for waiter in dry.waiters.into_values() {
+            waiter.sender.send(WaiterNotice::Retry).ok();
+        }
+    }
+
+    /// Summarises a bucket's waiters, given `free` units of stock.
+    pub(crate) fn queue(&self, bucket: BucketRef, free: u64) -> QueueSummary {
+        let table = self.table.lock();
+        let Some(dry) = table.buckets.get(&bucket) else { return QueueSummary::default() };
+        let mut queue = QueueSummary::default();
+        let mut is_served = true;
+        for waiter in dry.waiters.values() {
+            queue.units = queue.units.saturating_add(waiter.quantity);
+            queue.largest = queue.largest.max(waiter.quantity);
+            queue.since = Some(queue.since.map_or(waiter.since, |since| since.min(waiter.since)));
+            is_served = is_served && queue.units <= free;
+            if is_served {
+                queue.servable = queue.units;
+            }
+        }
+        queue
+    }
+
+    /// Wakes waiters in order of arrival while `free` units cover them. Returns their total
+    /// quantity.
+    pub(crate) fn serve(&self, bucket: BucketRef, free: u64) -> u64 {
+        let mut table = self.table.lock();
+        let WaiterTable { buckets, waiting, .. } = &mut *table;
+        let Some(dry) = buckets.get_mut(&bucket) else { return 0 };
+        let mut served = 0;
+        while let Some(first) = dry.waiters.first_entry()
+            && first.get().quantity <= free - served
+        {
+            served += first.get().quantity;
+            *waiting = waiting.saturating_sub(1);
+            first.remove().sender.send(WaiterNotice::Retry).ok();
+        }
+        served
+    }
+
+    /// Notifies the waiters that need more than the `free` units of all buckets together.
+    pub(crate) fn notify_too_little(&self, bucket: BucketRef, free: u64) {
+        self.notify(bucket, WaiterNotice::TooLittle { free }, |waiter| waiter.quantity > free);
+    }
+
+    /// Caches a verdict and notifies the waiters that arrived before it, or all if it is fresh.
+    pub(crate) fn notify_sold_out(&self, bucket: BucketRef, verdict: SoldOutVerdict, now: Instant) {
+        if let Some(dry) = self.table.lock().buckets.get_mut(&bucket) {
+            dry.verdict = Some(verdict);
+        }
+        let is_young = verdict.age(now) <= self.limits.sold_out_age_max;
+        let notice = WaiterNotice::SoldOut { may_return: verdict.may_return };
+        self.notify(bucket, notice, |waiter| is_young || verdict.is_after(waiter.arrived));
+    }
+
+    /// Ends the waits that match, with this notice.
+    fn notify(&self, bucket: BucketRef, notice: WaiterNotice, matches: impl Fn(&Waiter) -> bool) {
+        let mut table = self.table.lock();
+        let WaiterTable { buckets, waiting, .. } = &mut *table;
+        let Some(dry) = buckets.get_mut(&bucket) else { return };
+        for (_, waiter) in dry.waiters.extract_if(.., |_, waiter| matches(waiter)) {
+            *waiting = waiting.saturating_sub(1);
+            waiter.sender.send(notice).ok();
+        }
+    }
+
+    /// Returns the cached verdict if it is fresh and the bucket has not been credited since.
+    pub(crate) fn verdict(
+        &self,
+        bucket: BucketRef,
+        credits: u64,
+        now: Instant,
+    ) -> Option<WaiterNotice> {
+        let mut table = self.table.lock();
+        let dry = table.buckets.get_mut(&bucket)?;
+        let verdict = dry.verdict?;
+        let is_young = verdict.age(now) <= self.limits.sold_out_age_max;
+        if is_young && verdict.credits == credits || planted(Fault::SoldOutForever) {
+            return Some(WaiterNotice::SoldOut { may_return: verdict.may_return });
+        }
+        dry.verdict = None;
+        None
+    }
+
+    /// Returns how many requests wait on this node.
+    pub(crate) fn waiting(&self) -> usize {
+        self.table.lock().waiting
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::ledger::{BucketId, ItemNumber, ShardId};
+    use crate::server::runtime;
+
+    const BUCKET: BucketRef =
+        BucketRef { home: ShardId(0), item: ItemNumber(1), bucket: BucketId(2) };
+
+    fn waiters(waiters_max: usize) -> Arc<StockWaiters> {
+        StockWaiters::new(TransferLimits { waiters_max, ..TransferLimits::for_tests() })
+    }
+
+    fn wait(waiters: &Arc<StockWaiters>, quantity: u64, since: u64) -> Wait {
+        waiters.wait(BUCKET, quantity, UnixMs(since), runtime::now()).expect("room")
+    }
+
+    fn received(wait: &mut Wait) -> Option<WaiterNotice> {
+        wait.receiver.try_recv().ok()
+    }
+
+    #[test]
+    fn waiters_are_served_in_order_while_stock_lasts() {
+        crate::server::raft::fixtures::run(async {
+            let waiters = waiters(9);
+            let (mut one, mut two, mut three) =
+                (wait(&waiters, 1, 10), wait(&waiters, 3, 11), wait(&waiters, 1, 12));
+            assert!(one.begins_pull && !two.begins_pull, "one pull serves all");
+            waiters.serve(BUCKET, 2);
+            assert_eq!(received(&mut one), Some(WaiterNotice::Retry));
+            assert_eq!(received(&mut two), None, "three are not there");
+            assert_eq!(received(&mut three), None, "nobody overtakes");
+            let queue = waiters.queue(BUCKET, 3);
+            assert_eq!((queue.units, queue.largest, queue.servable), (4, 3, 3));
+            assert_eq!(queue.since, Some(UnixMs(11)));
+        });
+    }
+
+    #[test]
+    fn waiting_is_bounded_and_a_wait_that_is_dropped_gives_its_place_back() {
+        crate::server::raft::fixtures::run(async {
+            let waiters = waiters(1);
+            let first = wait(&waiters, 1, 10);
+            assert!(waiters.wait(BUCKET, 1, UnixMs(11), runtime::now()).is_none());
+            assert!(!waiters.end_pull(BUCKET), "somebody waits");
+            drop(first);
+            assert_eq!(waiters.waiting(), 0);
+            assert!(waiters.end_pull(BUCKET));
+            assert!(wait(&waiters, 1, 12).begins_pull);
+        });
+    }
+
+    /// A stale verdict proves nothing for a request that arrived after it.
+    #[test]
+    fn verdict_answers_later_callers_only_while_fresh() {
+        crate::server::raft::fixtures::run(async {
+            let waiters = waiters(9);
+            let came = runtime::now();
+            let ms = Duration::from_millis;
+            let mut early = wait(&waiters, 1, 10);
+            let old = SoldOutVerdict { may_return: true, credits: 4, asked_at: came, age: ms(1) };
+            waiters.notify_sold_out(BUCKET, old, came + ms(200));
+            assert_eq!(received(&mut early), None, "it came after that moment, which is old");
+            let new = SoldOutVerdict { asked_at: runtime::now() + ms(2), ..old };
+            waiters.notify_sold_out(BUCKET, new, came + ms(400));
+            assert_eq!(received(&mut early), Some(WaiterNotice::SoldOut { may_return: true }));
+            let now = new.asked_at + ms(99);
+            assert!(waiters.verdict(BUCKET, 4, now).is_some());
+            assert!(waiters.verdict(BUCKET, 4, now + ms(1)).is_none(), "it is too old");
+            waiters.notify_sold_out(BUCKET, new, now);
+            assert!(waiters.verdict(BUCKET, 5, now).is_none(), "a credit ends it");
+            assert!(waiters.verdict(BUCKET, 4, now).is_none(), "for good");
+        });
+    }
+
+    #[test]
+    fn only_waiters_that_need_too_much_are_refused() {
+        crate::server::raft::fixtures::run(async {
+            let waiters = waiters(9);
+            let (mut large, mut small) = (wait(&waiters, 5, 10), wait(&waiters, 2, 11));
+            waiters.notify_too_little(BUCKET, 3);
+            assert_eq!(received(&mut large), Some(WaiterNotice::TooLittle { free: 3 }));
+            assert_eq!(received(&mut small), None);
+        });
+    }
+}

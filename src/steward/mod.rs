@@ -1,5 +1,0 @@
-//! Deprecated paths of items in [`crate::duties`], [`crate::membership`] and [`crate::transfer`].
-
-mod compat;
-
-pub use compat::*;
