@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use super::carts::extension;
-use super::front::Front;
 use super::health;
 use super::holds::keys;
 use super::problem::advice::unknown_as_late;
 use super::problem::{HttpError, Origin, map_answer, map_found, map_reply};
 use super::request::HttpCall;
+use super::state::HttpState;
 use crate::api::ProblemKind;
 use crate::server::ledger::{
     Answer, Command, CommitPoint, Found, ItemName, ItemView, Ledger, NameRef, Query, ShardId,
@@ -31,7 +31,7 @@ pub(super) fn home_among(name: NameRef<'_>, shards: &[ShardId]) -> ShardId {
     home_shard(name, u16::try_from(shards.len()).unwrap_or(u16::MAX))
 }
 
-impl Front {
+impl HttpState {
     /// Sends one question with the request's deadline and redirect preference.
     pub(crate) async fn ask(
         &self,
@@ -53,7 +53,7 @@ impl Front {
         self.node.ask(Request { question, deadline, consistency, hop: Hop::Forward }).await
     }
 
-    /// As [`Front::submit`], and maps the reply.
+    /// As [`HttpState::submit`], and maps the reply.
     pub(crate) async fn change(
         &self,
         call: &HttpCall,
@@ -85,7 +85,7 @@ impl Front {
         self.ask(call, question, Consistency::Leader).await
     }
 
-    /// Returns whether a command needs no [`Front::prepare`]. True for nearly all of them.
+    /// Returns whether a command needs no [`HttpState::prepare`]. True for nearly all of them.
     pub(crate) fn is_prepared(&self, command: &PackedCommand) -> bool {
         self.missing_schema(command).is_none()
             && keys::is_ready(self, command)
@@ -155,7 +155,7 @@ impl Front {
         replies.into_iter().map(map_found).collect()
     }
 
-    /// As [`Front::find_in`], without the origins and without the shards that found nothing.
+    /// As [`HttpState::find_in`], without the origins and without the shards that found nothing.
     pub(crate) async fn find_all(
         &self,
         call: &HttpCall,
@@ -182,7 +182,7 @@ impl Front {
         HttpError::new(ProblemKind::NotServing, health::not_serving_detail(&self.node.status()))
     }
 
-    /// Asks the roster's leader for its log position, and returns [`Front::still_lags`] for it.
+    /// Asks the roster's leader for its log position, and returns [`HttpState::still_lags`] for it.
     pub(super) async fn roster_lags(&self, deadline: Instant) -> Result<bool, HttpError> {
         let roster = Question::query(Query::Roster, None);
         let reply = self.forward(roster, Consistency::Leader, deadline).await;

@@ -3,7 +3,7 @@
 //! Handlers validate all input, pass it to the node, and turn the replies into responses. They make
 //! no decisions about stock.
 //!
-//! A request passes through `server` (sockets), `front` (common steps), `route` (the table of
+//! A request passes through `server` (sockets), `state` (common steps), `route` (the table of
 //! routes), a handler in `holds`, `batch`, `items` or `admin`, and `backend` (calls to the node).
 //! `access` admits callers; `request` parses input; `response` and `problem` write output.
 //!
@@ -17,7 +17,6 @@ mod batch;
 mod carts;
 mod dashboard;
 mod events;
-mod front;
 mod health;
 mod holds;
 mod items;
@@ -30,11 +29,11 @@ mod route;
 mod schema_gate;
 mod seats;
 mod server;
+mod state;
 mod webhooks;
 
 pub(crate) use access::browser::host_name;
 pub(crate) use events::bodies::encode_event;
-pub use front::{Front, empty_handler_router, router};
 pub(crate) use health::lifecycle::{LOADING, ServiceStage};
 pub(crate) use health::reasons as unready;
 pub(crate) use items::{EXTENDS_MAX, METADATA_BYTES_MAX};
@@ -48,6 +47,7 @@ pub(crate) use server::dispatch::Dispatcher;
 pub use server::listen::{bind, listen};
 pub use server::serve;
 pub(crate) use server::{TURNED_AWAY_MAX, serve_with};
+pub use state::{HttpState, empty_handler_router, router};
 
 use std::time::Duration;
 

@@ -9,7 +9,6 @@ use futures_util::future::BoxFuture;
 
 use super::access::{self, tenants, tokens};
 use super::admin::{self, bootstrap, nodes};
-use super::front::Front;
 use super::holds::{self, HoldAction, receipts};
 use super::items::{self, adjustments, audit, layout, operation, overview, stock, transfers};
 use super::openapi::route_doc::RouteDoc;
@@ -17,6 +16,7 @@ use super::problem::{advice, pages};
 use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::seats::{map, sections};
+use super::state::HttpState;
 use super::{batch, dashboard, events, health, metrics, openapi, webhooks};
 use crate::server::ledger::access::TokenState;
 use crate::server::ledger::{Mode, OperationKind};
@@ -60,10 +60,10 @@ macro_rules! routes {
             /// of the largest handler.
             pub(super) fn handle<'a>(
                 self,
-                front: &'a Front,
+                state: &'a HttpState,
                 call: &'a HttpCall,
             ) -> BoxFuture<'a, HandlerResult> {
-                match self { $(Route::$name => Box::pin($handler(front, call $(, $arg)?)),)* }
+                match self { $(Route::$name => Box::pin($handler(state, call $(, $arg)?)),)* }
             }
         }
     };

@@ -2,15 +2,15 @@
 
 use std::sync::atomic::Ordering;
 
-use super::front::Front;
 use super::problem::HttpError;
+use super::state::HttpState;
 use crate::api::ProblemKind;
 use crate::server::ledger::SchemaVersion;
 use crate::server::printable::is_printable;
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::Instant;
 
-impl Front {
+impl HttpState {
     /// Returns whether this node knows that the cluster stores wide names. Versions never go back.
     pub(crate) fn has_wide_names(&self) -> bool {
         if self.wide_names.load(Ordering::Relaxed) {

@@ -30,11 +30,11 @@
 
 pub(crate) mod access;
 mod answer;
-mod books;
 mod bucket;
 pub(crate) mod cart;
 mod command;
 mod compact;
+mod context;
 pub(crate) mod draw;
 mod entry;
 pub(crate) mod events;
@@ -85,8 +85,8 @@ pub(crate) use waiting::{HoldWait, WaitingFigures, WaitingTotals};
 use serde::{Deserialize, Serialize};
 
 use self::access::AccessPages;
-use self::books::Bookkeeping;
 use self::bucket::map::BucketMap;
+use self::context::LedgerContext;
 use self::draw::DrawPages;
 use self::item::StoredItem;
 use self::item::map::ItemMap;
@@ -127,7 +127,7 @@ pub struct Ledger {
     /// The number of the next item that is created here; never reused.
     next_item: u64,
     draws: DrawPages,
-    books: Bookkeeping,
+    context: LedgerContext,
     meta_digest_share: u128,
     roster: Singleton<Roster>,
     schema: Singleton<SchemaVersion>,
@@ -209,7 +209,7 @@ impl Ledger {
             buckets: BucketMap::default(),
             next_item: 1,
             draws: DrawPages::default(),
-            books: Bookkeeping::new(shard, settings),
+            context: LedgerContext::new(shard, settings),
             meta_digest_share: 0,
             roster: Singleton::new(PageKind::Roster),
             schema: Singleton::new(PageKind::Schema),
@@ -218,31 +218,31 @@ impl Ledger {
             access: AccessPages::new(),
             webhooks: WebhookPages::new(PageKind::Webhooks),
         };
-        ledger.books.pages.touch(PageId::META, || None);
+        ledger.context.pages.touch(PageId::META, || None);
         ledger.finish_entry();
         ledger
     }
 
     /// Returns ledger time: the greatest stamp applied.
     pub fn now(&self) -> UnixMs {
-        self.books.now
+        self.context.now
     }
 
     /// Returns the index of the entry that was applied last; 0 before the first.
     pub fn applied(&self) -> LogIndex {
-        self.books.index
+        self.context.index
     }
 
     /// Returns the earliest deadline of an unswept hold, which may be in the past, or `None` if
     /// there is no such hold. Pending work of a waiting list counts as a deadline.
     pub fn next_due(&self) -> Option<UnixMs> {
-        let held = self.books.due.first().map(|first| first.0);
-        held.into_iter().chain(self.books.waiting.next_due()).min().map(UnixMs)
+        let held = self.context.due.first().map(|first| first.0);
+        held.into_iter().chain(self.context.waiting.next_due()).min().map(UnixMs)
     }
 
     /// Returns the digest: the wrapping sum of the 128-bit hashes of all records.
     pub fn digest(&self) -> u128 {
-        self.books.digest.sum()
+        self.context.digest.sum()
     }
 
     /// Adds `units` to an item's first local bucket without accounting for them. Tests use this to
@@ -252,17 +252,17 @@ impl Ledger {
         let Some(key) = self.names.get(name) else { return };
         let Some(bucket) = self.buckets_of(*key).next().map(|bucket| bucket.key) else { return };
         let Some(bucket) = self.buckets.get_mut(&bucket) else { return };
-        bucket.touch(&mut self.books);
+        bucket.touch(&mut self.context);
         bucket.stock.available = bucket.stock.available.saturating_add(units);
     }
 
     fn meta(&self) -> LedgerMeta {
         LedgerMeta {
-            shard: self.books.shard,
-            shards: self.books.settings.shards,
-            slots: self.books.settings.slots,
-            now: self.books.now,
-            index: self.books.index,
+            shard: self.context.shard,
+            shards: self.context.settings.shards,
+            slots: self.context.settings.slots,
+            now: self.context.now,
+            index: self.context.index,
             next_item: self.next_item,
         }
     }

@@ -135,7 +135,7 @@ impl RunningTotals {
 impl Ledger {
     /// Returns counts for metrics, at a cost that grows with neither holds nor items.
     pub fn figures(&self) -> Figures {
-        let totals = &self.books.totals;
+        let totals = &self.context.totals;
         let [units_available, units_held, units_sold, holds_held, holds_sold, holds_ended] =
             totals.sums.map(|sum| u64::try_from(sum).unwrap_or(u64::MAX));
         let broken = totals.broken.iter().filter(|key| self.items.contains_key(key));
@@ -147,22 +147,22 @@ impl Ledger {
             units_held,
             units_sold,
             units_available,
-            expired: self.books.expired,
-            pages_dirty: self.books.pages.dirty_count(),
+            expired: self.context.expired,
+            pages_dirty: self.context.pages.dirty_count(),
             invariant_broken: broken.count() as u64,
         }
     }
 
     /// Counts the holds that this shard remembers for a tenant, including those of deleted items.
     pub(crate) fn remembered_holds(&self, tenant: &str) -> u64 {
-        self.books.totals.holds.get(tenant).copied().unwrap_or(0)
+        self.context.totals.holds.get(tenant).copied().unwrap_or(0)
     }
 
     /// Returns the names of up to `limit` of a tenant's items with holds here, the busiest first.
     pub(crate) fn busiest_items(&self, tenant: &str, limit: usize) -> Vec<(ActivityRank, String)> {
         let hash = xxh3_64(tenant.as_bytes());
         let bound = |minute| ((hash, ActivityRank { minute, magnitude: 0 }), BucketRef::default());
-        let ranked = self.books.totals.ranking.range(bound(0)..bound(u64::MAX)).rev();
+        let ranked = self.context.totals.ranking.range(bound(0)..bound(u64::MAX)).rev();
         let mut seen = BTreeSet::new();
         let items = ranked.filter_map(|((_, rank), bucket)| {
             let key = (bucket.home, bucket.item);
@@ -175,7 +175,7 @@ impl Ledger {
 
     /// Counts all buckets and items of a freshly loaded ledger.
     pub(super) fn load_totals(&mut self) {
-        let totals = &mut self.books.totals;
+        let totals = &mut self.context.totals;
         for bucket in self.buckets.values_mut() {
             let item = self.items.get(&(bucket.key.home, bucket.key.item));
             let tenant = item.map_or("", |item| &item.record.name.tenant);
@@ -183,7 +183,7 @@ impl Ledger {
         }
         self.items.iter().for_each(|(key, item)| totals.count_item(key, item));
         if Bug::CopyLosesDraw.is_planted() {
-            totals.with_draws.retain(|(home, _)| *home == self.books.shard);
+            totals.with_draws.retain(|(home, _)| *home == self.context.shard);
         }
         if Bug::SpreadListLost.is_planted() {
             totals.spread.clear();
@@ -202,6 +202,6 @@ impl Ledger {
                 recount.count_tenant(&item.record.name.tenant, [0; 6], counters(bucket));
             }
         }
-        recount.sums == self.books.totals.sums && recount.holds == self.books.totals.holds
+        recount.sums == self.context.totals.sums && recount.holds == self.context.totals.holds
     }
 }

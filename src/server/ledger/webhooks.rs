@@ -100,7 +100,7 @@ impl Ledger {
 
     /// Returns the key from which the secrets of webhooks are derived.
     pub(crate) fn cluster_key(&self) -> [u8; 16] {
-        self.books.settings.tag_key
+        self.context.settings.tag_key
     }
 
     /// Returns the first matching webhook with its position in the pages.

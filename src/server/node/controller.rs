@@ -77,7 +77,7 @@ pub struct StopReason {
 pub struct NodeController {
     pub(super) config: Config,
     pub(super) parts: Parts,
-    pub(super) front: Spawner,
+    pub(super) main_thread: Spawner,
     pub(super) access: Arc<AccessControl>,
     /// Set before the start; otherwise the defaults apply.
     pub(super) events_config: OnceLock<EventsConfig>,
@@ -99,7 +99,8 @@ impl std::fmt::Debug for NodeController {
 }
 
 impl NodeController {
-    /// Opens a node and starts it if it belongs to a cluster. Forwarded requests run on `front`.
+    /// Opens a node and starts it if it belongs to a cluster. Forwarded requests run on
+    /// `main_thread`.
     ///
     /// # Errors
     ///
@@ -107,9 +108,9 @@ impl NodeController {
     pub async fn open(
         config: Config,
         parts: Parts,
-        front: Spawner,
+        main_thread: Spawner,
     ) -> Result<Arc<NodeController>, NodeError> {
-        let (controller, members) = NodeController::prepare(config, parts, front)?;
+        let (controller, members) = NodeController::prepare(config, parts, main_thread)?;
         if let Some(members) = members {
             controller.start(members).await?;
         }
@@ -121,7 +122,7 @@ impl NodeController {
     pub(super) fn prepare(
         config: Config,
         parts: Parts,
-        front: Spawner,
+        main_thread: Spawner,
     ) -> Result<(Arc<NodeController>, Option<Vec<MemberSpec>>), NodeError> {
         let dir = config.node.data_dir.clone();
         create_dir_durably(parts.disk.as_ref(), &dir)
@@ -161,7 +162,7 @@ impl NodeController {
             access,
             config,
             parts,
-            front,
+            main_thread,
             events_config: OnceLock::new(),
             started: runtime::now(),
             phase: Mutex::new(phase),

@@ -43,9 +43,11 @@ impl NodeHandle {
         F: Future<Output = Result<T, String>> + Send + 'static,
     {
         let work = change(Arc::clone(&self.0));
-        let front = Arc::clone(&self.0.front);
+        let main_thread = Arc::clone(&self.0.main_thread);
         Box::pin(async move {
-            run_on(&front, work).await.map_err(|error| format!("the node is stopping: {error}"))?
+            run_on(&main_thread, work)
+                .await
+                .map_err(|error| format!("the node is stopping: {error}"))?
         })
     }
 }

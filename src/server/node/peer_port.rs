@@ -17,7 +17,7 @@ pub(super) struct PeerService {
     pub(super) groups: Vec<Group>,
     pub(super) spawners: Vec<Spawner>,
     pub(super) service: Arc<Service>,
-    pub(super) front: Spawner,
+    pub(super) main_thread: Spawner,
     pub(super) page_worker: PageWorker,
     pub(super) clocks: Arc<Clocks>,
 }
@@ -34,13 +34,13 @@ impl ConnectionHandler for PeerService {
             let let_in =
                 move || directory.knows(&peer).then(|| node_conversation(&clocks, &service));
             let conversation = Box::new(Lobby::new(Arc::clone(&self.service), peer, let_in));
-            return Ok(AcceptedConnection { conversation, spawner: Arc::clone(&self.front) });
+            return Ok(AcceptedConnection { conversation, spawner: Arc::clone(&self.main_thread) });
         }
         let shard = hello.shard.map(|shard| usize::from(shard.0));
         match (hello.lane, shard) {
             (Lane::Forward, None) => Ok(AcceptedConnection {
                 conversation: node_conversation(&self.clocks, &self.service),
-                spawner: Arc::clone(&self.front),
+                spawner: Arc::clone(&self.main_thread),
             }),
             (Lane::Vote | Lane::Append | Lane::Snapshot, Some(shard)) => {
                 let missing = || format!("there is no shard {shard} here");

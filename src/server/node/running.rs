@@ -45,7 +45,7 @@ pub(crate) struct RunningNode {
     /// Whether the node is shutting down and will not stand for election again.
     pub(super) stopping: AtomicBool,
     pub(super) network: Network,
-    pub(super) front: Spawner,
+    pub(super) main_thread: Spawner,
     pub(super) listener: Listener,
     pub(super) spawners: Vec<Spawner>,
     pub(super) stop: watch::Sender<bool>,

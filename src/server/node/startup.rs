@@ -59,7 +59,8 @@ struct ShardContext<'a> {
 impl NodeStartup<'_> {
     /// Opens the log unless it is given, starts every shard and listens for peers.
     pub(super) async fn open(self, log: Option<NodeLog>) -> Result<RunningNode, NodeError> {
-        let NodeController { config, parts, front, access, events_config, .. } = self.controller;
+        let NodeController { config, parts, main_thread, access, events_config, .. } =
+            self.controller;
         let events_config = events_config.get_or_init(EventsConfig::default);
         let began = runtime::now();
         let log = log.map_or_else(|| self.controller.open_log(&self.identity), Ok)?;
@@ -110,7 +111,7 @@ impl NodeStartup<'_> {
             groups: shards.iter().map(|shard| shard.group().clone()).collect(),
             spawners: spawners.clone(),
             service: Arc::clone(&service),
-            front: front.clone(),
+            main_thread: main_thread.clone(),
             page_worker: parts.desk.clone(),
             clocks: Arc::clone(&clocks),
         };
@@ -139,7 +140,7 @@ impl NodeStartup<'_> {
             directory,
             stopping: AtomicBool::new(false),
             network,
-            front: front.clone(),
+            main_thread: main_thread.clone(),
             listener,
             spawners,
             stop,

@@ -114,7 +114,7 @@ impl NodeController {
     #[doc(hidden)]
     pub fn simulate_webhooks(
         self: &Arc<Self>,
-        front: &crate::server::http::Front,
+        state: &crate::server::http::HttpState,
         origin: &str,
         receiver: crate::server::webhook::SimReceiver,
     ) -> Result<BoxFuture<'static, ()>, NodeError> {
@@ -122,7 +122,7 @@ impl NodeController {
         server.events.webhook_origins = Some(origin.to_owned());
         let mut duty = WebhookDuty::configure(&server)?;
         duty.transport.receiver = Some(receiver);
-        front.webhooks.get_or_init(|| Arc::clone(&duty.webhooks));
+        state.webhooks.get_or_init(|| Arc::clone(&duty.webhooks));
         Ok(Box::pin(duty.run(Arc::downgrade(self))))
     }
 }

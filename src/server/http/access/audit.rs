@@ -5,10 +5,10 @@ use axum::response::Response;
 use super::bodies::{ActionBody, ActionList};
 use super::policy::Permission;
 use crate::server::access::AccessControl;
-use crate::server::http::front::Front;
 use crate::server::http::request::{HttpCall, digits};
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::route::Route;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::NodeId;
 use crate::server::ledger::access::{ACTION_TEXT_BYTES_MAX, ActionRecord};
 
@@ -55,13 +55,13 @@ fn printable(text: &str) -> String {
 }
 
 /// `GET /admin/v1/actions`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["limit", "cursor"])?;
     let limit = parameters.limit()?;
     let before = parameters.text("cursor").map_or(Some(u64::MAX), |text| digits(text.as_bytes()));
     let before = before
         .ok_or_else(|| parameters.wrong("cursor", "the `next_cursor` of the previous page"))?;
-    let mut actions: Vec<ActionBody> = front.read_access(|access| {
+    let mut actions: Vec<ActionBody> = state.read_access(|access| {
         let page = access.actions().filter(|(number, _)| *number < before).take(limit as usize + 1);
         page.map(|(number, action)| ActionBody::new(Some(number), action)).collect()
     })?;

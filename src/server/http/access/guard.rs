@@ -11,11 +11,11 @@ use super::policy::Permission;
 use super::problems::{FORBIDDEN, MISSING, OTHER_TENANT, SCOPE, UNAUTHENTICATED};
 use super::{audit, browser, positions};
 use crate::server::access::{Denial, InFlightPermit, Principal, Priority, Tenant, secret};
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::route::Route;
 use crate::server::http::server::visitor::Visitor;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::access::Scopes;
 use crate::server::planted::Bug;
 use crate::server::runtime;
@@ -23,7 +23,7 @@ use crate::server::runtime;
 /// A token is checked again if its body takes longer, because the lease may have ended.
 const CLEARANCE_AGE_MAX: Duration = Duration::from_millis(100);
 
-/// The result of [`Front::authorize`].
+/// The result of [`HttpState::authorize`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Clearance {
     pub principal: Principal,
@@ -42,7 +42,7 @@ impl Clearance {
     }
 }
 
-impl Front {
+impl HttpState {
     /// Identifies the caller and checks the route's permission. Sets `call.clearance`.
     pub(crate) fn authorize(&self, route: Route, call: &mut HttpCall) -> Result<(), HttpError> {
         let generation = self.access.generation();
@@ -78,7 +78,7 @@ impl Front {
         Ok(())
     }
 
-    /// Returns whether the caller's rights may have ended since [`Front::authorize`].
+    /// Returns whether the caller's rights may have ended since [`HttpState::authorize`].
     pub(crate) fn must_authorize_again(&self, call: &HttpCall) -> bool {
         let Clearance { generation, principal, .. } = &call.clearance;
         *generation != self.access.generation()
@@ -142,8 +142,8 @@ impl Front {
         if route == Route::BatchHolds { Ok(None) } else { self.charge(call, 1, route.priority()) }
     }
 
-    /// Counts a batch whose body could not be read as one call. [`Front::admit`] has counted any
-    /// other request.
+    /// Counts a batch whose body could not be read as one call. [`HttpState::admit`] has counted
+    /// any other request.
     pub(crate) fn count_unread(&self, route: Route, call: &HttpCall) {
         if route == Route::BatchHolds && !Bug::UnreadBatchIsFree.is_planted() {
             // Above the limit too, the response names the body's fault and closes the connection.

@@ -2,17 +2,17 @@
 
 use super::bodies::{AccessStatus, AnonymousBody, ModeBody, ModeName, NodeAccess};
 use super::problems::{MISSING, UNAUTHENTICATED};
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::SetAccess;
 
 /// `GET /admin/v1/access`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let survey = front.survey(true, call.deadline()?).await;
-    let mark = front.access.mark();
+    let survey = state.survey(true, call.deadline()?).await;
+    let mark = state.access.mark();
     let mut status = AccessStatus {
         mode: mark.into(),
         revision: mark.revision,
@@ -43,7 +43,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `PUT /admin/v1/access`
-pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let mode = match &*call.fields()?.parse(|fields| fields.required().text("mode", 16))? {
         "open" => ModeName::Open,
@@ -57,5 +57,5 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
         return Err(HttpError::new(UNAUTHENTICATED, detail).with_reason(MISSING));
     }
     let detail = serde_json::to_string(&ModeBody { mode }).unwrap_or_default();
-    front.set_access(call, SetAccess::Mode { required }, detail).await
+    state.set_access(call, SetAccess::Mode { required }, detail).await
 }

@@ -8,10 +8,10 @@ use super::audit::AuditDetail;
 use super::bodies::AccessChange;
 use crate::api::ProblemKind;
 use crate::server::access::AccessSurvey;
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::access::{AccessPages, TENANTS_MAX, TOKENS_MAX};
 use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::{AccessReply, ROSTER_SHARD, SetAccess};
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// The wait for all nodes, after which a quorum is enough.
 const WAIT_FOR_ALL: Duration = Duration::from_secs(1);
 
-impl Front {
+impl HttpState {
     /// Reads this node's replica, so that it works without a quorum.
     pub(super) fn read_access<T>(&self, read: impl Fn(&AccessPages) -> T) -> Result<T, HttpError> {
         let found = self.read_local(ROSTER_SHARD, |ledger| read(ledger.access()));

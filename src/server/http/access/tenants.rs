@@ -3,9 +3,9 @@
 use std::num::NonZero;
 
 use super::bodies::{LimitsBody, TenantBody, TenantList};
-use crate::server::http::front::Front;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::SetAccess;
 use crate::server::ledger::access::{AccessPages, TenantLimits, TenantRecord};
 
@@ -13,24 +13,24 @@ use crate::server::ledger::access::{AccessPages, TenantLimits, TenantRecord};
 const RATE_MAX: u32 = 10_000_000;
 
 /// `GET /admin/v1/tenants`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let known = front.read_access(AccessPages::tenants)?.into_iter();
+    let known = state.read_access(AccessPages::tenants)?.into_iter();
     let tenants = known.map(|(tenant, limits)| TenantBody { tenant, limits: limits.into() });
     response::ok(&TenantList { tenants: tenants.collect() })
 }
 
 /// `GET /admin/v1/tenants/{tenant}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let tenant = call.id_in_path(3, "tenant")?;
     let limits =
-        front.read_access(AccessPages::tenants)?.remove(&tenant).unwrap_or_default().into();
+        state.read_access(AccessPages::tenants)?.remove(&tenant).unwrap_or_default().into();
     response::ok(&TenantBody { tenant, limits })
 }
 
 /// `PUT /admin/v1/tenants/{tenant}`
-pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (name, mut fields) = (call.id_in_path(3, "tenant")?, call.fields()?);
     let mut rate = |name| fields.integer(name, 1, RATE_MAX).and_then(NonZero::new);
@@ -42,5 +42,5 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     };
     fields.finish()?;
     let detail = serde_json::to_string(&LimitsBody::from(limits)).unwrap_or_default();
-    front.set_access(call, SetAccess::Tenant(TenantRecord { name, limits }), detail).await
+    state.set_access(call, SetAccess::Tenant(TenantRecord { name, limits }), detail).await
 }

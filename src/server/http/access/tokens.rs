@@ -5,10 +5,10 @@ use axum::http::StatusCode;
 use super::audit::AuditDetail;
 use super::bodies::{CallerBody, CreatedToken, TokenBody, TokenList, TokenRequest};
 use crate::server::access::secret;
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::access::{Scopes, TokenRecord, TokenState};
 use crate::server::ledger::{SetAccess, UnixMs};
 
@@ -17,7 +17,7 @@ const NAME_BYTES_MAX: usize = 128;
 const VALID_MS_MAX: u64 = 3_660 * 86_400_000;
 
 /// `POST /admin/v1/tokens`
-pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let request = read_request(call)?;
     if request.all_tenants == request.tenant.is_some() {
@@ -27,7 +27,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
     let scopes = request.scopes.iter().try_fold(Scopes::READ, add).ok_or_else(|| {
         HttpError::invalid("scopes", format!("must be among {}", Scopes::ALL.names().join(", ")))
     })?;
-    let ((token, id, hash), now) = (secret::new_token(&*front.access.random), front.access.now());
+    let ((token, id, hash), now) = (secret::new_token(&*state.access.random), state.access.now());
     let reach = request.tenant.as_ref().map_or("all tenants".into(), |it| format!("tenant {it}"));
     let detail = format!("token {id}: {} for {reach}", scopes.names().join(", "));
     let record = TokenRecord {
@@ -43,7 +43,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
     };
     let about = TokenBody::new(&record, now);
     // The secret cannot be shown again, so it is returned even if few nodes have the token yet.
-    let (change, _) = front.propagate(call, SetAccess::CreateToken(record)).await?;
+    let (change, _) = state.propagate(call, SetAccess::CreateToken(record)).await?;
     let created = CreatedToken { token, about, pending_nodes: change.pending_nodes };
     let mut response = response::json(StatusCode::CREATED, &created, &Origin::default());
     response::set_caching(&mut response, "no-store");
@@ -65,21 +65,25 @@ fn read_request(call: &HttpCall) -> Result<TokenRequest, HttpError> {
 }
 
 /// `GET /admin/v1/tokens`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let show = |token: &TokenRecord| TokenBody::new(token, front.access.now());
-    response::ok(&TokenList { tokens: front.read_access(|all| all.tokens().map(show).collect())? })
+    let show = |token: &TokenRecord| TokenBody::new(token, state.access.now());
+    response::ok(&TokenList { tokens: state.read_access(|all| all.tokens().map(show).collect())? })
 }
 
 /// `DELETE /admin/v1/tokens/{token}` and `POST /admin/v1/tokens/{token}/resume`
-pub(crate) async fn set_state(front: &Front, call: &HttpCall, state: TokenState) -> HandlerResult {
+pub(crate) async fn set_state(
+    state: &HttpState,
+    call: &HttpCall,
+    wanted: TokenState,
+) -> HandlerResult {
     call.query(&[])?;
     let id = call.id_in_path(3, "token")?;
-    front.set_access(call, SetAccess::TokenState { id, state }, String::new()).await
+    state.set_access(call, SetAccess::TokenState { id, state: wanted }, String::new()).await
 }
 
 /// `GET /v1/self`
-pub(crate) async fn caller(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn caller(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     call.deadline()?;
     let (principal, tenant) = (&call.clearance.principal, call.tenant()?);
@@ -91,6 +95,6 @@ pub(crate) async fn caller(front: &Front, call: &HttpCall) -> HandlerResult {
         all_tenants: principal.tenant().is_none(),
         scopes: token.map_or(Scopes::ALL, |token| token.scopes).names(),
         expires_at: token.and_then(|token| token.expires_at).map(response::time),
-        limits: front.access.limits_of(tenant).into(),
+        limits: state.access.limits_of(tenant).into(),
     })
 }

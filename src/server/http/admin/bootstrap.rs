@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 
 use crate::api::{self, ProblemKind};
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::Json;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::access::AccessMark;
 use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion, Settings};
 use crate::server::membership::JoinClaim;
@@ -22,10 +22,10 @@ const MEMBERS_MAX: usize = 64;
 const TEXT_BYTES_MAX: usize = 255;
 
 /// `POST /admin/v1/adopt`
-pub(crate) async fn adopt(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn adopt(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let offer = call.fields()?.parse(read_offer)?;
-    response::ok(&front.node.adopt(offer).await.map_err(refused)?)
+    response::ok(&state.node.adopt(offer).await.map_err(refused)?)
 }
 
 fn read_offer(fields: &mut Fields<'_>) -> Option<Adopt> {
@@ -53,7 +53,7 @@ fn read_settings(fields: &mut Fields<'_>) -> Option<Settings> {
 }
 
 /// `POST /admin/v1/begin`
-pub(crate) async fn begin(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn begin(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let mut fields = call.fields()?;
     let listed = fields.required().list("members").unwrap_or_default();
@@ -61,7 +61,7 @@ pub(crate) async fn begin(front: &Front, call: &HttpCall) -> HandlerResult {
     let members = read_members(&mut fields, listed);
     fields.finish()?;
     let begun = api::Begun { members: members.len() as u64 };
-    front.node.begin(members).await.map_err(refused)?;
+    state.node.begin(members).await.map_err(refused)?;
     response::ok(&begun)
 }
 
@@ -110,10 +110,10 @@ struct JoinedBody {
 }
 
 /// `POST /admin/v1/join`
-pub(crate) async fn join(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn join(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let claim = call.fields()?.parse(read_claim)?;
-    let admitted = front.node.admit(claim, call.deadline()?).await?;
+    let admitted = state.node.admit(claim, call.deadline()?).await?;
     let settings = admitted.settings;
     let members = admitted.admission.members.into_iter().map(|member| api::Member {
         node: member.node.0,
@@ -136,7 +136,7 @@ pub(crate) async fn join(front: &Front, call: &HttpCall) -> HandlerResult {
         },
         members: members.collect(),
     };
-    let access = front.access.is_in_use().then(|| front.access.mark());
+    let access = state.access.is_in_use().then(|| state.access.mark());
     response::ok(&JoinedBody { joined, access })
 }
 
@@ -159,14 +159,14 @@ fn read_claim(fields: &mut Fields<'_>) -> Option<JoinClaim> {
 }
 
 /// `POST /admin/v1/invitation`
-pub(crate) async fn invitation(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn invitation(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let token = call.fields()?.parse(|fields| fields.required().text("token", TEXT_BYTES_MAX))?;
-    response::ok(&front.node.accept_invitation(token.into_owned()).await.map_err(refused)?)
+    response::ok(&state.node.accept_invitation(token.into_owned()).await.map_err(refused)?)
 }
 
 /// `POST /admin/v1/admission`
-pub(crate) async fn admission(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn admission(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let mut fields = call.fields()?;
     let offer = read_offer(&mut fields);
@@ -176,6 +176,6 @@ pub(crate) async fn admission(front: &Front, call: &HttpCall) -> HandlerResult {
     let members = read_members(&mut fields, listed);
     fields.finish_with(offer)?;
     let body = serde_json::from_slice(&call.body).map_err(|error| refused(error.to_string()))?;
-    front.node.accept_admission(body).await.map_err(refused)?;
+    state.node.accept_admission(body).await.map_err(refused)?;
     response::ok(&api::Begun { members: members.len() as u64 })
 }

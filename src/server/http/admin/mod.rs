@@ -3,11 +3,11 @@
 pub(super) mod bootstrap;
 pub(super) mod nodes;
 
-use super::front::Front;
 use super::health::{self, troubles};
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
+use super::state::HttpState;
 use crate::api::{self, ProblemKind};
 use crate::server::ledger::{NodeId, SchemaRange};
 use crate::server::routing::MemberSpec;
@@ -24,12 +24,12 @@ struct ClusterBody {
 }
 
 /// `GET /admin/v1/cluster`
-pub(crate) async fn cluster(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn cluster(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let status = front.node.status();
+    let status = state.node.status();
     let mut cluster = view(&status);
-    cluster.troubles.extend(health::certificates::troubles(front, &status));
-    let open_on_public_address = front.access.is_open_on_public_address();
+    cluster.troubles.extend(health::certificates::troubles(state, &status));
+    let open_on_public_address = state.access.is_open_on_public_address();
     response::ok(&ClusterBody { cluster, open_on_public_address })
 }
 
@@ -152,9 +152,9 @@ fn shard(shard: &ShardStatus) -> api::Shard {
 }
 
 /// `GET /admin/v1/digest`
-pub(crate) async fn digest(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn digest(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let status = front.node.status();
+    let status = state.node.status();
     if status.shards.is_empty() {
         return Err(HttpError::new(ProblemKind::NotServing, health::not_serving_detail(&status)));
     }

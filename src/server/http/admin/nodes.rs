@@ -8,11 +8,11 @@ use axum::http::StatusCode;
 
 use crate::api::{self, ProblemKind as K};
 use crate::server::http::admin;
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, Origin, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, RosterNode, RosterRole,
     ShardId,
@@ -48,9 +48,9 @@ fn token_lifetime(fields: &mut Fields<'_>) -> Duration {
 }
 
 /// `GET /admin/v1/nodes`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let cluster = front.node.sight(call.deadline()?).await?;
+    let cluster = state.node.sight(call.deadline()?).await?;
     let nodes = cluster.roster.nodes.iter().map(|(node, seat)| node_of(*node, seat, &cluster));
     let list = api::NodeList {
         schema_version: cluster.schema.0,
@@ -61,26 +61,26 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `GET /admin/v1/operations`
-pub(crate) async fn operations(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn operations(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let cluster = front.node.sight(call.deadline()?).await?;
+    let cluster = state.node.sight(call.deadline()?).await?;
     response::ok(&api::OperationList { operations: operations_of(&cluster) })
 }
 
 /// `GET /admin/v1/operations/{id}`
-pub(crate) async fn operation(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn operation(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let id: u64 = number(call, "operation")?;
-    let cluster = front.node.sight(call.deadline()?).await?;
+    let cluster = state.node.sight(call.deadline()?).await?;
     let operation = cluster.roster.operations.get(&id).ok_or_else(|| not_found("operation"))?;
     response::ok(&operation_of(id, operation, &cluster))
 }
 
 /// `GET /admin/v1/shards`
-pub(crate) async fn shards(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn shards(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let cluster = front.node.sight(call.deadline()?).await?;
-    let known = front.node.status().shards;
+    let cluster = state.node.sight(call.deadline()?).await?;
+    let known = state.node.status().shards;
     let shards = cluster.all_shards().map(|shard| {
         let preferred = known.iter().find(|it| it.shard == shard).and_then(|it| it.preferred);
         shard_of(shard, preferred, &cluster)
@@ -89,26 +89,30 @@ pub(crate) async fn shards(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `POST /admin/v1/nodes`
-pub(crate) async fn add(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn add(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
     let mut fields = call.optional_fields()?;
     let learner = fields.flag("learner");
     let valid = token_lifetime(&mut fields);
     let region = fields.id("region");
     let order = fields.finish_with(Some(Order::Add { learner, valid, region }))?;
-    submit(front, call, order, parameters.flag("dry_run")?).await
+    submit(state, call, order, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/nodes/{id}/replace`
-pub(crate) async fn replace(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn replace(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
     let node = NodeId(number(call, "node")?);
     let valid = call.optional_fields()?.parse(|fields| Some(token_lifetime(fields)))?;
-    submit(front, call, Order::Replace { node, valid }, parameters.flag("dry_run")?).await
+    submit(state, call, Order::Replace { node, valid }, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/nodes/{id}/promote`, `/demote`, `/drain`, `/undrain`, `DELETE …/{id}`
-pub(crate) async fn change(front: &Front, call: &HttpCall, kind: OperationKind) -> HandlerResult {
+pub(crate) async fn change(
+    state: &HttpState,
+    call: &HttpCall,
+    kind: OperationKind,
+) -> HandlerResult {
     let node = NodeId(number(call, "node")?);
     let shrinks = matches!(kind, OperationKind::Demote | OperationKind::Remove);
     let known: &[&'static str] = if shrinks { &["dry_run", "allow_fewer"] } else { &["dry_run"] };
@@ -124,40 +128,40 @@ pub(crate) async fn change(front: &Front, call: &HttpCall, kind: OperationKind) 
         | OperationKind::Replace
         | OperationKind::Remove => Order::Remove { node, fewer },
     };
-    submit(front, call, order, parameters.flag("dry_run")?).await
+    submit(state, call, order, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/operations/{id}/cancel`
-pub(crate) async fn cancel(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn cancel(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let operation = number(call, "operation")?;
-    submit(front, call, Order::Cancel { operation }, false).await
+    submit(state, call, Order::Cancel { operation }, false).await
 }
 
 /// `POST /admin/v1/shards/{shard}/leader`
-pub(crate) async fn move_leader(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn move_leader(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
     let shard = ShardId(number(call, "shard")?);
     let to = call.optional_fields()?.parse(|fields| Some(fields.units("node").map(NodeId)))?;
-    submit(front, call, Order::Transfer { shard, to }, parameters.flag("dry_run")?).await
+    submit(state, call, Order::Transfer { shard, to }, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/shards/{shard}/checkpoint`
-pub(crate) async fn checkpoint(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn checkpoint(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
     let order = Order::Checkpoint { shard: ShardId(number(call, "shard")?) };
-    submit(front, call, order, parameters.flag("dry_run")?).await
+    submit(state, call, order, parameters.flag("dry_run")?).await
 }
 
 /// `POST /admin/v1/cluster/upgrade`
-pub(crate) async fn upgrade(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn upgrade(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
-    submit(front, call, Order::Upgrade, parameters.flag("dry_run")?).await
+    submit(state, call, Order::Upgrade, parameters.flag("dry_run")?).await
 }
 
-async fn submit(front: &Front, call: &HttpCall, order: Order, dry_run: bool) -> HandlerResult {
+async fn submit(state: &HttpState, call: &HttpCall, order: Order, dry_run: bool) -> HandlerResult {
     let deadline = call.deadline()?;
-    let ordered = runtime::timeout_at(deadline, front.node.order(order, dry_run, deadline)).await;
+    let ordered = runtime::timeout_at(deadline, state.node.order(order, dry_run, deadline)).await;
     let ordered = ordered.map_err(|runtime::Elapsed| {
         let detail = "The change may have been accepted. Check /admin/v1/operations.";
         HttpError::new(K::OutcomeUnknown, detail)

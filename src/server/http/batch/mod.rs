@@ -12,7 +12,6 @@ use axum::http::StatusCode;
 use futures_util::future::join_all;
 
 use self::grant_writer::GrantWriter;
-use super::front::Front;
 use super::holds::shortage::{self, StockRequest};
 use super::holds::{
     HoldAction, HoldResult, PlaceFields, classify, keys, receipts, transition_command, transitions,
@@ -23,6 +22,7 @@ use super::request::json::Json;
 use super::request::{HttpCall, explain};
 use super::response::bodies::WithHold;
 use super::response::{self, HandlerResult};
+use super::state::HttpState;
 use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, ProblemKind};
 use crate::server::access::Priority;
 use crate::server::collect::CollectTree;
@@ -33,13 +33,13 @@ use crate::server::runtime::Instant;
 use crate::server::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
 
 /// `POST /v1/holds:batch`
-pub(crate) async fn run(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     match parse(call) {
-        Ok(batch) => execute(front, call, batch).await,
+        Ok(batch) => execute(state, call, batch).await,
         Err(failure) if Bug::MalformedBatchIsFree.is_planted() => Err(failure),
         Err(failure) => {
             // It has no operations to count, but it is a call like any malformed single request.
-            front.charge(call, 1, Priority::Ordinary)?;
+            state.charge(call, 1, Priority::Ordinary)?;
             Err(failure)
         }
     }
@@ -90,7 +90,7 @@ pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<ParsedOp
 }
 
 /// Submits the operations and writes the results.
-async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerResult {
+async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> HandlerResult {
     let ParsedBatch { parsed, packer, is_plain, deadline } = batch;
     let is_finish = |operation: &ParsedOperation| match operation {
         ParsedOperation::Other(action, _) => *action != HoldAction::Return,
@@ -98,8 +98,8 @@ async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerR
     };
     let priority = if parsed.iter().all(is_finish) { Priority::Urgent } else { Priority::Ordinary };
     let calls = if !is_plain && Bug::GeneralBatchIsOneCall.is_planted() { 1 } else { parsed.len() };
-    let _in_flight = front.charge(call, calls, priority)?;
-    front.counts.batch(is_plain);
+    let _in_flight = state.charge(call, calls, priority)?;
+    state.counts.batch(is_plain);
     let places = packer.finish();
     let mut next = places.iter();
     let (mut requests, mut pending) =
@@ -128,10 +128,10 @@ async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerR
         requests.push(Request { question, deadline, consistency, hop: Hop::Forward });
         pending.push(result);
     }
-    let mut failed = if is_plain { Failed::new() } else { prepare(front, &mut requests).await };
+    let mut failed = if is_plain { Failed::new() } else { prepare(state, &mut requests).await };
     let count = requests.len();
     let mut replies: Vec<Reply> =
-        if requests.is_empty() { Vec::new() } else { front.node.ask_many(requests).await };
+        if requests.is_empty() { Vec::new() } else { state.node.ask_many(requests).await };
     if replies.len() != count {
         return Err(HttpError::unexpected(&replies.len()));
     }
@@ -139,7 +139,7 @@ async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerR
     for at in failed.keys() {
         replies.insert(*at, Reply { outcome: Outcome::Late, commit: None, leader: None });
     }
-    complete_voids(front, voids, &mut replies, &mut failed, deadline).await;
+    complete_voids(state, voids, &mut replies, &mut failed, deadline).await;
     if !failed.is_empty() {
         let sent = pending.iter_mut().filter(|one| !matches!(one, PendingResult::Invalid(_)));
         for (at, one) in sent.enumerate() {
@@ -154,22 +154,22 @@ async fn execute(front: &Front, call: &HttpCall, batch: ParsedBatch) -> HandlerR
         }
     }
     let deadline = shortage::review_deadline(deadline);
-    let body = results(front, pending, &places, replies, &call.body, deadline).await;
+    let body = results(state, pending, &places, replies, &call.body, deadline).await;
     Ok(response::json_bytes(StatusCode::OK, body, &Origin::default()))
 }
 
 /// Failures that replace replies, by the index of their request.
 type Failed = BTreeMap<usize, HttpError>;
 
-/// Runs [`Front::prepare`] for the requests that need it, and removes the ones that fail.
-async fn prepare(front: &Front, requests: &mut Vec<Request>) -> Failed {
+/// Runs [`HttpState::prepare`] for the requests that need it, and removes the ones that fail.
+async fn prepare(state: &HttpState, requests: &mut Vec<Request>) -> Failed {
     let mut work = Vec::new();
     for (at, Request { question, deadline, .. }) in requests.iter_mut().enumerate() {
         if let Question::Command(command) = question
-            && !front.is_prepared(command)
-            && !(Bug::BatchSkipsSchema.is_planted() && keys::is_ready(front, command))
+            && !state.is_prepared(command)
+            && !(Bug::BatchSkipsSchema.is_planted() && keys::is_ready(state, command))
         {
-            work.push(async move { Some((at, front.prepare(command, *deadline).await.err()?)) });
+            work.push(async move { Some((at, state.prepare(command, *deadline).await.err()?)) });
         }
     }
     let failed: Failed = join_all(work).await.into_iter().flatten().collect_tree();
@@ -181,7 +181,7 @@ async fn prepare(front: &Front, requests: &mut Vec<Request>) -> Failed {
 
 /// Runs [`keys::complete_void`] for each void that found no hold.
 async fn complete_voids(
-    front: &Front,
+    state: &HttpState,
     voids: Vec<(usize, KeyScope)>,
     replies: &mut [Reply],
     failed: &mut Failed,
@@ -192,7 +192,7 @@ async fn complete_voids(
         if let Outcome::Answered(Answer::Voided { replayed }) = replies[at].outcome {
             let origin = Origin::of(&replies[at]);
             work.push(async move {
-                (at, keys::complete_void(front, &scope, &origin, replayed, deadline).await)
+                (at, keys::complete_void(state, &scope, &origin, replayed, deadline).await)
             });
         }
     }
@@ -225,7 +225,7 @@ enum PendingResult {
 
 /// Writes [`crate::api::BatchResults`].
 async fn results(
-    front: &Front,
+    state: &HttpState,
     pending: Vec<PendingResult>,
     places: &PackedPlaces,
     replies: Vec<Reply>,
@@ -253,11 +253,11 @@ async fn results(
                     grants.write(place, placed, reply.commit.as_deref(), &mut out);
                     continue;
                 }
-                placement_result(front, place, reply, deadline).await
+                placement_result(state, place, reply, deadline).await
             }
             PendingResult::Other(action, subject) => {
                 let decided =
-                    transitions::conclude(front, action, subject.as_deref(), reply(), deadline);
+                    transitions::conclude(state, action, subject.as_deref(), reply(), deadline);
                 result_of(action, decided.await.map(|it| (it.answer, it.origin)))
             }
             PendingResult::Failed(action, failure) => {
@@ -340,7 +340,7 @@ fn finish<T>(mut fields: Fields<'_>, has_key: bool, value: Option<T>) -> Result<
 
 /// Returns the result of a placement, after checking whether a refused one can ever succeed.
 async fn placement_result(
-    front: &Front,
+    state: &HttpState,
     place: PlaceRef<'_>,
     reply: Reply,
     deadline: Instant,
@@ -349,8 +349,8 @@ async fn placement_result(
     if let Err(failure) = &mut decided {
         let (place, options) = place.detach_options().unwrap_or((place, Default::default()));
         let request = StockRequest::Place(place, &options);
-        if shortage::needs_review(front, request, failure) {
-            shortage::review(front, request, failure, deadline).await;
+        if shortage::needs_review(state, request, failure) {
+            shortage::review(state, request, failure, deadline).await;
         }
     }
     result_of(HoldAction::Place, decided)

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use crate::server::collect::CollectTree;
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, Origin, map_found};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Command, Extend, Found, HoldState, ItemRef, Ledger, Mode, PauseReason, Precheck, Query,
     Refusal, SchemaVersion, ShardId,
@@ -18,27 +18,27 @@ use crate::server::shard::{Consistency, Hop, Question, Request, time_between};
 
 /// Returns the command if it extends a hold, unless a local replica shows that it is no cart.
 pub(crate) fn of_possible_cart<'a>(
-    front: &Front,
+    state: &HttpState,
     command: &'a PackedCommand,
 ) -> Option<&'a Extend> {
     let PackedCommand::Other(other) = command else { return None };
     let Command::Extend(extend) = &**other else { return None };
-    let on = |shard| front.read_local(shard, |it| it.is_cart(&extend.hold, &extend.tenant));
+    let on = |shard| state.read_local(shard, |it| it.is_cart(&extend.hold, &extend.tenant));
     let known =
-        on(extend.hold.home)?.or_else(|| front.node.shards().into_iter().find_map(|it| on(it)?));
-    (known != Some(false) && front.node.schema() >= SchemaVersion::ENVELOPES).then_some(extend)
+        on(extend.hold.home)?.or_else(|| state.node.shards().into_iter().find_map(|it| on(it)?));
+    (known != Some(false) && state.node.schema() >= SchemaVersion::ENVELOPES).then_some(extend)
 }
 
 /// Fails with `item-paused` if the extension would change a cart that has a paused line.
 pub(crate) async fn check(
-    front: &Front,
+    state: &HttpState,
     extend: &Extend,
     deadline: Instant,
 ) -> Result<(), HttpError> {
     // The extension itself gets the other half of the time.
     let until = halfway_to(deadline);
     let question = Question::query(hold_query(extend), None);
-    let reply = front.forward(question, Consistency::Leader, until).await;
+    let reply = state.forward(question, Consistency::Leader, until).await;
     let Ok((Found::Hold(cart), origin)) = map_found(reply) else { return Ok(()) };
     let sites = cart.lines().into_iter().map(|line| line.site).collect::<Vec<_>>();
     let item_of = |at: usize| {
@@ -49,12 +49,12 @@ pub(crate) async fn check(
         return Ok(());
     }
     let items: BTreeSet<_> = (0..sites.len()).map(item_of).collect_tree();
-    let Some((item, reason)) = first_paused(front, items, until).await else { return Ok(()) };
-    if is_decided_without_entry(front, extend, &origin, halfway_to(deadline)).await {
+    let Some((item, reason)) = first_paused(state, items, until).await else { return Ok(()) };
+    if is_decided_without_entry(state, extend, &origin, halfway_to(deadline)).await {
         return Ok(());
     }
     let line = (0..sites.len()).position(|at| item_of(at) == item).unwrap_or_default();
-    let name = front.read_local(item.0, |ledger| ledger.line_view(&cart.lines()[line])).flatten();
+    let name = state.read_local(item.0, |ledger| ledger.line_view(&cart.lines()[line])).flatten();
     let failure = HttpError::from(Refusal::ItemPaused { reason }).with_origin(origin);
     Err(match name {
         Some(hold) => super::refusal::of_line(failure, line, &hold.name.item),
@@ -64,7 +64,7 @@ pub(crate) async fn check(
 
 /// Returns the first of the items that is paused on its shard, and the reason.
 async fn first_paused(
-    front: &Front,
+    state: &HttpState,
     items: BTreeSet<(ShardId, ItemRef)>,
     deadline: Instant,
 ) -> Option<((ShardId, ItemRef), PauseReason)> {
@@ -72,9 +72,9 @@ async fn first_paused(
         let question = Question::query(Query::Levels(*item), Some(*shard));
         Request { question, deadline, consistency: Consistency::Leader, hop: Hop::Forward }
     });
-    let replies = front.node.ask_many(requests.collect()).await;
+    let replies = state.node.ask_many(requests.collect()).await;
     items.into_iter().zip(replies).find_map(|((shard, item), reply)| {
-        let local = || front.read_local(shard, |ledger| ledger.query(&Query::Levels(item)));
+        let local = || state.read_local(shard, |ledger| ledger.query(&Query::Levels(item)));
         let found = map_found(reply).ok().map(|(found, _)| found).or_else(local)?;
         let Found::Levels(levels) = found else { return None };
         let reason = match levels.invariant_broken {
@@ -88,15 +88,15 @@ async fn first_paused(
 /// Returns whether the extension is a retry, or is refused for a reason of its own. Either answer
 /// comes before the pause.
 async fn is_decided_without_entry(
-    front: &Front,
+    state: &HttpState,
     extend: &Extend,
     origin: &Origin,
     deadline: Instant,
 ) -> bool {
     let command = Command::Extend(extend.clone());
     let is_decided = |ledger: &Ledger| matches!(ledger.foresee(&command), Precheck::Answer(_));
-    front.catch_up_with_leader(hold_query(extend), None, deadline).await.unwrap_or(false)
-        && origin.commit.and_then(|at| front.read_local(at.shard, is_decided)) == Some(true)
+    state.catch_up_with_leader(hold_query(extend), None, deadline).await.unwrap_or(false)
+        && origin.commit.and_then(|at| state.read_local(at.shard, is_decided)) == Some(true)
 }
 
 fn hold_query(extend: &Extend) -> Query {

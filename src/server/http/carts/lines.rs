@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use super::{pause, send};
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, map_answer};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::LineRef;
 use crate::server::ledger::{Answer, Command, HoldState, HoldView, NameRef};
 use crate::server::runtime::{self, Instant};
@@ -23,7 +23,7 @@ const DELETION_WAIT: Duration = Duration::from_millis(300);
 /// Ends the lines if the cart has ended, and returns those that exist. Returns `None` if a shard
 /// does not answer in time.
 pub(crate) async fn settle(
-    front: &Front,
+    state: &HttpState,
     cart: &HoldView,
     deadline: Instant,
 ) -> Option<Vec<HoldView>> {
@@ -35,7 +35,7 @@ pub(crate) async fn settle(
     };
     loop {
         let commands = cart.lines().into_iter().map(command).collect();
-        let lines = collect(front, commands, Consistency::Leader, deadline).await.ok();
+        let lines = collect(state, commands, Consistency::Leader, deadline).await.ok();
         if lines.is_some() || !pause(deadline).await {
             return lines;
         }
@@ -49,18 +49,18 @@ pub(crate) fn may_be_sold(lines: Option<&[HoldView]>) -> bool {
 
 /// Calls [`settle`] if an answer shows a cart.
 pub(crate) async fn settle_answer(
-    front: &Front,
+    state: &HttpState,
     answer: &Answer,
     deadline: Instant,
 ) -> Option<Vec<HoldView>> {
     let Answer::Hold { hold, .. } = answer else { return None };
     hold.cart()?;
-    Box::pin(settle(front, hold, deadline)).await
+    Box::pin(settle(state, hold, deadline)).await
 }
 
 /// Returns the lines that exist, or `None` if the hold is no cart.
 pub(crate) async fn read(
-    front: &Front,
+    state: &HttpState,
     hold: &HoldView,
     consistency: Consistency,
     deadline: Instant,
@@ -70,21 +70,21 @@ pub(crate) async fn read(
         return Ok(None);
     }
     if consistency == Consistency::Local {
-        let find = |it: &LineRef| front.read_local(it.site.shard, |ledger| ledger.line_view(it))?;
+        let find = |it: &LineRef| state.read_local(it.site.shard, |ledger| ledger.line_view(it))?;
         return Ok(Some(lines.iter().filter_map(find).map(|line| *line).collect()));
     }
     let commands = lines.into_iter().map(LineRef::read).collect();
-    collect(front, commands, consistency, deadline).await.map(Some).map_err(HttpError::for_read)
+    collect(state, commands, consistency, deadline).await.map(Some).map_err(HttpError::for_read)
 }
 
 async fn collect(
-    front: &Front,
+    state: &HttpState,
     commands: Vec<Command>,
     consistency: Consistency,
     deadline: Instant,
 ) -> Result<Vec<HoldView>, HttpError> {
     let mut lines = Vec::with_capacity(commands.len());
-    for reply in send(front, commands, consistency, deadline).await {
+    for reply in send(state, commands, consistency, deadline).await {
         if let (Answer::Hold { hold, .. }, _) = map_answer(reply)? {
             lines.push(*hold);
         }
@@ -94,8 +94,8 @@ async fn collect(
 
 /// Waits briefly while an item has unfinished carts, which would refuse its deletion. Leaves
 /// the deletion at least as much time.
-pub(crate) async fn wait_before_deletion(front: &Front, name: NameRef<'_>, deadline: Instant) {
+pub(crate) async fn wait_before_deletion(state: &HttpState, name: NameRef<'_>, deadline: Instant) {
     let deadline = (deadline - DELETION_WAIT).min(runtime::now() + DELETION_WAIT);
-    let is_busy = |shard| front.read_local(shard, |it| it.has_unfinished_carts(name)) == Some(true);
-    while front.node.shards().into_iter().any(is_busy) && pause(deadline).await {}
+    let is_busy = |shard| state.read_local(shard, |it| it.has_unfinished_carts(name)) == Some(true);
+    while state.node.shards().into_iter().any(is_busy) && pause(deadline).await {}
 }

@@ -8,12 +8,12 @@ mod seating;
 
 use std::time::Duration;
 
-use super::front::Front;
 use super::holds::{HoldAction, respond};
 use super::problem::advice::unknown_as_late;
 use super::problem::{HttpError, Origin, map_reply};
 use super::request::HttpCall;
 use super::response::HandlerResult;
+use super::state::HttpState;
 use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
 use crate::server::ledger::{
     Answer, Command, HoldRefusal, HoldState, HoldView, Refusal, SchemaVersion,
@@ -31,14 +31,14 @@ const CROSSING_PAUSES_MS: [u64; 4] = [10, 30, 80, 180];
 type StepOrigins = Vec<(CartStep, Origin)>;
 
 /// `POST /v1/items/{item}/holds` with `lines`
-pub(super) async fn place(front: &Front, call: &HttpCall, order: CartOrder) -> HandlerResult {
+pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {
     let deadline = call.deadline()?;
-    front.require_schema("a hold with `lines`", SchemaVersion::ENVELOPES, deadline).await?;
+    state.require_schema("a hold with `lines`", SchemaVersion::ENVELOPES, deadline).await?;
     let (outcome, origins) = if !order.contested_items().is_empty() {
-        Box::pin(seating::place(front, &order, deadline)).await?
+        Box::pin(seating::place(state, &order, deadline)).await?
     } else {
-        let driver = CartDriver::new(&order, order::survey(front, &order, deadline).await?);
-        drive(front, &order, driver, deadline).await?
+        let driver = CartDriver::new(&order, order::survey(state, &order, deadline).await?);
+        drive(state, &order, driver, deadline).await?
     };
     let origin = origins.last().map(|(_, origin)| *origin).unwrap_or_default();
     let failure = match outcome {
@@ -46,17 +46,17 @@ pub(super) async fn place(front: &Front, call: &HttpCall, order: CartOrder) -> H
             let answer = Answer::Hold { hold, replayed: false };
             return respond(HoldAction::Place, answer, Some(lines), &origin);
         }
-        CartOutcome::Known(cart) => return replay(front, cart, origin, deadline).await,
+        CartOutcome::Known(cart) => return replay(state, cart, origin, deadline).await,
         CartOutcome::Refused(why) => {
-            Box::pin(refusal::of_cart(front, &order, why, origin, deadline)).await
+            Box::pin(refusal::of_cart(state, &order, why, origin, deadline)).await
         }
         CartOutcome::LineRefused { refused, cart: None } => {
-            let refused = refusal::counted(front, &order, refused, deadline).await;
-            Box::pin(refusal::of_refused_line(front, &order, refused, &origins, deadline)).await
+            let refused = refusal::counted(state, &order, refused, deadline).await;
+            Box::pin(refusal::of_refused_line(state, &order, refused, &origins, deadline)).await
         }
         CartOutcome::LineRefused { refused, cart: Some(cart) } => {
-            lines::settle(front, &cart, deadline).await;
-            refusal::of_released_cart(front, &order, refused, &origins, deadline).await
+            lines::settle(state, &cart, deadline).await;
+            refusal::of_released_cart(state, &order, refused, &origins, deadline).await
         }
     };
     Err(failure)
@@ -64,12 +64,12 @@ pub(super) async fn place(front: &Front, call: &HttpCall, order: CartOrder) -> H
 
 /// Answers a call whose key has a cart that is complete or has ended.
 async fn replay(
-    front: &Front,
+    state: &HttpState,
     hold: Box<HoldView>,
     origin: Origin,
     deadline: Instant,
 ) -> HandlerResult {
-    let lines = lines::settle(front, &hold, deadline).await;
+    let lines = lines::settle(state, &hold, deadline).await;
     if lines.is_none() && hold.state == HoldState::Held {
         return Err(HttpError::unknown());
     }
@@ -82,7 +82,7 @@ async fn replay(
 /// Runs an attempt to its outcome. Once the cart exists, trouble is no refusal: the step is
 /// repeated until the deadline, and then the outcome is unknown.
 async fn drive(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     mut driver: CartDriver<'_>,
     deadline: Instant,
@@ -98,7 +98,7 @@ async fn drive(
         } else if steps == previous && !pause(deadline).await {
             return Err(HttpError::unknown());
         }
-        let replies = send(front, commands, Consistency::Leader, deadline).await;
+        let replies = send(state, commands, Consistency::Leader, deadline).await;
         let patience = pauses.clone().next().filter(|wait| runtime::now() + *wait * 4 < deadline);
         for (step, reply) in steps.iter().zip(replies) {
             origins.push((*step, Origin::of(&reply)));
@@ -131,7 +131,7 @@ fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool 
 
 /// Sends commands to their leaders in parallel.
 async fn send(
-    front: &Front,
+    state: &HttpState,
     mut commands: Vec<Command>,
     consistency: Consistency,
     deadline: Instant,
@@ -140,10 +140,10 @@ async fn send(
         |it: Command| Request { question: it.into(), deadline, consistency, hop: Hop::Forward };
     if commands.len() == 1 {
         // Only a single request can be refused on this thread.
-        return vec![front.node.ask(request(commands.remove(0))).await];
+        return vec![state.node.ask(request(commands.remove(0))).await];
     }
     let requests = commands.into_iter().map(request).collect();
-    front.node.ask_many(requests).await
+    state.node.ask_many(requests).await
 }
 
 /// Waits before a retry. Returns false at once if the deadline leaves no time for one.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::server::http::backend::home_among;
-use crate::server::http::front::Front;
 use crate::server::http::holds::PlaceFields;
 use crate::server::http::problem::advice::unknown_as_late;
 use crate::server::http::problem::{HttpError, Success, map_reply};
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::Json;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::{CartOrder, CartSurvey, LINES_MAX, LineSite, OrderedHold};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
@@ -80,27 +80,27 @@ fn read_hold(fields: &mut Fields<'_>, name: NameRef<'_>, key: &str) -> Option<Or
 
 /// Surveys the lines in this node's replicas, and asks a leader about any item that they lack.
 pub(super) async fn survey(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     deadline: Instant,
 ) -> Result<CartSurvey, HttpError> {
-    let (shards, name) = (front.all_shards()?, order.cart.place.name.borrowed());
+    let (shards, name) = (state.all_shards()?, order.cart.place.name.borrowed());
     let own = |ledger: &Ledger| (ledger.opening_of(name), is_sold_out(ledger, &order.cart));
     let home = home_among(name, &shards);
-    let (opens_at, is_hopeless) = front.read_local(home, own).unwrap_or_default();
+    let (opens_at, is_hopeless) = state.read_local(home, own).unwrap_or_default();
     let mut survey = CartSurvey {
         sites: Vec::with_capacity(order.lines.len()),
         life_ms: u64::MAX,
         doubtful: Vec::new(),
         refused: None,
-        open_by: front.access.now().max(opens_at.unwrap_or_default()),
+        open_by: state.access.now().max(opens_at.unwrap_or_default()),
     };
     // Only a line's leader knows the buyer's attempts. Its 429 must not use up the cart's key.
-    let is_limited = front.access.limits_attempts(name.tenant);
+    let is_limited = state.access.limits_attempts(name.tenant);
     for (at, line) in order.lines.iter().enumerate() {
-        let found = match local_site(front, &shards, line) {
+        let found = match local_site(state, &shards, line) {
             Some(found) => Ok(found),
-            None => remote_site(front, &line.place, deadline).await?,
+            None => remote_site(state, &line.place, deadline).await?,
         };
         let (site, life_ms) = match found {
             Ok(found) => found,
@@ -109,7 +109,7 @@ pub(super) async fn survey(
         survey.sites.push(site);
         survey.life_ms = survey.life_ms.min(life_ms);
         // Most carts of a rush are refused for their own item, and need no probes.
-        let is_sure = || front.read_local(site.shard, |it| would_grant(it, line)) == Some(true);
+        let is_sure = || state.read_local(site.shard, |it| would_grant(it, line)) == Some(true);
         if !is_hopeless && (is_limited || !is_sure()) {
             survey.doubtful.push(at);
         }
@@ -132,27 +132,27 @@ fn would_grant(ledger: &Ledger, line: &OrderedHold) -> bool {
 
 /// Returns a line's site and the longest life that it allows, if this node's replicas know them.
 pub(super) fn local_site(
-    front: &Front,
+    state: &HttpState,
     shards: &[ShardId],
     line: &OrderedHold,
 ) -> Option<(LineSite, u64)> {
     let name = line.place.name.borrowed();
     let home = home_among(name, shards);
-    let site_on = |shard| front.read_local(shard, |ledger| ledger.site_of(line)).flatten();
+    let site_on = |shard| state.read_local(shard, |ledger| ledger.site_of(line)).flatten();
     // Another shard may still have a copy of a deleted item of this name.
     let is_current = |(site, _): &(LineSite, u64)| {
-        front.read_local(home, |ledger| ledger.is_bucket_of(name, site.bucket)) == Some(true)
+        state.read_local(home, |ledger| ledger.is_bucket_of(name, site.bucket)) == Some(true)
     };
     site_on(home).or_else(|| shards.iter().copied().filter_map(site_on).find(is_current))
 }
 
 async fn remote_site(
-    front: &Front,
+    state: &HttpState,
     line: &Place,
     deadline: Instant,
 ) -> Result<Result<(LineSite, u64), Refusal>, HttpError> {
     let question = Question::query(Query::Item(line.name.clone()), None);
-    let reply = front.forward(question, Consistency::Leader, deadline).await;
+    let reply = state.forward(question, Consistency::Leader, deadline).await;
     let (Success::Found(Found::Item(item)), _) = map_reply(unknown_as_late(reply))? else {
         return Ok(Err(Refusal::ItemNotFound));
     };

@@ -6,10 +6,10 @@ use super::{StepOrigins, order, send};
 use crate::server::access::Throttled;
 use crate::server::collect::CollectTree;
 use crate::server::http::backend::home_among;
-use crate::server::http::front::Front;
 use crate::server::http::holds::shortage::{self, StockEstimate, StockOutlook, StockRequest};
 use crate::server::http::problem::refusals::without_retry_advice;
 use crate::server::http::problem::{HttpError, Origin, map_answer, validation};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::{CartOrder, CartStep, LineRefusal, OrderedHold};
 use crate::server::ledger::{Answer, ItemName, PlaceRef, Placement, Query, Refusal};
 use crate::server::runtime::Instant;
@@ -17,33 +17,33 @@ use crate::server::shard::{Consistency, Outcome, Reply};
 
 /// Returns the failure of a cart that its own item refused.
 pub(super) async fn of_cart(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     refusal: Refusal,
     origin: Origin,
     deadline: Instant,
 ) -> HttpError {
-    let (failure, outlook) = of_hold(front, &order.cart, refusal, origin, deadline).await;
-    reviewed(front, order, failure, (&order.cart, outlook), deadline).await
+    let (failure, outlook) = of_hold(state, &order.cart, refusal, origin, deadline).await;
+    reviewed(state, order, failure, (&order.cart, outlook), deadline).await
 }
 
 /// Returns the failure of a cart that a line refused before anything was taken.
 pub(super) async fn of_refused_line(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     (at, refusal): LineRefusal,
     origins: &StepOrigins,
     deadline: Instant,
 ) -> HttpError {
     let line = &order.lines[at];
-    let (failure, outlook) = of_hold(front, line, refusal, origin_of(at, origins), deadline).await;
+    let (failure, outlook) = of_hold(state, line, refusal, origin_of(at, origins), deadline).await;
     let failure = of_line(failure, at, &line.place.name.item);
-    reviewed(front, order, failure, (line, outlook), deadline).await
+    reviewed(state, order, failure, (line, outlook), deadline).await
 }
 
 /// Returns the failure of a cart that was placed, and released because a line was refused.
 pub(super) async fn of_released_cart(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     (at, refusal): LineRefusal,
     origins: &StepOrigins,
@@ -52,7 +52,7 @@ pub(super) async fn of_released_cart(
     let line = &order.lines[at];
     let cause = without_retry_advice(&refusal);
     let (mut failure, outlook) =
-        of_hold(front, line, refusal, origin_of(at, origins), deadline).await;
+        of_hold(state, line, refusal, origin_of(at, origins), deadline).await;
     // The key now answers with the released cart, so the line's own advice is wrong.
     let cause = match outlook {
         StockOutlook::Unknown | StockOutlook::Attainable => cause,
@@ -72,7 +72,7 @@ pub(super) async fn of_released_cart(
 
 /// Returns the failure that a single placement would get for this refusal.
 async fn of_hold(
-    front: &Front,
+    state: &HttpState,
     hold: &OrderedHold,
     refusal: Refusal,
     origin: Origin,
@@ -83,11 +83,11 @@ async fn of_hold(
         Err(failure) => failure.with_origin(origin),
     };
     let request = StockRequest::Place(hold.place.asked(), &hold.options);
-    if !shortage::needs_review(front, request, &failure) {
+    if !shortage::needs_review(state, request, &failure) {
         return (failure, StockOutlook::Unknown);
     }
     let deadline = shortage::review_deadline(deadline);
-    let outlook = shortage::review(front, request, &mut failure, deadline).await;
+    let outlook = shortage::review(state, request, &mut failure, deadline).await;
     (failure, outlook)
 }
 
@@ -114,14 +114,14 @@ pub(super) fn of_line(mut failure: HttpError, at: usize, item: &str) -> HttpErro
 /// Counts a cart that a probe refused as one attempt on the line's item. The probe itself cannot
 /// count: only the answer after it shows that the call is no replay. Returns the refusal to report.
 pub(super) async fn counted(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     (at, refusal): LineRefusal,
     deadline: Instant,
 ) -> LineRefusal {
-    let is_limited = front.access.limits_attempts(&order.cart.place.name.tenant);
+    let is_limited = state.access.limits_attempts(&order.cart.place.name.tenant);
     if is_limited && Throttled::in_refusal(&refusal).is_none() {
-        let reply = send(front, vec![order.attempt(at)], Consistency::Leader, deadline).await.pop();
+        let reply = send(state, vec![order.attempt(at)], Consistency::Leader, deadline).await.pop();
         if let Some(Outcome::Answered(Answer::Refused(over))) = reply.map(|reply| reply.outcome)
             && Throttled::in_refusal(&over).is_some()
         {
@@ -133,7 +133,7 @@ pub(super) async fn counted(
 
 /// Withdraws the invitation to retry if the cart's parts for any item can never be granted.
 async fn reviewed(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     mut failure: HttpError,
     (refused, outlook): (&OrderedHold, StockOutlook),
@@ -149,10 +149,10 @@ async fn reviewed(
         let parts = order.parts().map(|(_, part)| part).filter(|part| part.place.name == *name);
         let parts: Vec<_> = parts.collect();
         // A stale replica must not make a caller give up.
-        if obstacle(front, name, &parts, estimated).is_some()
+        if obstacle(state, name, &parts, estimated).is_some()
             && let Ok(true) =
-                front.catch_up_with_leader(Query::Item(name.clone()), None, deadline).await
-            && let Some(why) = obstacle(front, name, &parts, estimated)
+                state.catch_up_with_leader(Query::Item(name.clone()), None, deadline).await
+            && let Some(why) = obstacle(state, name, &parts, estimated)
         {
             let detail = format!("The cart cannot be completed because of `{}`. {why}", name.item);
             (failure.problem.retryable, failure.problem.detail) = (false, detail.into());
@@ -165,26 +165,26 @@ async fn reviewed(
 /// Explains why the local replicas can never grant a cart's parts for one item. The part
 /// `estimated` is known to be attainable by itself.
 fn obstacle(
-    front: &Front,
+    state: &HttpState,
     name: &ItemName,
     parts: &[&OrderedHold],
     estimated: Option<&OrderedHold>,
 ) -> Option<String> {
-    let (name, shards) = (name.borrowed(), front.node.shards());
+    let (name, shards) = (name.borrowed(), state.node.shards());
     let home = home_among(name, &shards);
-    if front.read_local(home, |ledger| ledger.default_region(name).is_none())? {
+    if state.read_local(home, |ledger| ledger.default_region(name).is_none())? {
         return Some("There is no such item.".to_owned());
     }
     for part in parts {
         let own = part.place.asked();
-        let shard = order::local_site(front, &shards, part).map_or(home, |(site, _)| site.shard);
+        let shard = order::local_site(state, &shards, part).map_or(home, |(site, _)| site.shard);
         let alike = parts.iter().filter(|it| it.place.region == part.place.region);
         let quantity = alike.map(|it| it.place.quantity).fold(0, u64::saturating_add);
         let sum = (quantity > own.quantity).then_some((PlaceRef { quantity, ..own }, None));
         let is_estimated = estimated.is_some_and(|it| std::ptr::eq(it, *part));
         let alone = (!is_estimated).then_some((own, part.options.choice.as_ref()));
         for (place, choice) in alone.into_iter().chain(sum) {
-            let estimate = StockEstimate::read(front, shard, place, choice);
+            let estimate = StockEstimate::read(state, shard, place, choice);
             if let Some(estimate) = estimate.filter(|it| it.is_unattainable()) {
                 return Some(estimate.explain(None));
             }
@@ -193,7 +193,7 @@ fn obstacle(
     let wishes: Vec<_> = parts.iter().map(|part| part.wish()).collect();
     let is_hopeless = wishes.len() > 1
         && wishes.iter().any(|wish| wish.choice.is_some())
-        && front
+        && state
             .read_local(home, |it| it.hall_without_holds(name))??
             .serving_order(&wishes)
             .is_none();

@@ -6,10 +6,10 @@
 
 use super::{StepOrigins, drive, order, pause};
 use crate::server::http::backend::home_among;
-use crate::server::http::front::Front;
 use crate::server::http::holds::keys;
 use crate::server::http::problem::advice::unknown_as_late;
 use crate::server::http::problem::{HttpError, Origin, Success, map_reply};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
 use crate::server::ledger::seats::UnitIds;
 use crate::server::ledger::{
@@ -23,14 +23,14 @@ const CHOICES_MAX: usize = 3;
 
 /// Runs attempts until one is not refused because of this node's own choice.
 pub(super) async fn place(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     deadline: Instant,
 ) -> Result<(CartOutcome, StepOrigins), HttpError> {
     let mut choices = 0..CHOICES_MAX;
     loop {
-        let (receipt, origin) = receipt(front, order, deadline).await?;
-        let mut driver = CartDriver::new(order, order::survey(front, order, deadline).await?);
+        let (receipt, origin) = receipt(state, order, deadline).await?;
+        let mut driver = CartDriver::new(order, order::survey(state, order, deadline).await?);
         let is_new = receipt == Some(Receipt::Unknown) && choices.next().is_some();
         let mut is_seated = false;
         if let Some(Receipt::Committed(hold)) = receipt
@@ -42,7 +42,7 @@ pub(super) async fn place(
             }
         }
         for hall in order.contested_items() {
-            let turns = serving_order(front, order, hall, deadline).await.unwrap_or_default();
+            let turns = serving_order(state, order, hall, deadline).await.unwrap_or_default();
             driver.reorder(&turns.iter().filter_map(|(line, _)| *line).collect::<Vec<_>>());
             let own_later = turns.into_iter().skip(1).find(|(line, _)| line.is_none());
             if let Some((_, units)) = own_later.filter(|_| is_new) {
@@ -50,7 +50,7 @@ pub(super) async fn place(
                 is_seated = true;
             }
         }
-        let (outcome, origins) = drive(front, order, driver, deadline).await?;
+        let (outcome, origins) = drive(state, order, driver, deadline).await?;
         let CartOutcome::Refused(why) = &outcome else { return Ok((outcome, origins)) };
         // A copy of this request, or another buyer, has come between the choice and the placement.
         let is_overtaken = (is_new && matches!(why, Refusal::KeyReused { .. }))
@@ -65,13 +65,13 @@ pub(super) async fn place(
 /// Returns the receipt of the cart's key once no request with it is in flight, or `None` if the
 /// item does not exist.
 async fn receipt(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     deadline: Instant,
 ) -> Result<(Option<Receipt>, Origin), HttpError> {
     loop {
         let scope = order.cart.place.asked().key_scope().owned();
-        let reply = keys::look_up(front, scope, Consistency::Leader, deadline).await;
+        let reply = keys::look_up(state, scope, Consistency::Leader, deadline).await;
         match map_reply(unknown_as_late(reply))? {
             (Success::Found(Found::Receipt(receipt)), origin) => {
                 return Ok((Some(receipt), origin));
@@ -86,20 +86,20 @@ async fn receipt(
 /// Returns the cart's parts for one hall in an order that meets them all, each as its line's number
 /// and its units. The cart's own part counts only until it is placed.
 async fn serving_order(
-    front: &Front,
+    state: &HttpState,
     order: &CartOrder,
     hall: &ItemName,
     deadline: Instant,
 ) -> Option<Vec<(Option<usize>, UnitIds)>> {
     // An outdated choice is only refused, so a replica that still lags may make it.
-    front.catch_up_with_leader(Query::Item(hall.clone()), None, deadline).await.ok()?;
+    state.catch_up_with_leader(Query::Item(hall.clone()), None, deadline).await.ok()?;
     let key = Query::Receipt(order.cart.place.asked().key_scope().owned());
     let read = |ledger: &Ledger| {
         let is_placed = matches!(ledger.query(&key), Found::Receipt(Receipt::Committed(_)));
         Some((ledger.hall_now(hall.borrowed())?, is_placed))
     };
-    let home = home_among(hall.borrowed(), &front.node.shards());
-    let (copy, is_placed) = front.read_local(home, read)??;
+    let home = home_among(hall.borrowed(), &state.node.shards());
+    let (copy, is_placed) = state.read_local(home, read)??;
     let parts = order.parts().skip(is_placed.into()).filter(|(_, it)| it.place.name == *hall);
     let (lines, wishes): (Vec<_>, Vec<_>) = parts.map(|(line, it)| (line, it.wish())).unzip();
     let turns = copy.serving_order(&wishes)?;

@@ -11,10 +11,10 @@ use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::digest::{SHA256, digest};
 
-use super::front::Front;
 use super::problem::pages;
 use super::request::HttpCall;
 use super::response::HandlerResult;
+use super::state::HttpState;
 
 /// The modules of the script, each after those it imports. They are joined into one scope without
 /// their `import` lines, so an import must fit on one line and top-level names must be unique.
@@ -53,9 +53,9 @@ fn join(files: &[&str]) -> String {
 }
 
 /// `GET /`: the dashboard for browsers, and the index of the API for programs.
-pub(crate) async fn root(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn root(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut response =
-        if wants_html(&call.parts.headers) { page() } else { pages::root(front, call).await? };
+        if wants_html(&call.parts.headers) { page() } else { pages::root(state, call).await? };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
     Ok(response)
 }

@@ -10,12 +10,12 @@ use axum::http::{HeaderName, StatusCode};
 
 use super::access::problems::FORBIDDEN;
 use super::backend::home_among;
-use super::front::Front;
 use super::problem::catalog::ProblemType;
 use super::problem::{HttpError, Origin};
 use super::request::{HttpCall, Parameters, explain};
 use super::response::{self, HandlerResult};
 use super::route::Route;
+use super::state::HttpState;
 use crate::api::ProblemKind;
 use crate::server::feed::{FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};
 use crate::server::ledger::NameRef;
@@ -70,23 +70,23 @@ impl From<FeedError> for HttpError {
 }
 
 /// `GET /v1/events`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
-    let parameters = parameters_of(front, call)?;
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    let parameters = parameters_of(state, call)?;
     let (start, query) = (start_of(call, &parameters)?, query_of(call, &parameters)?);
     // Only validated: `wait_ms` decides how long this call takes.
     call.deadline()?;
     refuse_hidden_positions(call)?;
-    let feed = front.node.events().ok_or_else(|| front.not_serving())?;
+    let feed = state.node.events().ok_or_else(|| state.not_serving())?;
     let permit = feed.readers.admit(call.clearance.principal.tenant()).ok_or_else(|| {
         let detail = "This node has as many readers of events as `events.readers_max` allows; one \
                       tenant gets half. Ask another node with the same cursor.";
         HttpError::new(ProblemKind::Overloaded, detail).with_reason("readers")
     })?;
     if call.accepts(EVENT_STREAM) {
-        return stream::open(front, call, (feed, permit), start, query).await;
+        return stream::open(state, call, (feed, permit), start, query).await;
     }
     let page = feed.read(start, &query).await?;
-    authorize_again(front, &mut call.without_redirect())?;
+    authorize_again(state, &mut call.without_redirect())?;
     let head = format!("{{\"next\":\"{}\",\"more\":{},\"events\":", page.next, page.more);
     let mut body = head.into_bytes();
     page.write_array(&mut body);
@@ -97,14 +97,14 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// Reads the query. A raw `+` is a plus if an item of that name exists.
-fn parameters_of(front: &Front, call: &HttpCall) -> Result<Parameters, HttpError> {
+fn parameters_of(state: &HttpState, call: &HttpCall) -> Result<Parameters, HttpError> {
     let known = ["after", "item", "type", "limit", "wait_ms"];
     let (spaced, tenant) = (call.query(&known)?, call.tenant()?);
     let exists = |item: &str| {
         let name = NameRef { tenant, item };
-        let home = home_among(name, &front.node.shards());
+        let home = home_among(name, &state.node.shards());
         item.contains('+')
-            && front.read_local(home, |ledger| ledger.default_region(name).is_some()) == Some(true)
+            && state.read_local(home, |ledger| ledger.default_region(name).is_some()) == Some(true)
     };
     let literal = call.literal_query(&known);
     Ok(literal.filter(|literal| literal.text("item").is_some_and(exists)).unwrap_or(spaced))
@@ -151,9 +151,9 @@ pub(crate) fn refuse_hidden_positions(call: &HttpCall) -> Result<(), HttpError> 
 }
 
 /// Checks that the caller's rights have outlasted a wait.
-fn authorize_again(front: &Front, call: &mut HttpCall) -> Result<(), HttpError> {
-    if front.must_authorize_again(call) {
-        front.authorize(Route::ListEvents, call)?;
+fn authorize_again(state: &HttpState, call: &mut HttpCall) -> Result<(), HttpError> {
+    if state.must_authorize_again(call) {
+        state.authorize(Route::ListEvents, call)?;
     }
     refuse_hidden_positions(call)
 }

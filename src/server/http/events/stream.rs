@@ -13,11 +13,11 @@ use futures_util::{StreamExt, stream};
 use super::frames::StreamText;
 use super::{EVENT_STREAM, authorize_again, parameters_of, start_of};
 use crate::server::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart, ReaderPermit};
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::route::Route;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::events::EventCursor;
 
 /// The longest silence. Only a write reveals that the client has left.
@@ -26,7 +26,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_secs(1);
 
 struct EventStream {
-    front: Weak<Front>,
+    state: Weak<HttpState>,
     call: HttpCall,
     feed: Arc<EventFeed>,
     query: FeedQuery,
@@ -36,7 +36,7 @@ struct EventStream {
 
 /// Starts a stream. Reads the first page beforehand, so that a bad cursor gets its status code.
 pub(super) async fn open(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     (feed, _permit): (Arc<EventFeed>, ReaderPermit),
     start: FeedStart,
@@ -46,8 +46,8 @@ pub(super) async fn open(
     let page = feed.read(start, &query).await?;
     query.wait = KEEP_ALIVE;
     let first = StreamText::opening(RETRY).page(&page);
-    let (front, call) = (front.this.clone(), call.without_redirect());
-    let state = EventStream { front, call, feed, query, cursor: page.next, _permit };
+    let (state, call) = (state.this.clone(), call.without_redirect());
+    let state = EventStream { state, call, feed, query, cursor: page.next, _permit };
     let rest = stream::unfold(Some(state), |state| async move {
         let mut state = state?;
         Some(match state.next_page().await {
@@ -64,7 +64,11 @@ pub(super) async fn open(
 
 /// Turns a passing refusal of a stream into a stream that ends at once, with the problem as its
 /// message. An `EventSource` reconnects after that, but never after another status than 200.
-pub(crate) async fn defer_reader(front: &Front, call: &HttpCall, refusal: Response) -> Response {
+pub(crate) async fn defer_reader(
+    state: &HttpState,
+    call: &HttpCall,
+    refusal: Response,
+) -> Response {
     let (status, asked) = (refusal.status(), refusal.headers().get(header::RETRY_AFTER));
     let is_limited = status == StatusCode::TOO_MANY_REQUESTS;
     if !(is_limited || status == StatusCode::SERVICE_UNAVAILABLE) || !call.accepts(EVENT_STREAM) {
@@ -72,7 +76,7 @@ pub(crate) async fn defer_reader(front: &Front, call: &HttpCall, refusal: Respon
     }
     let asked = asked.filter(|_| is_limited).and_then(|it| it.to_str().ok()?.parse().ok());
     let mut text = StreamText::opening(asked.map_or(RETRY, Duration::from_secs).max(RETRY));
-    if let Some(cursor) = present_cursor(front, call) {
+    if let Some(cursor) = present_cursor(state, call) {
         text = text.position(&cursor);
     }
     let problem = axum::body::to_bytes(refusal.into_body(), usize::MAX).await;
@@ -81,10 +85,10 @@ pub(crate) async fn defer_reader(front: &Front, call: &HttpCall, refusal: Respon
 
 /// Returns this node's position to a refused reader of `after=now`, whose next attempt would
 /// otherwise begin later. A node that is behind only makes the reader begin earlier.
-fn present_cursor(front: &Front, call: &HttpCall) -> Option<EventCursor> {
+fn present_cursor(state: &HttpState, call: &HttpCall) -> Option<EventCursor> {
     let may_see = call.clearance.is_granted && !call.clearance.hides_positions();
-    let feed = front.node.events().filter(|feed| may_see && feed.store().is_on())?;
-    let start = start_of(call, &parameters_of(front, call).ok()?).ok()?;
+    let feed = state.node.events().filter(|feed| may_see && feed.store().is_on())?;
+    let start = start_of(call, &parameters_of(state, call).ok()?).ok()?;
     matches!(start, FeedStart::Now).then(|| feed.now())
 }
 
@@ -111,11 +115,11 @@ impl EventStream {
     async fn next_page(&mut self) -> Result<EventPage, HttpError> {
         let stopping = || FeedError::Unavailable("This node is stopping.".to_owned());
         // Checked before the read, so that the reader still gets the cursor of the last wait.
-        if self.front.upgrade().is_none_or(|front| front.lifecycle.in_transition()) {
+        if self.state.upgrade().is_none_or(|state| state.lifecycle.in_transition()) {
             return Err(stopping().into());
         }
         let page = self.feed.read(FeedStart::After(self.cursor.clone()), &self.query).await?;
-        authorize_again(&*self.front.upgrade().ok_or_else(stopping)?, &mut self.call)?;
+        authorize_again(&*self.state.upgrade().ok_or_else(stopping)?, &mut self.call)?;
         self.cursor.clone_from(&page.next);
         Ok(page)
     }

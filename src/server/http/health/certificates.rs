@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use crate::api::{Severity, Trouble};
-use crate::server::http::front::Front;
+use crate::server::http::state::HttpState;
 use crate::server::service::NodeStatus;
 use crate::server::tls::port::{NodeTls, PortTls};
 use crate::server::tls::x509::Validity;
 
 /// Returns the validity of each port's certificate.
-pub(crate) fn validities(front: &Front) -> Vec<(&'static str, Validity)> {
-    ports(front).map(|port| (port.name(), port.validity())).collect()
+pub(crate) fn validities(state: &HttpState) -> Vec<(&'static str, Validity)> {
+    ports(state).map(|port| (port.name(), port.validity())).collect()
 }
 
 /// Reports certificates that expire soon, and files that cannot be reloaded.
-pub(crate) fn troubles(front: &Front, status: &NodeStatus) -> Vec<Trouble> {
-    let warnings = ports(front).flat_map(|port| port.warnings(status.wall_clock.0 / 1_000));
+pub(crate) fn troubles(state: &HttpState, status: &NodeStatus) -> Vec<Trouble> {
+    let warnings = ports(state).flat_map(|port| port.warnings(status.wall_clock.0 / 1_000));
     let trouble = |(what, why): (String, &str)| Trouble {
         severity: Severity::Warning,
         what: format!("node {}: {what}", status.node),
@@ -25,6 +25,6 @@ pub(crate) fn troubles(front: &Front, status: &NodeStatus) -> Vec<Trouble> {
     warnings.map(trouble).collect()
 }
 
-fn ports(front: &Front) -> impl Iterator<Item = &Arc<PortTls>> {
-    front.tls.get().into_iter().flat_map(NodeTls::ports)
+fn ports(state: &HttpState) -> impl Iterator<Item = &Arc<PortTls>> {
+    state.tls.get().into_iter().flat_map(NodeTls::ports)
 }

@@ -11,9 +11,9 @@ use std::fmt::Write;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 
 use super::admin::role_name;
-use super::front::Front;
 use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
+use super::state::HttpState;
 use crate::api::{Severity, Trouble};
 use crate::server::service::NodeStatus;
 use crate::server::shard::{Role, ShardStatus};
@@ -50,13 +50,13 @@ const HEADER_PLANTED: HeaderName = HeaderName::from_static("holdfast-planted-fau
 pub(super) const BEHIND_ENTRIES_MAX: u64 = 10_000;
 
 /// `GET /livez`
-pub(crate) async fn livez(_: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn livez(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     Ok(response::text(StatusCode::OK, "alive\n".to_owned()))
 }
 
 /// `GET /readyz`
-pub(crate) async fn readyz(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let query = call.query(&["verbose", "shards"])?;
     let needs_all = match query.text("shards") {
         None | Some("all") => true,
@@ -71,7 +71,7 @@ pub(crate) async fn readyz(front: &Front, call: &HttpCall) -> HandlerResult {
             return Err(explain::wrong("verbose", rule, other.as_bytes()));
         }
     };
-    let status = front.node.status();
+    let status = state.node.status();
     let reasons = reasons(&status);
     let is_ready = if needs_all { reasons.is_empty() } else { serves_any_shard(&status) };
     let (code, mut text) = if is_ready {

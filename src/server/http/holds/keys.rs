@@ -9,10 +9,10 @@ use futures_util::future::join;
 
 use crate::api::{Problem, ProblemKind};
 use crate::server::http::backend::home_among;
-use crate::server::http::front::Front;
 use crate::server::http::problem::advice::unknown_as_late;
 use crate::server::http::problem::{HttpError, Origin, map_reply};
 use crate::server::http::response;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt,
     SchemaVersion, Scope, Void, respelled, unquoted,
@@ -63,23 +63,23 @@ fn names(scope: Scope<'_>) -> [&str; 3] {
 }
 
 /// Returns whether a command needs no [`prepare`]. True for nearly all of them.
-pub(crate) fn is_ready(front: &Front, command: &PackedCommand) -> bool {
-    if command.has_options() && front.node.schema() < SchemaVersion::ENVELOPES {
+pub(crate) fn is_ready(state: &HttpState, command: &PackedCommand) -> bool {
+    if command.has_options() && state.node.schema() < SchemaVersion::ENVELOPES {
         return false;
     }
     let scope = command.scope();
     if let Scope::Placing(scope) = scope
         && scope.key.starts_with('"')
         && command.is_place()
-        && !(scope.buyer.is_some() && matches_both_spellings(front, scope.name))
+        && !(scope.buyer.is_some() && matches_both_spellings(state, scope.name))
     {
         return false;
     }
-    front.stores(&names(scope))
+    state.stores(&names(scope))
 }
 
-fn matches_both_spellings(front: &Front, name: NameRef<'_>) -> bool {
-    front.read_local(home_among(name, &front.node.shards()), Ledger::has_v4_rules) == Some(true)
+fn matches_both_spellings(state: &HttpState, name: NameRef<'_>) -> bool {
+    state.read_local(home_among(name, &state.node.shards()), Ledger::has_v4_rules) == Some(true)
 }
 
 /// Checks that the cluster stores a command's names, and chooses the spelling of a placing key.
@@ -88,23 +88,23 @@ fn matches_both_spellings(front: &Front, name: NameRef<'_>) -> bool {
 ///
 /// Definite failures only: nothing was proposed.
 pub(crate) async fn prepare(
-    front: &Front,
+    state: &HttpState,
     command: &mut PackedCommand,
     deadline: Instant,
 ) -> Result<(), HttpError> {
-    front.require_storable(&names(command.scope()), deadline).await?;
+    state.require_storable(&names(command.scope()), deadline).await?;
     if command.has_options() {
         let feature = "a hold with named units, lines or a wait";
-        front.require_schema(feature, SchemaVersion::ENVELOPES, deadline).await?;
+        state.require_schema(feature, SchemaVersion::ENVELOPES, deadline).await?;
     }
     let Some(place) = command.placing() else { return Ok(()) };
     let Some(key) = unquoted(place.key) else { return Ok(()) };
     let bare = PlaceRef { key, ..place };
     let [with, without] = [place, bare]
-        .map(|one| look_up(front, one.key_scope().owned(), Consistency::Leader, deadline));
+        .map(|one| look_up(state, one.key_scope().owned(), Consistency::Leader, deadline));
     let (with, without) = join(with, without).await;
     let order = KeyStatus::of(&without).cmp(&KeyStatus::of(&with));
-    let takes_bare = order.is_gt() || (order.is_eq() && front.has_wide_names());
+    let takes_bare = order.is_gt() || (order.is_eq() && state.has_wide_names());
     map_reply(unknown_as_late(if takes_bare { without } else { with }))?;
     if takes_bare {
         *command = PackedCommand::Place(PackedPlace::of(bare));
@@ -114,12 +114,12 @@ pub(crate) async fn prepare(
 
 /// Asks the leader for the receipt of a placing key.
 pub(crate) async fn look_up(
-    front: &Front,
+    state: &HttpState,
     scope: KeyScope,
     consistency: Consistency,
     deadline: Instant,
 ) -> Reply {
-    front.forward(Question::query(Query::Receipt(scope), None), consistency, deadline).await
+    state.forward(Question::query(Query::Receipt(scope), None), consistency, deadline).await
 }
 
 /// Returns the same scope with the key's other spelling.
@@ -135,7 +135,7 @@ pub(crate) fn other_spelling(scope: &KeyScope) -> Option<KeyScope> {
 /// `idempotency-key-reused` if the key belongs to another operation; `outcome-unknown` if a check
 /// could not be made in time.
 pub(crate) async fn complete_void(
-    front: &Front,
+    state: &HttpState,
     scope: &KeyScope,
     origin: &Origin,
     replayed: bool,
@@ -143,13 +143,13 @@ pub(crate) async fn complete_void(
 ) -> Result<Option<Reply>, HttpError> {
     if let Some(other) = other_spelling(scope) {
         // From version 4 on, the void of a bare key also stops later copies in quotes.
-        let is_covered = front.has_wide_names()
+        let is_covered = state.has_wide_names()
             && unquoted(&scope.key).is_none()
-            && KeyStatus::of(&look_up(front, other.clone(), Consistency::Leader, deadline).await)
+            && KeyStatus::of(&look_up(state, other.clone(), Consistency::Leader, deadline).await)
                 <= KeyStatus::Voided;
         if !is_covered {
             let void = Question::from(Command::Void(Void { scope: other }));
-            let reply = front.forward(void, Consistency::Leader, deadline).await;
+            let reply = state.forward(void, Consistency::Leader, deadline).await;
             if matches!(reply.outcome, Outcome::Answered(Answer::Hold { .. })) {
                 return Ok(Some(reply));
             }
@@ -162,11 +162,11 @@ pub(crate) async fn complete_void(
     if !replayed && let Some(commit) = &mut before.commit {
         commit.index.0 = commit.index.0.saturating_sub(1);
     }
-    if front.still_lags(&before, deadline).await {
+    if state.still_lags(&before, deadline).await {
         return Err(HttpError::unknown());
     }
-    let use_on = |shard| front.read_local(shard, |ledger| ledger.key_use(scope)).flatten();
-    match front.node.shards().into_iter().find_map(use_on) {
+    let use_on = |shard| state.read_local(shard, |ledger| ledger.key_use(scope)).flatten();
+    match state.node.shards().into_iter().find_map(use_on) {
         Some(used) => Err(HttpError::from(no_placing_key(used)).with_origin(*origin)),
         None => Ok(None),
     }

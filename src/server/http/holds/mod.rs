@@ -12,7 +12,6 @@ use axum::http::StatusCode;
 use self::shortage::StockRequest;
 use self::transitions::Conclusion;
 use super::carts;
-use super::front::Front;
 use super::items::spread;
 use super::problem::refusals::require_held;
 use super::problem::{HttpError, Origin, map_answer};
@@ -21,6 +20,7 @@ use super::request::{HttpCall, Parameters, explain};
 use super::response::bodies::{HoldBody, HoldPage};
 use super::response::{self, HandlerResult};
 use super::seats::{self, choice};
+use super::state::HttpState;
 use crate::server::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
     PlaceOptions, PlaceRef, Query, Release, Return,
@@ -158,28 +158,28 @@ pub(crate) fn transition_command(
 }
 
 /// `POST /v1/items/{item}/holds`
-pub(crate) async fn place(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
     let mut fields = call.fields()?;
     if let Some(lines) = fields.list("lines").filter(|lines| !lines.is_empty()) {
         let order = carts::order::read(fields, lines, NameRef { tenant, item: &item }, &key)?;
-        return Box::pin(carts::place(front, call, order)).await;
+        return Box::pin(carts::place(state, call, order)).await;
     }
     let placement = PlaceFields::read(&mut fields);
     let placement = fields.finish_with(placement)?;
     let place = placement.of(NameRef { tenant, item: &item }, &key);
     let packed = PackedPlace::of(placement.options.attach(place, &mut String::new()));
     let question = Question::Command(PackedCommand::Place(packed));
-    let decided = map_answer(front.propose(call, question).await?);
+    let decided = map_answer(state.propose(call, question).await?);
     let request = StockRequest::Place(place, &placement.options);
-    let (answer, origin) = shortage::reviewed(front, call, request, decided).await?;
+    let (answer, origin) = shortage::reviewed(state, call, request, decided).await?;
     respond(HoldAction::Place, answer.shown(place), None, &origin)
 }
 
 /// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`
 pub(crate) async fn transition(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     action: HoldAction,
 ) -> HandlerResult {
@@ -190,12 +190,12 @@ pub(crate) async fn transition(
     let command = transition_command(action, &mut fields, hold, tenant, key);
     fields.finish()?;
     let subject = transitions::subject_of(&command);
-    let reply = front.submit(call, command).await?;
+    let reply = state.submit(call, command).await?;
     let deadline = call.deadline()?;
     let Conclusion { answer, origin, mut lines } =
-        transitions::conclude(front, action, subject.as_deref(), reply, deadline).await?;
+        transitions::conclude(state, action, subject.as_deref(), reply, deadline).await?;
     if lines.is_none() {
-        lines = carts::lines::settle_answer(front, &answer, deadline).await;
+        lines = carts::lines::settle_answer(state, &answer, deadline).await;
     }
     respond(action, answer, lines, &origin)
 }
@@ -218,13 +218,13 @@ pub(super) fn respond(
 }
 
 /// `GET /v1/holds/{id}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = call.consistency()?;
     let tenant = call.tenant()?.to_owned();
     let query = Query::Hold { id: call.hold()?, tenant };
-    match front.find(call, query, consistency).await? {
+    match state.find(call, query, consistency).await? {
         (Found::Hold(hold), origin) => {
-            let lines = carts::lines::read(front, &hold, consistency, call.deadline()?).await?;
+            let lines = carts::lines::read(state, &hold, consistency, call.deadline()?).await?;
             Ok(response::json(StatusCode::OK, &HoldBody::from(*hold).with_lines(lines), &origin))
         }
         (Found::NotFound, origin) => Err(origin.not_found("hold")),
@@ -233,18 +233,18 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `GET /v1/holds?item=…`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let known = ["item", "buyer", "state", "unit", "limit", "cursor", "consistency"];
     let parameters = call.query(&known)?;
     let (page, origin) = match call.literal_query(&known) {
-        None => page(front, call, &parameters).await?,
+        None => page(state, call, &parameters).await?,
         Some(literal) => {
             // The two readings may name items with different leaders.
             let call = &call.without_redirect();
-            match page(front, call, &literal).await {
+            match page(state, call, &literal).await {
                 Ok(found) if !found.0.holds.is_empty() => found,
                 Err(failure) if failure.problem.status >= 500 => return Err(failure),
-                nothing => match page(front, call, &parameters).await {
+                nothing => match page(state, call, &parameters).await {
                     Err(failure) if failure.problem.status < 500 => nothing?,
                     spaced => spaced?,
                 },
@@ -255,7 +255,7 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 async fn page(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     parameters: &Parameters,
 ) -> Result<(HoldPage, Origin), HttpError> {
@@ -263,29 +263,29 @@ async fn page(
         ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? };
     let limit = parameters.limit()?;
     let only_waiting = parameters.text("state") == Some("waiting");
-    let state = parameters.text("state").filter(|_| !only_waiting).map(state_of).transpose()?;
+    let wanted = parameters.text("state").filter(|_| !only_waiting).map(state_of).transpose()?;
     let bad_cursor = |_| parameters.wrong("cursor", "the `next_cursor` of the previous page");
     let after = parameters.text("cursor").map(str::parse).transpose().map_err(bad_cursor)?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let buyer = parameters.id("buyer")?;
     if parameters.text("unit").is_some() {
         let is_wanted = |hold: &HoldView| {
-            state.is_none_or(|state| state == hold.state)
+            wanted.is_none_or(|wanted| wanted == hold.state)
                 && !only_waiting
                 && (buyer.is_none() || buyer == hold.buyer)
                 && after < Some(hold.id)
         };
-        return seats::holder(front, call, parameters, &name, is_wanted).await;
+        return seats::holder(state, call, parameters, &name, is_wanted).await;
     }
-    let shards = spread::find_shards(front, call, &name, consistency).await?;
-    let mut query = Query::Holds { name, buyer, state, after, limit };
+    let shards = spread::find_shards(state, call, &name, consistency).await?;
+    let mut query = Query::Holds { name, buyer, state: wanted, after, limit };
     if only_waiting {
         query.only_waiting();
     }
     let mut all: Vec<HoldView> = Vec::new();
     let mut any_more = false;
     let mut last_origin = Origin::default();
-    for (found, origin) in front.find_in(call, &shards, &query, consistency).await? {
+    for (found, origin) in state.find_in(call, &shards, &query, consistency).await? {
         last_origin = origin;
         if let Found::Holds { holds, more } = found {
             all.extend(holds);

@@ -8,12 +8,12 @@ use super::keys::{self, KeyStatus};
 use super::{HoldAction, classify};
 use crate::api::{self, ReceiptState};
 use crate::server::http::carts;
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::{HttpCall, Parameters};
 use crate::server::http::response::bodies::WithHold;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Answer, Command, Found, HoldView, ItemName, KeyScope, Query, Receipt, Void, unquoted,
 };
@@ -45,33 +45,33 @@ fn scope_of(call: &HttpCall, parameters: &Parameters) -> Result<KeyScope, HttpEr
 }
 
 /// Looks a key up in both spellings.
-async fn look_up(front: &Front, scope: KeyScope, hop: Hop, deadline: Instant) -> Reply {
+async fn look_up(state: &HttpState, scope: KeyScope, hop: Hop, deadline: Instant) -> Reply {
     let (other, consistency) = (keys::other_spelling(&scope), Consistency::Linearizable);
     // Before schema version 4, a void of the quoted key alone does not stop the bare one.
     let least = if unquoted(&scope.key).is_some() { KeyStatus::Unused } else { KeyStatus::Voided };
     let question = Question::query(Query::Receipt(scope), None);
-    let first = front.node.ask(Request { question, deadline, consistency, hop }).await;
+    let first = state.node.ask(Request { question, deadline, consistency, hop }).await;
     let found = KeyStatus::of(&first);
     let Some(other) = other.filter(|_| matches!(found, KeyStatus::Unused | KeyStatus::Voided))
     else {
         return first;
     };
-    let second = keys::look_up(front, other, consistency, deadline).await;
+    let second = keys::look_up(state, other, consistency, deadline).await;
     if KeyStatus::of(&second) > found.max(least) { second } else { first }
 }
 
 /// `GET /v1/receipts/{key}`: always linearizable.
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let known = ["item", "buyer", "region"];
     let (spaced, deadline) = (scope_of(call, &call.query(&known)?), call.deadline()?);
     let reply = match call.literal_query(&known) {
-        None => look_up(front, spaced?, call.hop(), deadline).await,
+        None => look_up(state, spaced?, call.hop(), deadline).await,
         Some(literal) => {
-            let first = look_up(front, scope_of(call, &literal)?, Hop::Forward, deadline).await;
+            let first = look_up(state, scope_of(call, &literal)?, Hop::Forward, deadline).await;
             match spaced.ok().filter(|_| KeyStatus::of(&first) < KeyStatus::InFlight) {
                 None => first,
                 Some(spaced) => {
-                    let second = look_up(front, spaced, Hop::Forward, deadline).await;
+                    let second = look_up(state, spaced, Hop::Forward, deadline).await;
                     std::cmp::max_by_key(first, second, KeyStatus::of)
                 }
             }
@@ -101,19 +101,19 @@ pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -
 }
 
 /// `POST /v1/receipts/{key}/void`
-pub(crate) async fn void(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn void(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (tenant, key) = (call.tenant()?.to_owned(), call.id_in_path(2, "key")?);
     let scope = call.fields()?.parse(|fields| void_scope(fields, tenant, key))?;
     let command = Command::Void(Void { scope: scope.clone() });
-    let (mut answer, mut origin) = front.change(call, command).await?;
+    let (mut answer, mut origin) = state.change(call, command).await?;
     if let Answer::Voided { replayed } = answer
         && let Some(reply) =
-            keys::complete_void(front, &scope, &origin, replayed, call.deadline()?).await?
+            keys::complete_void(state, &scope, &origin, replayed, call.deadline()?).await?
     {
         (answer, origin) = map_answer(reply)?;
     }
-    carts::lines::settle_answer(front, &answer, call.deadline()?).await;
+    carts::lines::settle_answer(state, &answer, call.deadline()?).await;
     let done = classify(HoldAction::Void, answer).map_err(|failure| failure.with_origin(origin))?;
     let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
     let mut response = respond(state, done.hold, &origin);

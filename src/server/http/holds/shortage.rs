@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use crate::api::{Problem, ProblemKind};
 use crate::server::http::backend::home_among;
-use crate::server::http::front::Front;
 use crate::server::http::items::spread::shards_of;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
     Attainable, Confirm, Found, ItemRef, NameRef, PlaceOptions, PlaceRef, Query, ShardId,
@@ -35,15 +35,15 @@ pub(crate) enum StockRequest<'a> {
 
 /// Passes on the result of a single request, after a [`review`] if it needs one.
 pub(crate) async fn reviewed<T>(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     request: StockRequest<'_>,
     mut result: Result<T, HttpError>,
 ) -> Result<T, HttpError> {
     if let Err(failure) = &mut result
-        && needs_review(front, request, failure)
+        && needs_review(state, request, failure)
     {
-        review(front, request, failure, review_deadline(call.deadline()?)).await;
+        review(state, request, failure, review_deadline(call.deadline()?)).await;
     }
     result
 }
@@ -59,7 +59,11 @@ pub(crate) fn invites_retry(problem: &Problem) -> bool {
 }
 
 /// Returns whether a failure invites a retry that [`review`] has to check.
-pub(crate) fn needs_review(front: &Front, request: StockRequest<'_>, failure: &HttpError) -> bool {
+pub(crate) fn needs_review(
+    state: &HttpState,
+    request: StockRequest<'_>,
+    failure: &HttpError,
+) -> bool {
     let Some(commit) = failure.origin.commit.filter(|_| invites_retry(&failure.problem)) else {
         return false;
     };
@@ -67,7 +71,7 @@ pub(crate) fn needs_review(front: &Front, request: StockRequest<'_>, failure: &H
     // Any hold that ends frees one unit, so the most frequent refusal needs no estimate.
     let is_plain = place.quantity == 1
         && failure.problem.may_return == Some(true)
-        && front.read_local(commit.shard, |it| it.are_units_alike(place.name)) == Some(true);
+        && state.read_local(commit.shard, |it| it.are_units_alike(place.name)) == Some(true);
     // A request that may wait succeeds without units.
     !is_plain && options.wait_ms.is_none()
 }
@@ -85,19 +89,19 @@ pub(crate) enum StockOutlook {
 
 /// Corrects `retryable` and the advice of a refusal.
 pub(crate) async fn review(
-    front: &Front,
+    state: &HttpState,
     request: StockRequest<'_>,
     failure: &mut HttpError,
     deadline: Instant,
 ) -> StockOutlook {
     let Some(commit) = failure.origin.commit else { return StockOutlook::Unknown };
-    let mut estimate = StockEstimate::of(front, commit.shard, request);
+    let mut estimate = StockEstimate::of(state, commit.shard, request);
     if estimate.is_none_or(StockEstimate::is_unattainable) {
         // A stale replica must not make a caller give up.
-        if !front.catch_up(commit, deadline).await {
+        if !state.catch_up(commit, deadline).await {
             return StockOutlook::Unknown;
         }
-        estimate = StockEstimate::of(front, commit.shard, request);
+        estimate = StockEstimate::of(state, commit.shard, request);
     }
     let Some(estimate) = estimate else { return StockOutlook::Unknown };
     let problem = &mut *failure.problem;
@@ -127,15 +131,15 @@ pub(crate) struct StockEstimate {
 }
 
 impl StockEstimate {
-    fn of(front: &Front, shard: ShardId, request: StockRequest<'_>) -> Option<StockEstimate> {
+    fn of(state: &HttpState, shard: ShardId, request: StockRequest<'_>) -> Option<StockEstimate> {
         let confirm = match request {
             StockRequest::Place(place, options) => {
-                return StockEstimate::read(front, shard, place, options.choice.as_ref());
+                return StockEstimate::read(state, shard, place, options.choice.as_ref());
             }
             StockRequest::Reacquire(confirm) => confirm,
         };
         let query = Query::Hold { id: confirm.hold, tenant: confirm.tenant.clone() };
-        let Found::Hold(hold) = find(front, shard, &query)? else { return None };
+        let Found::Hold(hold) = find(state, shard, &query)? else { return None };
         let place = PlaceRef {
             name: hold.name.borrowed(),
             region: Some(&hold.region),
@@ -145,21 +149,21 @@ impl StockEstimate {
             ttl_ms: None,
             reference: None,
         };
-        StockEstimate::read(front, shard, place, None)
+        StockEstimate::read(state, shard, place, None)
     }
 
     /// Reads the local replicas, starting with that of the buyer's bucket.
     pub(crate) fn read(
-        front: &Front,
+        state: &HttpState,
         shard: ShardId,
         place: PlaceRef<'_>,
         choice: Option<&UnitChoice>,
     ) -> Option<StockEstimate> {
         let Attainable { units, is_closed, is_whole, allowed } =
-            front.read_local(shard, |ledger| ledger.attainable(place, choice))??;
+            state.read_local(shard, |ledger| ledger.attainable(place, choice))??;
         let PlaceRef { name, region, quantity: wanted, .. } = place;
         let attainable =
-            if is_whole || units >= wanted { units } else { across_buckets(front, name, region)? };
+            if is_whole || units >= wanted { units } else { across_buckets(state, name, region)? };
         Some(StockEstimate { wanted, attainable, allowed: allowed.unwrap_or(u64::MAX), is_closed })
     }
 
@@ -188,18 +192,18 @@ impl StockEstimate {
     }
 }
 
-fn find(front: &Front, shard: ShardId, query: &Query) -> Option<Found> {
-    front.read_local(shard, |ledger| ledger.query(query))
+fn find(state: &HttpState, shard: ShardId, query: &Query) -> Option<Found> {
+    state.read_local(shard, |ledger| ledger.query(query))
 }
 
 /// Returns the total of a spread item less its sales and the floors of other regions.
-fn across_buckets(front: &Front, name: NameRef<'_>, region: Option<&str>) -> Option<u64> {
-    let home = home_among(name, &front.node.shards());
-    let Found::Item(item) = find(front, home, &Query::Item(name.owned()))? else { return None };
+fn across_buckets(state: &HttpState, name: NameRef<'_>, region: Option<&str>) -> Option<u64> {
+    let home = home_among(name, &state.node.shards());
+    let Found::Item(item) = find(state, home, &Query::Item(name.owned()))? else { return None };
     let query = Query::Levels(ItemRef { home, item: item.number });
     let mut buckets = Vec::new();
     for shard in shards_of(&item) {
-        if let Some(Found::Levels(levels)) = find(front, shard, &query) {
+        if let Some(Found::Levels(levels)) = find(state, shard, &query) {
             buckets.extend(levels.buckets);
         }
     }

@@ -5,8 +5,8 @@
 use super::HoldAction;
 use super::shortage::{self, StockRequest};
 use crate::server::http::carts;
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, Origin, map_answer};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{Answer, Command, Extend, HoldView, Refusal};
 use crate::server::runtime::Instant;
 use crate::server::shard::{Outcome, Reply};
@@ -27,7 +27,7 @@ pub(crate) struct Conclusion {
 
 /// Maps the reply to an operation on a hold. Lookups end at `deadline`.
 pub(crate) async fn conclude(
-    front: &Front,
+    state: &HttpState,
     action: HoldAction,
     subject: Option<&Command>,
     mut reply: Reply,
@@ -38,7 +38,7 @@ pub(crate) async fn conclude(
         if let Answer::Refused(Refusal::HoldReleased { hold }) = answer
             && hold.is_returned_cart()
         {
-            lines = Box::pin(carts::lines::settle(front, hold, deadline)).await;
+            lines = Box::pin(carts::lines::settle(state, hold, deadline)).await;
             if carts::lines::may_be_sold(lines.as_deref()) {
                 let hold = hold.clone();
                 *answer = match action == HoldAction::Confirm {
@@ -49,25 +49,25 @@ pub(crate) async fn conclude(
         } else if let Answer::Refused(Refusal::Invalid { field, rule }) = answer
             && field == "key"
             && let Some(Command::Extend(extend)) = subject
-            && let Some(exact) = extension_rule(front, extend, origin)
+            && let Some(exact) = extension_rule(state, extend, origin)
         {
             *rule = exact;
         }
     }
     let mut result = map_answer(reply);
     if let (Some(Command::Confirm(confirm)), Err(failure)) = (subject, &mut result)
-        && shortage::needs_review(front, StockRequest::Reacquire(confirm), failure)
+        && shortage::needs_review(state, StockRequest::Reacquire(confirm), failure)
     {
         let deadline = shortage::review_deadline(deadline);
-        shortage::review(front, StockRequest::Reacquire(confirm), failure, deadline).await;
+        shortage::review(state, StockRequest::Reacquire(confirm), failure, deadline).await;
     }
     result.map(|(answer, origin)| Conclusion { answer, origin, lines })
 }
 
 /// Returns the limit on extensions of a hold whose seats, lines or wait lower it. The handler has
 /// checked the key's form, so the ledger refuses a key only for lack of room.
-fn extension_rule(front: &Front, extend: &Extend, origin: Origin) -> Option<String> {
-    let most = front.read_local(origin.commit?.shard, |it| it.lowered_extensions_max(extend))??;
+fn extension_rule(state: &HttpState, extend: &Extend, origin: Origin) -> Option<String> {
+    let most = state.read_local(origin.commit?.shard, |it| it.lowered_extensions_max(extend))??;
     Some(format!(
         "this hold is extended at most {most} times, whatever its budget, because it also stores \
          seats, lines or a wait; ask for a longer `ttl_ms` each time"

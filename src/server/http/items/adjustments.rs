@@ -5,10 +5,10 @@ use axum::http::StatusCode;
 use super::conditions::{self, IfMatch};
 use super::{item_response, multi_step, spread};
 use crate::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{Adjust, AdjustmentView, Change, ItemName};
 use crate::server::shard::Consistency;
 
@@ -16,7 +16,7 @@ use crate::server::shard::Consistency;
 ///
 /// Reads the item at the requested consistency, then lists from the local replica once that has
 /// reached the same log position.
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["limit", "cursor", "consistency"])?;
     let limit = parameters.limit()?;
     let before = parameters.text("cursor").map_or(Ok(u64::MAX), str::parse).map_err(|_| {
@@ -24,11 +24,11 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
     })?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let name = call.item()?;
-    let (item, origin) = front.find_item(call, &name, consistency).await?;
-    front.reach(&origin, call.deadline()?).await?;
+    let (item, origin) = state.find_item(call, &name, consistency).await?;
+    state.reach(&origin, call.deadline()?).await?;
     // One extra entry shows whether there is a next page.
     let wanted = limit as usize + 1;
-    let read = front.read_local(item.home, |ledger| ledger.adjustments(&name, before, wanted));
+    let read = state.read_local(item.home, |ledger| ledger.adjustments(&name, before, wanted));
     let mut views = read.flatten().ok_or_else(|| origin.not_found("item"))?;
     let next_cursor =
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
@@ -45,14 +45,14 @@ fn adjustment(view: AdjustmentView) -> ItemAdjustment {
 const REASON_BYTES_MAX: usize = 256;
 
 /// `POST /v1/items/{item}/adjustments`
-pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn adjust(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let name = call.item()?;
     let key = call.key()?.into_owned();
     // `*` adds nothing to `delta`, and does not protect `set_total` from a change in between.
     let if_match = match IfMatch::of(call)? {
         None | Some(IfMatch::Any) => None,
-        Some(IfMatch::OneOf(_)) => conditions::revision(front, call).await?,
+        Some(IfMatch::OneOf(_)) => conditions::revision(state, call).await?,
     };
     let mut fields = call.fields()?;
     let region = fields.id("region");
@@ -77,7 +77,7 @@ pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> HandlerResult {
                 "`delta` is relative and takes no If-Match. Omit the header, or use `set_total`.",
             ));
         }
-        (Some(delta), _, None) => relative_change(front, call, &name, delta, region).await?,
+        (Some(delta), _, None) => relative_change(state, call, &name, delta, region).await?,
         (None, Some(total), Some(if_revision)) => Change::Set { total, if_revision },
         (None, Some(_), None) => {
             return Err(HttpError::new(
@@ -88,9 +88,9 @@ pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> HandlerResult {
         }
         (None, None, _) => return Err(HttpError::unexpected(&"neither delta nor set_total")),
     };
-    front.require_storable(&[&name.item, &key], call.deadline()?).await?;
+    state.require_storable(&[&name.item, &key], call.deadline()?).await?;
     let adjust = Adjust { name, key, change, reason: reason.unwrap_or_default().into_owned() };
-    let (item, replayed, origin) = multi_step::adjust(front, call, adjust).await?;
+    let (item, replayed, origin) = multi_step::adjust(state, call, adjust).await?;
     let mut response = item_response(StatusCode::OK, *item, &origin);
     response::mark_replayed(&mut response, replayed);
     Ok(response)
@@ -98,7 +98,7 @@ pub(crate) async fn adjust(front: &Front, call: &HttpCall) -> HandlerResult {
 
 /// Returns the change for a `delta`. If a region is named, its quota changes with the total.
 async fn relative_change(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     name: &ItemName,
     delta: i64,
@@ -108,7 +108,7 @@ async fn relative_change(
     let Some(region) = region else {
         return Ok(if delta > 0 { Change::Raise(units) } else { Change::Lower(units) });
     };
-    let item = spread::read(front, call, name).await?.ok_or_else(|| not_found("item"))?;
+    let item = spread::read(state, call, name).await?.ok_or_else(|| not_found("item"))?;
     let info = item.region_list.iter().find(|info| info.name == region);
     let region = info.ok_or_else(|| not_found("region"))?.ordinal;
     Ok(if delta > 0 {

@@ -6,10 +6,10 @@ use axum::http::StatusCode;
 
 use super::spread::find_shards;
 use crate::api::{self, ProblemKind};
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, Origin, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs,
 };
@@ -19,19 +19,19 @@ use crate::server::shard::Consistency;
 const AUDITS_MAX: usize = 3;
 
 /// `GET /v1/items/{item}/audit`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = call.consistency()?;
     let name = call.item()?;
     let query = Query::Sums(name.clone());
     for _ in 0..AUDITS_MAX {
-        let shards = find_shards(front, call, &name, consistency).await?;
+        let shards = find_shards(state, call, &name, consistency).await?;
         let mut astray = Vec::new();
         for shard in &shards {
-            recount(front, call, &name, *shard, consistency, &mut astray).await?;
+            recount(state, call, &name, *shard, consistency, &mut astray).await?;
         }
-        let read = front.find_in(call, &shards, &query, consistency).await?;
+        let read = state.find_in(call, &shards, &query, consistency).await?;
         // A shard that was added meanwhile may hold units that these reads missed.
-        if shards.len() > 1 && find_shards(front, call, &name, consistency).await? != shards {
+        if shards.len() > 1 && find_shards(state, call, &name, consistency).await? != shards {
             continue;
         }
         return sum_audit(name.item, &shards, read, &astray);
@@ -42,7 +42,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
 /// Recounts an item's holds on one shard, a few thousand at a time so that sales do not stall. A
 /// discrepancy is permanent, so the steps need no common snapshot.
 async fn recount(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     name: &ItemName,
     shard: ShardId,
@@ -52,7 +52,7 @@ async fn recount(
     let mut from = None;
     loop {
         let query = Query::Recount { name: name.clone(), from };
-        let mut results = front.find_all(call, &[shard], &query, consistency).await?;
+        let mut results = state.find_all(call, &[shard], &query, consistency).await?;
         let Some(found) = results.pop() else { return Ok(()) };
         let Found::Recount(recount) = found else { return Err(HttpError::unexpected(&found)) };
         astray.extend(recount.astray.into_iter().map(|one| (recount.number, one)));

@@ -6,10 +6,10 @@
 use axum::http::header;
 
 use super::spread;
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::problem::refusals::refusal;
 use crate::server::http::request::{HttpCall, digits, explain};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::Refusal;
 
 /// The condition of an `If-Match` header.
@@ -60,14 +60,14 @@ impl IfMatch {
 /// # Errors
 ///
 /// `revision-mismatch` if the condition cannot hold; the failures of reading the item.
-pub(crate) async fn revision(front: &Front, call: &HttpCall) -> Result<Option<u64>, HttpError> {
+pub(crate) async fn revision(state: &HttpState, call: &HttpCall) -> Result<Option<u64>, HttpError> {
     let Some(condition) = IfMatch::of(call)? else { return Ok(None) };
     if let IfMatch::OneOf(listed) = &condition
         && let [only] = listed[..]
     {
         return Ok(Some(only));
     }
-    let current = spread::read(front, call, &call.item()?).await?.map(|item| item.revision);
+    let current = spread::read(state, call, &call.item()?).await?.map(|item| item.revision);
     let chosen = match condition {
         IfMatch::Any => current,
         // An older revision still goes to the ledger: a retry must find its receipt there.

@@ -8,12 +8,12 @@ use utoipa::ToSchema;
 use super::spread;
 use crate::api::ProblemKind;
 use crate::server::http::backend::home_among;
-use crate::server::http::front::Front;
 use crate::server::http::problem::draws::ALREADY_DRAWN;
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRef, DrawRules, ItemUse};
 use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::{DrawReply, DrawValue, ItemName, ItemRef, ItemView, Query};
@@ -99,16 +99,16 @@ pub(super) fn read_rules(draw: &mut Fields<'_>) -> DrawRules {
 /// Refuses to add a draw to an item that has had holds on any shard. The ledger sees only the
 /// records that the home shard remembers.
 pub(super) async fn check_addition(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     name: &ItemName,
 ) -> Result<(), HttpError> {
     let lacks_draw = |it: &ItemView| !it.deleting && it.definition.settings().draw.is_none();
-    let Some(item) = spread::read(front, call, name).await?.filter(|it| lacks_draw(it)) else {
+    let Some(item) = spread::read(state, call, name).await?.filter(|it| lacks_draw(it)) else {
         return Ok(());
     };
     // A copy that has not heard of a later opening would go on selling after this check.
-    let (item, status) = spread::await_propagation(front, call, item).await?;
+    let (item, status) = spread::await_propagation(state, call, item).await?;
     if status != StatusCode::OK {
         let detail = "The item's last change has not reached all its shards, so nothing was \
                       changed. Add the draw again once `holdfast status` shows that all sell.";
@@ -116,14 +116,14 @@ pub(super) async fn check_addition(
     }
     let (shards, at) = (spread::shards_of(&item), ItemRef { home: item.home, item: item.number });
     let deadline = call.deadline()?;
-    let catch_up = |shard| front.catch_up_with_leader(Query::Levels(at), Some(shard), deadline);
+    let catch_up = |shard| state.catch_up_with_leader(Query::Levels(at), Some(shard), deadline);
     let caught_up = join_all(shards.iter().copied().map(catch_up)).await;
     let mut uses = Vec::with_capacity(shards.len());
     for (shard, has_caught_up) in shards.into_iter().zip(caught_up) {
         if !has_caught_up? {
             return Err(HttpError::late_read());
         }
-        uses.push(front.read_local(shard, |ledger| ledger.use_of(at)).unwrap_or_default());
+        uses.push(state.read_local(shard, |ledger| ledger.use_of(at)).unwrap_or_default());
     }
     let rule = if uses.contains(&ItemUse::Holds) {
         "cannot be added to an item that has had holds"
@@ -137,13 +137,13 @@ pub(super) async fn check_addition(
 }
 
 /// `GET /v1/items/{item}/draw`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["buyer", "consistency"])?;
     let (name, buyer) = (call.item()?, parameters.id("buyer")?);
     let consistency = parameters.consistency(Consistency::Local)?;
-    let (_, origin) = front.find_item(call, &name, consistency).await?;
+    let (_, origin) = state.find_item(call, &name, consistency).await?;
     let detail = DrawDetail { buyer: buyer.as_deref(), key: false };
-    let mut response = show(front, call, &name, origin, detail).await?;
+    let mut response = show(state, call, &name, origin, detail).await?;
     if consistency == Consistency::Local && buyer.is_none() {
         response::cache_for_a_second(&mut response, call);
     }
@@ -151,16 +151,16 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `POST /v1/items/{item}/draw`
-pub(crate) async fn set_value(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (name, mut fields) = (call.item()?, call.fields()?);
     let value = fields.required().text("value", DRAW_TEXT_BYTES_MAX);
     let command = DrawValue { name, value: fields.finish_with(value)?.into_owned() };
-    let (answer, origin) = front.change(call, command.wrap()?).await?;
+    let (answer, origin) = state.change(call, command.wrap()?).await?;
     let failure = match DrawValue::reply(&answer) {
         Some(DrawReply::Drawn) => {
             // The value is set, so a failure must not claim that nothing was done.
-            let shown = show(front, call, &command.name, origin, DrawDetail::default()).await;
+            let shown = show(state, call, &command.name, origin, DrawDetail::default()).await;
             return shown.map_err(|_| HttpError::unknown());
         }
         Some(DrawReply::OtherValue) => {
@@ -173,30 +173,30 @@ pub(crate) async fn set_value(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `POST /v1/items/{item}/draw/key`: a POST, so that the audit log records each disclosure.
-pub(crate) async fn reveal_key(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn reveal_key(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     call.optional_fields()?.finish()?;
     let name = call.item()?;
-    let (_, origin) = front.find_item(call, &name, Consistency::Leader).await?;
-    show(front, call, &name, origin, DrawDetail { buyer: None, key: true }).await
+    let (_, origin) = state.find_item(call, &name, Consistency::Leader).await?;
+    show(state, call, &name, origin, DrawDetail { buyer: None, key: true }).await
 }
 
 /// Responds with the draw from the local replicas, once the home shard has reached `origin`.
 async fn show(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     name: &ItemName,
     origin: Origin,
     detail: DrawDetail<'_>,
 ) -> HandlerResult {
-    front.reach(&origin, call.deadline()?).await?;
-    let found = front.read_local(home_among(name.borrowed(), &front.all_shards()?), |ledger| {
+    state.reach(&origin, call.deadline()?).await?;
+    let found = state.read_local(home_among(name.borrowed(), &state.all_shards()?), |ledger| {
         let draw = ledger.draw_named(name.borrowed())?;
         Some((Draw::of(draw, detail), draw.item, draw.copies()))
     });
     let (mut body, item, copies) = found.flatten().ok_or_else(no_draw)?;
     for shard in copies {
-        let copy = front.read_local(shard, |ledger| ledger.draw_of(item).map(DrawRef::stock_here));
+        let copy = state.read_local(shard, |ledger| ledger.draw_of(item).map(DrawRef::stock_here));
         body.available = body.available.saturating_sub(copy.flatten().unwrap_or_default().taken());
     }
     let mut response = response::json(StatusCode::OK, &body, &origin);

@@ -8,13 +8,13 @@ use axum::response::Response;
 use super::spread::{self, choose_shards, shard_locations};
 use super::{conditions, operation, region_change};
 use crate::api::{self, ProblemKind};
-use crate::server::http::front::Front;
 use crate::server::http::problem::refusals::refusal;
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Violations;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::seats;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Answer, BucketId, Command, Found, ItemName, ItemRef, ItemView, Level, Levels, Query, Refusal,
     RegionOrdinal, RegionPlan, SetLayout, ShardId,
@@ -30,16 +30,16 @@ pub(super) struct ItemLevels {
 impl ItemLevels {
     /// Reads an item from its home shard, then the levels of all its buckets.
     pub(super) async fn read(
-        front: &Front,
+        state: &HttpState,
         call: &HttpCall,
         name: &ItemName,
         consistency: Consistency,
     ) -> Result<ItemLevels, HttpError> {
-        let (item, _) = front.find_item(call, name, consistency).await?;
+        let (item, _) = state.find_item(call, name, consistency).await?;
         let query = Query::Levels(ItemRef { home: item.home, item: item.number });
         let mut levels = Vec::new();
         let shards = spread::shards_of(&item);
-        for found in front.find_all(call, &shards, &query, consistency).await? {
+        for found in state.find_all(call, &shards, &query, consistency).await? {
             let Found::Levels(one) = found else { return Err(HttpError::unexpected(&found)) };
             levels.push(*one);
         }
@@ -173,9 +173,9 @@ impl ItemLevels {
 }
 
 /// `GET /v1/items/{item}/layout`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = call.consistency()?;
-    let current = ItemLevels::read(front, call, &call.item()?, consistency).await?;
+    let current = ItemLevels::read(state, call, &call.item()?, consistency).await?;
     Ok(layout_response(StatusCode::OK, &current))
 }
 
@@ -186,10 +186,10 @@ fn layout_response(status: StatusCode, current: &ItemLevels) -> Response {
 }
 
 /// `PUT /v1/items/{item}/layout`
-pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let dry_run = call.query(&["dry_run"])?.flag("dry_run")?;
     let name = call.item()?;
-    let if_revision = conditions::revision(front, call).await?.ok_or_else(|| {
+    let if_revision = conditions::revision(state, call).await?.ok_or_else(|| {
         HttpError::new(
             ProblemKind::PreconditionRequired,
             "A layout change needs If-Match with the layout's ETag, so that it cannot overwrite a \
@@ -199,8 +199,8 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let mut fields = call.fields()?;
     let changes = fields.required().objects("regions", region_change::read);
     fields.finish()?;
-    let current = ItemLevels::read(front, call, &name, Consistency::Leader).await?;
-    seats::require_counted(front, &current.item)?;
+    let current = ItemLevels::read(state, call, &name, Consistency::Leader).await?;
+    seats::require_counted(state, &current.item)?;
     // Omitted fields must keep the values that the caller read. A dry run never reaches the
     // ledger's own check.
     let revision = current.item.revision;
@@ -210,7 +210,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     let mut violations = Violations::default();
     let regions = region_change::complete(changes, &current.item.regions, &mut violations);
     let regions = violations.check(Some(regions))?;
-    let shards = new_shards(front, &current.item, &regions)?;
+    let shards = new_shards(state, &current.item, &regions)?;
     if if_revision == revision {
         current.quotas_cover(&regions)?;
     }
@@ -219,12 +219,12 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     }
     let item = current.item.number;
     let set = SetLayout { name, item, if_revision, regions, shards };
-    let (answer, _) = front.change(call, Command::SetLayout(set)).await?;
+    let (answer, _) = state.change(call, Command::SetLayout(set)).await?;
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let (name, location) = (item.name.clone(), operation::path(&item));
-    let (_, status) = spread::await_propagation(front, call, item).await?;
+    let (_, status) = spread::await_propagation(state, call, item).await?;
     // The change is committed, so a failed read must not be reported as a refusal.
-    let current = ItemLevels::read(front, call, &name, Consistency::Leader).await;
+    let current = ItemLevels::read(state, call, &name, Consistency::Leader).await;
     let current = current.map_err(|_| HttpError::unknown())?;
     let mut response = layout_response(status, &current);
     if status == StatusCode::ACCEPTED {
@@ -235,7 +235,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
 
 /// Chooses shards for the regions that the item does not have.
 fn new_shards(
-    front: &Front,
+    state: &HttpState,
     item: &ItemView,
     regions: &BTreeMap<String, RegionPlan>,
 ) -> Result<BTreeMap<String, Vec<ShardId>>, HttpError> {
@@ -244,8 +244,8 @@ fn new_shards(
     if new.is_empty() {
         return Ok(BTreeMap::new());
     }
-    front.all_shards()?;
-    let places = shard_locations(&front.node.status());
+    state.all_shards()?;
+    let places = shard_locations(&state.node.status());
     let used: Vec<ShardId> = item.buckets.iter().map(|place| place.shard).collect();
     Ok(choose_shards(item.home, &places, &new, &used, true))
 }

@@ -18,12 +18,12 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 
 use super::carts;
-use super::front::Front;
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
 use super::response::bodies::{ItemBody, ItemPage};
 use super::response::{self, HandlerResult};
+use super::state::HttpState;
 use crate::api::{self, ProblemKind, UNITS_MAX};
 use crate::server::ledger::{
     Answer, Command, Define, Definition, Found, HoldRules, ItemName, ItemView, Mode, Query,
@@ -41,10 +41,10 @@ const ITEMS_AT_ONCE: usize = 200;
 pub(crate) const EXTENDS_MAX: u32 = 10_000;
 
 /// `PUT /v1/items/{item}`
-pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let name = call.item()?;
-    let if_revision = conditions::revision(front, call).await?;
+    let if_revision = conditions::revision(state, call).await?;
     if call.parts.headers.contains_key(header::IF_NONE_MATCH) {
         // Ignoring the header would overwrite the definition that it is meant to protect.
         return Err(HttpError::malformed(
@@ -79,32 +79,32 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     fields.finish()?;
     if definition.buyer_required() {
         let since = SchemaVersion::BUYER_REQUIRED;
-        front.require_schema("`buyer_required`", since, call.deadline()?).await?;
+        state.require_schema("`buyer_required`", since, call.deadline()?).await?;
     }
-    front.require_storable(&[&name.item], call.deadline()?).await?;
+    state.require_storable(&[&name.item], call.deadline()?).await?;
     if definition.settings().draw.is_some() {
-        Box::pin(draw::check_addition(front, call, &name)).await?;
+        Box::pin(draw::check_addition(state, call, &name)).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
     if Bug::LimitFollowsStock.is_planted() && total.is_some() && !define.definition.has_settings() {
         let mut bare = define.clone();
         bare.definition.limit_per_buyer = None;
-        front.change(call, spread::define(front, bare)?).await?;
+        state.change(call, spread::define(state, bare)?).await?;
     }
     let (item, created, origin) = loop {
         // A definition applied during a deletion would vanish. Wait, then create the item again.
-        let deleted = match front.change(call, spread::define(front, define.clone())?).await {
+        let deleted = match state.change(call, spread::define(state, define.clone())?).await {
             Ok((Answer::Item { item, .. }, _)) if item.deleting => item,
             Ok((Answer::Item { item, created, .. }, origin)) => break (item, created, origin),
             Ok((other, _)) => return Err(HttpError::unexpected(&other)),
-            Err(refused) => match spread::read(front, call, &define.name).await {
+            Err(refused) => match spread::read(state, call, &define.name).await {
                 Ok(Some(item)) if item.deleting => item,
                 Ok(_) | Err(_) => return Err(refused),
             },
         };
-        multi_step::await_deletion(front, call, &deleted).await?;
+        multi_step::await_deletion(state, call, &deleted).await?;
     };
-    let (item, status) = spread::await_propagation(front, call, item).await?;
+    let (item, status) = spread::await_propagation(state, call, item).await?;
     let status = if created && status == StatusCode::OK { StatusCode::CREATED } else { status };
     let location = format!("/v1/items/{}", percent_encode(&item.name.item));
     let mut response = item_response(status, *item, &origin);
@@ -162,9 +162,9 @@ pub(super) fn item_response(status: StatusCode, item: ItemView, origin: &Origin)
 }
 
 /// `GET /v1/items/{item}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = call.consistency()?;
-    let (item, origin) = front.find_item(call, &call.item()?, consistency).await?;
+    let (item, origin) = state.find_item(call, &call.item()?, consistency).await?;
     let etag = response::etag(item.revision);
     if !call.matches_if_none_match(etag.as_bytes()) {
         return Ok(item_response(StatusCode::OK, *item, &origin));
@@ -178,7 +178,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
 /// Reads a cursor that is an item's name. A raw `+` in it is a plus if such an item exists. A
 /// space sorts first, so the other reading can repeat items but never skips one.
 pub(super) async fn cursor(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     parameters: &Parameters,
     consistency: Consistency,
@@ -189,17 +189,17 @@ pub(super) async fn cursor(
     };
     let Some(item) = literal.id("cursor")? else { return spaced };
     let name = ItemName { tenant: call.tenant()?.to_owned(), item: item.clone() };
-    let (found, _) = front.find(&call.without_redirect(), Query::Item(name), consistency).await?;
+    let (found, _) = state.find(&call.without_redirect(), Query::Item(name), consistency).await?;
     if found == Found::NotFound && spaced.is_ok() { spaced } else { Ok(Some(item)) }
 }
 
 /// `GET /v1/items`: every shard is asked, and the pages are merged by name.
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["limit", "cursor", "consistency"])?;
     let limit = parameters.limit()?;
     let consistency = parameters.consistency(Consistency::Leader)?;
-    let after = cursor(front, call, &parameters, consistency).await?;
-    let shards = front.all_shards()?;
+    let after = cursor(state, call, &parameters, consistency).await?;
+    let shards = state.all_shards()?;
     let mut items: Vec<ItemView> = Vec::new();
     let (mut after, mut is_last) = (after, false);
     // One extra entry shows whether there is a next page.
@@ -208,7 +208,7 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
         let (tenant, limit) = (call.tenant()?.to_owned(), u32::try_from(step).unwrap_or(u32::MAX));
         let query = Query::Items { tenant, after, limit };
         let mut next: Vec<ItemView> = Vec::new();
-        for found in front.find_all(call, &shards, &query, consistency).await? {
+        for found in state.find_all(call, &shards, &query, consistency).await? {
             let Found::Items(page) = found else { return Err(HttpError::unexpected(&found)) };
             next.extend(page);
         }
@@ -224,25 +224,25 @@ pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `POST /v1/items/{item}/pause`, `/resume`, `/close`
-pub(crate) async fn set_mode(front: &Front, call: &HttpCall, mode: Mode) -> HandlerResult {
+pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> HandlerResult {
     call.query(&[])?;
     call.optional_fields()?.finish()?;
     let command = Command::SetMode(SetMode { name: call.item()?, mode });
-    let (answer, origin) = front.change(call, command).await?;
+    let (answer, origin) = state.change(call, command).await?;
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
-    let (item, status) = spread::await_propagation(front, call, item).await?;
+    let (item, status) = spread::await_propagation(state, call, item).await?;
     Ok(item_response(status, *item, &origin))
 }
 
 /// `DELETE /v1/items/{item}`
-pub(crate) async fn delete(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     call.optional_fields()?.finish()?;
     let name = call.item()?;
     let item = name.item.clone();
-    carts::lines::wait_before_deletion(front, name.borrowed(), call.deadline()?).await;
-    let if_revision = conditions::revision(front, call).await?;
-    let (number, origin) = multi_step::delete(front, call, name, if_revision).await?;
+    carts::lines::wait_before_deletion(state, name.borrowed(), call.deadline()?).await;
+    let if_revision = conditions::revision(state, call).await?;
+    let (number, origin) = multi_step::delete(state, call, name, if_revision).await?;
     let gone = api::DeletedItem { item, number: number.0 };
     Ok(response::json(StatusCode::OK, &gone, &origin))
 }

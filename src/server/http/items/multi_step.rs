@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use super::spread::{self, POLL_INTERVAL, RESPONSE_MARGIN};
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, Origin, map_answer, not_found};
 use crate::server::http::request::HttpCall;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Adjust, Answer, Change, Command, Delete, Found, ItemName, ItemNumber, ItemRef, ItemView,
     LowerBegin, Query, Refusal, Retire, SchemaVersion, UnixMs,
@@ -17,11 +17,11 @@ use crate::server::shard::{Consistency, Outcome, Question};
 
 /// Proposes a command. Returns a refusal as an answer, because it determines the next step.
 async fn ask(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     command: Command,
 ) -> Result<(Answer, Origin), HttpError> {
-    let reply = front.ask(call, Question::from(command), Consistency::Leader).await?;
+    let reply = state.ask(call, Question::from(command), Consistency::Leader).await?;
     let origin = Origin::of(&reply);
     if let Outcome::Answered(answer) = reply.outcome {
         return Ok((answer, origin));
@@ -46,57 +46,57 @@ async fn pause(deadline: Instant) -> Result<(), HttpError> {
 
 /// Changes a total. Lowering the total of a spread item gathers the units first.
 pub(crate) async fn adjust(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     adjust: Adjust,
 ) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
-    match ask(front, call, Command::Adjust(adjust.clone())).await? {
+    match ask(state, call, Command::Adjust(adjust.clone())).await? {
         (Answer::Item { item, replayed, .. }, origin) if item.deleting => {
-            let item = await_deletion(front, call, &item).await?;
+            let item = await_deletion(state, call, &item).await?;
             Ok((item.ok_or_else(|| not_found("item"))?, replayed, origin))
         }
         (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),
-        (Answer::Refused(Refusal::LowerInSteps), _) => lower(front, call, adjust).await,
+        (Answer::Refused(Refusal::LowerInSteps), _) => lower(state, call, adjust).await,
         other => Err(failure(other)),
     }
 }
 
 async fn lower(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     adjust: Adjust,
 ) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
-    let item = spread::read(front, call, &adjust.name).await?.ok_or_else(|| not_found("item"))?;
+    let item = spread::read(state, call, &adjust.name).await?.ok_or_else(|| not_found("item"))?;
     let Adjust { name, key, change, reason } = adjust.clone();
     let deadline = call.deadline()?;
     let now = runtime::now();
     let left = if deadline > now { deadline - now } else { Duration::ZERO };
     // The home shard aborts the lowering when ledger time reaches this deadline.
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-    let wall = front.node.status().wall_clock;
+    let wall = state.node.status().wall_clock;
     let until = UnixMs(wall.0.saturating_add(left_ms));
     let begin = LowerBegin { name, item: item.number, key, change, reason, until };
-    let begun = ask(front, call, Command::LowerBegin(begin)).await?;
+    let begun = ask(state, call, Command::LowerBegin(begin)).await?;
     if !matches!(begun.0, Answer::Item { .. }) {
         return Err(failure(begun));
     }
     // The lowering continues on its own, so a failed read must not be reported as a refusal.
     loop {
-        let is_running = match spread::read(front, call, &adjust.name).await {
+        let is_running = match spread::read(state, call, &adjust.name).await {
             Ok(None) => return Err(not_found("item").into()),
             Ok(Some(now)) => now.lowering.is_some_and(|begun| begun.key == adjust.key),
             Err(_) => true,
         };
         if !is_running {
             // A completed lowering replays under its key. An aborted one leaves no receipt.
-            let retried = ask(front, call, Command::Adjust(adjust.clone())).await;
+            let retried = ask(state, call, Command::Adjust(adjust.clone())).await;
             return match retried.map_err(|_| HttpError::unknown())? {
                 (Answer::Item { item, .. }, origin) => Ok((item, false, origin)),
                 // Starting the lowering changed the revision, so a `set_total` no longer matches.
                 (
                     Answer::Refused(Refusal::LowerInSteps | Refusal::RevisionMismatch { .. }),
                     origin,
-                ) => Err(stock_committed(front, call, &adjust).await?.with_origin(origin)),
+                ) => Err(stock_committed(state, call, &adjust).await?.with_origin(origin)),
                 other => Err(failure(other)),
             };
         }
@@ -107,17 +107,17 @@ async fn lower(
 
 /// Builds the refusal for an aborted lowering from the current stock.
 async fn stock_committed(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     adjust: &Adjust,
 ) -> Result<HttpError, HttpError> {
-    let Some(item) = spread::read(front, call, &adjust.name).await? else {
+    let Some(item) = spread::read(state, call, &adjust.name).await? else {
         return Ok(not_found("item").into());
     };
     let query = Query::Availability(adjust.name.clone());
     let shards = spread::shards_of(&item);
     let (mut available, mut held, mut sold) = (0_u64, 0_u64, 0_u64);
-    for found in front.find_all(call, &shards, &query, Consistency::Leader).await? {
+    for found in state.find_all(call, &shards, &query, Consistency::Leader).await? {
         if let Found::Availability(stock) = found {
             for bucket in stock.buckets {
                 available = available.saturating_add(bucket.available);
@@ -136,43 +136,43 @@ async fn stock_committed(
 
 /// Deletes an item, if it has `if_revision`. A spread item is first paused on all its shards.
 pub(crate) async fn delete(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     name: ItemName,
     if_revision: Option<u64>,
 ) -> Result<(ItemNumber, Origin), HttpError> {
     if let Some(revision) = if_revision {
-        if front.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await? {
-            return run_deletion(front, call, Delete::at_revision(name, revision)).await;
+        if state.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await? {
+            return run_deletion(state, call, Delete::at_revision(name, revision)).await;
         }
         // An older schema cannot carry the condition in the entry, so it is checked just before.
-        let item = spread::read(front, call, &name).await?.ok_or_else(|| not_found("item"))?;
+        let item = spread::read(state, call, &name).await?.ok_or_else(|| not_found("item"))?;
         if item.revision != revision {
             return Err(Refusal::RevisionMismatch { revision: item.revision }.into());
         }
     }
-    match ask(front, call, Command::Retire(Retire { name: name.clone() })).await? {
+    match ask(state, call, Command::Retire(Retire { name: name.clone() })).await? {
         (Answer::Retired { item }, origin) => return Ok((item, origin)),
         // An item of several buckets is deleted in steps.
         (Answer::Refused(Refusal::Invalid { field, .. }), _) if field == "item" => {}
         other => return Err(failure(other)),
     }
-    let item = spread::read(front, call, &name).await?.ok_or_else(|| not_found("item"))?;
-    run_deletion(front, call, Delete { name, item: item.number }).await
+    let item = spread::read(state, call, &name).await?.ok_or_else(|| not_found("item"))?;
+    run_deletion(state, call, Delete { name, item: item.number }).await
 }
 
 /// Proposes `DeleteBegin` and waits for the end of the deletion.
 async fn run_deletion(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     delete: Delete,
 ) -> Result<(ItemNumber, Origin), HttpError> {
-    let (item, origin) = match ask(front, call, Command::DeleteBegin(delete)).await? {
+    let (item, origin) = match ask(state, call, Command::DeleteBegin(delete)).await? {
         (Answer::Retired { item }, origin) => return Ok((item, origin)),
         (Answer::Item { item, .. }, origin) => (item, origin),
         other => return Err(failure(other)),
     };
-    match await_deletion(front, call, &item).await? {
+    match await_deletion(state, call, &item).await? {
         None => Ok((item.number, origin)),
         Some(now) => {
             let held = now.copies.iter().fold(0_u64, |sum, copy| sum.saturating_add(copy.held));
@@ -187,19 +187,19 @@ async fn run_deletion(
 ///
 /// `outcome-unknown` if the deadline comes first.
 pub(crate) async fn await_deletion(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     item: &ItemView,
 ) -> Result<Option<Box<ItemView>>, HttpError> {
     let deadline = call.deadline()?;
     loop {
-        match spread::read(front, call, &item.name).await {
+        match spread::read(state, call, &item.name).await {
             Ok(Some(now)) if now.number == item.number => {
                 if !now.deleting {
                     return Ok(Some(now));
                 }
             }
-            Ok(_) if is_erased_everywhere(front, call, item).await => return Ok(None),
+            Ok(_) if is_erased_everywhere(state, call, item).await => return Ok(None),
             // A failed read does not mean that the deletion failed.
             Ok(_) | Err(_) => {}
         }
@@ -209,8 +209,8 @@ pub(crate) async fn await_deletion(
 
 /// Returns whether every shard has erased a deleted item. Until then a node with the old layout
 /// routes the keys of a new item of that name to the old item's receipts.
-async fn is_erased_everywhere(front: &Front, call: &HttpCall, item: &ItemView) -> bool {
+async fn is_erased_everywhere(state: &HttpState, call: &HttpCall, item: &ItemView) -> bool {
     let query = Query::Levels(ItemRef { home: item.home, item: item.number });
-    let found = front.find_all(call, &spread::shards_of(item), &query, Consistency::Leader).await;
+    let found = state.find_all(call, &spread::shards_of(item), &query, Consistency::Leader).await;
     found.is_ok_and(|all| all.is_empty())
 }

@@ -6,10 +6,10 @@
 
 use super::spread;
 use crate::api;
-use crate::server::http::front::Front;
 use crate::server::http::problem::{HttpError, not_found};
 use crate::server::http::request::{HttpCall, percent_encode};
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::ItemView;
 
 /// Splits an operation id into item number and layout version.
@@ -25,13 +25,13 @@ pub(crate) fn path(item: &ItemView) -> String {
 }
 
 /// `GET /v1/items/{item}/operations/{operation}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let name = call.item()?;
     let unknown = || HttpError::from(not_found("operation"));
     let operation = call.id_in_path(4, "operation")?;
     let (number, version) = parts_of(&operation).ok_or_else(unknown)?;
-    let item = spread::read(front, call, &name).await?.ok_or_else(unknown)?;
+    let item = spread::read(state, call, &name).await?.ok_or_else(unknown)?;
     if item.number.0 != number || item.config < version {
         return Err(unknown());
     }

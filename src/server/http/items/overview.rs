@@ -12,11 +12,11 @@ use utoipa::ToSchema;
 use super::stock::sum_stock;
 use crate::api;
 use crate::server::http::backend::home_among;
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::bodies::StockBody;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{Ledger, NameRef, ShardId};
 
 /// A page of items with their stock.
@@ -32,42 +32,46 @@ pub(crate) struct StockList {
 }
 
 /// `GET /v1/stock`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["limit", "cursor", "prefix", "order"])?;
     let (tenant, limit) = (call.tenant()?, parameters.limit()?);
     let (after, prefix) = (parameters.id("cursor")?, parameters.id("prefix")?);
     // The route never waits, but refuses a malformed deadline like the others.
     call.deadline()?;
-    let shards = front.all_shards()?;
+    let shards = state.all_shards()?;
     let mut names = match parameters.text("order") {
         None | Some("name") => {
             let (after, prefix) = (after.as_deref(), prefix.as_deref().unwrap_or_default());
             // One extra name shows whether there is a next page.
             let wanted = limit as usize + 1;
-            merged(front, &shards, |ledger| ledger.names_at_home(tenant, prefix, after, wanted))
+            merged(state, &shards, |ledger| ledger.names_at_home(tenant, prefix, after, wanted))
         }
         Some("busy") if after.is_some() || prefix.is_some() => {
             let detail = "`order=busy` returns one page, and takes neither `cursor` nor `prefix`.";
             return Err(HttpError::malformed(detail));
         }
-        Some("busy") => busiest(front, &shards, tenant, limit as usize),
+        Some("busy") => busiest(state, &shards, tenant, limit as usize),
         Some(_) => return Err(parameters.wrong("order", "`name` or `busy`")),
     };
     let next_cursor = response::truncate_page(&mut names, limit).cloned();
-    let items = names.iter().filter_map(|item| stock_of(front, NameRef { tenant, item }, &shards));
+    let items = names.iter().filter_map(|item| stock_of(state, NameRef { tenant, item }, &shards));
     response::ok(&StockList { items: items.collect(), next_cursor })
 }
 
 /// Reads a list from each shard, and sorts the lists into one.
-fn merged<T: Ord>(front: &Front, shards: &[ShardId], read: impl Fn(&Ledger) -> Vec<T>) -> Vec<T> {
-    let lists = shards.iter().filter_map(|shard| front.read_local(*shard, &read));
+fn merged<T: Ord>(
+    state: &HttpState,
+    shards: &[ShardId],
+    read: impl Fn(&Ledger) -> Vec<T>,
+) -> Vec<T> {
+    let lists = shards.iter().filter_map(|shard| state.read_local(*shard, &read));
     let mut all: Vec<T> = lists.flatten().collect();
     all.sort();
     all
 }
 
-fn busiest(front: &Front, shards: &[ShardId], tenant: &str, limit: usize) -> Vec<String> {
-    let ranked = merged(front, shards, |ledger| {
+fn busiest(state: &HttpState, shards: &[ShardId], tenant: &str, limit: usize) -> Vec<String> {
+    let ranked = merged(state, shards, |ledger| {
         let items = ledger.busiest_items(tenant, limit).into_iter();
         items.map(|(rank, name)| (Reverse(rank), name)).collect()
     });
@@ -78,8 +82,8 @@ fn busiest(front: &Front, shards: &[ShardId], tenant: &str, limit: usize) -> Vec
 }
 
 /// Sums an item's buckets. Returns `None` if the item has just been deleted.
-fn stock_of(front: &Front, name: NameRef<'_>, shards: &[ShardId]) -> Option<StockBody> {
-    let read = |shard| front.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
+fn stock_of(state: &HttpState, name: NameRef<'_>, shards: &[ShardId]) -> Option<StockBody> {
+    let read = |shard| state.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
     let home = home_among(name, shards);
     let (at_home, others) = read(home)?;
     let mut parts: Vec<_> =
@@ -92,7 +96,7 @@ fn stock_of(front: &Front, name: NameRef<'_>, shards: &[ShardId]) -> Option<Stoc
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));
-    let (list, mark, named_units) = front.read_local(home, |ledger| {
+    let (list, mark, named_units) = state.read_local(home, |ledger| {
         let mark = ledger.draw_named(name).map(|draw| draw.mark().level);
         (ledger.waiting_for(name), mark, ledger.has_named_units(name, number))
     })?;

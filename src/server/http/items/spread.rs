@@ -7,9 +7,9 @@ use axum::http::StatusCode;
 
 use crate::server::collect::CollectTree;
 use crate::server::http::backend::home_among;
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Command, Define, DefineSpread, Found, ItemName, ItemView, Query, RegionPlan, ShardId,
 };
@@ -100,13 +100,13 @@ fn default_region(regions: &BTreeMap<String, RegionPlan>) -> Option<&str> {
 }
 
 /// Builds the command that creates or configures an item. A single bucket needs no layout.
-pub(crate) fn define(front: &Front, define: Define) -> Result<Command, HttpError> {
+pub(crate) fn define(state: &HttpState, define: Define) -> Result<Command, HttpError> {
     let buckets: usize = define.regions.values().map(|plan| usize::from(plan.buckets)).sum();
     if buckets <= 1 {
         return Ok(Command::Define(define));
     }
-    let home = home_among(define.name.borrowed(), &front.all_shards()?);
-    let places = shard_locations(&front.node.status());
+    let home = home_among(define.name.borrowed(), &state.all_shards()?);
+    let places = shard_locations(&state.node.status());
     let shards = choose_shards(home, &places, &define.regions, &[], false);
     Ok(Command::DefineSpread(DefineSpread { define, shards }))
 }
@@ -114,7 +114,7 @@ pub(crate) fn define(front: &Front, define: Define) -> Result<Command, HttpError
 /// Waits for an item's last change to reach all its shards. Returns the item with 200, or with 202
 /// if the change is still propagating at the deadline.
 pub(crate) async fn await_propagation(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     mut item: Box<ItemView>,
 ) -> Result<(Box<ItemView>, StatusCode), HttpError> {
@@ -128,7 +128,7 @@ pub(crate) async fn await_propagation(
             return Ok((item, StatusCode::ACCEPTED));
         }
         runtime::sleep(POLL_INTERVAL).await;
-        match read(front, call, &item.name).await {
+        match read(state, call, &item.name).await {
             // An item recreated under the same name has a different number.
             Ok(Some(now)) if now.number == item.number => item = now,
             Ok(Some(_) | None) => return Ok((item, StatusCode::ACCEPTED)),
@@ -140,11 +140,11 @@ pub(crate) async fn await_propagation(
 
 /// Reads an item from the leader of its home shard.
 pub(crate) async fn read(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     name: &ItemName,
 ) -> Result<Option<Box<ItemView>>, HttpError> {
-    match front.find(call, Query::Item(name.clone()), Consistency::Leader).await? {
+    match state.find(call, Query::Item(name.clone()), Consistency::Leader).await? {
         (Found::Item(item), _) => Ok(Some(item)),
         (Found::NotFound, _) => Ok(None),
         (other, _) => Err(HttpError::unexpected(&other)),
@@ -160,12 +160,12 @@ pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
 
 /// Reads an item and returns its shards in the order of its buckets, the home shard first.
 pub(crate) async fn find_shards(
-    front: &Front,
+    state: &HttpState,
     call: &HttpCall,
     name: &ItemName,
     consistency: Consistency,
 ) -> Result<Vec<ShardId>, HttpError> {
-    let (item, _) = front.find_item(call, name, consistency).await?;
+    let (item, _) = state.find_item(call, name, consistency).await?;
     let mut shards = vec![item.home];
     for place in &item.buckets {
         if !shards.contains(&place.shard) {

@@ -6,17 +6,17 @@ use axum::http::StatusCode;
 
 use super::spread;
 use crate::api::{self, SaleState};
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::bodies::StockBody;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 use crate::server::http::{items, seats};
 use crate::server::ledger::{Availability, Found, Mode, Query, ShardId};
 use crate::server::shard::Consistency;
 
 /// `GET /v1/items/{item}/availability`
-pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["consistency", "detail"])?;
     let consistency = parameters.consistency(Consistency::Local)?;
     let detail = match parameters.text("detail") {
@@ -25,10 +25,10 @@ pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResul
         Some(_) => return Err(parameters.wrong("detail", "`buckets`")),
     };
     let name = call.item()?;
-    let (item, _) = front.find_item(call, &name, consistency).await?;
+    let (item, _) = state.find_item(call, &name, consistency).await?;
     let shards = spread::shards_of(&item);
     let query = Query::Availability(name.clone());
-    let found = front.find_in(call, &shards, &query, consistency).await?;
+    let found = state.find_in(call, &shards, &query, consistency).await?;
     let mut read = Vec::with_capacity(found.len());
     let (home, mut home_origin) = (shards[0], found[0].1);
     for (&shard, (found, _)) in shards.iter().zip(found) {
@@ -45,16 +45,16 @@ pub(crate) async fn availability(front: &Front, call: &HttpCall) -> HandlerResul
         return Err(home_origin.not_found("item"));
     };
     // The query's result has no room for the list, so the local replica supplies it.
-    let local = || front.read_local(home, |ledger| ledger.waiting_for(name.borrowed())).flatten();
+    let local = || state.read_local(home, |ledger| ledger.waiting_for(name.borrowed())).flatten();
     let mut list = local();
     if consistency != Consistency::Local
         && (list.is_some() || item.definition.settings().waiting.is_some())
     {
-        let lags = front.still_lags(&home_origin, call.deadline()?).await;
+        let lags = state.still_lags(&home_origin, call.deadline()?).await;
         list = local().filter(|_| !lags);
     }
     let mut answer = StockBody::new(sum_stock(name.item, at_home.clone(), &read, detail), list);
-    answer.named_units = seats::is_distinct(front, &item);
+    answer.named_units = seats::is_distinct(state, &item);
     Ok(response::json(StatusCode::OK, &answer, &home_origin))
 }
 
@@ -128,15 +128,15 @@ fn sale_state(home: &Availability, within_reach: u64) -> (SaleState, Option<Stri
 }
 
 /// `GET /v1/sold-out`: served from the local replicas.
-pub(crate) async fn sold_out(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn sold_out(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["limit", "cursor"])?;
     let limit = parameters.limit_to(api::SOLD_OUT_LIMIT_MAX, api::SOLD_OUT_LIMIT_MAX)?;
-    let after = items::cursor(front, call, &parameters, Consistency::Local).await?;
-    let shards = front.all_shards()?;
+    let after = items::cursor(state, call, &parameters, Consistency::Local).await?;
+    let shards = state.all_shards()?;
     // One extra entry shows whether there is a next page.
     let query = Query::SoldOut { tenant: call.tenant()?.to_owned(), after, limit: limit + 1 };
     let mut items = Vec::new();
-    for found in front.find_all(call, &shards, &query, Consistency::Local).await? {
+    for found in state.find_all(call, &shards, &query, Consistency::Local).await? {
         let Found::SoldOut(some) = found else { return Err(HttpError::unexpected(&found)) };
         items.extend(some.into_iter().map(|one| api::SoldOutItem {
             item: one.item,

@@ -4,31 +4,31 @@ use axum::http::StatusCode;
 
 use super::layout::ItemLevels;
 use crate::api;
-use crate::server::http::front::Front;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::seats;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, SendStock, SettleStock,
 };
 use crate::server::shard::{Consistency, Outcome};
 
 /// `GET /v1/items/{item}/transfers`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = call.consistency()?;
-    let current = ItemLevels::read(front, call, &call.item()?, consistency).await?;
+    let current = ItemLevels::read(state, call, &call.item()?, consistency).await?;
     let transfer = |((from, to), (sent, accepted))| api::Transfer { from, to, sent, accepted };
     let shown = api::Transfers {
         item: current.item.name.item.clone(),
-        bound: transit_limit(front, current.item.total),
+        bound: transit_limit(state, current.item.total),
         transfers: current.pairs().into_iter().map(transfer).collect(),
     };
     response::ok(&shown)
 }
 
 /// `POST /v1/items/{item}/transfers`
-pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let call = &call.without_redirect();
     call.query(&[])?;
     let (name, key) = (call.item()?, call.key()?.into_owned());
@@ -41,8 +41,8 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
         fields.reject("to", "must be another bucket than `from`");
     }
     let quantity = fields.finish_with(quantity)?;
-    let current = ItemLevels::read(front, call, &name, Consistency::Leader).await?;
-    seats::require_counted(front, &current.item)?;
+    let current = ItemLevels::read(state, call, &name, Consistency::Leader).await?;
+    seats::require_counted(state, &current.item)?;
     let place = |bucket: BucketId, field: &str| {
         let found = current.item.buckets.iter().find(|place| place.bucket == bucket).copied();
         let rule = format!("must be one of the item's {} buckets", current.item.buckets.len());
@@ -62,7 +62,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
         // The donor's ledger fills this in.
         if_sent: 0,
         same_region: donor.region == receiver.region,
-        bound: transit_limit(front, current.item.total),
+        bound: transit_limit(state, current.item.total),
     };
     let keyed = |change| {
         let (name, key) = (name.clone(), key.clone());
@@ -70,12 +70,12 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
     };
     if donor.shard != current.item.home {
         // Claiming the key on the home shard records the request and moves no stock.
-        let (answer, _) = front.change(call, keyed(Change::Claim(send))).await?;
+        let (answer, _) = state.change(call, keyed(Change::Claim(send))).await?;
         if answer != Answer::Noted {
             return Err(HttpError::unexpected(&answer));
         }
     }
-    let (answer, origin) = front.change(call, keyed(Change::Move(send))).await?;
+    let (answer, origin) = state.change(call, keyed(Change::Move(send))).await?;
     let Answer::Moved { sent, sent_in_all, floor_sent, replayed } = answer else {
         return Err(HttpError::unexpected(&answer));
     };
@@ -87,7 +87,7 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
         // Best effort: if either step fails, the leaders complete the transfer themselves.
         let deadline = call.deadline()?;
         let propose =
-            |command: Command| front.forward(command.into(), Consistency::Leader, deadline);
+            |command: Command| state.forward(command.into(), Consistency::Leader, deadline);
         let reply = propose(Command::AcceptStock(accept)).await;
         if let Outcome::Answered(Answer::Accepted { accepted }) = reply.outcome {
             moved.accepted = accepted;
@@ -103,8 +103,8 @@ pub(crate) async fn create(front: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// Returns the most units that a bucket may have in transit, by this node's configuration.
-fn transit_limit(front: &Front, total: u64) -> u64 {
-    let percent = front.node.status().stock.transit_percent_max;
+fn transit_limit(state: &HttpState, total: u64) -> u64 {
+    let percent = state.node.status().stock.transit_percent_max;
     let share = u128::from(total).saturating_mul(u128::from(percent)).div_ceil(100);
     u64::try_from(share).unwrap_or(u64::MAX).max(1)
 }

@@ -16,12 +16,12 @@ use prometheus_client::encoding::prometheus_text;
 use self::counters::{DURATION_BOUNDS_MICROS, HttpCounters, STATUSES};
 use self::families::Scrape;
 use super::admin::failures_tolerated;
-use super::front::Front;
 use super::health;
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::route::Route;
+use super::state::HttpState;
 use crate::api::ProblemKind;
 use crate::server::access::AccessControl;
 use crate::server::ledger::{Ledger, PauseReason, ROSTER_SHARD, WaitingFigures};
@@ -32,20 +32,20 @@ use crate::server::transfer::StockTraffic;
 use crate::server::webhook::WebhookState;
 
 /// `GET /metrics`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let status = front.node.status();
+    let status = state.node.status();
     let mut scrape = Scrape::default();
-    access_metrics(&mut scrape, &front.access);
-    http_metrics(&mut scrape, &front.counts);
+    access_metrics(&mut scrape, &state.access);
+    http_metrics(&mut scrape, &state.counts);
     node_metrics(&mut scrape, &status);
-    log_metrics(&mut scrape, &status.log, front.node.log_sync_seconds());
-    events::event_metrics(&mut scrape, front.node.events().as_deref());
+    log_metrics(&mut scrape, &status.log, state.node.log_sync_seconds());
+    events::event_metrics(&mut scrape, state.node.events().as_deref());
     transfer_metrics(&mut scrape, &status.stock);
-    webhook_metrics(&mut scrape, front);
-    let traces = front.tracer.get().map(|tracer| tracer.counters.clone());
+    webhook_metrics(&mut scrape, state);
+    let traces = state.tracer.get().map(|tracer| tracer.counters.clone());
     trace_metrics(&mut scrape, &traces.unwrap_or_default());
-    scrape.by("port", &health::certificates::validities(front), |m, validity| {
+    scrape.by("port", &health::certificates::validities(state), |m, validity| {
         let left_s = validity.until_s as f64 - (status.wall_clock.0 / 1_000) as f64;
         m.float("certificate_expiry_seconds", "Time until the certificate expires", left_s);
         let help = "Time from the start of the certificate's validity to its end";
@@ -56,15 +56,15 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
             replica_metrics(scrape, shard);
             traffic_metrics(scrape, shard);
             ledger_metrics(scrape, shard);
-            let in_runs = front.read_local(shard.shard, Ledger::placed_in_runs).unwrap_or_default();
+            let in_runs = state.read_local(shard.shard, Ledger::placed_in_runs).unwrap_or_default();
             scrape.counter(
                 "run_grants",
                 "Holds placed in runs since the ledger was loaded",
                 in_runs,
             );
-            let waiting = front.read_local(shard.shard, Ledger::waiting_figures);
+            let waiting = state.read_local(shard.shard, Ledger::waiting_figures);
             waiting_metrics(scrape, waiting.unwrap_or_default());
-            cart_metrics(scrape, front, shard);
+            cart_metrics(scrape, state, shard);
         });
     });
     let failed = |_| HttpError::new(ProblemKind::Internal, "The metrics could not be encoded.");
@@ -152,19 +152,19 @@ fn trace_metrics(m: &mut Scrape, traces: &TraceCounters) {
     }
 }
 
-fn webhook_metrics(m: &mut Scrape, front: &Front) {
+fn webhook_metrics(m: &mut Scrape, state: &HttpState) {
     use WebhookState::{Active, Retrying, Stopped};
-    let stored = front.read_local(ROSTER_SHARD, |ledger| {
+    let stored = state.read_local(ROSTER_SHARD, |ledger| {
         ledger.webhooks().map(|hook| hook.progress.clone()).collect::<Vec<_>>()
     });
-    let (stored, now) = (stored.unwrap_or_default(), front.access.now());
+    let (stored, now) = (stored.unwrap_or_default(), state.access.now());
     for (word, state) in [("active", Active), ("retrying", Retrying), ("stopped", Stopped)] {
         let count = stored.iter().filter(|hook| WebhookState::of(hook) == state).count() as u64;
         m.labelled(&[("state", word)], |m| m.gauge("webhooks", "The cluster's webhooks", count));
     }
     let lag_ms = stored.iter().map(|hook| hook.lag_ms(now)).max().unwrap_or(0);
     m.millis("webhook_lag_seconds", "Age of the oldest event in a pending delivery", lag_ms);
-    let node = front.webhooks.get().cloned().unwrap_or_default();
+    let node = state.webhooks.get().cloned().unwrap_or_default();
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     m.counter("webhook_deliveries", "Deliveries that got a 2xx", load(&node.deliveries));
     m.counter("webhook_events", "Events in deliveries that got a 2xx", load(&node.events));
@@ -265,11 +265,11 @@ fn waiting_metrics(m: &mut Scrape, WaitingFigures { totals, offers, lapses }: Wa
     m.counter("waiting_lapses", "Waits that expired without units", lapses);
 }
 
-fn cart_metrics(m: &mut Scrape, front: &Front, shard: &ShardStatus) {
-    let backlog = front.read_local(shard.shard, |ledger| ledger.cart_backlog());
+fn cart_metrics(m: &mut Scrape, state: &HttpState, shard: &ShardStatus) {
+    let backlog = state.read_local(shard.shard, |ledger| ledger.cart_backlog());
     let (count, since) = backlog.unwrap_or_default();
     m.gauge("carts_owing", "Ended carts whose lines have not all acknowledged it", count as u64);
-    let age_ms = since.map_or(0, |since| front.access.now().0.saturating_sub(since.0));
+    let age_ms = since.map_or(0, |since| state.access.now().0.saturating_sub(since.0));
     m.millis("carts_oldest_owing_seconds", "Time since the oldest owing cart ended", age_ms);
 }
 

@@ -27,11 +27,11 @@ use utoipa::openapi::{
 };
 
 use self::parameter::{id, integer, key, parameter, text, unicode_name};
-use super::front::Front;
 use super::problem::advice;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::route::Route;
+use super::state::HttpState;
 use crate::api;
 
 /// Returns a schema that accepts either of two schemas.
@@ -40,7 +40,7 @@ pub(super) fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> 
 }
 
 /// `GET /openapi.json`
-pub(crate) async fn read(_: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let mut response = response::text(StatusCode::OK, document_json());
     let kind = HeaderValue::from_static("application/json");

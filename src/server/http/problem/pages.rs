@@ -7,12 +7,12 @@ use axum::http::StatusCode;
 use super::catalog::ProblemType;
 use super::not_found;
 use crate::api::{self, ProblemKind};
-use crate::server::http::front::Front;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
 
 /// `GET /`, for programs.
-pub(crate) async fn root(_: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn root(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let index = api::Index {
         name: "holdfast".to_owned(),
@@ -28,7 +28,7 @@ pub(crate) async fn root(_: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `GET /problems/`
-pub(crate) async fn index(_: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn index(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let mut text = "Problem types by status. Each path serves an explanation.\n\n".to_owned();
     for kind in ProblemType::all() {
@@ -38,7 +38,7 @@ pub(crate) async fn index(_: &Front, call: &HttpCall) -> HandlerResult {
 }
 
 /// `GET /problems/{slug}`
-pub(crate) async fn read(_: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let slug = call.id_in_path(1, "slug")?;
     let kind = ProblemType::all().into_iter().find(|kind| kind.slug() == slug);

@@ -3,14 +3,14 @@
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 
 use super::read_at_home;
-use crate::server::http::front::Front;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult, tagged};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::Ledger;
 use crate::server::ledger::seats::reads::{MapRevision, UnitMap};
 use crate::server::shard::Consistency;
 
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["since", "consistency"])?;
     let consistency = parameters.consistency(Consistency::Local)?;
     let wrong = || parameters.wrong("since", "the `revision` of an earlier map");
@@ -19,7 +19,7 @@ pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
     let is_hidden = call.clearance.hides_positions();
     let (name, since) = (call.item()?, since.transpose()?.filter(|_| !is_hidden));
     let read = |ledger: &Ledger| Ok(ledger.hall_view(name.borrowed())?.map(since));
-    let map = read_at_home(front, call, &name, consistency, read).await?;
+    let map = read_at_home(state, call, &name, consistency, read).await?;
     let mut response = if is_hidden {
         let body = body(&UnitMap { revision: MapRevision::default(), ..map });
         tagged(call, &xxhash_rust::xxh3::xxh3_64(&body).to_string(), || body)

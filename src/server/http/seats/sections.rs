@@ -8,7 +8,6 @@ use super::bodies::{SectionBody, SectionList};
 use super::choice::{lines, name};
 use super::read_at_home;
 use crate::api::ProblemKind;
-use crate::server::http::front::Front;
 use crate::server::http::items::conditions::IfMatch;
 use crate::server::http::problem::{HttpError, not_found};
 use crate::server::http::request::fields::{Fields, whole_number};
@@ -16,13 +15,14 @@ use crate::server::http::request::json::Json;
 use crate::server::http::request::names::NameRule;
 use crate::server::http::request::{HttpCall, percent_encode};
 use crate::server::http::response::{self, HandlerResult, tagged, to_json};
+use crate::server::http::state::HttpState;
 use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::seats::Section;
 use crate::server::ledger::seats::plan::*;
 use crate::server::ledger::{Ledger, SectionReply, SetSection};
 
 /// `PUT /v1/items/{item}/sections/{section}`
-pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (name, section) = (call.item()?, call.id_in_path(4, "section")?);
     let location =
@@ -38,7 +38,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     // Sending the original plan again must not put returned units back on sale.
     let keeps_blocked = !has_blocked && !record.resale;
     let command = SetSection { name, record, keeps_blocked, if_revision }.wrap()?;
-    let (answer, origin) = front.change(call, command).await.map_err(about_the_section)?;
+    let (answer, origin) = state.change(call, command).await.map_err(about_the_section)?;
     let (record, created) = match SetSection::reply(&answer) {
         Some(SectionReply::Stored { record, created }) => (record, created),
         Some(SectionReply::NeedsRevision) => {
@@ -69,24 +69,24 @@ fn about_the_section(mut failure: HttpError) -> HttpError {
 }
 
 /// `GET /v1/items/{item}/sections/{section}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (name, section) = (call.item()?, call.id_in_path(4, "section")?);
     let read = |ledger: &Ledger| {
         Ok(ledger.hall_view(name.borrowed())?.records().find(|it| it.name == section).cloned())
     };
-    let record = read_at_home(front, call, &name, call.consistency()?, read).await?;
+    let record = read_at_home(state, call, &name, call.consistency()?, read).await?;
     let record = record.ok_or_else(|| not_found("section"))?;
     Ok(tagged(call, &record.revision.to_string(), || to_json(&SectionBody::from(record))))
 }
 
 /// `GET /v1/items/{item}/sections`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let name = call.item()?;
     let read = |ledger: &Ledger| {
         let hall = ledger.hall_view(name.borrowed())?;
         Ok((hall.plan_tag(), hall.records().cloned().collect::<Vec<_>>()))
     };
-    let (tag, records) = read_at_home(front, call, &name, call.consistency()?, read).await?;
+    let (tag, records) = read_at_home(state, call, &name, call.consistency()?, read).await?;
     let sections = records.into_iter().map(SectionBody::from);
     Ok(tagged(call, &tag, || to_json(&SectionList { sections: sections.collect() })))
 }

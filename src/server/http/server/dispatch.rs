@@ -14,7 +14,7 @@ use hyper::body::Incoming;
 use tower::Service;
 
 use super::ConnectionGuard;
-use crate::server::http::{Front, Route, router};
+use crate::server::http::{HttpState, Route, router};
 use crate::server::runtime;
 
 /// The handlers of a server.
@@ -22,18 +22,18 @@ use crate::server::runtime;
 pub(crate) struct Dispatcher {
     router: Router,
     /// Takes placements directly, which saves the router's allocations on most of a sale's calls.
-    front: Option<Arc<Front>>,
+    state: Option<Arc<HttpState>>,
 }
 
 impl From<Router> for Dispatcher {
     fn from(router: Router) -> Dispatcher {
-        Dispatcher { router, front: None }
+        Dispatcher { router, state: None }
     }
 }
 
 impl Dispatcher {
-    pub(crate) fn of(front: &Arc<Front>) -> Dispatcher {
-        Dispatcher { router: router(front), front: Some(Arc::clone(front)) }
+    pub(crate) fn of(state: &Arc<HttpState>) -> Dispatcher {
+        Dispatcher { router: router(state), state: Some(Arc::clone(state)) }
     }
 
     pub(super) fn start(
@@ -43,8 +43,8 @@ impl Dispatcher {
     ) -> RunningHandler {
         let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
         let is_placement = request.method() == Method::POST && is_holds_path(request.uri().path());
-        let work = match self.front.as_ref().filter(|_| is_placement) {
-            Some(front) => Arc::clone(front).handle(Route::PlaceHold, request.map(Body::new)),
+        let work = match self.state.as_ref().filter(|_| is_placement) {
+            Some(state) => Arc::clone(state).handle(Route::PlaceHold, request.map(Body::new)),
             None => self.router.clone().call(request).map(|Ok(response)| response).boxed(),
         };
         RunningHandler { work: Some(work), guard: (!is_read).then(|| Arc::clone(guard)) }

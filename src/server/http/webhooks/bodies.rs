@@ -4,8 +4,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::Timestamp;
-use crate::server::http::front::Front;
 use crate::server::http::response::time;
+use crate::server::http::state::HttpState;
 use crate::server::ledger::webhooks::WebhookRecord;
 use crate::server::webhook::WebhookState;
 
@@ -57,9 +57,9 @@ pub(crate) struct WebhookBody {
 }
 
 impl WebhookBody {
-    pub(super) fn new(hook: WebhookRecord, front: &Front) -> WebhookBody {
+    pub(super) fn new(hook: WebhookRecord, state: &HttpState) -> WebhookBody {
         let WebhookRecord { spec, secret_version, progress, .. } = hook;
-        let node = front.webhooks.get().cloned().unwrap_or_default();
+        let node = state.webhooks.get().cloned().unwrap_or_default();
         let (reason, detail) = progress.describe(&node).unzip();
         WebhookBody {
             name: spec.name,
@@ -71,7 +71,7 @@ impl WebhookBody {
             reason,
             detail,
             cursor: progress.cursor.to_string(),
-            lag_ms: progress.lag_ms(front.access.now()),
+            lag_ms: progress.lag_ms(state.access.now()),
             last_attempt_at: progress.last_attempt_at.map(time),
             last_status: progress.last_status,
             failures: progress.failures,

@@ -9,10 +9,10 @@ use axum::http::StatusCode;
 use self::bodies::{RemovedWebhook, WebhookBody, WebhookList, WebhookRequest, WebhookWithSecret};
 use super::access::audit::AuditDetail;
 use super::events::refuse_hidden_positions;
-use super::front::Front;
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
+use super::state::HttpState;
 use crate::api::ProblemKind;
 use crate::server::feed::{FeedQuery, FeedStart};
 use crate::server::ledger::envelope::Enveloped;
@@ -25,21 +25,21 @@ use crate::server::webhook::WebhookSecret;
 const SECRET_VERSION_MAX: u32 = 1_000_000_000;
 
 /// `PUT /v1/webhooks/{name}`
-pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     refuse_hidden_positions(call)?;
     let (tenant, name) = (call.tenant()?.to_owned(), call.id_in_path(2, "name")?);
     let WebhookRequest { url, item, types, after, secret_version } = read_request(call)?;
-    let node = front.webhooks.get().cloned().unwrap_or_default();
+    let node = state.webhooks.get().cloned().unwrap_or_default();
     let uri = node.origins.check(&url).map_err(|rule| HttpError::invalid("url", rule))?;
     let spec = WebhookSpec { tenant, name, url, item, types };
     // The feed waits for leaders and silent members by its own timeouts.
-    let resolving = Box::pin(resolve_start(front, &spec, after.as_deref()));
+    let resolving = Box::pin(resolve_start(state, &spec, after.as_deref()));
     let start = runtime::timeout_at(call.deadline()?, resolving).await.map_err(|_| late())??;
-    let cluster_key = front.read_local(ROSTER_SHARD, Ledger::cluster_key).ok_or_else(not_ready)?;
-    let generation = u128::from_le_bytes((front.access.random)()) as u64;
+    let cluster_key = state.read_local(ROSTER_SHARD, Ledger::cluster_key).ok_or_else(not_ready)?;
+    let generation = u128::from_le_bytes((state.access.random)()) as u64;
     let set = SetWebhook { generation, spec, secret_version, start, moves_cursor: after.is_some() };
-    let (answer, origin) = front.change(&call.without_redirect(), set.wrap()?).await?;
+    let (answer, origin) = state.change(&call.without_redirect(), set.wrap()?).await?;
     let hook = match SetWebhook::reply(&answer).ok_or_else(|| HttpError::unexpected(&answer))? {
         WebhookReply::Stored(hook) => *hook,
         WebhookReply::TooMany => return Err(too_many()),
@@ -48,7 +48,7 @@ pub(crate) async fn put(front: &Front, call: &HttpCall) -> HandlerResult {
     // The rest of a URL may contain a credential.
     let detail = format!("to {}, secret {}", uri.host().unwrap_or_default(), hook.secret_version);
     let secret = WebhookSecret::derive(&cluster_key, &hook, hook.secret_version).reveal();
-    let body = WebhookWithSecret { secret, about: WebhookBody::new(hook, front) };
+    let body = WebhookWithSecret { secret, about: WebhookBody::new(hook, state) };
     let mut response = response::json(status, &body, &origin);
     response::set_caching(&mut response, "no-store");
     response.extensions_mut().insert(AuditDetail(detail));
@@ -69,7 +69,7 @@ fn read_request(call: &HttpCall) -> Result<WebhookRequest, HttpError> {
 
 /// Turns `after` into a cursor, and checks that events can be read from there.
 async fn resolve_start(
-    front: &Front,
+    state: &HttpState,
     spec: &WebhookSpec,
     after: Option<&str>,
 ) -> Result<EventCursor, HttpError> {
@@ -82,46 +82,46 @@ async fn resolve_start(
     let query = spec.query(Duration::ZERO);
     let query =
         query.ok_or_else(|| HttpError::invalid("type", format!("must be {}", EventKinds::RULE)))?;
-    let feed = front.node.events().ok_or_else(not_ready)?;
+    let feed = state.node.events().ok_or_else(not_ready)?;
     Ok(feed.read(start, &FeedQuery { limit: 1, ..query }).await?.from)
 }
 
 /// `GET /v1/webhooks`
-pub(crate) async fn list(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     refuse_hidden_positions(call)?;
-    let mut hooks = of_tenant(front, call).await?;
+    let mut hooks = of_tenant(state, call).await?;
     hooks.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
-    let show = |hook| WebhookBody::new(hook, front);
+    let show = |hook| WebhookBody::new(hook, state);
     response::ok(&WebhookList { webhooks: hooks.into_iter().map(show).collect() })
 }
 
 /// `GET /v1/webhooks/{name}`
-pub(crate) async fn read(front: &Front, call: &HttpCall) -> HandlerResult {
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     refuse_hidden_positions(call)?;
-    response::ok(&WebhookBody::new(named(front, call).await?, front))
+    response::ok(&WebhookBody::new(named(state, call).await?, state))
 }
 
 /// `DELETE /v1/webhooks/{name}`
-pub(crate) async fn remove(front: &Front, call: &HttpCall) -> HandlerResult {
-    let hook = named(front, call).await?;
-    front.change(&call.without_redirect(), RemoveWebhook(hook.id).wrap()?).await?;
+pub(crate) async fn remove(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    let hook = named(state, call).await?;
+    state.change(&call.without_redirect(), RemoveWebhook(hook.id).wrap()?).await?;
     response::ok(&RemovedWebhook { name: hook.spec.name })
 }
 
-async fn named(front: &Front, call: &HttpCall) -> Result<WebhookRecord, HttpError> {
+async fn named(state: &HttpState, call: &HttpCall) -> Result<WebhookRecord, HttpError> {
     let name = call.id_in_path(2, "name")?;
-    let hook = of_tenant(front, call).await?.into_iter().find(|hook| hook.spec.name == name);
+    let hook = of_tenant(state, call).await?.into_iter().find(|hook| hook.spec.name == name);
     hook.ok_or_else(|| HttpError::new(ProblemKind::NotFound, "There is no webhook with this name."))
 }
 
 /// Reads the caller's webhooks from the local replica, once it has caught up with the leader.
-async fn of_tenant(front: &Front, call: &HttpCall) -> Result<Vec<WebhookRecord>, HttpError> {
+async fn of_tenant(state: &HttpState, call: &HttpCall) -> Result<Vec<WebhookRecord>, HttpError> {
     call.query(&[])?;
     let (tenant, deadline) = (call.tenant()?, call.deadline()?);
-    if front.roster_lags(deadline).await? {
+    if state.roster_lags(deadline).await? {
         return Err(not_ready());
     }
-    let hooks = front.read_local(ROSTER_SHARD, |ledger| {
+    let hooks = state.read_local(ROSTER_SHARD, |ledger| {
         ledger.webhooks().filter(|hook| hook.spec.tenant == tenant).cloned().collect()
     });
     hooks.ok_or_else(not_ready)

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use self::paged_list::PagedList;
 use super::Ledger;
-use super::books::Bookkeeping;
+use super::context::LedgerContext;
 use super::page::PageKind;
 use super::page::singleton::Singleton;
 use crate::server::collect::CollectTree;
@@ -74,9 +74,9 @@ impl AccessPages {
     }
 
     /// Counts a change of mode, tokens or tenants. Returns the new revision.
-    pub(super) fn revise(&mut self, books: &mut Bookkeeping) -> u64 {
+    pub(super) fn revise(&mut self, context: &mut LedgerContext) -> u64 {
         let revision = self.mark().revision.saturating_add(1);
-        self.header.update(books, |header| header.mark.revision = revision);
+        self.header.update(context, |header| header.mark.revision = revision);
         revision
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::server::ledger::books::Bookkeeping;
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::page::singleton::Singleton;
 use crate::server::ledger::page::{PageId, PageKind};
 
@@ -33,12 +33,12 @@ impl<T: Serialize + DeserializeOwned, const PER_PAGE: usize> PagedList<T, PER_PA
     /// Replaces the record at `position`, or appends one if that is the list's length.
     pub(in crate::server::ledger) fn put(
         &mut self,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
         position: usize,
         record: T,
     ) {
         let (page, offset) = self.locate(position);
-        self.page_mut(page).update(books, |records| match records.get_mut(offset) {
+        self.page_mut(page).update(context, |records| match records.get_mut(offset) {
             Some(old) => *old = record,
             None => records.push(record),
         });
@@ -53,10 +53,10 @@ impl<T: Serialize + DeserializeOwned, const PER_PAGE: usize> PagedList<T, PER_PA
         &mut self,
         page: PageId,
         body: &[u8],
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) -> Option<()> {
         let is_valid = |records: &Vec<T>| (1..=PER_PAGE).contains(&records.len());
-        self.page_mut(self.id(page.number)).load(page, body, books, is_valid)
+        self.page_mut(self.id(page.number)).load(page, body, context, is_valid)
     }
 
     pub(in crate::server::ledger) fn page_after(&self, page: PageId) -> Option<PageId> {

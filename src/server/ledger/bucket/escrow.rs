@@ -47,24 +47,24 @@ impl Ledger {
         peer: BucketId,
         change: impl FnOnce(&mut TransferCounters),
     ) -> TransferCounters {
-        let Ledger { buckets, books, .. } = self;
+        let Ledger { buckets, context, .. } = self;
         let Some(bucket) = buckets.get_mut(&key) else { return TransferCounters::default() };
-        bucket.touch(books);
+        bucket.touch(context);
         let page = peer.0 / PAIRS_PER_PAGE;
         let name = PageId::of_bucket(PageKind::Pairs, key, 0, u64::from(page));
-        books.pages.touch(name, || bucket.encode_pairs(page));
+        context.pages.touch(name, || bucket.encode_pairs(page));
         let name = PageId::of_bucket(PageKind::Pairs, key, 0, u64::from(peer.0));
         let known = bucket.pairs.get(&peer.0).copied();
-        let old = known.map_or(0, |pair| books.hash(name, |out| pair.encode(out)));
+        let old = known.map_or(0, |pair| context.hash(name, |out| pair.encode(out)));
         let mut pair = known.unwrap_or_default();
         change(&mut pair);
-        let new = books.hash(name, |out| pair.encode(out));
-        books.digest.replace(old, new);
+        let new = context.hash(name, |out| pair.encode(out));
+        context.digest.replace(old, new);
         bucket.pairs.insert(peer.0, pair);
         if in_transit(bucket) > 0 {
-            books.unsettled.insert(key);
+            context.unsettled.insert(key);
         } else {
-            books.unsettled.remove(&key);
+            context.unsettled.remove(&key);
         }
         pair
     }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use super::Bucket;
-use crate::server::ledger::books::Bookkeeping;
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::slot::HoldSlot;
 
@@ -112,8 +112,8 @@ impl Bucket {
     }
 
     /// Sweeps the earliest due hold. Returns false if no hold is due.
-    pub(crate) fn sweep_first(&mut self, books: &mut Bookkeeping) -> bool {
-        let now = books.now.0;
+    pub(crate) fn sweep_first(&mut self, context: &mut LedgerContext) -> bool {
+        let now = context.now.0;
         let Some((_, slot)) = self.holds.due_order.first_key().filter(|first| first.0 <= now)
         else {
             return false;
@@ -121,21 +121,21 @@ impl Bucket {
         let slot = *slot;
         let first = self.slot(slot).and_then(HoldSlot::first_due);
         let Some((_, sequence)) = first else { return false };
-        self.sweep(slot, sequence, books);
+        self.sweep(slot, sequence, context);
         true
     }
 
     /// Sweeps one due hold.
-    pub(crate) fn sweep(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
-        self.update(slot, sequence, None, books, |record| record.status = RecordStatus::Expired);
-        books.swept = books.swept.saturating_add(1);
-        books.expired = books.expired.saturating_add(1);
+    pub(crate) fn sweep(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
+        self.update(slot, sequence, None, context, |record| record.status = RecordStatus::Expired);
+        context.swept = context.swept.saturating_add(1);
+        context.expired = context.expired.saturating_add(1);
     }
 
     /// Sweeps for a command until `units` are available; see [`Bucket::reachable`].
-    pub(crate) fn reclaim(&mut self, units: u64, books: &mut Bookkeeping) {
-        while self.stock.available < units && books.sweeps_left > 0 && self.sweep_first(books) {
-            books.sweeps_left = books.sweeps_left.saturating_sub(1);
+    pub(crate) fn reclaim(&mut self, units: u64, context: &mut LedgerContext) {
+        while self.stock.available < units && context.sweeps_left > 0 && self.sweep_first(context) {
+            context.sweeps_left = context.sweeps_left.saturating_sub(1);
         }
     }
 }

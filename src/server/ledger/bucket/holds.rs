@@ -27,7 +27,7 @@ pub(in crate::server::ledger) struct BucketHolds {
     pub(in crate::server::ledger) sales: SmallMap<u64, u64>,
     /// The slots at which forgetting resumes, for receipts and for sales. Only an optimisation.
     pub(in crate::server::ledger) forget_slot: [u16; 2],
-    /// The bucket's timer in `books.forget`.
+    /// The bucket's timer in `context.forget`.
     pub(in crate::server::ledger) forget_at: Option<u64>,
     pub(in crate::server::ledger) totals_share: TotalsShare,
 }

@@ -17,9 +17,9 @@ mod slots;
 
 use self::holds::BucketHolds;
 use self::pages::{FLOORS_PER_PAGE, chunk_page, floor_hash};
-use super::books::{Bookkeeping, reschedule};
 use super::cart::index::{CartShare, RecordAddress};
 use super::compact::{LazyBox, SmallMap};
+use super::context::{LedgerContext, reschedule};
 use super::events::recorder::HoldMark;
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
@@ -172,26 +172,26 @@ impl Bucket {
     }
 
     /// Marks the counters dirty. Call this before changing them.
-    pub(super) fn touch(&mut self, books: &mut Bookkeeping) {
-        books.waiting.notice(self.key);
+    pub(super) fn touch(&mut self, context: &mut LedgerContext) {
+        context.waiting.notice(self.key);
         if !self.touched {
-            self.touch_first(books);
+            self.touch_first(context);
         }
     }
 
     #[cold]
-    fn touch_first(&mut self, books: &mut Bookkeeping) {
+    fn touch_first(&mut self, context: &mut LedgerContext) {
         self.touched = true;
-        if std::mem::replace(&mut self.marked_epoch, books.pages.epoch) != books.pages.epoch {
+        if std::mem::replace(&mut self.marked_epoch, context.pages.epoch) != context.pages.epoch {
             let name = PageId::of_bucket(PageKind::Bucket, self.key, 0, 0);
-            books.pages.touch(name, || Some(self.encode_page()));
+            context.pages.touch(name, || Some(self.encode_page()));
         }
-        books.touched_buckets.push(self.key);
-        if let Some(events) = &mut books.events {
+        context.touched_buckets.push(self.key);
+        if let Some(events) = &mut context.events {
             events.before_bucket(self);
         }
         if let Some(holds) = self.holds.allocated() {
-            holds.deadlines.advance(books.now.0);
+            holds.deadlines.advance(context.now.0);
         }
     }
 
@@ -200,24 +200,24 @@ impl Bucket {
         &mut self,
         hashes: KeyHashes,
         record: HoldRecord<'_>,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) -> u64 {
         let slot = hashes.slot;
         let sequence = self.holds.slots.get_or_new(slot).next;
-        self.touch(books);
-        self.mark(slot, sequence, books);
+        self.touch(context);
+        self.mark(slot, sequence, context);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        books.add_to_digest(name, |out| record.encode(out));
+        context.add_to_digest(name, |out| record.encode(out));
         if let Some(records) = self.holds.slots.get_mut(slot) {
-            records.append(sequence, books.last_encoded());
+            records.append(sequence, context.last_encoded());
         }
         let contribution = Contribution::of(&record);
         self.account(Contribution::default(), contribution);
-        if let Some(events) = &mut books.events {
+        if let Some(events) = &mut context.events {
             events.hold((self.key, slot, sequence), None, &record);
         }
-        self.move_units((slot, sequence), None, UnitShare::of(&record).as_ref(), books);
-        self.index_record(hashes, sequence, &record, contribution, books);
+        self.move_units((slot, sequence), None, UnitShare::of(&record).as_ref(), context);
+        self.index_record(hashes, sequence, &record, contribution, context);
         sequence
     }
 
@@ -230,14 +230,14 @@ impl Bucket {
         number: u64,
         body: &[u8],
         newest: &mut u64,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) -> Option<()> {
         let records = self.holds.slots.get_or_new(slot);
-        if slot >= books.settings.slots || body.is_empty() || records.chunk(number).is_some() {
+        if slot >= context.settings.slots || body.is_empty() || records.chunk(number).is_some() {
             return None;
         }
         let first = number.checked_mul(chunk::CHUNK_RECORDS)?;
-        records.take_chunk(number, body, books.pages.plan());
+        records.take_chunk(number, body, context.pages.plan());
         let mut entries = chunk::entries(body);
         let mut least = 0;
         for (position, bytes) in entries.by_ref() {
@@ -252,11 +252,17 @@ impl Bucket {
             }
             least = position.saturating_add(1);
             let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-            books.add_to_digest(name, |out| out.extend_from_slice(bytes));
+            context.add_to_digest(name, |out| out.extend_from_slice(bytes));
             let contribution = Contribution::of(&record);
             self.count(Contribution::default(), contribution);
-            let hashes = books.hasher.hashes(record.buyer, record.key);
-            self.index_record(KeyHashes { slot, ..hashes }, sequence, &record, contribution, books);
+            let hashes = context.hasher.hashes(record.buyer, record.key);
+            self.index_record(
+                KeyHashes { slot, ..hashes },
+                sequence,
+                &record,
+                contribution,
+                context,
+            );
             if planted(Fault::ReceiptsLostAtLoad)
                 && contribution.units() == 0
                 && let Some(records) = self.holds.slots.get_mut(slot)
@@ -274,11 +280,11 @@ impl Bucket {
         sequence: u64,
         record: &HoldRecord<'_>,
         contribution: Contribution,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) {
         let KeyHashes { slot, fragment, buyer, .. } = hashes;
         let at = (self.key, slot, sequence);
-        books.carts.replace(at, CartShare::default(), CartShare::of(record), books.now);
+        context.carts.replace(at, CartShare::default(), CartShare::of(record), context.now);
         let generations =
             if record.compacted { &mut self.holds.sales } else { &mut self.holds.generations };
         let records = generations.or_default(record.placed_at / HOUR_MS);
@@ -294,9 +300,9 @@ impl Bucket {
         self.has_quoted_keys |= record.key.starts_with('"');
         if record.status == RecordStatus::Waiting {
             let hold = WaitListEntry::of(slot, sequence, record);
-            self.fault |= !hold.is_some_and(|hold| books.waiting.insert(self.key, hold));
+            self.fault |= !hold.is_some_and(|hold| context.waiting.insert(self.key, hold));
         }
-        self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
+        self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, context);
     }
 
     /// Changes a record and all state derived from it, and stores `note` if given. Does nothing if
@@ -306,10 +312,10 @@ impl Bucket {
         slot: u16,
         sequence: u64,
         note: Option<&str>,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
         change: impl FnOnce(&mut HoldRecord<'_>),
     ) {
-        self.update_with(slot, sequence, note, None, books, change);
+        self.update_with(slot, sequence, note, None, context, change);
     }
 
     /// Like [`Bucket::update`], and replaces the record's parts if `parts` is given.
@@ -319,14 +325,14 @@ impl Bucket {
         sequence: u64,
         note: Option<&str>,
         parts: Option<&OwnedParts>,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
         change: impl FnOnce(&mut HoldRecord<'_>),
     ) {
         if self.slot(slot).is_none_or(|records| records.bytes(sequence).is_none()) {
             return;
         }
-        self.touch(books);
-        self.mark(slot, sequence, books);
+        self.touch(context);
+        self.mark(slot, sequence, context);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
         let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
@@ -336,73 +342,83 @@ impl Bucket {
         let before = Contribution::of(&record);
         let units_before = UnitShare::of(&record);
         let listed = WaitListEntry::of(slot, sequence, &record);
-        let old = books.hash(name, |out| out.extend_from_slice(bytes));
+        let old = context.hash(name, |out| out.extend_from_slice(bytes));
         let mark = HoldMark::of(&record);
         let (keys, cart) = (OperationKeys::of(&record), CartShare::of(&record));
         record.parts = parts.map_or(record.parts, OwnedParts::borrowed);
         change(&mut record);
         record.note = note.or(record.note);
-        if let Some(events) = &mut books.events {
+        if let Some(events) = &mut context.events {
             events.hold((self.key, slot, sequence), Some(mark), &record);
         }
         let after = Contribution::of(&record);
         let units_after = UnitShare::of(&record);
         if let Some(hold) = listed.filter(|_| record.status != RecordStatus::Waiting) {
-            books.waiting.remove(self.key, hold);
+            context.waiting.remove(self.key, hold);
         }
-        let new = books.hash(name, |out| record.encode(out));
-        books.digest.replace(old, new);
-        let KeyHashes { buyer, .. } = books.hasher.hashes(record.buyer, record.key);
-        books.carts.replace((self.key, slot, sequence), cart, CartShare::of(&record), books.now);
+        let new = context.hash(name, |out| record.encode(out));
+        context.digest.replace(old, new);
+        let KeyHashes { buyer, .. } = context.hasher.hashes(record.buyer, record.key);
+        context.carts.replace(
+            (self.key, slot, sequence),
+            cart,
+            CartShare::of(&record),
+            context.now,
+        );
         keys.replace(&OperationKeys::of(&record), sequence, records);
-        records.rewrite(sequence, books.last_encoded());
+        records.rewrite(sequence, context.last_encoded());
         self.account(before, after);
-        self.move_units((slot, sequence), units_before.as_ref(), units_after.as_ref(), books);
-        self.update_slot(slot, sequence, buyer, before, after, books);
+        self.move_units((slot, sequence), units_before.as_ref(), units_after.as_ref(), context);
+        self.update_slot(slot, sequence, buyer, before, after, context);
     }
 
     /// Removes a record. A live hold must be swept first. Sold units stay sold.
-    pub(super) fn forget(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
+    pub(super) fn forget(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
         if self.slot(slot).is_none_or(|records| records.bytes(sequence).is_none()) {
             return;
         }
-        self.touch(books);
-        self.mark(slot, sequence, books);
+        self.touch(context);
+        self.mark(slot, sequence, context);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
         let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
         };
         let Some(bytes) = records.bytes(sequence) else { return };
         let Some(record) = HoldRecord::decode(bytes) else { return };
-        let KeyHashes { fragment, buyer, .. } = books.hasher.hashes(record.buyer, record.key);
+        let KeyHashes { fragment, buyer, .. } = context.hasher.hashes(record.buyer, record.key);
         let contribution = Contribution::of(&record);
         let at = (self.key, slot, sequence);
-        books.carts.replace(at, CartShare::of(&record), CartShare::default(), books.now);
+        context.carts.replace(at, CartShare::of(&record), CartShare::default(), context.now);
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
-        books.remove_from_digest(name, |out| out.extend_from_slice(bytes));
+        context.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
         records.remove_key(fragment, sequence);
         let newest = records.next == sequence.saturating_add(1);
         self.stock.sold_forgotten = self.stock.sold_forgotten.saturating_add(contribution.sold);
         self.leave_generation(compacted, hour);
         self.count(contribution, Contribution::default());
-        self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), books);
+        self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), context);
         let records = self.holds.slots.get_mut(slot);
         if records.is_some_and(|records| records.remove(sequence)) {
             let number = chunk_of(sequence);
-            books.pages.mark_deleted(PageId::of_bucket(PageKind::Records, self.key, slot, number));
+            context.pages.mark_deleted(PageId::of_bucket(
+                PageKind::Records,
+                self.key,
+                slot,
+                number,
+            ));
         }
         if newest {
-            self.raise_floor(slot, sequence.saturating_add(1), books);
+            self.raise_floor(slot, sequence.saturating_add(1), context);
         }
         self.holds.slots.free_if_empty(slot);
     }
 
     /// Forgets a sold hold's receipts and keeps its sale.
-    pub(super) fn compact(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
+    pub(super) fn compact(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
         let Some(record) = self.record(slot, sequence) else { return };
         let hour = record.placed_at / HOUR_MS;
-        self.update(slot, sequence, None, books, |record| record.compact());
+        self.update(slot, sequence, None, context, |record| record.compact());
         self.leave_generation(false, hour);
         let records = self.holds.sales.or_default(hour);
         *records = records.saturating_add(1);
@@ -421,14 +437,15 @@ impl Bucket {
     }
 
     /// Stores a slot's next sequence after its newest record is forgotten, so ids are never reused.
-    fn raise_floor(&mut self, slot: u16, next: u64, books: &mut Bookkeeping) {
+    fn raise_floor(&mut self, slot: u16, next: u64, context: &mut LedgerContext) {
         let page =
             PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(slot / FLOORS_PER_PAGE));
-        books.pages.touch(page, || self.encode_floors(slot / FLOORS_PER_PAGE));
+        context.pages.touch(page, || self.encode_floors(slot / FLOORS_PER_PAGE));
         let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
-        let old = floor_hash(name, self.holds.slots.floors.insert(slot, next).unwrap_or(1), books);
-        let new = floor_hash(name, next, books);
-        books.digest.replace(old, new);
+        let old =
+            floor_hash(name, self.holds.slots.floors.insert(slot, next).unwrap_or(1), context);
+        let new = floor_hash(name, next, context);
+        context.digest.replace(old, new);
     }
 
     /// Moves units between available, held and sold to match a changed record.
@@ -470,7 +487,7 @@ impl Bucket {
         buyer: Option<u64>,
         before: Contribution,
         after: Contribution,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) {
         let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
@@ -507,21 +524,21 @@ impl Bucket {
             if let Some(at) = was {
                 self.holds.due_order.remove(&(at, slot));
             }
-            reschedule(&mut books.due, self.key, earliest, self.next_due());
+            reschedule(&mut context.due, self.key, earliest, self.next_due());
         }
     }
 
     /// Marks a record's page dirty. Call this before changing the record.
-    pub(super) fn mark(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
-        if self.slot(slot).is_some_and(|records| records.is_marked(sequence, books.pages.epoch)) {
+    pub(super) fn mark(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
+        if self.slot(slot).is_some_and(|records| records.is_marked(sequence, context.pages.epoch)) {
             return;
         }
-        self.mark_page(slot, sequence, books);
+        self.mark_page(slot, sequence, context);
     }
 
     #[cold]
-    fn mark_page(&mut self, slot: u16, sequence: u64, books: &mut Bookkeeping) {
-        let pages = &mut books.pages;
+    fn mark_page(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
+        let pages = &mut context.pages;
         let records = self.holds.slots.get_or_new(slot);
         let marks = records.open_page(sequence, pages.plan());
         let is_claimed = marks.claim(sequence);

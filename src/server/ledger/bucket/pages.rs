@@ -1,7 +1,7 @@
 //! Encodes a bucket's pages. The bytes depend only on stored state, never on indexes or caches.
 
 use super::{Bucket, TransferCounters};
-use crate::server::ledger::books::Bookkeeping;
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::page::varint::put_u64;
 use crate::server::ledger::page::{PAGE_VERSION, PageId};
 
@@ -77,11 +77,11 @@ impl TransferCounters {
 }
 
 /// Hashes a slot's sequence floor. The initial floor is not stored and hashes to zero.
-pub(crate) fn floor_hash(name: PageId, floor: u64, books: &mut Bookkeeping) -> u128 {
+pub(crate) fn floor_hash(name: PageId, floor: u64, context: &mut LedgerContext) -> u128 {
     if floor <= 1 {
         return 0;
     }
-    books.hash(name, |out| put_u64(out, floor))
+    context.hash(name, |out| put_u64(out, floor))
 }
 
 pub(crate) fn chunk_page(chunk: &[u8]) -> Vec<u8> {

@@ -5,8 +5,8 @@
 
 use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use super::{Bucket, HOUR_MS};
-use crate::server::ledger::books::{Bookkeeping, reschedule};
 use crate::server::ledger::compact::SmallMap;
+use crate::server::ledger::context::{LedgerContext, reschedule};
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::page::{PageId, PageKind};
 use crate::server::ledger::record::RecordStatus;
@@ -35,11 +35,13 @@ impl Retention {
 impl Ledger {
     /// Sweeps due holds across all buckets, earliest first.
     pub(in crate::server::ledger) fn sweep_due(&mut self) {
-        while self.books.swept < self.books.settings.sweep_max {
-            let first = self.books.due.first().copied();
-            let Some((_, key)) = first.filter(|first| first.0 <= self.books.now.0) else { return };
+        while self.context.swept < self.context.settings.sweep_max {
+            let first = self.context.due.first().copied();
+            let Some((_, key)) = first.filter(|first| first.0 <= self.context.now.0) else {
+                return;
+            };
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
-            if !bucket.sweep_first(&mut self.books) {
+            if !bucket.sweep_first(&mut self.context) {
                 return;
             }
         }
@@ -47,15 +49,17 @@ impl Ledger {
 
     /// Forgets records past their retention, within the entry's budget.
     pub(in crate::server::ledger) fn forget_old(&mut self) {
-        let mut budget = self.books.budget.forgotten_records as usize;
+        let mut budget = self.context.budget.forgotten_records as usize;
         while budget > 0 {
-            let first = self.books.forget.first().copied();
-            let Some((_, key)) = first.filter(|first| first.0 <= self.books.now.0) else { return };
+            let first = self.context.forget.first().copied();
+            let Some((_, key)) = first.filter(|first| first.0 <= self.context.now.0) else {
+                return;
+            };
             let retention = self.retention((key.home, key.item));
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
-            let done = bucket.forget_some(retention, budget, &mut self.books);
+            let done = bucket.forget_some(retention, budget, &mut self.context);
             budget = budget.saturating_sub(done.max(1));
-            let over = retention.retired && retention.erase_after <= self.books.now.0;
+            let over = retention.retired && retention.erase_after <= self.context.now.0;
             if over && bucket.is_forgotten() {
                 budget = budget.saturating_sub(self.erase_bucket(key, budget));
             }
@@ -64,7 +68,7 @@ impl Ledger {
     }
 
     fn retention(&self, item: ItemKey) -> Retention {
-        let settings = &self.books.settings;
+        let settings = &self.context.settings;
         let record = self.items.get(&item).map(|item| &item.record);
         let (lifetime_ms, retired, erase_after) =
             record.map_or((0, true, 0), |it| (it.lifetime_ms_ever, it.retired, it.erase_after.0));
@@ -93,7 +97,7 @@ impl Ledger {
         let Some(bucket) = self.buckets.get_mut(&key) else { return };
         let first = |generations: &SmallMap<u64, u64>, compacted| {
             let hour = *generations.first_key()?;
-            (!self.books.carts.keeps(key, hour)).then(|| retention.over(hour, compacted))
+            (!self.context.carts.keeps(key, hour)).then(|| retention.over(hour, compacted))
         };
         let receipts = first(&bucket.holds.generations, false);
         let sales = first(&bucket.holds.sales, true);
@@ -103,7 +107,7 @@ impl Ledger {
             false => receipts.into_iter().chain(sales).min(),
         };
         if bucket.holds.forget_at != at {
-            reschedule(&mut self.books.forget, key, bucket.holds.forget_at, at);
+            reschedule(&mut self.context.forget, key, bucket.holds.forget_at, at);
             bucket.holds.forget_at = at;
         }
     }
@@ -113,7 +117,7 @@ impl Ledger {
     fn erase_bucket(&mut self, key: BucketRef, budget: usize) -> usize {
         let item_key: ItemKey = (key.home, key.item);
         let Some(bucket) = self.buckets.get_mut(&key) else { return 0 };
-        let mut steps = bucket.erase_sections(budget, &mut self.books);
+        let mut steps = bucket.erase_sections(budget, &mut self.context);
         if bucket.hall.is_some() {
             return steps;
         }
@@ -127,8 +131,8 @@ impl Ledger {
         self.summarise_bucket(key);
         let Some(mut bucket) = self.buckets.remove(&key) else { return steps };
         let tenant = self.items.get(&item_key).map_or("", |item| &item.record.name.tenant);
-        self.books.totals.remove_bucket(&bucket, tenant);
-        bucket.erase(&mut self.books);
+        self.context.totals.remove_bucket(&bucket, tenant);
+        bucket.erase(&mut self.context);
         // An item of several buckets waits for its copies to be erased.
         let home = self.items.get(&item_key).and_then(|item| item.record.home.as_ref());
         let waits = home.is_some_and(|home| !home.copies.is_empty());
@@ -154,9 +158,9 @@ impl Bucket {
         &mut self,
         retention: Retention,
         budget: usize,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) -> usize {
-        let now = books.now.0;
+        let now = context.now.0;
         let mut done = 0_usize;
         for compacted in [false, true] {
             while done < budget {
@@ -164,7 +168,7 @@ impl Bucket {
                     if compacted { &self.holds.sales } else { &self.holds.generations };
                 let Some(hour) = generations.first_key().copied() else { break };
                 let is_kept =
-                    retention.over(hour, compacted) > now || books.carts.keeps(self.key, hour);
+                    retention.over(hour, compacted) > now || context.carts.keeps(self.key, hour);
                 if !retention.retired && is_kept {
                     break;
                 }
@@ -176,7 +180,7 @@ impl Bucket {
                     self.holds.forget_slot[usize::from(compacted)] = 0;
                     continue;
                 };
-                self.forget_or_compact(slot, sequence, retention.retired, books);
+                self.forget_or_compact(slot, sequence, retention.retired, context);
                 done = done.saturating_add(1);
             }
         }
@@ -205,41 +209,41 @@ impl Bucket {
         slot: u16,
         sequence: u64,
         retired: bool,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) {
         let Some(summary) = self.slot(slot).and_then(|records| records.summary(sequence)) else {
             return;
         };
         let (status, compacted) = (summary.status, summary.compacted);
         if status.is_live() {
-            self.sweep(slot, sequence, books);
+            self.sweep(slot, sequence, context);
         }
         if status == RecordStatus::Sold && !compacted && !retired {
-            self.compact(slot, sequence, books);
+            self.compact(slot, sequence, context);
         } else {
-            self.forget(slot, sequence, books);
+            self.forget(slot, sequence, context);
         }
     }
 
     /// Removes an empty bucket from the digest, the pages and the timers.
-    fn erase(&mut self, books: &mut Bookkeeping) {
-        self.touch(books);
-        books.digest.replace(self.digest_share, 0);
+    fn erase(&mut self, context: &mut LedgerContext) {
+        self.touch(context);
+        context.digest.replace(self.digest_share, 0);
         for (peer, pair) in self.pairs.iter() {
             let page = peer / PAIRS_PER_PAGE;
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(page));
-            books.pages.touch(name, || self.encode_pairs(page));
+            context.pages.touch(name, || self.encode_pairs(page));
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(*peer));
-            books.remove_from_digest(name, |out| pair.encode(out));
+            context.remove_from_digest(name, |out| pair.encode(out));
         }
         for (&slot, &floor) in self.holds.slots.floors.iter() {
             let page = slot / FLOORS_PER_PAGE;
             let name = PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(page));
-            books.pages.touch(name, || self.encode_floors(page));
+            context.pages.touch(name, || self.encode_floors(page));
             let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
-            let hash = floor_hash(name, floor, books);
-            books.digest.replace(hash, 0);
+            let hash = floor_hash(name, floor, context);
+            context.digest.replace(hash, 0);
         }
-        reschedule(&mut books.forget, self.key, self.holds.forget_at, None);
+        reschedule(&mut context.forget, self.key, self.holds.forget_at, None);
     }
 }

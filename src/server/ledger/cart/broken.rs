@@ -103,7 +103,7 @@ fn lost_hold(
     let is_erased = home.items.get(&key).is_none() && bucket.item.0 < home.next_item;
     let mut items = ledgers.iter().filter_map(|ledger| ledger.items.get(&key));
     let is_deleted = is_erased || items.clone().any(|item| item.record.retired);
-    let kept_until = latest.0.saturating_add(home.books.settings.receipt_retention_ms);
+    let kept_until = latest.0.saturating_add(home.context.settings.receipt_retention_ms);
     let is_forgotten =
         ledgers.iter().any(|it| it.buckets.contains_key(&bucket) && it.now().0 >= kept_until);
     (!is_deleted && !is_forgotten).then(|| {

@@ -109,19 +109,19 @@ impl Ledger {
         after: Option<RecordAddress>,
     ) -> impl Iterator<Item = (RecordAddress, Box<HoldView>)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let owing = self.books.carts.owing.range((from, Bound::Unbounded));
+        let owing = self.context.carts.owing.range((from, Bound::Unbounded));
         owing.filter_map(|(at, _)| Some((*at, self.view_at(*at)?)))
     }
 
     /// Returns the number of carts that owe their lines an end, and the time of the oldest debt.
     pub(crate) fn cart_backlog(&self) -> (usize, Option<UnixMs>) {
-        let owing = &self.books.carts.owing;
+        let owing = &self.context.carts.owing;
         (owing.len(), owing.values().min().copied())
     }
 
     /// Returns whether an item has unfinished carts or lines on this shard.
     pub(crate) fn has_unfinished_carts(&self, name: NameRef<'_>) -> bool {
         let Some((item, _)) = self.named(name) else { return false };
-        self.buckets_of(item).any(|bucket| self.books.carts.unfinished_in(bucket.key) > 0)
+        self.buckets_of(item).any(|bucket| self.context.carts.unfinished_in(bucket.key) > 0)
     }
 }

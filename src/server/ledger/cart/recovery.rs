@@ -75,15 +75,15 @@ fn end_of_line(
     let (id, tenant) = (own.cart_of_line(at)?, own.view_at(at)?.name.tenant);
     let cart = ledgers.iter().find_map(|ledger| ledger.hold_view(&id, &tenant));
     let is_sold = sold.contains(&id) || cart.map_or(Some(false), |cart| cart.sells_lines())?;
-    let site = LineSite { shard: own.books.shard, bucket: at.0 };
+    let site = LineSite { shard: own.context.shard, bucket: at.0 };
     Some(LineRef { site, buyer: record.buyer?.to_owned(), key: record.key.to_owned() }.end(is_sold))
 }
 
 impl Ledger {
     fn unfinished_records(&self) -> Vec<RecordAddress> {
-        let mut keys: Vec<_> = self.books.carts.unfinished.keys().map(|(key, _)| *key).collect();
+        let mut keys: Vec<_> = self.context.carts.unfinished.keys().map(|(key, _)| *key).collect();
         keys.dedup();
-        keys.retain(|key| key.home == self.books.shard || !Bug::RecoverySkipsCopies.is_planted());
+        keys.retain(|key| key.home == self.context.shard || !Bug::RecoverySkipsCopies.is_planted());
         let buckets = keys.iter().filter_map(|key| self.buckets.get(key));
         let records = buckets.flat_map(|bucket| bucket.records());
         records.filter(|(_, it)| CartShare::of(it) != CartShare::default()).map(|it| it.0).collect()

@@ -60,7 +60,8 @@ impl Ledger {
             return invalid("item", &rule);
         }
         // From this time on, the record that voids the line's key may be forgotten.
-        if self.now().0 >= part.latest.0.saturating_add(self.books.settings.receipt_retention_ms) {
+        if self.now().0 >= part.latest.0.saturating_add(self.context.settings.receipt_retention_ms)
+        {
             return refuse(Refusal::KeyVoided);
         }
         Ok(())
@@ -136,9 +137,9 @@ impl Ledger {
         parts: Option<&OwnedParts>,
         change: impl FnOnce(&mut HoldRecord<'_>),
     ) -> Answer {
-        let revision = self.books.index.0;
+        let revision = self.context.index.0;
         if let Some(bucket) = self.buckets.get_mut(&at.0) {
-            bucket.update_with(at.1, at.2, None, parts, &mut self.books, |record| {
+            bucket.update_with(at.1, at.2, None, parts, &mut self.context, |record| {
                 change(record);
                 record.revision = revision;
             });
@@ -174,7 +175,7 @@ impl Ledger {
     pub(crate) fn site_of(&self, line: &OrderedHold) -> Option<(LineSite, u64)> {
         let scope = line.place.asked().key_scope();
         let (location, item, _) = self.locate(self.hashes(scope.buyer, scope.key), scope).ok()?;
-        let site = LineSite { shard: self.books.shard, bucket: location.bucket };
+        let site = LineSite { shard: self.context.shard, bucket: location.bucket };
         Some((site, item.rules.hold.lifetime_ms_max))
     }
 

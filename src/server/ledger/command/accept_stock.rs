@@ -49,7 +49,7 @@ impl Handler for AcceptStock {
         let Some(bucket) = ledger.buckets.get_mut(&accept.to) else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        bucket.touch(&mut ledger.books);
+        bucket.touch(&mut ledger.context);
         let units = if planted(Fault::StockLost) { 0 } else { units };
         bucket.stock.available = bucket.stock.available.saturating_add(units);
         bucket.stock.credits = bucket.stock.credits.saturating_add(units);

@@ -147,14 +147,14 @@ impl Ledger {
         let Some(bucket) = self.buckets.get(&first_bucket(key)) else {
             return refuse(Refusal::NotOwner);
         };
-        let (now, stock) = (self.books.now.0, &bucket.stock);
+        let (now, stock) = (self.context.now.0, &bucket.stock);
         let raised = home.total.checked_add(raise).filter(|total| *total <= QUANTITY_MAX);
         let Some(raised) = raised.filter(|_| stock.received.checked_add(raise).is_some()) else {
             return invalid("delta", "the total must stay at most 9007199254740991");
         };
         // A bucket that accepted units that were never sent can exceed the item's total.
         let taken = bucket.live(now).saturating_add(stock.sold);
-        let free = bucket.reachable(now, lower, self.books.sweeps_left);
+        let free = bucket.reachable(now, lower, self.context.sweeps_left);
         let free = free.min(raised.saturating_sub(taken));
         if lower > free {
             return refuse(Refusal::StockCommitted {
@@ -179,8 +179,8 @@ impl Ledger {
         let TotalDelta { raise, lower, region } = delta;
         let is_no_op = raise == 0 && lower == 0;
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
-            bucket.reclaim(lower, &mut self.books);
-            bucket.touch(&mut self.books);
+            bucket.reclaim(lower, &mut self.context);
+            bucket.touch(&mut self.context);
             let Bucket { stock, fault, .. } = bucket;
             shift(&mut stock.available, raise, lower, fault);
             stock.received = stock.received.saturating_add(raise);

@@ -16,6 +16,6 @@ impl Handler<()> for Advance {
     }
 
     fn apply(_: &(), (): Self::Plan, ledger: &mut Ledger) -> Answer {
-        Answer::Advanced { swept: ledger.books.swept }
+        Answer::Advanced { swept: ledger.context.swept }
     }
 }

@@ -36,10 +36,10 @@ impl Handler for Configure {
     fn check(configure: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         validate::item_name(configure.name.borrowed())?;
         validate::definition(&configure.definition)?;
-        validate_layout(configure, ledger.books.settings.shards)?;
+        validate_layout(configure, ledger.context.settings.shards)?;
         let ItemRef { home, item } = configure.item;
-        if home == ledger.books.shard
-            || home_shard(configure.name.borrowed(), ledger.books.settings.shards) != home
+        if home == ledger.context.shard
+            || home_shard(configure.name.borrowed(), ledger.context.settings.shards) != home
         {
             return refuse(Refusal::NotOwner);
         }

@@ -65,17 +65,20 @@ impl Confirm {
         let asked = HoldOperation::Confirm {
             quantity: confirm.quantity.unwrap_or(0),
             reacquire: confirm.reacquire,
-            reference: optional_text(&ledger.books.settings.tag_key, confirm.reference.as_deref()),
+            reference: optional_text(
+                &ledger.context.settings.tag_key,
+                confirm.reference.as_deref(),
+            ),
         };
         let (hold, operation) =
             ledger.operation(&confirm.hold, &confirm.tenant, &confirm.key, asked)?;
         let record = hold.record;
-        let mut status = record.status_at(ledger.books.now.0);
+        let mut status = record.status_at(ledger.context.now.0);
         if planted(Fault::ConfirmsExpired) && status == RecordStatus::Expired {
             status = RecordStatus::Held;
         }
         let units = confirm.quantity.unwrap_or(record.quantity);
-        let sell_units = || hold.sell_units(units, named, ledger.books.now.0);
+        let sell_units = || hold.sell_units(units, named, ledger.context.now.0);
         let (parts, grant) = match status {
             RecordStatus::Sold => {
                 if confirm.quantity.is_some_and(|asked| asked != record.confirmed) {

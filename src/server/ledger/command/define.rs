@@ -54,7 +54,7 @@ impl Handler for Define {
 
     fn check(define: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         ledger.check_definition(define, |total| {
-            Ok(vec![single_region(&define.regions, total, ledger.books.shard)?])
+            Ok(vec![single_region(&define.regions, total, ledger.context.shard)?])
         })
     }
 
@@ -131,7 +131,7 @@ impl Ledger {
 
     /// Creates an item; the first region is the default one.
     fn create(&mut self, define: &Define, added: Vec<NewRegion>) -> ItemKey {
-        let shard = self.books.shard;
+        let shard = self.context.shard;
         let key: ItemKey = (shard, ItemNumber(self.next_item));
         self.next_item = self.next_item.saturating_add(1);
         let (regions, layout) = extended(&added, &[], &[]);

@@ -45,7 +45,7 @@ impl Handler for DefineSpread {
                 .collect::<Checked<_>>()?;
             check_layout_size(&added, &[], &[])?;
             let home = added.first().and_then(|region| region.shards.first());
-            let is_home = home == Some(&ledger.books.shard);
+            let is_home = home == Some(&ledger.context.shard);
             require(is_home, "shards", "bucket 0 must be on the home shard")?;
             Ok(added)
         })

@@ -18,7 +18,7 @@ impl Handler for EraseCopy {
 
     fn check(erase: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let key: ItemKey = (erase.item.home, erase.item.item);
-        if key.0 == ledger.books.shard {
+        if key.0 == ledger.context.shard {
             return refuse(Refusal::NotOwner);
         }
         match ledger.live_item(key) {
@@ -28,7 +28,7 @@ impl Handler for EraseCopy {
     }
 
     fn apply(_: &Self, key: Self::Plan, ledger: &mut Ledger) -> Answer {
-        let erase_after = ledger.now().0.saturating_add(ledger.books.settings.sold_retention_ms);
+        let erase_after = ledger.now().0.saturating_add(ledger.context.settings.sold_retention_ms);
         ledger.retire_item(key, UnixMs(erase_after));
         Answer::Copy(CopyState::Erased)
     }

@@ -33,7 +33,7 @@ impl Handler for Extend {
         let asked = HoldOperation::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
         let (hold, operation) =
             ledger.operation(&extend.hold, &extend.tenant, &extend.key, asked)?;
-        let (record, now) = (hold.record, ledger.books.now.0);
+        let (record, now) = (hold.record, ledger.context.now.0);
         if record.status_at(now) != RecordStatus::Held {
             return ledger.ended(&hold);
         }

@@ -39,7 +39,7 @@ impl Handler for LinesEnded {
 
     fn apply(_: &Self, ((key, slot, sequence), parts): Self::Plan, ledger: &mut Ledger) -> Answer {
         if let Some(bucket) = ledger.buckets.get_mut(&key) {
-            bucket.update_with(slot, sequence, None, Some(&parts), &mut ledger.books, |_| {});
+            bucket.update_with(slot, sequence, None, Some(&parts), &mut ledger.context, |_| {});
         }
         ledger.schedule_forgetting(key);
         Answer::Noted

@@ -17,11 +17,11 @@ impl Handler<LowerEnd> for LowerAbort {
     }
 
     fn apply(_: &LowerEnd, key: Self::Plan, ledger: &mut Ledger) -> Answer {
-        let now = ledger.books.now.0;
+        let now = ledger.context.now.0;
         if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(key)) {
             // The earmarked units can be sold again.
             let earmarked = bucket.earmarked(now);
-            bucket.touch(&mut ledger.books);
+            bucket.touch(&mut ledger.context);
             bucket.stock.credits = bucket.stock.credits.saturating_add(earmarked);
         }
         ledger.set_lowering(key, None);

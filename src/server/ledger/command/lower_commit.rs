@@ -30,9 +30,9 @@ impl Handler<LowerEnd> for LowerCommit {
         let Some(bucket) = ledger.buckets.get(&first_bucket(key)) else {
             return refuse(Refusal::NotOwner);
         };
-        let (now, units) = (ledger.books.now.0, lowering.units);
+        let (now, units) = (ledger.context.now.0, lowering.units);
         let earmarked = bucket.earmarked(now);
-        let reach = bucket.reachable_with_earmark(now, units, ledger.books.sweeps_left);
+        let reach = bucket.reachable_with_earmark(now, units, ledger.context.sweeps_left);
         if earmarked < units || reach < units {
             return refuse(Refusal::StockCommitted {
                 needed: units,

@@ -40,7 +40,7 @@ impl Handler for OpenBucket {
         validate::name("region_name", &open.region_name)?;
         validate::definition(&open.definition)?;
         validate::stock("floor", open.floor)?;
-        let ((place, places), shards) = (open.place, ledger.books.settings.shards);
+        let ((place, places), shards) = (open.place, ledger.context.settings.shards);
         let fits = place < places && places <= shards.max(1);
         require(fits, "place", "must satisfy position < buckets <= shards")?;
         if home_shard(open.name.borrowed(), shards) != open.bucket.home {
@@ -57,7 +57,7 @@ impl Handler for OpenBucket {
                 let differs = region.is_some_and(|it| has_number(it) != has_name(it));
                 refuse_transfer_if(differs, "that region has another name or number")?;
             }
-            None if item.0 != ledger.books.shard && !is_superseded => {}
+            None if item.0 != ledger.context.shard && !is_superseded => {}
             Some(_) | None => return refuse(Refusal::ItemNotFound),
         }
         if ledger.buckets.contains_key(&open.bucket) {

@@ -175,7 +175,7 @@ impl Ledger {
             self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         }
         if planted(Fault::SeatsBeforeKey) {
-            bucket.plan_units(options.choice.as_ref(), place.quantity, &self.books)?;
+            bucket.plan_units(options.choice.as_ref(), place.quantity, &self.context)?;
         }
         if let Some(sequence) = location.sequence
             && let Some(record) = bucket.record(location.slot, sequence)
@@ -200,7 +200,7 @@ impl Ledger {
         if options.wait_ms.is_some() {
             self.check_counted(location.item)?;
         }
-        let units = bucket.plan_units(options.choice.as_ref(), place.quantity, &self.books)?;
+        let units = bucket.plan_units(options.choice.as_ref(), place.quantity, &self.context)?;
         if let Some(wait_ms) = options.wait_ms {
             return self.plan_wait(place, wait_ms, (location, item, bucket));
         }
@@ -227,7 +227,7 @@ impl Ledger {
         hold: &HoldRef<'_>,
     ) -> Checked<T> {
         let record = &hold.record;
-        let status = record.status_at(self.books.now.0);
+        let status = record.status_at(self.context.now.0);
         if status == RecordStatus::Voided {
             return refuse(Refusal::KeyVoided);
         }
@@ -251,7 +251,7 @@ impl Ledger {
         if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan
             && let Some(bucket) = self.buckets.get_mut(&location.bucket)
         {
-            bucket.reclaim(u64::MAX, &mut self.books);
+            bucket.reclaim(u64::MAX, &mut self.context);
             plan = self.plan_place(place, &options, hashes);
         }
         match plan {
@@ -261,32 +261,32 @@ impl Ledger {
     }
 
     fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
-        let Ledger { buckets, items, books, .. } = self;
+        let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;
         let (Some(bucket), Some(item)) =
             (buckets.get_mut(&location.bucket), items.get(&location.item))
         else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        let mut record = new_hold(place, item, books);
+        let mut record = new_hold(place, item, context);
         if plan.waits {
             record.status = RecordStatus::Waiting;
         } else {
-            bucket.reclaim_units(plan.parts.borrowed(), books);
-            bucket.reclaim(place.quantity, books);
+            bucket.reclaim_units(plan.parts.borrowed(), context);
+            bucket.reclaim(place.quantity, context);
         }
         let expires_at = plan.expires_at.unwrap_or(record.expires_at);
         (record.expires_at, record.parts) = (expires_at, plan.parts.borrowed());
         // The first receipt needs a timer even if kept sales have one: theirs may be much later.
         let is_first = bucket.holds.generations.is_empty();
-        let sequence = bucket.insert(hashes, record, books);
+        let sequence = bucket.insert(hashes, record, context);
         if is_first && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
             self.schedule_forgetting(location.bucket);
         }
-        if self.books.carts.keeps(location.bucket, self.books.now.0 / HOUR_MS) {
+        if self.context.carts.keeps(location.bucket, self.context.now.0 / HOUR_MS) {
             self.schedule_forgetting(location.bucket);
         }
-        if self.books.unanswered {
+        if self.context.unanswered {
             return Answer::Settled;
         }
         let found = self.items.get(&location.item).zip(self.buckets.get(&location.bucket));
@@ -297,7 +297,7 @@ impl Ledger {
             let hold = self.view(item, bucket, location.slot, sequence, &record);
             return Answer::Hold { hold, replayed: false };
         }
-        let id = self.id_of(bucket, location.slot, sequence, self.books.now.0);
+        let id = self.id_of(bucket, location.slot, sequence, self.context.now.0);
         Answer::Placed(Placed { id, terms: self.hold_terms(item, location.region, expires_at) })
     }
 }

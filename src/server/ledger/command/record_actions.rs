@@ -37,13 +37,13 @@ impl Handler for RecordActions {
     }
 
     fn apply(RecordActions(actions): &Self, (): (), ledger: &mut Ledger) -> Answer {
-        let Ledger { access, books, .. } = ledger;
+        let Ledger { access, context, .. } = ledger;
         let mut number = access.header.get().actions;
         for action in actions {
             number = number.saturating_add(1);
-            access.actions.put(books, action_position(number), action.clone());
+            access.actions.put(context, action_position(number), action.clone());
         }
-        access.header.update(books, |header| header.actions = number);
+        access.header.update(context, |header| header.actions = number);
         Answer::Noted
     }
 }

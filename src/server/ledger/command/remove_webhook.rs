@@ -29,7 +29,7 @@ impl Handler for RemoveWebhook {
     }
 
     fn apply(_: &Self, position: usize, ledger: &mut Ledger) -> Answer {
-        ledger.webhooks.put(&mut ledger.books, position, None);
+        ledger.webhooks.put(&mut ledger.context, position, None);
         Answer::Noted
     }
 }

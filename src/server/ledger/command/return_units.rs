@@ -51,7 +51,7 @@ impl Return {
         let (hold, operation) =
             ledger.operation(&returned.hold, &returned.tenant, &returned.key, asked)?;
         let record = hold.record;
-        if record.status_at(ledger.books.now.0) != RecordStatus::Sold {
+        if record.status_at(ledger.context.now.0) != RecordStatus::Sold {
             return ledger.ended(&hold);
         }
         let units = returned.quantity.unwrap_or(record.sold);

@@ -62,7 +62,7 @@ impl Handler for SendStock {
         let others = in_transit(bucket).saturating_sub(pair.sent.saturating_sub(pair.acked));
         let unacked = others.saturating_add(sent.saturating_sub(acked));
         refuse_transfer_if(unacked > send.bound, "too much is in transit")?;
-        let (now, sweeps) = (ledger.books.now.0, ledger.books.sweeps_left);
+        let (now, sweeps) = (ledger.context.now.0, ledger.context.sweeps_left);
         let free = bucket.reachable(now, send.quantity, sweeps);
         refuse_transfer_if(free < send.quantity, "the donor has too few available units")?;
         // The part of the floor that the remaining units would not cover, earmarked units excluded.
@@ -87,8 +87,8 @@ impl Handler for SendStock {
         let Some(bucket) = ledger.buckets.get_mut(&send.from) else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        bucket.reclaim(send.quantity, &mut ledger.books);
-        bucket.touch(&mut ledger.books);
+        bucket.reclaim(send.quantity, &mut ledger.context);
+        bucket.touch(&mut ledger.context);
         let Bucket { stock, fault, .. } = bucket;
         shift(&mut stock.available, 0, send.quantity, fault);
         shift(&mut stock.floor, 0, plan.floor, fault);

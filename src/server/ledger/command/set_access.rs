@@ -67,15 +67,15 @@ impl Handler for SetAccess {
     }
 
     fn apply(_: &Self, write: AccessWrite, ledger: &mut Ledger) -> Answer {
-        let Ledger { access, books, .. } = ledger;
+        let Ledger { access, context, .. } = ledger;
         match write {
             AccessWrite::Mode(required) => {
-                access.header.update(books, |header| header.mark.required = Some(required));
+                access.header.update(context, |header| header.mark.required = Some(required));
             }
-            AccessWrite::Token(position, token) => access.tokens.put(books, position, token),
-            AccessWrite::Tenant(position, tenant) => access.tenants.put(books, position, tenant),
+            AccessWrite::Token(position, token) => access.tokens.put(context, position, token),
+            AccessWrite::Tenant(position, tenant) => access.tenants.put(context, position, tenant),
         }
-        Self::answer(&AccessReply::Done(access.revise(books)))
+        Self::answer(&AccessReply::Done(access.revise(context)))
     }
 }
 

@@ -101,7 +101,7 @@ impl Ledger {
         was: &RegionPlan,
         plan: &RegionPlan,
     ) -> Checked<()> {
-        let now = self.books.now.0;
+        let now = self.context.now.0;
         let here = self.buckets_of(key).filter(|bucket| bucket.stock.region == region);
         let (held, sold) = here.fold((0_u64, 0_u64), |(held, sold), bucket| {
             (held.saturating_add(bucket.live(now)), sold.saturating_add(bucket.stock.sold))

@@ -25,13 +25,17 @@ impl Handler for SetRoster {
         ledger.check_shard(ROSTER_SHARD)?;
         let known = ledger.roster.get();
         check_revision(set.if_revision, known.revision)?;
-        require(set.before.is_none_or(|before| ledger.books.now < before), "before", "has passed")?;
+        require(
+            set.before.is_none_or(|before| ledger.context.now < before),
+            "before",
+            "has passed",
+        )?;
         known.check_successor(&set.roster)
     }
 
     fn apply(set: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
         let next = Roster { revision: set.if_revision.saturating_add(1), ..set.roster.clone() };
-        ledger.roster.update(&mut ledger.books, |roster| *roster = next);
+        ledger.roster.update(&mut ledger.context, |roster| *roster = next);
         Answer::Noted
     }
 }

@@ -28,7 +28,7 @@ impl Handler for SetSchema {
     }
 
     fn apply(set: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.schema.update(&mut ledger.books, |version| *version = set.to);
+        ledger.schema.update(&mut ledger.context, |version| *version = set.to);
         SetRoster::apply(&set.members, (), ledger)
     }
 }

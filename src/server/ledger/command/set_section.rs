@@ -65,7 +65,7 @@ impl Handler for SetSection {
         } else if hall.is_some() {
             check_room_for_section(sections).or_else(refuse)?;
         } else {
-            check_first_section(item, bucket, ledger.books.settings.slots)?;
+            check_first_section(item, bucket, ledger.context.settings.slots)?;
         }
         check_item_rows(rows.saturating_add(section.rows().len())).or_else(refuse)?;
         // Following the item's revision keeps an old ETag from matching in a recreated item.
@@ -89,7 +89,8 @@ impl Handler for SetSection {
             }
         }
         if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(item)) {
-            bucket.write_section(number, &mut ledger.books, |hall, index| hall.put(section, index));
+            bucket
+                .write_section(number, &mut ledger.context, |hall, index| hall.put(section, index));
             raise(&mut bucket.stock.received);
             raise(&mut bucket.stock.available);
             raise(&mut bucket.stock.credits);

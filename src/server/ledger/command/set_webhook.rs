@@ -56,7 +56,7 @@ impl Handler for SetWebhook {
     }
 
     fn apply(_: &Self, (position, hook): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.webhooks.put(&mut ledger.books, position, Some(hook.clone()));
+        ledger.webhooks.put(&mut ledger.context, position, Some(hook.clone()));
         stored(hook)
     }
 }

@@ -55,22 +55,22 @@ impl Ledger {
         buyer: Option<&str>,
         key: &str,
     ) -> Answer {
-        let Ledger { buckets, items, books, .. } = self;
+        let Ledger { buckets, items, context, .. } = self;
         let (Some(bucket), Some(item)) =
             (buckets.get_mut(&location.bucket), items.get(&location.item))
         else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        let UnixMs(now) = books.now;
+        let UnixMs(now) = context.now;
         let record = HoldRecord {
             placed_at: now,
             expires_at: now,
-            revision: books.index.0,
+            revision: context.index.0,
             ..HoldRecord::of(key, buyer, None, *item.rules, RecordStatus::Voided)
         };
-        let hashes = books.hasher.hashes(record.buyer, record.key);
+        let hashes = context.hasher.hashes(record.buyer, record.key);
         let is_first = bucket.holds.generations.is_empty();
-        bucket.insert(hashes, record, books);
+        bucket.insert(hashes, record, context);
         if is_first {
             self.schedule_forgetting(location.bucket);
         }

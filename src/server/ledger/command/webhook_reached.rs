@@ -37,7 +37,7 @@ impl Handler for WebhookReached {
     }
 
     fn apply(_: &Self, (position, hook): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.webhooks.put(&mut ledger.books, position, Some(hook));
+        ledger.webhooks.put(&mut ledger.context, position, Some(hook));
         Answer::Noted
     }
 }

@@ -74,7 +74,7 @@ pub(crate) struct DrawRef<'a> {
 impl<'a> DrawRef<'a> {
     /// Returns the key. It is valid only on the home shard.
     pub(crate) fn key(self) -> DrawKey {
-        let secret = &self.ledger.books.settings.tag_key;
+        let secret = &self.ledger.context.settings.tag_key;
         DrawKey::derive(secret, self.item, self.stored.record.created_at)
     }
 
@@ -170,7 +170,7 @@ impl Ledger {
     /// Returns whether any item or copy on this shard has a draw.
     #[inline]
     pub(crate) fn has_draws(&self) -> bool {
-        !self.books.totals.with_draws.is_empty()
+        !self.context.totals.with_draws.is_empty()
     }
 
     pub(crate) fn draw_named(&self, name: NameRef<'_>) -> Option<DrawRef<'_>> {
@@ -191,13 +191,13 @@ impl Ledger {
 
     /// Lists the draws that have their value, by item number.
     pub(crate) fn draws_after(&self, after: ItemNumber) -> impl Iterator<Item = DrawRef<'_>> {
-        let home = self.books.shard;
+        let home = self.context.shard;
         self.draws.items_after(after).filter_map(move |item| self.draw_of(ItemRef { home, item }))
     }
 
     fn draw_in<'a>(&'a self, item: ItemRef, stored: &'a StoredItem) -> Option<DrawRef<'a>> {
         let source = &stored.draw_rules()?.source;
-        let drawn = self.draws.get(item.item).filter(|_| item.home == self.books.shard);
+        let drawn = self.draws.get(item.item).filter(|_| item.home == self.context.shard);
         Some(DrawRef { item, source, ledger: self, stored, drawn })
     }
 

@@ -60,32 +60,32 @@ impl Ledger {
         let mark = DrawMark::first(draw.stock_here().total, self.now());
         let numbering = draw.key().numbering(value);
         let mut page = Singleton::at(page_of(item.item));
-        page.update(&mut self.books, |record| *record = DrawRecord { value: value.into(), mark });
+        page.update(&mut self.context, |record| *record = DrawRecord { value: value.into(), mark });
         self.draws.0.insert(item.item, StoredDraw { page, numbering });
     }
 
     pub(in crate::server::ledger) fn store_mark(&mut self, item: ItemNumber, mark: DrawMark) {
         if let Some(draw) = self.draws.0.get_mut(&item) {
-            draw.page.update(&mut self.books, |record| record.mark = mark);
+            draw.page.update(&mut self.context, |record| record.mark = mark);
         }
     }
 
     pub(in crate::server::ledger) fn erase_draw(&mut self, (home, item): ItemKey) {
-        self.books.totals.with_draws.remove(&(home, item));
-        if home == self.books.shard
+        self.context.totals.with_draws.remove(&(home, item));
+        if home == self.context.shard
             && let Some(draw) = self.draws.0.remove(&item)
         {
-            draw.page.erase(&mut self.books);
+            draw.page.erase(&mut self.context);
         }
     }
 
     /// Reads a draw's page, after its item's. Returns `None` if the page is invalid.
     pub(in crate::server::ledger) fn load_draw(&mut self, id: PageId, body: &[u8]) -> Option<()> {
         let item = ItemNumber(id.number);
-        let key = self.draw_of(ItemRef { home: self.books.shard, item })?.key();
+        let key = self.draw_of(ItemRef { home: self.context.shard, item })?.key();
         let mut page = Singleton::at(page_of(item));
         let is_valid = |record: &DrawRecord| (1..=NUMBER_RANGE).contains(&record.mark.level);
-        page.load(id, body, &mut self.books, is_valid)?;
+        page.load(id, body, &mut self.context, is_valid)?;
         let numbering = key.numbering(&page.get().value);
         self.draws.0.insert(item, StoredDraw { page, numbering });
         Some(())

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use crate::server::ledger::books::Bookkeeping;
 use crate::server::ledger::bucket::{Bucket, Contribution, HOUR_MS, shift};
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::hold::buyer_limit::check_limit;
 use crate::server::ledger::hold::grant::new_hold;
 use crate::server::ledger::hold::id::Tagger;
@@ -112,7 +112,7 @@ struct PlacementRun<'a> {
 impl Ledger {
     /// Returns how many holds the fast path has made since the ledger was loaded.
     pub(crate) fn placed_in_runs(&self) -> u64 {
-        self.books.placed_in_runs
+        self.context.placed_in_runs
     }
 
     /// Applies an entry's commands: placements in runs where possible, all others one by one.
@@ -121,7 +121,7 @@ impl Ledger {
         batch: &impl Commands,
         answers: &mut AnswerSink,
     ) {
-        let mut prefetched = std::mem::take(&mut self.books.prefetched);
+        let mut prefetched = std::mem::take(&mut self.context.prefetched);
         let mut members = Vec::with_capacity(batch.count().min(RUN_MAX));
         let (mut at, mut warm_until) = (0, 0);
         while at < batch.count() {
@@ -152,7 +152,7 @@ impl Ledger {
                 }
             }
         }
-        self.books.prefetched = prefetched;
+        self.context.prefetched = prefetched;
     }
 
     /// Places and answers the run that starts at `from`. Returns its length, which is at most that
@@ -170,15 +170,15 @@ impl Ledger {
         answers: &mut AnswerSink,
     ) -> usize {
         #[cfg(test)]
-        if self.books.one_by_one {
+        if self.context.one_by_one {
             return 0;
         }
         let second = prefetched.get(1).and_then(|_| batch.placing(from.saturating_add(1)));
         let first = batch.placing(from).filter(|first| is_run(first, second));
         let Some(mut run) = first.and_then(|first| self.start_run(first)) else { return 0 };
-        let Ledger { buckets, books, .. } = self;
+        let Ledger { buckets, context, .. } = self;
         let Some(bucket) = buckets.get_mut(&run.bucket) else { return 0 };
-        let mut slot_order = std::mem::take(&mut books.slot_order);
+        let mut slot_order = std::mem::take(&mut context.slot_order);
         slot_order.clear();
         members.clear();
         let mut units = run.available;
@@ -195,14 +195,14 @@ impl Ledger {
         let begin = answers.reserve(slot_order.len());
         let mut deferred_slot = None;
         let mut later = Vec::new();
-        for some in slot_order.by_slot(books.settings.slots).chunks(PREFETCH_MAX) {
+        for some in slot_order.by_slot(context.settings.slots).chunks(PREFETCH_MAX) {
             let some = || some.iter().map(|(_, at)| (usize::from(*at), &members[usize::from(*at)]));
             bucket.prefetch(some().map(|(_, member)| &member.hashes));
             for (at, member) in some() {
                 let slot = member.hashes.slot;
                 let is_deferred = deferred_slot == Some(slot);
                 let sold =
-                    if is_deferred { None } else { bucket.place_in_run(&mut run, member, books) };
+                    if is_deferred { None } else { bucket.place_in_run(&mut run, member, context) };
                 match sold {
                     Some(sequence) => {
                         let placed = || Answer::Placed(run.placed(slot, sequence));
@@ -216,11 +216,11 @@ impl Ledger {
             }
         }
         if run.sold.1 > 0 {
-            bucket.add_run_totals(&run, books);
-            books.placed_in_runs = books.placed_in_runs.saturating_add(run.sold.1);
+            bucket.add_run_totals(&run, context);
+            context.placed_in_runs = context.placed_in_runs.saturating_add(run.sold.1);
         }
         let count = slot_order.len();
-        books.slot_order = slot_order;
+        context.slot_order = slot_order;
         for at in later {
             let member = &members[at];
             let answer = self.place(member.place(&run.first), member.hashes);
@@ -266,9 +266,9 @@ impl Ledger {
         member: &RunMember<'_>,
     ) -> Option<Demand> {
         let RunMember { buyer, quantity, .. } = *member;
-        let left = bucket.allowance(run, member, &self.books)?;
+        let left = bucket.allowance(run, member, &self.context)?;
         let name = |buyer| {
-            let (secret, key) = (&self.books.settings.tag_key, run.bucket.item);
+            let (secret, key) = (&self.context.settings.tag_key, run.bucket.item);
             buyer_in_region(secret, key, run.id.region, buyer)
         };
         let buyer = left.and_then(|left| Some((name(buyer?), left)));
@@ -292,12 +292,12 @@ impl Ledger {
             || bucket.holds.generations.is_empty()
             || bucket.earmark > 0
             || bucket.hall.is_some()
-            || (self.books.waiting.has(bucket.key) && !planted(Fault::RunPassesList))
+            || (self.context.waiting.has(bucket.key) && !planted(Fault::RunPassesList))
         {
             return None;
         }
-        let UnixMs(now) = self.books.now;
-        let hold = new_hold(first, item, &self.books);
+        let UnixMs(now) = self.context.now;
+        let hold = new_hold(first, item, &self.context);
         let id = self.id_of(bucket, 0, 0, now);
         Some(PlacementRun {
             first,
@@ -308,7 +308,7 @@ impl Ledger {
             template: RecordTemplate::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),
-            tagger: Tagger::new(&id, &self.books.settings.tag_key, self.recovery_before(now)),
+            tagger: Tagger::new(&id, &self.context.settings.tag_key, self.recovery_before(now)),
             available: bucket.stock.available,
             free: bucket.free(now),
             sold: (0, 0),
@@ -350,7 +350,7 @@ impl Bucket {
         &self,
         run: &PlacementRun<'_>,
         member: &RunMember<'_>,
-        books: &Bookkeeping,
+        context: &LedgerContext,
     ) -> Option<Option<u64>> {
         let RunMember { buyer, key, quantity, hashes, .. } = *member;
         let ((at, places), owner) = (self.stock.place, buyer.unwrap_or(key));
@@ -361,13 +361,13 @@ impl Bucket {
         }
         let records = self.slot(hashes.slot);
         if records.is_some_and(|records| records.find(hashes.fragment, buyer, key).is_some())
-            || self.find_respelled(buyer, key, books).is_some()
+            || self.find_respelled(buyer, key, context).is_some()
         {
             return None;
         }
         let Some(limit) = run.limit else { return Some(None) };
         let buyer = hashes.buyer.zip(buyer).zip(records);
-        let usage = buyer.map(|((hash, buyer), records)| records.usage(hash, buyer, books.now.0));
+        let usage = buyer.map(|((hash, buyer), records)| records.usage(hash, buyer, context.now.0));
         check_limit(limit, usage.unwrap_or_default(), quantity).ok().map(Some)
     }
 
@@ -377,21 +377,21 @@ impl Bucket {
         &mut self,
         run: &mut PlacementRun<'_>,
         member: &RunMember<'_>,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) -> Option<u64> {
-        self.allowance(run, member, books)?;
+        self.allowance(run, member, context)?;
         let KeyHashes { slot, fragment, buyer, .. } = member.hashes;
         let sequence = self.holds.slots.get_or_new(slot).next;
-        self.touch(books);
-        self.mark(slot, sequence, books);
+        self.touch(context);
+        self.mark(slot, sequence, context);
         let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
-        books.add_to_digest(name, |out| member.encode(&run.template, out));
+        context.add_to_digest(name, |out| member.encode(&run.template, out));
         let records = self.holds.slots.get_mut(slot)?;
-        records.append(sequence, books.last_encoded());
+        records.append(sequence, context.last_encoded());
         records.insert_key(fragment, sequence);
         let contribution = Contribution::of_hold(member.quantity, run.terms.expires_at.0);
-        self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, books);
-        if let Some(events) = &mut books.events {
+        self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, context);
+        if let Some(events) = &mut context.events {
             if run.sold.1 == 0 {
                 events.begin_run(self.key, &run.template);
             }
@@ -404,14 +404,14 @@ impl Bucket {
     }
 
     /// Adds the run's holds to the counters.
-    fn add_run_totals(&mut self, run: &PlacementRun<'_>, books: &Bookkeeping) {
+    fn add_run_totals(&mut self, run: &PlacementRun<'_>, context: &LedgerContext) {
         let (units, holds) = run.sold;
         let Bucket { stock, fault, .. } = self;
         shift(&mut stock.available, 0, units, fault);
         shift(&mut stock.held, units, 0, fault);
         shift(&mut self.holds.counts.held, holds, 0, fault);
         self.holds.deadlines.add(run.terms.expires_at.0, units);
-        let placed = self.holds.generations.or_default(books.now.0 / HOUR_MS);
+        let placed = self.holds.generations.or_default(context.now.0 / HOUR_MS);
         *placed = placed.saturating_add(holds);
     }
 }

@@ -38,12 +38,12 @@ impl Ledger {
         key: ItemKey,
     ) -> Option<&mut StoredItem> {
         let item = self.items.get_mut(&key)?;
-        self.books.waiting.notice(first_bucket(key));
+        self.context.waiting.notice(first_bucket(key));
         if !std::mem::replace(&mut item.touched, true) {
             let page = PageId::of_item(PageKind::Item, key, 0);
-            self.books.pages.touch(page, || Some(encode_value_page(&item.record)));
-            self.books.touched_items.push(key);
-            if let Some(events) = &mut self.books.events {
+            self.context.pages.touch(page, || Some(encode_value_page(&item.record)));
+            self.context.touched_items.push(key);
+            if let Some(events) = &mut self.context.events {
                 events.before_item(key, &item.record);
             }
         }
@@ -53,18 +53,18 @@ impl Ledger {
     /// Checks conservation and updates the digest for everything that the entry changed.
     pub(in crate::server::ledger) fn finish_entry(&mut self) {
         self.expect_next_entry();
-        let mut touched = std::mem::take(&mut self.books.touched_buckets);
+        let mut touched = std::mem::take(&mut self.context.touched_buckets);
         for key in touched.drain(..) {
             self.summarise_bucket(key);
-            let Ledger { buckets, items, books, .. } = self;
+            let Ledger { buckets, items, context, .. } = self;
             let Some(bucket) = buckets.get_mut(&key) else { continue };
             bucket.touched = false;
             let name = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
-            let hash = books.hash(name, |out| bucket.encode(out));
-            books.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
+            let hash = context.hash(name, |out| bucket.encode(out));
+            context.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
             let item_key = (key.home, key.item);
             let Some(item) = items.get(&item_key) else { continue };
-            books.totals.count_bucket(bucket, &item.record.name.tenant, books.now);
+            context.totals.count_bucket(bucket, &item.record.name.tenant, context.now);
             // `fault` is not stored, so clear it to match a replica that loads from pages.
             let holds = is_conserved(bucket, item);
             bucket.fault = false;
@@ -73,28 +73,28 @@ impl Ledger {
                 item.record.invariant_broken = true;
             }
         }
-        self.books.touched_buckets = touched;
-        for key in std::mem::take(&mut self.books.touched_items) {
+        self.context.touched_buckets = touched;
+        for key in std::mem::take(&mut self.context.touched_items) {
             self.summarise_item(key);
-            let Ledger { items, books, .. } = self;
+            let Ledger { items, context, .. } = self;
             let Some(item) = items.get_mut(&key) else { continue };
             item.touched = false;
-            books.totals.count_item(key, item);
+            context.totals.count_item(key, item);
             let name = PageId::of_item(PageKind::Item, key, 0);
-            let hash = books.hash(name, |out| value::encode(&item.record, out));
-            books.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);
+            let hash = context.hash(name, |out| value::encode(&item.record, out));
+            context.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);
             if item.has_duties() {
-                books.items_with_duties.insert(key);
+                context.items_with_duties.insert(key);
             } else {
-                books.items_with_duties.remove(&key);
+                context.items_with_duties.remove(&key);
             }
             self.schedule_window_event(key);
             self.share_terms(key);
         }
         self.pass_window_events();
         let (meta, old) = (self.meta(), self.meta_digest_share);
-        let hash = self.books.hash(PageId::META, |out| value::encode(&meta, out));
-        self.books.digest.replace(old, hash);
+        let hash = self.context.hash(PageId::META, |out| value::encode(&meta, out));
+        self.context.digest.replace(old, hash);
         self.meta_digest_share = hash;
         debug_assert!(self.totals_are_exact(), "a bucket changed without `touch`");
     }

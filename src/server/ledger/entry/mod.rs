@@ -23,21 +23,21 @@ impl Ledger {
     /// Like [`Ledger::apply`], but skips building the answers. For replicas on which no caller
     /// waits.
     pub fn apply_unanswered(&mut self, index: LogIndex, batch: &impl Commands) {
-        self.books.unanswered = true;
+        self.context.unanswered = true;
         self.entry(index, batch, &mut AnswerSink::dropped());
-        self.books.unanswered = false;
+        self.context.unanswered = false;
     }
 
     fn entry(&mut self, index: LogIndex, batch: &impl Commands, answers: &mut AnswerSink) {
         let meta = self.meta();
-        self.books.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
-        self.books.index = index;
-        self.books.now = if planted(Fault::TimeGoesBack) {
+        self.context.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
+        self.context.index = index;
+        self.context.now = if planted(Fault::TimeGoesBack) {
             batch.stamp()
         } else {
-            self.books.now.max(batch.stamp())
+            self.context.now.max(batch.stamp())
         };
-        self.books.swept = 0;
+        self.context.swept = 0;
         self.begin_entry(batch.budget(), batch.count());
         self.sweep_due();
         self.forget_old();

@@ -122,7 +122,7 @@ impl Ledger {
     }
 
     pub(in crate::server::ledger) fn hashes(&self, buyer: Option<&str>, key: &str) -> KeyHashes {
-        self.books.hasher.hashes(buyer, key)
+        self.context.hasher.hashes(buyer, key)
     }
 }
 

@@ -70,19 +70,19 @@ impl Ledger {
         if carried.is_some() && !self.has_v4_rules() {
             self.start_tracking_revisions();
         }
-        self.books.budget = carried.unwrap_or_else(|| EntryBudget::implied(commands));
-        self.books.sweeps_left = self.books.budget.swept_holds;
+        self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(commands));
+        self.context.sweeps_left = self.context.budget.swept_holds;
     }
 
     /// Sets the sweep budget that the gate assumes for the next entry.
     pub(in crate::server::ledger) fn expect_next_entry(&mut self) {
         let next = if self.has_v4_rules() { EntryBudget::proposed } else { EntryBudget::implied };
-        self.books.sweeps_left = next(0).swept_holds;
+        self.context.sweeps_left = next(0).swept_holds;
     }
 
     /// Returns the stock figure for a refusal. `reachable` counts only the expired holds that the
     /// entry's budget can sweep.
     pub(in crate::server::ledger) fn reported_stock(&self, bucket: &Bucket, reachable: u64) -> u64 {
-        if self.has_v4_rules() { bucket.sellable(self.books.now.0) } else { reachable }
+        if self.has_v4_rules() { bucket.sellable(self.context.now.0) } else { reachable }
     }
 }

@@ -179,15 +179,15 @@ fn put_bucket(out: &mut Vec<u8>, key: BucketRef) {
 impl Ledger {
     /// Records the events of all further entries. Call [`Ledger::take_events`] after each.
     pub(crate) fn record_events(&mut self) {
-        self.books.events.get_or_insert_default();
+        self.context.events.get_or_insert_default();
     }
 
     /// Appends the notes of the entry that was applied last, or nothing if it has no events.
     pub(crate) fn take_events(&mut self, out: &mut Vec<u8>) {
-        let Some(events) = &mut self.books.events else { return };
+        let Some(events) = &mut self.context.events else { return };
         if std::mem::take(&mut events.has_events) {
             events.scratch.clear();
-            for time in std::iter::once(&self.books.now).chain(self.recoveries.get()) {
+            for time in std::iter::once(&self.context.now).chain(self.recoveries.get()) {
                 put_u64(&mut events.scratch, time.0);
             }
             for part in [&events.scratch, &events.summaries, &events.holds] {
@@ -202,7 +202,7 @@ impl Ledger {
     /// Notes the facts of a bucket's changed holds, such as the names of seats. Only the ledger
     /// knows them.
     fn note_facts(&mut self, key: BucketRef) {
-        let Some(mut events) = self.books.events.take() else { return };
+        let Some(mut events) = self.context.events.take() else { return };
         for range in events.with_parts.remove(&key).unwrap_or_default() {
             let record = events.holds.get(range.clone()).and_then(HoldRecord::decode);
             let Some((bucket, record)) = self.buckets.get(&key).zip(record) else { continue };
@@ -211,13 +211,13 @@ impl Ledger {
             put_u64(&mut events.holds, range.end as u64);
             value::encode_with_length(&facts, &mut events.holds);
         }
-        self.books.events = Some(events);
+        self.context.events = Some(events);
     }
 
     /// Notes a touched bucket at the end of the entry, or before the bucket is erased.
     pub(in crate::server::ledger) fn summarise_bucket(&mut self, key: BucketRef) {
         self.note_facts(key);
-        let Some(events) = &mut self.books.events else { return };
+        let Some(events) = &mut self.context.events else { return };
         let at = events.buckets_before.iter().position(|(bucket, _)| *bucket == key);
         let before = at.and_then(|at| events.buckets_before.remove(at)).map(|before| before.1);
         let found = self.buckets.get(&key).zip(self.items.get(&(key.home, key.item)));
@@ -241,7 +241,7 @@ impl Ledger {
 
     /// Notes a touched item at the end of the entry. Only its home shard has events of an item.
     pub(in crate::server::ledger) fn summarise_item(&mut self, key: ItemKey) {
-        let Some(events) = &mut self.books.events else { return };
+        let Some(events) = &mut self.context.events else { return };
         let before = events.items_before.remove(&key);
         let Some(item) = self.items.get(&key) else { return };
         let now = ItemMark::of(&item.record);

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use super::buyer_limit::check_limit;
-use crate::server::ledger::books::Bookkeeping;
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::item::{ItemKey, StoredItem};
 use crate::server::ledger::key::hashes::{KeyHashes, buyer_in_region, owner_position};
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
@@ -32,15 +32,15 @@ pub(crate) struct KeyLocation {
 pub(crate) fn new_hold<'a>(
     place: PlaceRef<'a>,
     item: &'a StoredItem,
-    books: &Bookkeeping,
+    context: &LedgerContext,
 ) -> HoldRecord<'a> {
-    let UnixMs(now) = books.now;
+    let UnixMs(now) = context.now;
     HoldRecord {
         quantity: place.quantity,
         placed_at: now,
         expires_at: now.saturating_add(place.ttl_ms.unwrap_or(item.rules.hold.ttl_ms)),
         ttl_asked: place.ttl_ms.unwrap_or(0),
-        revision: books.index.0,
+        revision: context.index.0,
         ..HoldRecord::of(place.key, place.buyer, place.reference, *item.rules, RecordStatus::Held)
     }
 }
@@ -108,7 +108,7 @@ impl Ledger {
     pub(in crate::server::ledger) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
         let (opens_at, closes_at) =
             (item.record.definition.terms.opens_at, item.record.definition.terms.closes_at);
-        let now = self.books.now;
+        let now = self.context.now;
         if opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end) {
             // Report only a future opening: a finished sale does not reopen.
             let opens_at = opens_at.filter(|opens| now < *opens);
@@ -126,12 +126,12 @@ impl Ledger {
         limit: Option<u64>,
         quantity: u64,
     ) -> Checked<Demand> {
-        let now = self.books.now.0;
-        let secret = &self.books.settings.tag_key;
+        let now = self.context.now.0;
+        let secret = &self.context.settings.tag_key;
         let mut allowance = None;
         if let Some(limit) = limit {
             let (held, sold) = match buyer {
-                Some(buyer) => bucket.usage(location.slot, buyer, now, &self.books.hasher),
+                Some(buyer) => bucket.usage(location.slot, buyer, now, &self.context.hasher),
                 None => (0, 0),
             };
             let sold = if planted(Fault::LimitForgetsSales) { 0 } else { sold };
@@ -140,7 +140,7 @@ impl Ledger {
                 buyer.map(|b| (buyer_in_region(secret, location.item.1, location.region, b), left));
         }
         self.check_not_promised(bucket)?;
-        let free = bucket.reachable(now, quantity, self.books.sweeps_left);
+        let free = bucket.reachable(now, quantity, self.context.sweeps_left);
         if free < quantity && !planted(Fault::StockUnchecked) {
             return refuse(self.shortage(location.item, bucket, free));
         }
@@ -154,7 +154,7 @@ impl Ledger {
             && item.record.home.is_some()
             && item.record.layout.len() == 1
             && bucket.pairs.is_empty()
-            && bucket.sellable(self.books.now.0) == 0
+            && bucket.sellable(self.context.now.0) == 0
         {
             self.sold_out(item, bucket)
         } else {
@@ -171,10 +171,10 @@ impl Ledger {
     ) -> Arc<HoldTerms> {
         Arc::new(HoldTerms {
             region: item.region_name(region),
-            placed_at: self.books.now,
+            placed_at: self.context.now,
             expires_at: UnixMs(expires_at),
             extends_left: item.rules.hold.extends_max,
-            revision: self.books.index.0,
+            revision: self.context.index.0,
         })
     }
 }

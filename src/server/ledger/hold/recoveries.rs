@@ -17,7 +17,7 @@ impl Ledger {
     /// `moment` must be the same on all shards, not before any shard's ledger time, and different
     /// for each recovery of the same data. Advances ledger time past `moment`.
     pub fn set_lost_ids_aside(&mut self, moment: UnixMs) {
-        self.recoveries.update(&mut self.books, |moments| moments.push(moment));
+        self.recoveries.update(&mut self.context, |moments| moments.push(moment));
         let stamp = UnixMs(moment.0.saturating_add(1));
         let next = LogIndex(self.applied().0.saturating_add(1));
         self.apply(next, &Batch { stamp, commands: Vec::new() });
@@ -39,12 +39,12 @@ impl Ledger {
 
     /// Returns the tag of an id whose hold was placed at this ledger time.
     pub(in crate::server::ledger) fn tag_of(&self, id: &HoldId, placed_at: u64) -> u64 {
-        id.tag_of(&self.books.settings.tag_key, self.recovery_before(placed_at))
+        id.tag_of(&self.context.settings.tag_key, self.recovery_before(placed_at))
     }
 
     /// Returns whether this cluster could have issued the id.
     pub(in crate::server::ledger) fn has_tag(&self, id: &HoldId) -> bool {
-        let key = &self.books.settings.tag_key;
+        let key = &self.context.settings.tag_key;
         let after = self.recoveries.get().iter().copied().map(Some);
         std::iter::once(None).chain(after).any(|moment| id.tag_of(key, moment) == id.tag)
     }

@@ -144,7 +144,7 @@ impl Ledger {
 
     /// Answers a retry according to the hold's current state.
     fn replayed<T>(&self, hold: &HoldRef<'_>, asked: &HoldOperation) -> Checked<T> {
-        let status = hold.record.status_at(self.books.now.0);
+        let status = hold.record.status_at(self.context.now.0);
         let is_current = match asked {
             HoldOperation::Extend { .. } => status == RecordStatus::Held,
             HoldOperation::Confirm { .. } => status == RecordStatus::Sold,
@@ -175,7 +175,7 @@ impl Ledger {
 
     /// Refuses with the hold's current state.
     pub(in crate::server::ledger) fn ended<T>(&self, hold: &HoldRef<'_>) -> Checked<T> {
-        let (status, hold) = (hold.record.status_at(self.books.now.0), self.view_of(hold));
+        let (status, hold) = (hold.record.status_at(self.context.now.0), self.view_of(hold));
         refuse(match status {
             RecordStatus::Held => Refusal::NotSold { hold },
             RecordStatus::Sold => Refusal::HoldConfirmed { hold },
@@ -196,32 +196,32 @@ impl Ledger {
         note: Option<&str>,
     ) -> Answer {
         let note = note.filter(|_| self.has_v4_rules() && !change.replayed);
-        let Ledger { buckets, books, .. } = self;
+        let Ledger { buckets, context, .. } = self;
         let Transition { at: at @ (key, slot, sequence), operation, effect, .. } = change;
         let Some(bucket) = buckets.get_mut(&key) else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        let now = books.now.0;
+        let now = context.now.0;
         if bucket.record(slot, sequence).is_some_and(|record| record.is_due(now)) {
-            bucket.sweep(slot, sequence, books);
+            bucket.sweep(slot, sequence, context);
         }
         if let Some(grant) = change.grant {
             if let Some(parts) = &change.parts {
-                bucket.reclaim_units(parts.borrowed(), books);
+                bucket.reclaim_units(parts.borrowed(), context);
             }
-            bucket.reclaim(grant.quantity, books);
+            bucket.reclaim(grant.quantity, context);
         }
-        let revision = books.index.0;
+        let revision = context.index.0;
         if planted(Fault::ExpiredCreditsTwice)
             && matches!(effect, HoldEffect::Release)
             && let Some(record) = bucket.record(slot, sequence)
             && record.status == RecordStatus::Expired
         {
             let units = record.quantity;
-            bucket.touch(books);
+            bucket.touch(context);
             bucket.stock.available = bucket.stock.available.saturating_add(units);
         }
-        bucket.update_with(slot, sequence, note, change.parts.as_ref(), books, |record| {
+        bucket.update_with(slot, sequence, note, change.parts.as_ref(), context, |record| {
             if effect.on(record) {
                 record.revision = revision;
             }

@@ -15,12 +15,12 @@ impl Ledger {
         sequence: u64,
         record: &HoldRecord<'_>,
     ) -> Box<HoldView> {
-        if self.books.unanswered {
+        if self.context.unanswered {
             return Box::new(placeholder_view());
         }
         let id = self.id_of(bucket, slot, sequence, record.placed_at);
         let region = item.region_name(bucket.stock.region);
-        let mut view = hold_view(id, item.record.name.clone(), &region, record, self.books.now);
+        let mut view = hold_view(id, item.record.name.clone(), &region, record, self.context.now);
         if !record.parts.is_empty() {
             view.set_facts(&self.facts_of(bucket, record));
         }

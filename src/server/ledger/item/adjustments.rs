@@ -104,8 +104,13 @@ impl Ledger {
             None => item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1)),
         };
         let Adjust { key: adjust_key, change, reason, .. } = adjust.clone();
-        let receipt =
-            AdjustmentRecord { key: adjust_key, change, reason, at: self.books.now, total_before };
+        let receipt = AdjustmentRecord {
+            key: adjust_key,
+            change,
+            reason,
+            at: self.context.now,
+            total_before,
+        };
         self.set_adjustment(key, number, Some(receipt));
     }
 
@@ -116,18 +121,18 @@ impl Ledger {
         number: u64,
         receipt: Option<AdjustmentRecord>,
     ) {
-        let Ledger { items, books, .. } = self;
+        let Ledger { items, context, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
         let page = number / ADJUSTMENTS_PER_PAGE;
         let name = PageId::of_item(PageKind::Adjustments, key, page);
-        books.pages.touch(name, || item.encode_adjustments(page));
+        context.pages.touch(name, || item.encode_adjustments(page));
         let name = PageId::of_item(PageKind::Adjustments, key, number);
         if let Some(was) = item.adjustments.remove(&number) {
             item.keys.remove(&was.index_key());
-            books.remove_from_digest(name, |out| was.encode(out));
+            context.remove_from_digest(name, |out| was.encode(out));
         }
         if let Some(receipt) = receipt {
-            books.add_to_digest(name, |out| receipt.encode(out));
+            context.add_to_digest(name, |out| receipt.encode(out));
             if receipt.is_receipt() {
                 item.keys.insert(receipt.index_key(), number);
             }
@@ -151,8 +156,8 @@ impl Ledger {
     /// Expires an item's oldest receipts and trims its history, within the entry's budget.
     pub(in crate::server::ledger) fn forget_adjustments(&mut self, key: ItemKey) {
         let Some(item) = self.items.get(&key) else { return };
-        let budget = self.books.budget.forgotten_adjustments as usize;
-        let retention_ms = self.books.settings.receipt_retention_ms;
+        let budget = self.context.budget.forgotten_adjustments as usize;
+        let retention_ms = self.context.settings.receipt_retention_ms;
         let keep_ms = item.record.lifetime_ms_ever.saturating_add(retention_ms);
         let home = item.record.home.as_ref().filter(|_| self.has_v4_rules());
         let history_from = home.map_or(u64::MAX, |home| {
@@ -163,7 +168,7 @@ impl Ledger {
         let changes: Vec<(u64, Option<AdjustmentRecord>)> = candidates
             .filter(|(number, old)| old.is_receipt() || **number < history_from)
             .take(budget)
-            .filter(|(_, old)| old.at.0.saturating_add(keep_ms) <= self.books.now.0)
+            .filter(|(_, old)| old.at.0.saturating_add(keep_ms) <= self.context.now.0)
             .map(|(number, old)| {
                 let keyless = || AdjustmentRecord { key: String::new(), ..old.clone() };
                 (*number, (*number >= history_from).then(keyless))

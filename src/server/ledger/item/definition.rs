@@ -170,20 +170,20 @@ impl Ledger {
     /// Adds an item under its name.
     pub(in crate::server::ledger) fn add_item(&mut self, key: ItemKey, record: ItemRecord) {
         let page = PageId::of_item(PageKind::Item, key, 0);
-        self.books.pages.touch(page, || None);
+        self.context.pages.touch(page, || None);
         self.names.insert(&record.name, key);
         let mut item = StoredItem::new(record);
         item.touched = true;
-        self.books.touched_items.push(key);
+        self.context.touched_items.push(key);
         self.items.insert(key, item);
     }
 
     pub(in crate::server::ledger) fn add_bucket(&mut self, key: BucketRef, stock: StockCounters) {
         let page = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
-        self.books.pages.touch(page, || None);
+        self.context.pages.touch(page, || None);
         let mut bucket = Bucket::new(key, stock);
         bucket.touched = true;
-        self.books.touched_buckets.push(key);
+        self.context.touched_buckets.push(key);
         self.buckets.insert(bucket);
     }
 }

@@ -34,7 +34,7 @@ impl Ledger {
         if held > 0 && !planted(Fault::DeletesHeld) {
             return refuse(Refusal::OpenHolds { held });
         }
-        let waiting = self.books.waiting.totals(first_bucket(key)).units;
+        let waiting = self.context.waiting.totals(first_bucket(key)).units;
         if waiting > 0 {
             return refuse(HoldRefusal::OpenWaits { waiting }.into());
         }
@@ -56,7 +56,7 @@ impl Ledger {
         }
         let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
         for bucket in buckets {
-            self.books.unsettled.remove(&bucket);
+            self.context.unsettled.remove(&bucket);
             self.schedule_forgetting(bucket);
         }
     }
@@ -64,11 +64,11 @@ impl Ledger {
     /// Removes an item that has no buckets left.
     pub(in crate::server::ledger) fn erase_item(&mut self, key: ItemKey) {
         self.touch_item(key);
-        self.books.items_with_duties.remove(&key);
-        self.books.totals.spread.remove(&key);
+        self.context.items_with_duties.remove(&key);
+        self.context.totals.spread.remove(&key);
         if let Some(item) = self.items.remove(&key) {
-            self.books.digest.replace(item.digest_share, 0);
-            self.books.window_events.remove(&(item.window_event_at.unwrap_or_default(), key));
+            self.context.digest.replace(item.digest_share, 0);
+            self.context.window_events.remove(&(item.window_event_at.unwrap_or_default(), key));
         }
     }
 }

@@ -40,7 +40,7 @@ impl Ledger {
         shards: &BTreeMap<String, Vec<ShardId>>,
     ) -> Checked<NewRegion> {
         validate::name("regions", name)?;
-        let most = self.books.settings.shards.max(1);
+        let most = self.context.settings.shards.max(1);
         let rule = format!("must be from 1 to {most}");
         require_in(name, (1..=most).contains(&plan.buckets), "buckets", &rule)?;
         check_floor(name, plan)?;
@@ -61,7 +61,7 @@ impl Ledger {
         regions: &[RegionInfo],
         layout: Vec<BucketPlacement>,
     ) {
-        let shard = self.books.shard;
+        let shard = self.context.shard;
         let Some(item) = self.items.get_mut(&key) else { return };
         item.record.layout = layout;
         item.record.layout.shrink_to_fit();
@@ -96,7 +96,7 @@ impl Ledger {
     /// Updates a region. Applies a change of its floor to its first bucket, if that is on this
     /// shard.
     fn set_region(&mut self, key: ItemKey, info: &RegionInfo) {
-        let Ledger { items, buckets, books, .. } = self;
+        let Ledger { items, buckets, context, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
         let first = item.first_of(info.ordinal).map(|first| bucket_ref(key, first.bucket));
         let known = item.record.regions.iter_mut().find(|known| known.ordinal == info.ordinal);
@@ -112,7 +112,7 @@ impl Ledger {
         if more == 0 && less == 0 {
             return;
         }
-        bucket.touch(books);
+        bucket.touch(context);
         let stock = &mut bucket.stock;
         let paid = more.min(region.owed);
         region.owed = region.owed.saturating_sub(paid);

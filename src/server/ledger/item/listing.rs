@@ -34,7 +34,7 @@ impl Ledger {
     /// and the next cursor. The cursor wraps around at the end. Visits no other item.
     pub fn spread_from(&self, from: ItemCursor, steps: usize) -> (Vec<(ItemRef, u64)>, ItemCursor) {
         let after = from.0.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut keys = self.books.totals.spread.range((after, Bound::Unbounded)).copied();
+        let mut keys = self.context.totals.spread.range((after, Bound::Unbounded)).copied();
         let (mut found, mut last) = (Vec::new(), None);
         for key @ (home, item) in keys.by_ref().take(steps) {
             last = Some(key);

@@ -26,7 +26,7 @@ impl Ledger {
 
     /// Refuses a command that belongs to another shard.
     pub(in crate::server::ledger) fn check_shard(&self, shard: ShardId) -> Checked<()> {
-        if shard == self.books.shard { Ok(()) } else { refuse(Refusal::NotOwner) }
+        if shard == self.context.shard { Ok(()) } else { refuse(Refusal::NotOwner) }
     }
 
     /// Returns whether `bucket` belongs to the item that now has this name on this shard.
@@ -42,7 +42,7 @@ impl Ledger {
         if let Some(found) = self.named(name) {
             return Ok(found);
         }
-        if home_shard(name, self.books.settings.shards) == self.books.shard {
+        if home_shard(name, self.context.settings.shards) == self.context.shard {
             refuse(Refusal::ItemNotFound)
         } else {
             refuse(Refusal::NotOwner)
@@ -56,7 +56,7 @@ impl Ledger {
     ) -> Checked<(ItemKey, &StoredItem)> {
         let name = name.borrowed();
         validate::item_name(name)?;
-        self.check_shard(home_shard(name, self.books.settings.shards))?;
+        self.check_shard(home_shard(name, self.context.settings.shards))?;
         self.item_named(name)
     }
 
@@ -102,7 +102,8 @@ impl Ledger {
     /// Returns the units of an item's unexpired holds on this shard. The result is positive as long
     /// as a cart on the item owes its lines an end.
     pub(in crate::server::ledger) fn held_here(&self, key: ItemKey) -> u64 {
-        let held = |it: &Bucket| it.live(self.now().0).max(self.books.carts.unfinished_in(it.key));
+        let held =
+            |it: &Bucket| it.live(self.now().0).max(self.context.carts.unfinished_in(it.key));
         self.buckets_of(key).map(held).fold(0, u64::saturating_add)
     }
 }

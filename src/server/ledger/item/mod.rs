@@ -149,7 +149,7 @@ pub(crate) struct StoredItem {
     pub(super) digest_share: u128,
     /// Whether the current entry has made a change.
     pub(super) touched: bool,
-    /// The item's timer in `books.window_events`.
+    /// The item's timer in `context.window_events`.
     pub(super) window_event_at: Option<u64>,
 }
 

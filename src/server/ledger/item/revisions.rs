@@ -48,9 +48,9 @@ impl Ledger {
     /// Creates the page.
     pub(in crate::server::ledger) fn start_tracking_revisions(&mut self) {
         let created = self.next_item.saturating_sub(1);
-        let live = self.names.values().filter(|key| key.0 == self.books.shard).count() as u64;
+        let live = self.names.values().filter(|key| key.0 == self.context.shard).count() as u64;
         let floor = if created > live { UNRECORDED_REVISION } else { 0 };
-        self.revisions.update(&mut self.books, |revisions| revisions.floor = floor);
+        self.revisions.update(&mut self.context, |revisions| revisions.floor = floor);
     }
 
     /// Returns the revision with which a new item of this name starts.
@@ -60,9 +60,9 @@ impl Ledger {
 
     /// Records the revision of an item that is being deleted on its home shard.
     pub(in crate::server::ledger) fn record_last_revision(&mut self, key: ItemKey) {
-        let is_tracked = self.has_v4_rules() && key.0 == self.books.shard;
+        let is_tracked = self.has_v4_rules() && key.0 == self.context.shard;
         let Some(item) = self.items.get(&key).filter(|_| is_tracked) else { return };
         let ItemRecord { name, revision, .. } = &item.record;
-        self.revisions.update(&mut self.books, |revisions| revisions.insert(name, *revision));
+        self.revisions.update(&mut self.context, |revisions| revisions.insert(name, *revision));
     }
 }

@@ -4,7 +4,7 @@
 //! on an idle shard opens on time.
 
 use super::{ItemKey, StoredItem};
-use crate::server::ledger::books::reschedule;
+use crate::server::ledger::context::reschedule;
 use crate::server::ledger::{Ledger, UnixMs};
 
 impl StoredItem {
@@ -19,22 +19,22 @@ impl StoredItem {
 impl Ledger {
     /// Returns the next moment at which a sale opens or closes, or `None` when none does.
     pub fn next_turn(&self) -> Option<UnixMs> {
-        self.books.window_events.first().map(|first| UnixMs(first.0))
+        self.context.window_events.first().map(|first| UnixMs(first.0))
     }
 
     /// Sets an item's timer to the next start or end of its sale.
     pub(in crate::server::ledger) fn schedule_window_event(&mut self, key: ItemKey) {
-        let Ledger { items, books, .. } = self;
+        let Ledger { items, context, .. } = self;
         let Some(item) = items.get_mut(&key) else { return };
-        let next = item.next_window_event(books.now);
-        reschedule(&mut books.window_events, key, item.window_event_at, next);
+        let next = item.next_window_event(context.now);
+        reschedule(&mut context.window_events, key, item.window_event_at, next);
         item.window_event_at = next;
     }
 
     /// Reschedules all timers that are due.
     pub(in crate::server::ledger) fn pass_window_events(&mut self) {
-        while let Some((at, key)) = self.books.window_events.first().copied()
-            && at <= self.books.now.0
+        while let Some((at, key)) = self.context.window_events.first().copied()
+            && at <= self.context.now.0
         {
             self.schedule_window_event(key);
         }

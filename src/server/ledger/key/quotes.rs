@@ -4,8 +4,8 @@
 //! tries the other spelling. Older entries treat the two as different keys.
 
 use super::hashes::{KeyHashes, operation_key};
-use crate::server::ledger::books::Bookkeeping;
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::item::{AdjustmentRecord, StoredItem};
 use crate::server::ledger::record::{HoldRecord, OperationReceipt, RecordStatus};
 use crate::server::ledger::{Ledger, validate};
@@ -39,12 +39,12 @@ impl Bucket {
         &self,
         buyer: Option<&str>,
         key: &str,
-        books: &Bookkeeping,
+        context: &LedgerContext,
     ) -> Option<(u16, u64)> {
         if !self.has_quoted_keys && !key.starts_with('"') {
             return None;
         }
-        self.find_other_spelling(buyer, key, books)
+        self.find_other_spelling(buyer, key, context)
     }
 
     #[cold]
@@ -52,10 +52,10 @@ impl Bucket {
         &self,
         buyer: Option<&str>,
         key: &str,
-        books: &Bookkeeping,
+        context: &LedgerContext,
     ) -> Option<(u16, u64)> {
         let other = respelled(key)?;
-        self.find_key(books.hasher.hashes(buyer, &other), buyer, &other)
+        self.find_key(context.hasher.hashes(buyer, &other), buyer, &other)
     }
 }
 
@@ -75,7 +75,7 @@ impl Ledger {
         key: &str,
     ) -> Option<(u16, u64)> {
         let exact = bucket.find_key(hashes, buyer, key);
-        let other = bucket.find_respelled(buyer, key, &self.books);
+        let other = bucket.find_respelled(buyer, key, &self.context);
         if other.is_none() || !self.has_v4_rules() {
             return exact;
         }
@@ -92,7 +92,7 @@ impl Ledger {
         record: &HoldRecord<'_>,
         key: &str,
     ) -> (u128, Option<OperationReceipt>) {
-        let secret = &self.books.settings.tag_key;
+        let secret = &self.context.settings.tag_key;
         let find = |hash| record.operations.iter().find(|operation| operation.key == hash);
         let hash = operation_key(secret, key);
         let known = find(hash).or_else(|| {

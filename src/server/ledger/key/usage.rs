@@ -56,7 +56,7 @@ impl Ledger {
         let (number, item) = self.item_named(scope.name.borrowed()).ok()?;
         let buyer = scope.buyer.as_deref();
         let find = |key: &str| {
-            let hash = operation_key(&self.books.settings.tag_key, key);
+            let hash = operation_key(&self.context.settings.tag_key, key);
             let on_hold =
                 self.buckets_of(number).find_map(|one| self.use_in(item, one, buyer, hash));
             on_hold.or_else(|| {

@@ -19,17 +19,17 @@ impl Ledger {
     /// No page is dirty after [`Ledger::load`], so the first cut into the other database must be
     /// `whole`.
     pub fn begin_cut(&mut self, turn: Turn, whole: bool) {
-        self.books.pages.begin(turn, whole);
+        self.context.pages.begin(turn, whole);
     }
 
     /// Encodes up to `pages` more pages and returns them with any that writes have encoded. `None`
     /// marks a deleted page. The result is empty when the cut is complete.
     pub fn take_cut(&mut self, pages: usize) -> Vec<(PageKey, Option<Vec<u8>>)> {
-        let mut taken = self.books.pages.take_ready();
+        let mut taken = self.context.pages.take_ready();
         for _ in 0..pages.max(1) {
             let Some(page) = self.next_of_cut() else { break };
             let bytes = self.encode_page(page);
-            self.books.pages.encoded(page, bytes.is_some());
+            self.context.pages.encoded(page, bytes.is_some());
             taken.push((page.key(), bytes));
         }
         taken
@@ -37,18 +37,18 @@ impl Ledger {
 
     /// Takes the next page of the cut that is not yet encoded.
     fn next_of_cut(&mut self) -> Option<PageId> {
-        while let Some(after) = self.books.pages.walking() {
+        while let Some(after) = self.context.pages.walking() {
             let next = self.page_after(after);
-            if let Some(page) = self.books.pages.walk_to(next) {
+            if let Some(page) = self.context.pages.walk_to(next) {
                 return Some(page);
             }
         }
-        self.books.pages.next_pending().or_else(|| self.next_page_of_records())
+        self.context.pages.next_pending().or_else(|| self.next_page_of_records())
     }
 
     /// Ends the cut. Unless `durable`, its pages become dirty again.
     pub fn end_cut(&mut self, durable: bool) {
-        self.books.pages.end(durable);
+        self.context.pages.end(durable);
     }
 
     /// Encodes a page's current content. Returns `None` if the page does not exist.
@@ -141,13 +141,13 @@ impl Ledger {
 
     /// Takes the next record page of the cut that is not yet encoded.
     pub(in crate::server::ledger) fn next_page_of_records(&mut self) -> Option<PageId> {
-        let Ledger { buckets, books, .. } = self;
+        let Ledger { buckets, context, .. } = self;
         loop {
             let next = |from| buckets.key_from(from);
-            let (key, slot, segment) = books.pages.bucket_of_cut(next)?;
+            let (key, slot, segment) = context.pages.bucket_of_cut(next)?;
             let bucket = buckets.get_mut(&key);
-            let found = bucket.and_then(|it| it.take_pending(slot, segment, books.pages.plan()));
-            books.pages.found_in(key, found.map(|(slot, segment, _)| (slot, segment)));
+            let found = bucket.and_then(|it| it.take_pending(slot, segment, context.pages.plan()));
+            context.pages.found_in(key, found.map(|(slot, segment, _)| (slot, segment)));
             if let Some((slot, _, number)) = found {
                 return Some(PageId::of_bucket(PageKind::Records, key, slot, number));
             }

@@ -59,8 +59,8 @@ impl Ledger {
 impl PageLoader {
     pub(crate) fn new(shard: ShardId, settings: Settings) -> PageLoader {
         let mut ledger = Ledger::new(shard, settings);
-        ledger.books.pages = DirtyPages::new();
-        ledger.books.digest = DigestSum::default();
+        ledger.context.pages = DirtyPages::new();
+        ledger.context.digest = DigestSum::default();
         PageLoader {
             ledger,
             meta: None,
@@ -83,7 +83,8 @@ impl PageLoader {
     fn load_page(&mut self, page: PageId, bytes: &[u8]) -> Result<(), LoadError> {
         let invalid = || LoadError(format!("the page {page:?} is not valid"));
         let body = bytes.strip_prefix(&[PAGE_VERSION]).ok_or_else(invalid)?;
-        let Ledger { roster, schema, recoveries, revisions, access, books, .. } = &mut self.ledger;
+        let Ledger { roster, schema, recoveries, revisions, access, context, .. } =
+            &mut self.ledger;
         let loaded = match page.kind {
             PageKind::Meta => {
                 self.meta = value::decode(body).filter(|_| page == PageId::META);
@@ -97,17 +98,19 @@ impl PageLoader {
             PageKind::Records => self.load_records(page, body),
             PageKind::Section => value::decode(body).map(|it| self.sections.push((page, it))),
             PageKind::Draw => self.ledger.load_draw(page, body),
-            PageKind::Roster => roster.load(page, body, books, |roster| roster.revision > 0),
-            PageKind::Schema => schema.load(page, body, books, |read| *read > SchemaVersion::FIRST),
-            PageKind::Recoveries => {
-                recoveries.load(page, body, books, |times| times.is_sorted() && !times.is_empty())
+            PageKind::Roster => roster.load(page, body, context, |roster| roster.revision > 0),
+            PageKind::Schema => {
+                schema.load(page, body, context, |read| *read > SchemaVersion::FIRST)
             }
-            PageKind::Revisions => revisions.load(page, body, books, |_| true),
-            PageKind::Access => access.header.load(page, body, books, |_| true),
-            PageKind::Tokens => access.tokens.load(page, body, books),
-            PageKind::Tenants => access.tenants.load(page, body, books),
-            PageKind::Actions => access.actions.load(page, body, books),
-            PageKind::Webhooks => self.ledger.webhooks.load(page, body, &mut self.ledger.books),
+            PageKind::Recoveries => {
+                recoveries.load(page, body, context, |times| times.is_sorted() && !times.is_empty())
+            }
+            PageKind::Revisions => revisions.load(page, body, context, |_| true),
+            PageKind::Access => access.header.load(page, body, context, |_| true),
+            PageKind::Tokens => access.tokens.load(page, body, context),
+            PageKind::Tenants => access.tenants.load(page, body, context),
+            PageKind::Actions => access.actions.load(page, body, context),
+            PageKind::Webhooks => self.ledger.webhooks.load(page, body, &mut self.ledger.context),
         };
         loaded.ok_or_else(invalid)
     }
@@ -132,9 +135,9 @@ impl PageLoader {
         if Bug::CopyLosesLimit.is_planted() && item.record.home.is_none() {
             std::sync::Arc::make_mut(&mut item.rules).limit = None;
         }
-        let books = &mut self.ledger.books;
-        item.digest_share = books.hash(page, |out| value::encode(&item.record, out));
-        books.digest.replace(0, item.digest_share);
+        let context = &mut self.ledger.context;
+        item.digest_share = context.hash(page, |out| value::encode(&item.record, out));
+        context.digest.replace(0, item.digest_share);
         self.ledger.items.insert(key, item);
         self.ledger.share_terms(key);
         Some(())
@@ -145,7 +148,7 @@ impl PageLoader {
         if page != PageId::of_item(PageKind::Adjustments, key, page.number) {
             return None;
         }
-        let Ledger { items, books, .. } = &mut self.ledger;
+        let Ledger { items, context, .. } = &mut self.ledger;
         let item = items.get_mut(&key)?;
         // A copy has receipts of manual transfers, but no counter to bound them.
         let next = item.record.home.as_ref().map(|home| home.next_adjustment);
@@ -162,7 +165,7 @@ impl PageLoader {
                 return None;
             }
             let name = PageId::of_item(PageKind::Adjustments, key, number);
-            books.add_to_digest(name, |out| out.extend_from_slice(bytes));
+            context.add_to_digest(name, |out| out.extend_from_slice(bytes));
             let beyond = next.is_some_and(|next| number >= next);
             let is_lost = Bug::CopyLosesMoveKeys.is_planted() && next.is_none();
             let is_duplicate = receipt.is_receipt()
@@ -201,10 +204,10 @@ impl PageLoader {
         if !reader.is_done() || place >= places {
             return None;
         }
-        let books = &mut self.ledger.books;
+        let context = &mut self.ledger.context;
         let mut bucket = Bucket::new(key, stock);
-        bucket.digest_share = books.hash(page, |out| bucket.encode(out));
-        books.digest.replace(0, bucket.digest_share);
+        bucket.digest_share = context.hash(page, |out| bucket.encode(out));
+        context.digest.replace(0, bucket.digest_share);
         self.ledger.buckets.insert(bucket);
         Some(())
     }
@@ -214,7 +217,7 @@ impl PageLoader {
         if page != PageId::of_bucket(PageKind::Pairs, key, 0, page.number) {
             return None;
         }
-        let Ledger { buckets, books, .. } = &mut self.ledger;
+        let Ledger { buckets, context, .. } = &mut self.ledger;
         let bucket = buckets.get_mut(&key)?;
         let mut reader = VarintReader::new(body);
         while !reader.is_done() {
@@ -235,7 +238,7 @@ impl PageLoader {
             bucket.sent = bucket.sent.checked_add(pair.sent)?;
             bucket.accepted = bucket.accepted.checked_add(pair.accepted)?;
             let name = PageId::of_bucket(PageKind::Pairs, key, 0, u64::from(peer));
-            books.add_to_digest(name, |out| pair.encode(out));
+            context.add_to_digest(name, |out| pair.encode(out));
         }
         Some(())
     }
@@ -245,7 +248,7 @@ impl PageLoader {
         if page != PageId::of_bucket(PageKind::Floors, key, 0, page.number) {
             return None;
         }
-        let Ledger { buckets, books, .. } = &mut self.ledger;
+        let Ledger { buckets, context, .. } = &mut self.ledger;
         let bucket = buckets.get_mut(&key)?;
         let mut reader = VarintReader::new(body);
         while !reader.is_done() {
@@ -255,62 +258,62 @@ impl PageLoader {
             if planted(Fault::IdsReused) {
                 slots.get_or_new(number);
             }
-            let is_valid =
-                number < books.settings.slots && u64::from(number / FLOORS_PER_PAGE) == page.number;
+            let is_valid = number < context.settings.slots
+                && u64::from(number / FLOORS_PER_PAGE) == page.number;
             if !is_valid || slots.floors.insert(number, floor).is_some() {
                 return None;
             }
             let name = PageId::of_bucket(PageKind::Floors, key, number, 0);
-            let hash = floor_hash(name, floor, books);
-            books.digest.replace(0, hash);
+            let hash = floor_hash(name, floor, context);
+            context.digest.replace(0, hash);
         }
         Some(())
     }
 
     fn load_records(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = page.bucket_ref();
-        let Ledger { buckets, books, .. } = &mut self.ledger;
+        let Ledger { buckets, context, .. } = &mut self.ledger;
         let slot = PageId { number: 0, ..page };
         if self.newest.0 != slot {
             self.newest = (slot, 0);
         }
-        buckets.get_mut(&key)?.load(page.slot, page.number, body, &mut self.newest.1, books)
+        buckets.get_mut(&key)?.load(page.slot, page.number, body, &mut self.newest.1, context)
     }
 
     /// Checks the pages against each other and returns the ledger.
     pub(crate) fn finish(mut self) -> Result<Ledger, LoadError> {
         let Some(meta) = self.meta else { return error("there is no meta page") };
         let ledger = &mut self.ledger;
-        let settings = &ledger.books.settings;
-        let ours = (ledger.books.shard, settings.shards, settings.slots);
+        let settings = &ledger.context.settings;
+        let ours = (ledger.context.shard, settings.shards, settings.slots);
         if (meta.shard, meta.shards, meta.slots) != ours {
             return error("the pages belong to another shard or have different settings");
         }
-        ledger.books.now = meta.now;
-        ledger.books.carts.owing.values_mut().for_each(|since| *since = meta.now);
+        ledger.context.now = meta.now;
+        ledger.context.carts.owing.values_mut().for_each(|since| *since = meta.now);
         if Bug::CopyLosesCartDebts.is_planted() {
-            ledger.books.carts.owing.retain(|at, _| at.0.home == meta.shard);
+            ledger.context.carts.owing.retain(|at, _| at.0.home == meta.shard);
         }
-        ledger.books.index = meta.index;
+        ledger.context.index = meta.index;
         ledger.next_item = meta.next_item;
-        let hash = ledger.books.hash(PageId::META, |out| value::encode(&meta, out));
-        ledger.books.digest.replace(0, hash);
+        let hash = ledger.context.hash(PageId::META, |out| value::encode(&meta, out));
+        ledger.context.digest.replace(0, hash);
         ledger.meta_digest_share = hash;
         for (key, item) in ledger.items.iter() {
-            if key.0 == ledger.books.shard && key.1.0 >= meta.next_item {
+            if key.0 == ledger.context.shard && key.1.0 >= meta.next_item {
                 return error(format!("item {} has a number that was never assigned", key.1));
             }
-            if item.record.home.is_some() != (key.0 == ledger.books.shard) {
+            if item.record.home.is_some() != (key.0 == ledger.context.shard) {
                 return error(format!("the record of item {} contradicts its home shard", key.1));
             }
         }
         let is_lost = |item: &StoredItem| Bug::ErasureDutyLost.is_planted() && item.record.retired;
         let items_with_duties =
             ledger.items.iter().filter(|(_, item)| item.has_duties() && !is_lost(item));
-        ledger.books.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
+        ledger.context.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
         let keys: Vec<ItemKey> = ledger.items.iter().map(|(key, _)| key).collect();
         for key in keys {
-            if Bug::CopyLosesWindowTimer.is_planted() && key.0 != ledger.books.shard {
+            if Bug::CopyLosesWindowTimer.is_planted() && key.0 != ledger.context.shard {
                 continue;
             }
             ledger.schedule_window_event(key);
@@ -325,7 +328,7 @@ impl PageLoader {
         if !Bug::ListTimersLost.is_planted() {
             ledger.schedule_loaded_lists();
         }
-        ledger.books.swept = 0;
+        ledger.context.swept = 0;
         ledger.load_totals();
         ledger.expect_next_entry();
         Ok(self.ledger)
@@ -334,13 +337,13 @@ impl PageLoader {
 
 /// Restores earmarks and the set of buckets with unacknowledged transfers.
 fn earmark(ledger: &mut Ledger) {
-    let Ledger { items, buckets, books, .. } = ledger;
+    let Ledger { items, buckets, context, .. } = ledger;
     for bucket in buckets.values_mut() {
         let key = bucket.key;
         let Some(item) = items.get(&(key.home, key.item)) else { continue };
         let is_lost = Bug::CopyLosesDeliveries.is_planted() && item.record.home.is_none();
         if !item.record.retired && in_transit(bucket) > 0 && !is_lost {
-            books.unsettled.insert(key);
+            context.unsettled.insert(key);
         }
         let Some(home) = item.record.home.as_ref().filter(|_| key.bucket.0 == 0) else { continue };
         bucket.earmark = home.lowering.as_ref().map_or(0, |lowering| lowering.units);

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::value::encode_value_page;
 use super::{PageId, PageKind, value};
-use crate::server::ledger::books::Bookkeeping;
+use crate::server::ledger::context::LedgerContext;
 
 /// Keeps a value, its page and its share of the digest in step. The page exists from the first
 /// update on. The encoded value must fit a page of 16 KiB.
@@ -39,16 +39,16 @@ impl<T: Default + Serialize + serde::de::DeserializeOwned> Singleton<T> {
     }
 
     /// Changes the value and marks its page dirty.
-    pub(crate) fn update(&mut self, books: &mut Bookkeeping, change: impl FnOnce(&mut T)) {
-        books.pages.touch(self.id, || self.encode());
+    pub(crate) fn update(&mut self, context: &mut LedgerContext, change: impl FnOnce(&mut T)) {
+        context.pages.touch(self.id, || self.encode());
         change(&mut self.value);
-        self.rehash(books);
+        self.rehash(context);
     }
 
     /// Deletes the page, and removes the value from the digest.
-    pub(crate) fn erase(self, books: &mut Bookkeeping) {
-        books.pages.touch(self.id, || self.encode());
-        books.digest.replace(self.digest_share.unwrap_or(0), 0);
+    pub(crate) fn erase(self, context: &mut LedgerContext) {
+        context.pages.touch(self.id, || self.encode());
+        context.digest.replace(self.digest_share.unwrap_or(0), 0);
     }
 
     /// Reads the value from a page. Returns `None` if the page's id or content is invalid.
@@ -56,16 +56,16 @@ impl<T: Default + Serialize + serde::de::DeserializeOwned> Singleton<T> {
         &mut self,
         page: PageId,
         body: &[u8],
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
         is_valid: impl FnOnce(&T) -> bool,
     ) -> Option<()> {
         self.value = value::decode(body).filter(|value| page == self.id && is_valid(value))?;
-        self.rehash(books);
+        self.rehash(context);
         Some(())
     }
 
-    fn rehash(&mut self, books: &mut Bookkeeping) {
-        let hash = books.hash(self.id, |out| value::encode(&self.value, out));
-        books.digest.replace(self.digest_share.replace(hash).unwrap_or(0), hash);
+    fn rehash(&mut self, context: &mut LedgerContext) {
+        let hash = context.hash(self.id, |out| value::encode(&self.value, out));
+        context.digest.replace(self.digest_share.replace(hash).unwrap_or(0), hash);
     }
 }

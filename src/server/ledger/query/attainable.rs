@@ -41,7 +41,7 @@ impl Ledger {
             let Some(buyer) = place.buyer else { return Some(limit) };
             let hashes = self.hashes(place.buyer, place.key);
             let (location, _, bucket) = self.locate(hashes, place.key_scope()).ok()?;
-            let (_, sold) = bucket.usage(location.slot, buyer, now.0, &self.books.hasher);
+            let (_, sold) = bucket.usage(location.slot, buyer, now.0, &self.context.hasher);
             Some(limit.saturating_sub(sold))
         });
         let is_whole = item.record.layout.len() == 1;

@@ -50,13 +50,13 @@ impl Ledger {
             mode: found.record.mode,
             invariant_broken: found.record.invariant_broken,
             buckets: self.buckets_of(key).map(|bucket| self.level(found, bucket)).collect(),
-            as_of: self.books.now,
-            applied: self.books.index.0,
+            as_of: self.context.now,
+            applied: self.context.index.0,
         })
     }
 
     fn level(&self, item: &StoredItem, bucket: &Bucket) -> Level {
-        let (now, stock) = (self.books.now.0, &bucket.stock);
+        let (now, stock) = (self.context.now.0, &bucket.stock);
         let pairs = bucket.pairs.iter().map(|(peer, pair)| {
             let TransferCounters { sent, floor_sent, acked, accepted, floor_accepted } = *pair;
             PairLevel { peer: BucketId(*peer), sent, floor_sent, acked, accepted, floor_accepted }
@@ -95,11 +95,11 @@ impl Ledger {
     /// cursor keeps blocked duties from starving later ones.
     pub fn duties_from(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
         let mut duties = Vec::new();
-        let unsettled = next_of(&self.books.unsettled, from.bucket, limit);
+        let unsettled = next_of(&self.context.unsettled, from.bucket, limit);
         for bucket in unsettled.iter().filter_map(|key| self.buckets.get(key)) {
             self.deliveries_of(bucket, &mut duties);
         }
-        let items_with_duties = next_of(&self.books.items_with_duties, from.item, limit);
+        let items_with_duties = next_of(&self.context.items_with_duties, from.item, limit);
         for key in &items_with_duties {
             self.duties_of(*key, &mut duties);
         }
@@ -140,7 +140,7 @@ impl Ledger {
         if let Some(lowering) = &home.lowering
             && let Some(bucket) = self.buckets.get(&bucket_ref(key, BucketId(0)))
         {
-            let (earmarked, needed) = (bucket.earmarked(self.books.now.0), lowering.units);
+            let (earmarked, needed) = (bucket.earmarked(self.context.now.0), lowering.units);
             duties.push(Duty::Lower { item, begun: lowering.begin.clone(), earmarked, needed });
         }
         if home.deleting.is_some() {

@@ -111,7 +111,7 @@ impl Ledger {
         self.names
             .of_tenant(tenant, Bound::Included(first))
             .take_while(|(name, _)| name.starts_with(prefix))
-            .filter(|(name, key)| key.0 == self.books.shard && after != Some(*name))
+            .filter(|(name, key)| key.0 == self.context.shard && after != Some(*name))
             .map(|(name, _)| name.to_owned())
             .take(limit)
             .collect()
@@ -124,12 +124,12 @@ impl Ledger {
     ) -> Option<(Availability, BTreeSet<ShardId>)> {
         let (key, item) = self.named(name)?;
         let shards = item.record.layout.iter().map(|bucket| bucket.shard);
-        let others = shards.filter(|shard| *shard != self.books.shard);
+        let others = shards.filter(|shard| *shard != self.context.shard);
         Some((self.availability((key, item)), others.collect_tree()))
     }
 
     fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
-        let now = self.books.now.0;
+        let now = self.context.now.0;
         let buckets = self.buckets_of(key).map(|bucket| BucketStock {
             bucket: bucket.key.bucket,
             region: (*item.region_name(bucket.stock.region)).to_owned(),
@@ -147,7 +147,7 @@ impl Ledger {
             opens_at: item.record.definition.terms.opens_at,
             closes_at: item.record.definition.terms.closes_at,
             buckets: buckets.collect(),
-            as_of: self.books.now,
+            as_of: self.context.now,
         }
     }
 
@@ -156,8 +156,8 @@ impl Ledger {
             number: key.1,
             total: item.record.home.as_ref().map(|home| home.total),
             buckets: self.buckets_of(key).map(|bucket| self.audit(item, bucket, counted)).collect(),
-            as_of: self.books.now,
-            applied: self.books.index.0,
+            as_of: self.context.now,
+            applied: self.context.index.0,
         }))
     }
 
@@ -191,7 +191,7 @@ impl Ledger {
 
     /// Returns one bucket's sums.
     fn audit(&self, item: &StoredItem, bucket: &Bucket, counted: AuditSource) -> BucketAudit {
-        let UnixMs(now) = self.books.now;
+        let UnixMs(now) = self.context.now;
         let (mut held, mut due, mut sold) = (0_u64, 0_u64, 0_u64);
         match counted {
             AuditSource::Records => {
@@ -267,7 +267,7 @@ impl Ledger {
     }
 
     fn find_sold_out(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
-        let now = self.books.now.0;
+        let now = self.context.now.0;
         // Only the home shard lists an item. It cannot determine alone whether an item of several
         // buckets is sold out.
         let at_home =
@@ -329,7 +329,7 @@ impl<'a> HoldFilter<'a> {
         sequence: u64,
         ledger: &'b Ledger,
     ) -> impl Iterator<Item = (u16, u64, HoldRecord<'b>)> {
-        let slots = ledger.books.settings.slots;
+        let slots = ledger.context.settings.slots;
         let only = self.buyer.map(|buyer| slot_of(buyer, slots));
         (from..slots)
             .filter(move |slot| only.is_none_or(|only| only == *slot))
@@ -338,7 +338,7 @@ impl<'a> HoldFilter<'a> {
                 let first = if number == from { sequence } else { 0 };
                 slot.records_from(first).map(move |(sequence, record)| (number, sequence, record))
             })
-            .filter(move |(_, _, record)| self.names(record, ledger.books.now.0))
+            .filter(move |(_, _, record)| self.names(record, ledger.context.now.0))
     }
 
     fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::section::{Holder, Section};
 use super::{HOLD_UNITS_MAX, Hall, UnitNumber};
-use crate::server::ledger::books::Bookkeeping;
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::key::hashes::full_sequence;
 use crate::server::ledger::record::parts::{PartTag, RecordPart, RecordParts};
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
@@ -97,23 +97,23 @@ impl Bucket {
         hold: (u16, u64),
         before: Option<&UnitShare>,
         after: Option<&UnitShare>,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) {
         let Some(hall) = self.hall.as_mut().filter(|_| before != after) else { return };
         if let Some(before) = before {
-            hall.change(&before.units, books.index, Section::vacate);
+            hall.change(&before.units, context.index, Section::vacate);
         }
         if let Some(after) = after {
-            hall.occupy(after, hold, books.index);
+            hall.occupy(after, hold, context.index);
         }
         self.earmark = hall.blocked();
         if let Some(sale) = before.filter(|it| it.is_sold && !planted(Fault::ResellsReturned)) {
-            self.block_returned(sale, books);
+            self.block_returned(sale, context);
         }
     }
 
     /// Blocks the units that a sale has given back, in sections without resale.
-    fn block_returned(&mut self, before: &UnitShare, books: &mut Bookkeeping) {
+    fn block_returned(&mut self, before: &UnitShare, context: &mut LedgerContext) {
         for units in before.units.chunk_by(|a, b| a.section() == b.section()) {
             let number = units[0].section();
             let Some(section) = self.hall.as_ref().map(|it| &it.sections[number]) else { return };
@@ -122,7 +122,7 @@ impl Bucket {
             };
             let returned: Vec<UnitNumber> = units.iter().copied().filter(must_block).collect();
             if !returned.is_empty() {
-                self.write_section(number, books, |hall, index| {
+                self.write_section(number, context, |hall, index| {
                     hall.change(&returned, index, Section::block);
                     let record = &mut hall.sections[number].record;
                     record.revision = record.revision.saturating_add(1);
@@ -148,16 +148,16 @@ impl Bucket {
     pub(in crate::server::ledger) fn reclaim_units(
         &mut self,
         parts: RecordParts<'_>,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) {
-        if self.hall.is_none() || !self.has_due(books.now.0) {
+        if self.hall.is_none() || !self.has_due(context.now.0) {
             return;
         }
         for unit in parts.get::<HoldUnits>().map(HoldUnits::into_kept).unwrap_or_default() {
             if let Some((slot, sequence, record)) = self.holder_of(unit)
-                && record.is_due(books.now.0)
+                && record.is_due(context.now.0)
             {
-                self.sweep(slot, sequence, books);
+                self.sweep(slot, sequence, context);
             }
         }
     }

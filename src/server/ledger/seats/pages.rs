@@ -3,8 +3,8 @@
 use super::holds::HoldUnits;
 use super::plan::{SECTIONS_MAX, SectionRecord};
 use super::{Hall, Section, UnitShare};
-use crate::server::ledger::books::Bookkeeping;
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::page::value::{self, encode_value_page};
 use crate::server::ledger::page::{PageId, PageKind};
@@ -25,11 +25,11 @@ impl Bucket {
     pub(in crate::server::ledger) fn erase_sections(
         &mut self,
         budget: usize,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
     ) -> usize {
         let mut used = 0;
         while let Some(hall) = self.hall.as_ref().filter(|_| used < budget) {
-            self.write_section(hall.sections.len() - 1, books, |hall, _| hall.pop());
+            self.write_section(hall.sections.len() - 1, context, |hall, _| hall.pop());
             self.hall.take_if(|hall| hall.sections.is_empty());
             used += ERASE_COST;
         }
@@ -40,19 +40,19 @@ impl Bucket {
     pub(in crate::server::ledger) fn write_section(
         &mut self,
         number: usize,
-        books: &mut Bookkeeping,
+        context: &mut LedgerContext,
         change: impl FnOnce(&mut Hall, LogIndex),
     ) {
-        self.touch(books);
+        self.touch(context);
         let page = PageId::of_bucket(PageKind::Section, self.key, 0, number as u64);
-        books.pages.touch(page, || self.encode_section(page.number));
+        context.pages.touch(page, || self.encode_section(page.number));
         let hall = self.hall.get_or_insert_default();
         if let Some(old) = hall.record(number) {
-            books.remove_from_digest(page, |out| value::encode(old, out));
+            context.remove_from_digest(page, |out| value::encode(old, out));
         }
-        change(hall, books.index);
+        change(hall, context.index);
         if let Some(new) = hall.record(number) {
-            books.add_to_digest(page, |out| value::encode(new, out));
+            context.add_to_digest(page, |out| value::encode(new, out));
         }
         self.earmark = hall.blocked();
     }
@@ -83,7 +83,7 @@ impl Ledger {
         for pages in pages.chunk_by_mut(|a, b| a.0.bucket_ref() == b.0.bucket_ref()) {
             let key = pages[0].0.bucket_ref();
             let bucket = self.buckets.get_mut(&key);
-            if bucket.and_then(|bucket| load_hall(bucket, pages, &mut self.books)).is_none() {
+            if bucket.and_then(|bucket| load_hall(bucket, pages, &mut self.context)).is_none() {
                 return Err(LoadError(format!("the sections of {key:?} are not valid")));
             }
         }
@@ -94,10 +94,10 @@ impl Ledger {
 fn load_hall(
     bucket: &mut Bucket,
     pages: &mut [(PageId, SectionRecord)],
-    books: &mut Bookkeeping,
+    context: &mut LedgerContext,
 ) -> Option<()> {
     // The index of each section's last change is not stored, so all count as changed now.
-    let index = if planted(Fault::MapUnchangedAtLoad) { LogIndex(0) } else { books.index };
+    let index = if planted(Fault::MapUnchangedAtLoad) { LogIndex(0) } else { context.index };
     let (mut sections, item) = (Vec::new(), (bucket.key.home, bucket.key.item));
     for (number, (page, record)) in pages.iter_mut().enumerate() {
         let is_next = *page == PageId::of_item(PageKind::Section, item, number as u64);
@@ -105,12 +105,12 @@ fn load_hall(
             return None;
         }
         let mut section = Section::new(std::mem::take(record)).ok()?;
-        books.add_to_digest(*page, |out| value::encode(&section.record, out));
+        context.add_to_digest(*page, |out| value::encode(&section.record, out));
         section.changed = index;
         sections.push(section);
     }
     let mut hall = Hall::of(sections)?;
-    for number in 0..books.settings.slots {
+    for number in 0..context.settings.slots {
         for (sequence, record) in bucket.slot(number).iter().flat_map(|slot| slot.records_from(0)) {
             if record.parts.get::<HoldUnits>().is_some_and(|part| !part.is_valid_in(&hall)) {
                 return None;

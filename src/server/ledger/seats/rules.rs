@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::holds::HoldUnits;
 use super::{Hall, UnitNumber};
-use crate::server::ledger::books::Bookkeeping;
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::item::lookup::first_bucket;
@@ -88,12 +88,12 @@ impl Bucket {
         &self,
         choice: Option<&UnitChoice>,
         quantity: u64,
-        books: &Bookkeeping,
+        context: &LedgerContext,
     ) -> Checked<UnitPlan> {
         match (&self.hall, choice) {
             (None, None) => Ok(UnitPlan::Counted),
             (None, Some(choice)) => invalid(choice.field(), NOT_DISTINCT),
-            (Some(hall), _) => self.choose(hall, choice, quantity, books),
+            (Some(hall), _) => self.choose(hall, choice, quantity, context),
         }
     }
 
@@ -102,12 +102,12 @@ impl Bucket {
         hall: &Hall,
         choice: Option<&UnitChoice>,
         quantity: u64,
-        books: &Bookkeeping,
+        context: &LedgerContext,
     ) -> Checked<UnitPlan> {
         if quantity > HOLD_UNITS_MAX as u64 {
             return invalid("quantity", "must be at most 64 on an item with named units");
         }
-        let now = books.now.0;
+        let now = context.now.0;
         let chosen =
             |units| UnitPlan::Chosen(HoldUnits { units, dropped: 0, choice: fingerprint(choice) });
         let filter = match choice {
@@ -121,7 +121,7 @@ impl Bucket {
         if self.sellable(now) < quantity {
             return Ok(UnitPlan::Counted);
         }
-        if self.has_due(now) && books.sweeps_left > 0 {
+        if self.has_due(now) && context.sweeps_left > 0 {
             return Ok(UnitPlan::SweepFirst);
         }
         match hall.best(filter, quantity as usize) {

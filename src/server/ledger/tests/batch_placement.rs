@@ -48,7 +48,7 @@ fn batch_placement_equals_placing_one_by_one() {
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let limited = seed % 2 == 0;
         let mut pair = [Shard::new(settings()), Shard::new(settings())];
-        pair[1].ledger.books.one_by_one = true;
+        pair[1].ledger.context.one_by_one = true;
         pair.iter_mut().for_each(|shard| open(shard, limited));
         let (mut now, mut holds) = (1_000, Vec::new());
         for step in 0..120 {

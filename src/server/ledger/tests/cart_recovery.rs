@@ -121,7 +121,7 @@ fn sold_line_sells_the_other_lines_of_a_lost_cart() {
 #[test]
 fn line_that_is_lost_with_its_item_is_listed() {
     let mut shop = sale(TWO, 6);
-    shop.0[1] = Ledger::new(ShardId(1), shop.0[0].books.settings.clone());
+    shop.0[1] = Ledger::new(ShardId(1), shop.0[0].context.settings.clone());
     assert_eq!(recover(&mut shop), [(Some(0), None, "lost")]);
 }
 

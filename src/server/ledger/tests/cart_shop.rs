@@ -78,10 +78,10 @@ pub(super) fn load(shard: ShardId, pages: &Database) -> Ledger {
 /// Returns the ledger that a restart would load, after comparing its derived state.
 pub(super) fn restarted(ledger: &mut Ledger) -> Ledger {
     let derived = |it: &Ledger| {
-        let owing: Vec<_> = it.books.carts.owing.keys().copied().collect();
-        (it.digest(), owing, it.books.carts.unfinished.clone(), it.books.forget.clone())
+        let owing: Vec<_> = it.context.carts.owing.keys().copied().collect();
+        (it.digest(), owing, it.context.carts.unfinished.clone(), it.context.forget.clone())
     };
-    let loaded = load(ledger.books.shard, &whole(ledger));
+    let loaded = load(ledger.context.shard, &whole(ledger));
     assert_eq!(derived(&loaded), derived(ledger));
     loaded
 }
@@ -99,7 +99,7 @@ pub(super) fn debts(ledger: &Ledger) -> Vec<(Vec<Command>, Command)> {
     let steps = ledger.owing_carts(None).filter_map(|(_, cart)| {
         let is_sold = cart.sells_lines()?;
         let ends = cart.lines().into_iter().map(|line| line.end(is_sold));
-        Some((ends.collect(), cart.lines_ended(ledger.books.shard)))
+        Some((ends.collect(), cart.lines_ended(ledger.context.shard)))
     });
     steps.collect()
 }

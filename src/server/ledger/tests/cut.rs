@@ -21,7 +21,7 @@ fn command_for_two(random: &mut Random, holds: &[HoldId]) -> Command {
 fn restarted(database: &Database, settings: Settings, saved: &Ledger) -> Ledger {
     let back = loaded(database, settings).expect("whole");
     assert_eq!(back.digest(), saved.digest());
-    assert_eq!(back.books.forget, saved.books.forget, "what is forgotten next, and when");
+    assert_eq!(back.context.forget, saved.context.forget, "what is forgotten next, and when");
     back
 }
 

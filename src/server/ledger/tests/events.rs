@@ -110,7 +110,7 @@ fn folded_events_equal_the_state_after_every_entry_on_every_replica() {
                 *second = loaded(&whole(second), settings()).expect("its own pages");
                 second.record_events();
             }
-            second.books.one_by_one = true;
+            second.context.one_by_one = true;
             let is_late = random.below(15) == 0;
             now += random.below(if is_late { 20_000_000 } else { 200 });
             let recent = fold.holds.values().filter(|hold| hold.placed_at.0 + 1_500 > now);

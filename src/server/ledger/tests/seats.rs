@@ -156,7 +156,7 @@ impl Theatre {
     fn restart(&mut self) {
         let ledger = loaded(&whole(&mut self.shard.ledger), unswept()).expect("its own pages");
         assert_eq!(ledger.digest(), self.shard.ledger.digest());
-        assert_eq!(ledger.books.forget, self.shard.ledger.books.forget);
+        assert_eq!(ledger.context.forget, self.shard.ledger.context.forget);
         self.shard.ledger = ledger;
     }
 }

@@ -88,8 +88,8 @@ fn stock_travels_between_ledgers_and_nothing_is_lost() {
         let Found::Audit(audit) = ledger.query(&Query::Audit(name())) else { panic!("audit") };
         assert!(audit.buckets[0].holds, "{audit:?}");
         let pages = whole(ledger).into_iter();
-        let settings = ledger.books.settings.clone();
-        let back = Ledger::load(ledger.books.shard, settings, pages).expect("whole");
+        let settings = ledger.context.settings.clone();
+        let back = Ledger::load(ledger.context.shard, settings, pages).expect("whole");
         assert_eq!(back.digest(), ledger.digest());
     }
 }

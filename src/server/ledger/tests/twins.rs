@@ -91,7 +91,7 @@ impl Twins {
     }
 
     fn shard(&self) -> ShardId {
-        self.running.books.shard
+        self.running.context.shard
     }
 
     /// Asserts that a read gives the same result on both ledgers.

@@ -20,14 +20,14 @@ impl Ledger {
         (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
     ) -> Checked<PlacePlan> {
         let WaitingRules { max, .. } = check_wait(place, wait_ms, item)?;
-        let now = self.books.now.0;
+        let now = self.context.now.0;
         let mut wait = HoldWait { wait_ms, offered_at: None, ticket: 0 };
         let mut plan = PlacePlan::new(location, Demand::default());
         let limit = item.rules.limit.filter(|_| !Bug::WaitSkipsLimit.is_planted());
         match self.grant(location, bucket, place.buyer, limit, place.quantity) {
             Ok(demand) => (plan.demand, wait.offered_at) = (demand, Some(now)),
             Err(answer) if lacks_units(&answer) => {
-                let list = self.books.waiting.lists.get(&bucket.key);
+                let list = self.context.waiting.lists.get(&bucket.key);
                 if list.is_some_and(|list| list.totals.holds >= max.into()) {
                     return refuse(HoldRefusal::WaitingListFull { max }.into());
                 }
@@ -43,8 +43,8 @@ impl Ledger {
     /// Refuses while the bucket's free units would serve a waiting hold.
     #[inline]
     pub(in crate::server::ledger) fn check_not_promised(&self, bucket: &Bucket) -> Checked<()> {
-        let Some(list) = self.books.waiting.lists.get(&bucket.key) else { return Ok(()) };
-        let free = bucket.sellable(self.books.now.0);
+        let Some(list) = self.context.waiting.lists.get(&bucket.key) else { return Ok(()) };
+        let free = bucket.sellable(self.context.now.0);
         let promised = if planted(Fault::DueUnitsSniped) { bucket.stock.available } else { free };
         if list.first_covered_by(promised).is_none() {
             return Ok(());
@@ -59,11 +59,11 @@ impl Ledger {
         item: &StoredItem,
         bucket: &Bucket,
     ) -> Refusal {
-        let may_return = bucket.live(self.books.now.0) > 0;
-        if item.waiting_rules().is_none() && !self.books.waiting.has(bucket.key) {
+        let may_return = bucket.live(self.context.now.0) > 0;
+        if item.waiting_rules().is_none() && !self.context.waiting.has(bucket.key) {
             return Refusal::SoldOut { may_return };
         }
-        let waiting = self.books.waiting.totals(bucket.key).units;
+        let waiting = self.context.waiting.totals(bucket.key).units;
         HoldRefusal::SoldOutWithList { may_return, waiting }.into()
     }
 }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use self::list::WaitList;
 pub(super) use self::list::WaitListEntry;
-use super::books::reschedule;
+use super::context::reschedule;
 use super::item::lookup::first_bucket;
 use super::record::parts::{PartTag, RecordPart};
 use super::record::{HoldRecord, RecordStatus};
@@ -132,22 +132,22 @@ impl Ledger {
     /// Returns the size of an item's list, or `None` if no hold waits or may wait for the item.
     pub(crate) fn waiting_for(&self, name: NameRef<'_>) -> Option<WaitingTotals> {
         let (key, item) = self.named(name)?;
-        let totals = self.books.waiting.totals(first_bucket(key));
+        let totals = self.context.waiting.totals(first_bucket(key));
         (totals.holds > 0 || item.waiting_rules().is_some()).then_some(totals)
     }
 
     pub(crate) fn waiting_figures(&self) -> WaitingFigures {
-        self.books.waiting.figures
+        self.context.waiting.figures
     }
 
     /// Returns the number of holds that have waited longer, if the record is waiting.
     pub(super) fn ahead_of(&self, bucket: BucketRef, record: &HoldRecord<'_>) -> Option<u64> {
-        if record.status_at(self.books.now.0) != RecordStatus::Waiting {
+        if record.status_at(self.context.now.0) != RecordStatus::Waiting {
             return None;
         }
         let ticket = record.parts.get::<HoldWait>()?.ticket;
         // Events ask at the end of the entry, when the list may be gone.
-        Some(self.books.waiting.lists.get(&bucket).map_or(0, |list| list.ahead(ticket)))
+        Some(self.context.waiting.lists.get(&bucket).map_or(0, |list| list.ahead(ticket)))
     }
 }
 

@@ -9,8 +9,8 @@ use std::hint::black_box;
 use smallvec::SmallVec;
 
 use super::{HoldWait, WaitListEntry, WaitLists};
-use crate::server::ledger::books::{Bookkeeping, reschedule};
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::context::{LedgerContext, reschedule};
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::slot::chunk::chunk_of;
 use crate::server::ledger::{BucketRef, Ledger, Mode};
@@ -34,8 +34,8 @@ enum ListStep {
 impl Ledger {
     /// Starts an entry: serves the lists whose timers are due.
     pub(in crate::server::ledger) fn serve_due_lists(&mut self) {
-        let now = self.books.now.0;
-        let WaitLists { timers, changed, steps, .. } = &mut self.books.waiting;
+        let now = self.context.now.0;
+        let WaitLists { timers, changed, steps, .. } = &mut self.context.waiting;
         *steps = 0;
         changed.extend(timers.iter().take_while(|timer| timer.0 <= now).map(|timer| timer.1));
         self.serve_changed_lists(0);
@@ -44,10 +44,10 @@ impl Ledger {
     /// Serves the changed lists after `commands` commands of the entry.
     #[inline]
     pub(in crate::server::ledger) fn serve_changed_lists(&mut self, commands: usize) {
-        if !self.books.waiting.changed.is_empty() {
+        if !self.context.waiting.changed.is_empty() {
             let earned = u32::try_from(commands).unwrap_or(u32::MAX);
             let earned = earned.saturating_mul(STEPS_PER_COMMAND);
-            let initial = self.books.settings.sweep_max.min(STEPS_AT_START);
+            let initial = self.context.settings.sweep_max.min(STEPS_AT_START);
             self.serve_lists(earned.saturating_add(initial).min(STEPS_MAX));
         }
     }
@@ -60,27 +60,27 @@ impl Ledger {
     /// Leaves all lists as they are until the ledger is next loaded from its pages. Only for a
     /// recovery: a replica that called this would differ from the others.
     pub(crate) fn suspend_waiting_lists(&mut self) {
-        self.books.waiting.is_suspended = true;
+        self.context.waiting.is_suspended = true;
     }
 
     fn serve_lists(&mut self, budget: u32) {
-        let budget = if self.books.waiting.is_suspended { 0 } else { budget };
-        while let Some(key) = self.books.waiting.changed.first().copied() {
-            self.prefetch_offers(key, budget.saturating_sub(self.books.waiting.steps));
-            while self.books.waiting.steps < budget
+        let budget = if self.context.waiting.is_suspended { 0 } else { budget };
+        while let Some(key) = self.context.waiting.changed.first().copied() {
+            self.prefetch_offers(key, budget.saturating_sub(self.context.waiting.steps));
+            while self.context.waiting.steps < budget
                 && let Some(step) = self.next_step(key)
                 && let Some(bucket) = self.buckets.get_mut(&key)
             {
                 match step {
-                    ListStep::Offer(hold) => bucket.offer(hold, &mut self.books),
-                    ListStep::End(hold) => bucket.end_wait(hold, &mut self.books),
+                    ListStep::Offer(hold) => bucket.offer(hold, &mut self.context),
+                    ListStep::End(hold) => bucket.end_wait(hold, &mut self.context),
                 }
-                self.books.waiting.steps = self.books.waiting.steps.saturating_add(1);
+                self.context.waiting.steps = self.context.waiting.steps.saturating_add(1);
                 // The leader repeats `Advance` while this count is above zero.
-                self.books.swept = self.books.swept.saturating_add(1);
+                self.context.swept = self.context.swept.saturating_add(1);
             }
             let timer = self.next_visit(key);
-            let WaitLists { lists, timers, changed, .. } = &mut self.books.waiting;
+            let WaitLists { lists, timers, changed, .. } = &mut self.context.waiting;
             changed.remove(&key);
             if let Some(list) = lists.get_mut(&key) {
                 reschedule(timers, key, std::mem::replace(&mut list.timer, timer), timer);
@@ -90,7 +90,7 @@ impl Ledger {
 
     /// Reads the records that a restock is about to rewrite, so that their cache misses overlap.
     fn prefetch_offers(&self, key: BucketRef, steps: u32) {
-        let found = self.books.waiting.lists.get(&key).zip(self.buckets.get(&key));
+        let found = self.context.waiting.lists.get(&key).zip(self.buckets.get(&key));
         let Some((list, bucket)) = found else { return };
         let count = bucket.stock.available.min(steps.into()) as usize;
         let holds = list.oldest_of_smallest_quantity().take(count);
@@ -102,11 +102,11 @@ impl Ledger {
 
     /// Returns whether a list has more work than the last entry could do.
     pub(crate) fn has_list_backlog(&self) -> bool {
-        self.books.waiting.next_due().is_some_and(|at| at <= self.books.now.0)
+        self.context.waiting.next_due().is_some_and(|at| at <= self.context.now.0)
     }
 
     fn next_step(&self, key: BucketRef) -> Option<ListStep> {
-        let (list, now) = (self.books.waiting.lists.get(&key)?, self.books.now.0);
+        let (list, now) = (self.context.waiting.lists.get(&key)?, self.context.now.0);
         let (item, bucket) = (self.items.get(&(key.home, key.item))?, self.buckets.get(&key)?);
         if item.record.retired || item.record.mode == Mode::Closed {
             return list.first_to_end().map(ListStep::End);
@@ -126,11 +126,11 @@ impl Ledger {
 
     /// Returns the earliest time at which the list can have work without a command.
     fn next_visit(&self, key: BucketRef) -> Option<u64> {
-        let now = self.books.now.0;
+        let now = self.context.now.0;
         if self.next_step(key).is_some() && !Bug::BacklogForgotten.is_planted() {
             return Some(now);
         }
-        let ends_at = self.books.waiting.lists.get(&key)?.first_to_end().map(|hold| hold.ends_at);
+        let ends_at = self.context.waiting.lists.get(&key)?.first_to_end().map(|hold| hold.ends_at);
         let opens_at = self.items.get(&(key.home, key.item))?.record.definition.terms.opens_at;
         let opens_at = opens_at.map(|at| at.0).filter(|at| *at > now);
         [ends_at, opens_at, self.buckets.get(&key)?.next_due()].into_iter().flatten().min()
@@ -139,32 +139,32 @@ impl Ledger {
 
 impl Bucket {
     /// Gives a waiting hold its units, which must be free.
-    fn offer(&mut self, hold: WaitListEntry, books: &mut Bookkeeping) {
-        while self.stock.available < hold.quantity.into() && self.sweep_first(books) {
-            books.waiting.steps = books.waiting.steps.saturating_add(1);
+    fn offer(&mut self, hold: WaitListEntry, context: &mut LedgerContext) {
+        while self.stock.available < hold.quantity.into() && self.sweep_first(context) {
+            context.waiting.steps = context.waiting.steps.saturating_add(1);
         }
-        let (now, revision) = (books.now.0, books.index.0);
+        let (now, revision) = (context.now.0, context.index.0);
         let parts = self.record(hold.slot, hold.sequence).and_then(|record| {
             let wait: HoldWait = record.parts.get()?;
             Some(record.parts.with(&HoldWait { offered_at: Some(now), ..wait }))
         });
-        self.update_with(hold.slot, hold.sequence, None, parts.as_ref(), books, |record| {
+        self.update_with(hold.slot, hold.sequence, None, parts.as_ref(), context, |record| {
             let asked = Some(record.ttl_asked).filter(|ttl_ms| *ttl_ms > 0);
             record.expires_at = now.saturating_add(asked.unwrap_or(record.rules.hold.ttl_ms));
             (record.status, record.revision) = (RecordStatus::Held, revision);
         });
-        books.waiting.figures.offers = books.waiting.figures.offers.saturating_add(1);
+        context.waiting.figures.offers = context.waiting.figures.offers.saturating_add(1);
     }
 
     /// Ends a wait that has run out, or whose item will never sell again.
-    fn end_wait(&mut self, hold: WaitListEntry, books: &mut Bookkeeping) {
-        let (now, revision) = (books.now.0, books.index.0);
-        self.update(hold.slot, hold.sequence, None, books, |record| {
+    fn end_wait(&mut self, hold: WaitListEntry, context: &mut LedgerContext) {
+        let (now, revision) = (context.now.0, context.index.0);
+        self.update(hold.slot, hold.sequence, None, context, |record| {
             record.status = RecordStatus::Expired;
             if record.expires_at > now {
                 (record.expires_at, record.revision) = (now, revision);
             }
         });
-        books.waiting.figures.lapses = books.waiting.figures.lapses.saturating_add(1);
+        context.waiting.figures.lapses = context.waiting.figures.lapses.saturating_add(1);
     }
 }

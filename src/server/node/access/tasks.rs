@@ -25,7 +25,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(in crate::server::node) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     controller.access.set_lacks_replica(false);
     let following = follow(Arc::downgrade(controller), Arc::downgrade(running));
-    (running.front)(Box::pin(vital::task("the access watch", following)));
+    (running.main_thread)(Box::pin(vital::task("the access watch", following)));
 }
 
 async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
@@ -43,9 +43,9 @@ async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
             has_failed = stored.is_err();
             if !std::mem::replace(&mut has_started, true) {
                 let renewing = renew_lease(Arc::clone(&access), running.clone());
-                (live.front)(Box::pin(vital::task("the access lease", renewing)));
+                (live.main_thread)(Box::pin(vital::task("the access lease", renewing)));
                 let writing = write_ledger(access, running.clone());
-                (live.front)(Box::pin(vital::task("the audit log", writing)));
+                (live.main_thread)(Box::pin(vital::task("the audit log", writing)));
             }
         }
         drop((controller, live));

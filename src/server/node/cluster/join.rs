@@ -134,7 +134,7 @@ impl NodeController {
                 }
             }
         };
-        let joined = run_on(&self.front, Arc::clone(self).enter(admitted));
+        let joined = run_on(&self.main_thread, Arc::clone(self).enter(admitted));
         joined.await.map_err(|error| error.to_string())?
     }
 

@@ -85,14 +85,14 @@ fn members_of(roster: &Roster) -> (Vec<MemberSpec>, LeaderPreference) {
 
 /// Starts the roster tasks, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
-    let front = &running.front;
+    let main_thread = &running.main_thread;
     let applied_revision = Arc::new(Mutex::new(0));
     let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
     let following = follow(controller.clone(), running.clone(), Arc::clone(&applied_revision));
-    front(Box::pin(vital::task("the roster watch", following)));
+    main_thread(Box::pin(vital::task("the roster watch", following)));
     let asking = poll_membership(controller.clone(), running.clone(), applied_revision);
-    front(Box::pin(vital::task("the membership poll", asking)));
-    front(Box::pin(vital::task("the address watch", publish_addresses(controller, running))));
+    main_thread(Box::pin(vital::task("the membership poll", asking)));
+    main_thread(Box::pin(vital::task("the address watch", publish_addresses(controller, running))));
 }
 
 /// Reports this node's addresses to the cluster whenever they differ from the recorded ones.

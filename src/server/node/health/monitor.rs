@@ -69,13 +69,14 @@ impl HangDetector {
 
 /// Starts the health, disk and clock tasks, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
-    let (front, config, live) = (&running.front, &controller.config, Arc::downgrade(running));
+    let (main_thread, config, live) =
+        (&running.main_thread, &controller.config, Arc::downgrade(running));
     let health = watch_health(Arc::downgrade(controller), live.clone(), config.clone());
-    front(Box::pin(vital::task("the health watch", health)));
+    main_thread(Box::pin(vital::task("the health watch", health)));
     let space =
         SpaceLimits { floor_bytes: floor_bytes(config), ballast_bytes: config.log.ballast_bytes };
-    front(Box::pin(vital::task("the disk watch", watch_space(live.clone(), space))));
-    front(Box::pin(vital::task("the clock watch", watch_clocks(live))));
+    main_thread(Box::pin(vital::task("the disk watch", watch_space(live.clone(), space))));
+    main_thread(Box::pin(vital::task("the clock watch", watch_clocks(live))));
 }
 
 async fn watch_clocks(running: Weak<RunningNode>) {

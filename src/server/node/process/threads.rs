@@ -40,7 +40,7 @@ use crate::server::trace::Tracer;
 /// A running node of this process.
 pub struct Node {
     controller: Arc<NodeController>,
-    front: Arc<http::Front>,
+    state: Arc<http::HttpState>,
     /// Signals the HTTP threads to stop.
     stop: watch::Sender<bool>,
     http: Vec<std::thread::JoinHandle<()>>,
@@ -161,28 +161,30 @@ impl Node {
             NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
         controller.events_config.get_or_init(|| server.events.clone());
         controller.configure_access(&server, members.is_some())?;
-        let front =
-            http::Front::new(Arc::new(NodeHandle(Arc::clone(&controller))), limits::http(&config));
+        let state = http::HttpState::new(
+            Arc::new(NodeHandle(Arc::clone(&controller))),
+            limits::http(&config),
+        );
         if let Some(endpoint) = &server.trace.endpoint {
             let tracer =
                 Tracer::start(endpoint, config.http.advertised()).map_err(NodeError::Mismatch)?;
-            front.tracer.get_or_init(|| tracer);
+            state.tracer.get_or_init(|| tracer);
         }
-        front.connections().set_ceiling(budget.clients());
-        front.tls.get_or_init(|| tls);
-        front.webhooks.get_or_init(|| Arc::clone(&sending.webhooks));
+        state.connections().set_ceiling(budget.clients());
+        state.tls.get_or_init(|| tls);
+        state.webhooks.get_or_init(|| Arc::clone(&sending.webhooks));
         if members.is_some() {
-            front.lifecycle.enter(ServiceStage::Loading);
+            state.lifecycle.enter(ServiceStage::Loading);
         }
-        let http = serve_http(&config, socket, &front, &stopped)?;
+        let http = serve_http(&config, socket, &state, &stopped)?;
         let drain_max = Duration::from_millis(config.http.drain_ms);
         let node =
-            Node { controller, front, stop, http, drain_max, _certificates, _data_dir: data_dir };
+            Node { controller, state, stop, http, drain_max, _certificates, _data_dir: data_dir };
         let loaded = match members {
             Some(members) => node.controller.start(members).await.map(drop),
             None => Ok(()),
         };
-        node.front.lifecycle.enter(ServiceStage::Serving);
+        node.state.lifecycle.enter(ServiceStage::Serving);
         if let Err(error) = loaded {
             node.shutdown().await;
             return Err(error);
@@ -191,14 +193,14 @@ impl Node {
         control(Box::pin(vital::task("webhooks", sending.run(weak.clone()))));
         control(Box::pin(release_unused(weak.clone())));
         control(Box::pin(log_startup(weak.clone())));
-        control(Box::pin(budget.enforce(weak, node.front.connections())));
+        control(Box::pin(budget.enforce(weak, node.state.connections())));
         Ok(node)
     }
 
     /// Makes `/readyz` answer 503 and every response close its connection, while the node goes on
     /// serving. Call it some seconds before [`Node::shutdown`], so that balancers can react.
     pub fn announce_shutdown(&self) {
-        self.front.lifecycle.enter(ServiceStage::Stopping);
+        self.state.lifecycle.enter(ServiceStage::Stopping);
     }
 
     /// Returns the node's controller.
@@ -245,7 +247,7 @@ impl Node {
 fn serve_http(
     config: &Config,
     socket: Socket,
-    front: &Arc<http::Front>,
+    state: &Arc<http::HttpState>,
     stopped: &watch::Receiver<bool>,
 ) -> Result<Vec<std::thread::JoinHandle<()>>, NodeError> {
     let listener =
@@ -254,12 +256,12 @@ fn serve_http(
         tracing::info!("HTTP on {bound}, advertised as {}", config.http.advertised());
     }
     let mut threads = Vec::new();
-    let connections = front.connections();
+    let connections = state.connections();
     for at in 0..config.http.thread_count() {
         let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
-        let dispatcher = http::Dispatcher::of(front);
+        let dispatcher = http::Dispatcher::of(state);
         let (limits, connections) = (limits::http(config), connections.clone());
-        let tls = front.tls.get().and_then(|tls| tls.http.clone());
+        let tls = state.tls.get().and_then(|tls| tls.http.clone());
         let mut stopped = stopped.clone();
         let work = async move {
             let stop = async move {

@@ -38,9 +38,9 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         // Derived.
         names,
         meta_digest_share,
-        books,
+        context,
     } = ledger;
-    let Bookkeeping {
+    let LedgerContext {
         // Stored, or fixed for the cluster.
         shard: _,
         settings: _,
@@ -74,7 +74,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         events: _,
         one_by_one: _,
         scratch: _,
-    } = books;
+    } = context;
     let carts = (&carts.unfinished, Vec::from_iter(carts.owing.keys()));
     let timers = (due, forget, window_events, sweeps_left);
     (Vec::from_iter(names.values()), meta_digest_share, carts, timers, unsettled, items_with_duties)
@@ -126,8 +126,8 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
 
 /// Returns the states that the histories must reach, and whether this ledger is in each.
 pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
-    let Ledger { books, .. } = ledger;
-    let (shard, now) = (books.shard, books.now.0);
+    let Ledger { context, .. } = ledger;
+    let (shard, now) = (context.shard, context.now.0);
     let duties = ledger.duties_from(DutyCursor::default(), 100).0;
     let duty = |is: fn(&Duty) -> bool| duties.iter().any(is);
     let bucket = |is: &dyn Fn(&Bucket) -> bool| ledger.buckets.values().any(is);
@@ -138,8 +138,8 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
     vec![
         ("holds on a copy", bucket(&|it| it.key.home != shard && it.stock.held > 0)),
         ("sales on a copy", bucket(&|it| it.key.home != shard && it.stock.sold > 0)),
-        ("a due hold", books.due.first().is_some_and(|first| first.0 <= now)),
-        ("an unfinished clean-up", books.forget.first().is_some_and(|first| first.0 <= now)),
+        ("a due hold", context.due.first().is_some_and(|first| first.0 <= now)),
+        ("an unfinished clean-up", context.forget.first().is_some_and(|first| first.0 <= now)),
         ("sales without receipts", bucket(&|it| !it.holds.sales.is_empty())),
         ("forgotten sales", bucket(&|it| it.stock.sold_forgotten > 0)),
         ("quoted keys", bucket(&|it| it.has_quoted_keys)),
@@ -149,7 +149,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("a manual transfer from a copy", copy(|it| !it.keys.is_empty())),
         ("an added region", item(|it| it.record.regions.len() > 2)),
         ("a floor on a copy", bucket(&|it| it.key.home != shard && it.stock.floor > 0)),
-        ("stock in transit from a copy", books.unsettled.iter().any(|it| it.home != shard)),
+        ("stock in transit from a copy", context.unsettled.iter().any(|it| it.home != shard)),
         ("a copy that is behind", duty(|it| matches!(it, Duty::Configure { .. }))),
         ("a lowering", duty(|it| matches!(it, Duty::Lower { .. }))),
         ("a deletion", duty(|it| matches!(it, Duty::Delete { .. }))),
@@ -161,8 +161,8 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("held seats", bucket(&|it| it.hall.is_some() && it.stock.held > 0)),
         ("sold seats", bucket(&|it| it.hall.is_some() && it.stock.sold > 0)),
         ("blocked seats", bucket(&|it| it.hall.is_some() && it.earmark > 0)),
-        ("an unfinished cart or line", !books.carts.unfinished.is_empty()),
-        ("a cart's debt on a copy", books.carts.owing.keys().any(|at| at.0.home != shard)),
+        ("an unfinished cart or line", !context.carts.unfinished.is_empty()),
+        ("a cart's debt on a copy", context.carts.owing.keys().any(|at| at.0.home != shard)),
         ("several waiting holds", ledger.waiting_figures().totals.holds > 1),
         ("earlier offers", ledger.waiting_figures().offers > 0),
         ("a draw's value", ledger.draws_after(ItemNumber(0)).next().is_some()),

@@ -31,9 +31,9 @@ use crate::server::trace::{Recorder, TraceParent, TracedCall, Tracer};
 use crate::server::webhook::NodeWebhooks;
 
 /// The state that all requests to one node share.
-pub struct Front {
+pub struct HttpState {
     /// For response bodies that outlive their handler.
-    pub(super) this: Weak<Front>,
+    pub(super) this: Weak<HttpState>,
     pub(crate) access: Arc<AccessControl>,
     pub(crate) node: Arc<dyn NodeApi>,
     pub(crate) limits: Limits,
@@ -49,7 +49,7 @@ pub struct Front {
     pub(super) wide_names: AtomicBool,
 }
 
-impl std::fmt::Debug for Front {
+impl std::fmt::Debug for HttpState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Front").field("limits", &self.limits).finish_non_exhaustive()
     }
@@ -58,11 +58,11 @@ impl std::fmt::Debug for Front {
 /// Returns the router for every [`Route`]. Other requests get a 404 or 405 problem.
 ///
 /// Clone the router for each HTTP thread; the counters are shared.
-pub fn router(front: &Arc<Front>) -> Router {
+pub fn router(state: &Arc<HttpState>) -> Router {
     let mut router = Router::new();
     for route in Route::ALL {
-        let front = front.clone();
-        let handler = on(route.filter(), move |request: Request| front.handle(*route, request));
+        let state = state.clone();
+        let handler = on(route.filter(), move |request: Request| state.handle(*route, request));
         if *route == Route::BatchHolds {
             // Some clients percent-encode the colon.
             router = router.route("/v1/holds%3Abatch", handler.clone());
@@ -73,7 +73,7 @@ pub fn router(front: &Arc<Front>) -> Router {
         }
         router = router.route(route.path(), handler);
     }
-    let (no_path, no_method) = (front.clone(), front.clone());
+    let (no_path, no_method) = (state.clone(), state.clone());
     router
         .fallback(move |request: Request| {
             no_path.counts.unrouted(404);
@@ -109,13 +109,13 @@ pub fn empty_handler_router() -> Router {
     Router::new().route("/", post(empty)).route("/{*path}", post(empty))
 }
 
-impl Front {
-    /// Creates the HTTP front end of a node.
-    pub fn new(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<Front> {
+impl HttpState {
+    /// Creates the HTTP state of a node.
+    pub fn new(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<HttpState> {
         let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
         let (access, counts) = (node.access().unwrap_or_else(open), HttpCounters::new());
         counts.connections.attach_access(&access);
-        Arc::new_cyclic(|this| Front {
+        Arc::new_cyclic(|this| HttpState {
             this: this.clone(),
             access,
             node,

@@ -19,7 +19,7 @@ use super::waiting::WaitLists;
 use super::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
 
 #[derive(Debug)]
-pub(super) struct Bookkeeping {
+pub(super) struct LedgerContext {
     pub(super) shard: ShardId,
     pub(super) settings: Settings,
     pub(super) hasher: SlotHasher,
@@ -70,9 +70,9 @@ pub(super) struct Bookkeeping {
     pub(super) scratch: Vec<u8>,
 }
 
-impl Bookkeeping {
-    pub(super) fn new(shard: ShardId, settings: Settings) -> Bookkeeping {
-        Bookkeeping {
+impl LedgerContext {
+    pub(super) fn new(shard: ShardId, settings: Settings) -> LedgerContext {
+        LedgerContext {
             shard,
             hasher: SlotHasher::new(&settings),
             settings,
