@@ -25,8 +25,10 @@ use source::{Source, closing, functions, line_of, names_under, test_modules, wor
 const FLOORS: &[(&str, u8)] = &[
     ("main", TOP_FLOOR),
     ("lib", TOP_FLOOR),
-    // Holds only deprecated paths, so no room may import it.
-    ("steward", TOP_FLOOR),
+    // `src/server/mod.rs`, which only lists the engine's rooms.
+    ("mod", TOP_FLOOR),
+    // Holds only released paths, so no room may import it.
+    ("compat", TOP_FLOOR),
     ("cli", 11),
     ("offline", 10),
     ("node", 9),
@@ -96,13 +98,13 @@ const CALLS: [(&str, &[&str], &str); 10] = [
     ("SystemTime::now", &["src/server/clock.rs"], "ask the WallClock that you were given"),
     ("Timestamp::now", &["src/server/clock.rs"], "ask the WallClock that you were given"),
     ("Zoned::now", &["src/server/clock.rs"], "ask the WallClock that you were given"),
-    ("Instant::now", REAL_CLOCK, "call crate::runtime::now"),
-    ("tokio::spawn", REAL_TIME, "call crate::runtime::spawn"),
-    ("tokio::task", REAL_TIME, "call crate::runtime::spawn or yield_now"),
-    ("tokio::time", REAL_TIME, "call crate::runtime::sleep or timeout"),
-    ("task::spawn", REAL_TIME, "call crate::runtime::spawn"),
+    ("Instant::now", REAL_CLOCK, "call crate::server::runtime::now"),
+    ("tokio::spawn", REAL_TIME, "call crate::server::runtime::spawn"),
+    ("tokio::task", REAL_TIME, "call crate::server::runtime::spawn or yield_now"),
+    ("tokio::time", REAL_TIME, "call crate::server::runtime::sleep or timeout"),
+    ("task::spawn", REAL_TIME, "call crate::server::runtime::spawn"),
     ("spawn_blocking", REAL_TIME, "give the work to a thread that owns it, in storage/"),
-    ("thread::sleep", &["src/cli/", "src/server/storage/"], "call crate::runtime::sleep"),
+    ("thread::sleep", &["src/cli/", "src/server/storage/"], "call crate::server::runtime::sleep"),
 ];
 
 /// Files that never run in the simulator: they own sockets, terminals and processes.
@@ -250,15 +252,18 @@ fn stands_in(file: &Source, places: &[&str]) -> bool {
     places.iter().any(|place| file.path.starts_with(place))
 }
 
-/// Returns the room of a file of `src/`: its first folder or its own name.
+/// Returns the room of a file of `src/server/` or `src/`: its first folder or its own name.
 fn room(path: &str) -> Option<&str> {
-    let inside = path.strip_prefix("src/")?;
+    let inside = path.strip_prefix("src/server/").or(path.strip_prefix("src/"))?;
     Some(inside.split(['/', '.']).next().unwrap_or(inside))
 }
 
-/// Returns whether a file only keeps deprecated names working. Import rules do not apply to it.
-fn is_compat(file: &Source) -> bool {
-    file.path.ends_with("/compat.rs")
+/// Returns the offset and name of each room that a file's shipped code imports.
+fn imported_rooms(file: &Source) -> Vec<(usize, String)> {
+    let mut rooms = names_under(&file.shipped, "crate");
+    rooms.retain(|(_, name)| name != "server");
+    rooms.extend(names_under(&file.shipped, "crate::server"));
+    rooms
 }
 
 fn floor(room: &str) -> Option<u8> {
@@ -268,12 +273,12 @@ fn floor(room: &str) -> Option<u8> {
 // The rules.
 
 fn imports_that_climb(file: &Source) -> Vec<String> {
-    let Some(here) = room(&file.path).filter(|_| !is_compat(file)) else { return Vec::new() };
+    let Some(here) = room(&file.path) else { return Vec::new() };
     let Some(own) = floor(here) else {
         return vec![format!("{}: `{here}` is no room; add it to FLOORS", file.path)];
     };
     let mut faults = Vec::new();
-    for (at, there) in names_under(&file.shipped, "crate") {
+    for (at, there) in imported_rooms(file) {
         let allowed = match floor(&there) {
             _ if there == here || own == TOP_FLOOR => true,
             Some(other) if other == own => {
@@ -284,7 +289,7 @@ fn imports_that_climb(file: &Source) -> Vec<String> {
         };
         if !allowed {
             let words = format!(
-                "`{here}` (floor {own}) may not import `crate::{there}`; take what you need as an \
+                "`{here}` (floor {own}) may not import `{there}`; take what you need as an \
                  argument, or move the word down"
             );
             faults.push(fault(file, at, &words));
@@ -292,7 +297,8 @@ fn imports_that_climb(file: &Source) -> Vec<String> {
     }
     // A chain of `super::` can reach the crate's root and hide an import.
     let face = file.path.ends_with("/mod.rs");
-    let depth = file.path.matches('/').count() - usize::from(face);
+    let inside = file.path.replacen("src/server/", "src/", 1);
+    let depth = inside.matches('/').count() - usize::from(face);
     let climb = "super::".repeat(depth);
     for at in words(&file.shipped, "super") {
         if depth > 0 && own < TOP_FLOOR && file.shipped[at..].starts_with(&climb) {
@@ -550,9 +556,7 @@ fn rooms_import_only_from_lower_floors() {
 fn every_room_of_the_table_exists() {
     let paths = paths();
     for (room, _) in FLOORS {
-        let exists = paths.iter().any(|path| {
-            *path == format!("src/{room}.rs") || path.starts_with(&format!("src/{room}/"))
-        });
+        let exists = paths.iter().any(|path| self::room(path) == Some(room));
         assert!(exists, "`{room}` stands in FLOORS and not in src/; strike it out");
     }
 }
@@ -669,43 +673,43 @@ fn finds(rule: fn(&Source) -> Vec<String>, path: &str, text: &str, count: usize)
 #[test]
 fn import_that_climbs_is_noticed() {
     let rule = imports_that_climb;
-    finds(rule, "src/server/shard/gate.rs", "use crate::http::Router;", 1);
-    finds(rule, "src/server/duties/mod.rs", "use crate::transfer::Delivery;", 1);
-    finds(rule, "src/server/routing/router.rs", "use crate::transfer::StockExchange;", 1);
-    finds(rule, "src/server/node/mod.rs", "use crate::offline::recover;", 1);
-    finds(rule, "src/server/shard/compat.rs", "pub use crate::service::Service as Router;", 0);
+    finds(rule, "src/server/shard/gate.rs", "use crate::server::http::Router;", 1);
+    finds(rule, "src/server/duties/mod.rs", "use crate::server::transfer::Delivery;", 1);
+    finds(rule, "src/server/routing/router.rs", "use crate::server::transfer::StockExchange;", 1);
+    finds(rule, "src/server/node/mod.rs", "use crate::server::offline::recover;", 1);
+    finds(rule, "src/compat/shard.rs", "pub use crate::server::service::Service as Router;", 0);
     finds(
         rule,
         "src/server/shard/gate.rs",
-        "use crate::{ledger::{Ledger, http}, node::Node, raft};",
+        "use crate::server::{ledger::{Ledger, http}, node::Node, raft};",
         1,
     );
-    finds(rule, "src/server/ledger/bucket.rs", "fn f() -> crate::codec::CodecError {}", 1);
-    finds(rule, "src/server/storage/log.rs", "fn f(p: crate::peer::Peer) {}", 1);
-    finds(rule, "src/server/shard/gate.rs", "use crate::nowhere::X;", 1);
+    finds(rule, "src/server/ledger/bucket.rs", "fn f() -> crate::server::codec::CodecError {}", 1);
+    finds(rule, "src/server/storage/log.rs", "fn f(p: crate::server::peer::Peer) {}", 1);
+    finds(rule, "src/server/shard/gate.rs", "use crate::server::nowhere::X;", 1);
     finds(rule, "src/attic.rs", "fn f() {}", 1);
     finds(rule, "src/server/codec.rs", "use super::node::Node;", 1);
     finds(rule, "src/server/http/items.rs", "use super::super::node::Node;", 1);
     finds(
         rule,
         "src/server/http/items.rs",
-        "use super::problem::Problem;\nuse crate::shard::Gate;",
+        "use super::problem::Problem;\nuse crate::server::shard::Gate;",
         0,
     );
-    finds(rule, "src/server/clock.rs", "use crate::ledger::UnixMs;", 0);
+    finds(rule, "src/server/clock.rs", "use crate::server::ledger::UnixMs;", 0);
     finds(
         rule,
         "src/server/ledger/mod.rs",
-        "// crate::http\nconst A: &str = \"crate::http::x\";",
+        "// crate::server::http\nconst A: &str = \"crate::server::http::x\";",
         0,
     );
     finds(
         rule,
         "src/server/codec.rs",
-        "#[cfg(test)]\nmod tests { use super::*; use crate::node::N; }",
+        "#[cfg(test)]\nmod tests { use super::*; use crate::server::node::N; }",
         0,
     );
-    finds(rule, "src/lib.rs", "use crate::node::Node;", 0);
+    finds(rule, "src/lib.rs", "use crate::server::node::Node;", 0);
 }
 
 #[test]
@@ -829,7 +833,12 @@ fn call_out_of_place_is_noticed() {
     finds(rule, "src/server/raft/mod.rs", "std::thread::sleep(d); rt.spawn_blocking(f);", 2);
     finds(rule, "src/server/clock.rs", "let t = SystemTime::now();", 0);
     finds(rule, "src/server/http/serve.rs", "tokio::spawn(f);", 0);
-    finds(rule, "src/server/shard/gate.rs", "use tokio::sync::mpsc; crate::runtime::spawn(f);", 0);
+    finds(
+        rule,
+        "src/server/shard/gate.rs",
+        "use tokio::sync::mpsc; crate::server::runtime::spawn(f);",
+        0,
+    );
 }
 
 #[test]
@@ -862,7 +871,7 @@ fn sleep_in_a_test_is_noticed() {
         "#[cfg(test)]\nmod tests { fn f() { sleep(d) } }",
         1,
     );
-    finds(sleeps_in_tests, "src/server/node.rs", "fn f() { crate::runtime::sleep(d) }", 0);
+    finds(sleeps_in_tests, "src/server/node.rs", "fn f() { crate::server::runtime::sleep(d) }", 0);
     finds(sleeps_in_tests, "tests/simulation.rs", "runtime::sleep(d);", 0);
 }
 

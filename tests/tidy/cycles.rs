@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::source::{Source, names_under, words};
-use super::{is_compat, room, sources};
+use super::source::{Source, names_under};
+use super::{imported_rooms, room, sources};
 
 /// Rooms whose files may not import each other in a cycle.
 const LAYERED_ROOMS: [&str; 7] =
@@ -14,9 +14,9 @@ type Imports = BTreeMap<String, BTreeSet<String>>;
 
 fn imports_between_rooms(files: &[Source]) -> Imports {
     let mut imports = Imports::new();
-    for file in files.iter().filter(|file| !is_compat(file)) {
+    for file in files {
         let Some(from) = room(&file.path) else { continue };
-        let targets = names_under(&file.shipped, "crate").into_iter().map(|(_, name)| name);
+        let targets = imported_rooms(file).into_iter().map(|(_, name)| name);
         imports.entry(from.to_owned()).or_default().extend(targets);
     }
     imports
@@ -25,13 +25,13 @@ fn imports_between_rooms(files: &[Source]) -> Imports {
 /// Collects the imports between the files of one room. A submodule counts as part of its parent.
 /// `mod.rs` imports every file, so a name taken from its re-exports always closes a cycle.
 fn imports_within(room: &str, files: &[Source]) -> Imports {
-    let folder = format!("src/{room}/");
+    let folder = format!("src/server/{room}/");
     let mut imports = Imports::new();
-    for file in files.iter().filter(|file| !is_compat(file)) {
+    for file in files {
         let Some(path) = file.path.strip_prefix(&folder) else { continue };
         let from = path.split(['/', '.']).next().unwrap_or(path);
         let depth = path.trim_end_matches("/mod.rs").split('/').count();
-        for prefix in [vec!["super"; depth].join("::"), format!("crate::{room}")] {
+        for prefix in [vec!["super"; depth].join("::"), format!("crate::server::{room}")] {
             let targets = names_under(&file.shipped, &prefix).into_iter().map(|(_, name)| name);
             imports.entry(from.to_owned()).or_default().extend(targets);
         }
@@ -71,57 +71,39 @@ fn rooms_have_no_import_cycle() {
 #[test]
 fn files_of_layered_rooms_have_no_import_cycle() {
     for room in LAYERED_ROOMS {
-        let cycle = find_cycle(imports_within(room, &sources(&[&format!("src/{room}/")])));
-        assert_eq!(cycle, None, "in src/{room}: move the shared item to a lower file");
+        let cycle = find_cycle(imports_within(room, &sources(&[&format!("src/server/{room}/")])));
+        assert_eq!(cycle, None, "in src/server/{room}: move the shared item to a lower file");
     }
 }
 
 #[test]
 fn cycle_between_rooms_is_noticed() {
     let cycle = |path| {
-        let clock = Source::new("src/server/clock.rs", "use crate::runtime;");
-        find_cycle(imports_between_rooms(&[clock, Source::new(path, "use crate::clock::Clock;")]))
+        let clock = Source::new("src/server/clock.rs", "use crate::server::runtime;");
+        find_cycle(imports_between_rooms(&[
+            clock,
+            Source::new(path, "use crate::server::clock::Clock;"),
+        ]))
     };
     assert_eq!(cycle("src/server/runtime/life.rs").as_deref(), Some("clock -> runtime -> clock"));
-    assert_eq!(cycle("src/server/runtime/compat.rs"), None);
+    assert_eq!(cycle("src/compat/runtime.rs"), None);
 }
 
 #[test]
 fn cycle_between_files_is_noticed() {
     for (path, text, expected) in [
         ("c.rs", "use super::a::A;", Some("a -> b -> c -> a")),
-        ("c.rs", "fn f() { crate::shard::b::g() }", Some("b -> c -> b")),
+        ("c.rs", "fn f() { crate::server::shard::b::g() }", Some("b -> c -> b")),
         ("c/d.rs", "use super::super::{b::B};", Some("b -> c -> b")),
         ("c.rs", "use super::A;", Some("a -> b -> c -> mod -> a")),
         ("c/d.rs", "use super::C;", None),
-        ("c.rs", "#[cfg(test)]\nmod tests { use crate::shard::a::A; }", None),
+        ("c.rs", "#[cfg(test)]\nmod tests { use crate::server::shard::a::A; }", None),
     ] {
         let files = [
             Source::new("src/server/shard/a.rs", "use super::b::B;"),
             Source::new("src/server/shard/b.rs", "use super::c::C;"),
-            Source::new("src/server/shard/compat.rs", "use super::A;"),
             Source::new(&format!("src/server/shard/{path}"), text),
         ];
         assert_eq!(find_cycle(imports_within("shard", &files)).as_deref(), expected, "{text}");
-    }
-}
-
-/// Returns the names that a file imports through `shard/compat.rs`. They belong to higher rooms,
-/// so such an import would escape the floor and cycle rules.
-fn hidden_imports(file: &Source, compat: &Source) -> Vec<String> {
-    let reexports = compat.shipped.split(';').filter(|item| !item.contains("crate::shard::"));
-    let moved = reexports.collect::<Vec<_>>().join(";");
-    let names = names_under(&file.shipped, "crate::shard").into_iter().map(|(_, name)| name);
-    names.filter(|name| words(&moved, name).next().is_some()).collect()
-}
-
-#[test]
-fn no_import_hides_behind_a_deprecated_path() {
-    let compat = &sources(&["src/server/shard/compat.rs"])[0];
-    let sample = Source::new("src/server/routing/a.rs", "use crate::shard::{Router, ShardHandle};");
-    assert_eq!(hidden_imports(&sample, compat), ["Router"]);
-    for file in LAYERED_ROOMS.iter().flat_map(|room| sources(&[&format!("src/{room}/")])) {
-        let hidden = hidden_imports(&file, compat);
-        assert!(hidden.is_empty(), "{}: import {hidden:?} by the current path", file.path);
     }
 }
