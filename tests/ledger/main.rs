@@ -5,6 +5,7 @@ mod golden;
 mod log;
 mod model;
 mod properties;
+mod recorded;
 mod replay;
 mod retention;
 mod version_4;
