@@ -39,14 +39,15 @@
 //!
 //! # Other modules
 //!
-//! [`cli`] runs the command line. [`node`] starts a node inside another program. That module and
-//! the rest are the released interface of the engine: they keep working, but do not follow its new
+//! [`cli`] runs the command line. [`embed`] starts a node inside another program. The other modules
+//! are the released interface of the engine: they keep working, but do not follow its new
 //! features. The engine itself is the hidden module `server`, which promises nothing.
 
 pub mod api;
 pub mod cli;
 pub mod client;
 mod compat;
+pub mod embed;
 #[doc(hidden)]
 pub mod server;
 

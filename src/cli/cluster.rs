@@ -26,7 +26,7 @@ use super::{CliError, GlobalArgs};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
 use crate::server::collect::CollectTree;
-use crate::server::config::{self, NodeConfig};
+use crate::server::config::{ClusterSection, NodeConfig};
 use crate::server::runtime::{now, sleep};
 
 const UPGRADE: &str = "/admin/v1/cluster/upgrade";
@@ -84,7 +84,6 @@ impl ClusterVerb {
         };
         let proposed = NodeConfig::load(init.config.as_deref(), std::env::vars(), [])
             .map_err(|e| CliError::Usage(e.to_string()))?
-            .base
             .cluster;
         // Only an explicit shard count is compared with an existing cluster.
         let asked = init.shards.or(init.config.is_some().then_some(proposed.shards));
@@ -114,7 +113,7 @@ pub(super) struct InitResult {
 }
 
 /// Returns the settings of a new cluster, with a random key for the tags of hold ids.
-fn settings(proposed: config::Cluster) -> ClusterSettings {
+fn settings(proposed: ClusterSection) -> ClusterSettings {
     ClusterSettings {
         shards: proposed.shards,
         tag_key: format!("{:032x}", rand::random::<u128>()),
@@ -135,7 +134,7 @@ pub(super) async fn initialise(
     global: &GlobalArgs,
     nodes: &[String],
     shards: Option<u16>,
-    mut proposed: config::Cluster,
+    mut proposed: ClusterSection,
     plan_file: &Path,
 ) -> Result<InitResult, CliError> {
     proposed.shards = shards.unwrap_or(proposed.shards);

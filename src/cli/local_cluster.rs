@@ -348,7 +348,8 @@ mod tests {
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let ports = NodePorts { http: at(7301), peer: at(7302) };
         let text = node_config(&ports, Path::new("/d/\"quoted\" dir"), 2);
-        let config = crate::server::config::Config::from_parts(Some(&text), [], []).expect("valid");
+        let config =
+            crate::server::config::NodeConfig::from_parts(Some(&text), [], []).expect("valid");
         assert_eq!(config.http.listen, ports.http);
         assert_eq!(config.peer.listen, ports.peer);
         assert_eq!(config.cluster.shards, 2);

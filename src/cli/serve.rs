@@ -17,7 +17,7 @@ use super::credentials::CredentialArgs;
 use super::output::is_interactive;
 use super::parse::pair;
 use crate::client::Credentials;
-use crate::server::config::{Config, LogFormat, LogLevel, NodeConfig};
+use crate::server::config::{LogFormat, LogLevel, NodeConfig};
 use crate::server::node::Node;
 
 /// The longest `--stop-delay-ms`: ten minutes, as for `http.drain_ms`.
@@ -71,10 +71,10 @@ impl Serve {
     pub(super) fn run(self, ca: Option<PathBuf>) -> Result<(), CliError> {
         let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)
             .map_err(|e| CliError::Usage(e.to_string()))?;
-        allocator::configure(&config.base);
-        init_logging(&config.base)?;
+        allocator::configure(&config);
+        init_logging(&config)?;
         crate::server::node::install_panic_hook();
-        let ca = ca.or_else(|| config.server.peer.tls_ca.clone());
+        let ca = ca.or_else(|| config.peer.tls_ca.clone());
         let mut join = None;
         if let Some(token) = self.token.filter(|_| !self.join.is_empty()) {
             let credentials = CredentialArgs::new(None, ca).load(&self.join)?;
@@ -85,7 +85,7 @@ impl Serve {
 }
 
 /// Sends log output to stderr, with the configured level and format.
-fn init_logging(config: &Config) -> Result<(), CliError> {
+fn init_logging(config: &NodeConfig) -> Result<(), CliError> {
     let level = match config.log_output.level {
         LogLevel::Error => LevelFilter::ERROR,
         LogLevel::Warn => LevelFilter::WARN,
@@ -127,8 +127,8 @@ fn run_node(
             eprintln!("{confession}");
         }
         // An absolute path in the log reveals a start in the wrong working directory.
-        config.base.node.data_dir = std::path::absolute(&config.base.node.data_dir)?;
-        let (version, data_dir) = (super::version(), config.base.node.data_dir.display());
+        config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
+        let (version, data_dir) = (super::version(), config.node.data_dir.display());
         tracing::info!("holdfast {version}, data in {data_dir}");
         let mut signals = StopSignals::listen()?;
         let mut starting = Box::pin(Node::start_with(config));

@@ -54,14 +54,14 @@ pub(super) fn load_or_create(
 mod tests {
     use super::super::{existing_cluster, settings};
     use super::*;
-    use crate::server::config::Cluster;
+    use crate::server::config::ClusterSection;
 
     #[test]
     fn an_interrupted_init_goes_on_with_the_offer_that_it_made() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("plan.json");
         let nodes = ["http://a:1".to_owned()];
-        let of = |shards| settings(Cluster { shards, ..Cluster::default() });
+        let of = |shards| settings(ClusterSection { shards, ..ClusterSection::default() });
         let first = load_or_create(&file, &nodes, of(4)).expect("made");
         let again = load_or_create(&file, &nodes, of(4)).expect("read");
         assert_eq!(first, again);

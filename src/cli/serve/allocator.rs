@@ -7,7 +7,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use crate::server::config::{Config, Switch};
+use crate::server::config::{NodeConfig, Switch};
 
 /// Enables 2 MiB pages.
 const HUGE_PAGES: &str = "MIMALLOC_ALLOW_LARGE_OS_PAGES";
@@ -21,7 +21,7 @@ const THP_SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 
 /// Re-executes the process with the configured allocator options, unless the environment already
 /// sets them. Must run before any thread is started or file is opened.
-pub(super) fn configure(config: &Config) {
+pub(super) fn configure(config: &NodeConfig) {
     let system = std::fs::read_to_string(THP_SETTING).unwrap_or_default();
     let huge = config.memory.huge_pages == Switch::On && gives_huge_pages(&system);
     let mut options = options(huge, config.memory.warm_bytes > 0);

@@ -1,10 +1,10 @@
 //! Constraints between configuration keys.
 
-use super::{Config, ConfigFault};
+use super::{ConfigFault, NodeConfig};
 
 /// Returns the constraints that `config` violates.
-pub(super) fn contradictions(config: &Config) -> Vec<ConfigFault> {
-    let Config { cluster, http, peer, raft, batch, log, .. } = config;
+pub(super) fn contradictions(config: &NodeConfig) -> Vec<ConfigFault> {
+    let NodeConfig { cluster, http, peer, raft, batch, log, .. } = config;
     let segment_min = 4 * batch.entry_bytes_max.max(peer.append_bytes_max);
     let less = |a: u64, b: u64, rule| (a < b, rule, format!("{a} ≥ {b}"));
     let at_most = |a: u64, b: u64, rule| (a <= b, rule, format!("{a} > {b}"));

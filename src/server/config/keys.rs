@@ -2,12 +2,14 @@
 //!
 //! Each doc comment in the table also appears in `config/holdfast.toml`. A key's name gives its
 //! unit: `_ms`, `_bytes` or `_percent`. Counts have no suffix.
+//!
+//! `holdfast::embed` exports every public item of this file. A released key therefore keeps its
+//! name and its type, and a new enum of keywords is `#[non_exhaustive]`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use super::NodeConfig;
-use super::rule::{LogFormat, LogLevel, Rule, Setting, Switch, Value};
+use super::rule::{Rule, Setting, Value, keyword_enum, text_of};
 
 /// A key's name, rule and accessors.
 pub(super) struct ConfigKey {
@@ -36,7 +38,7 @@ const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 86_400_000;
 
 macro_rules! keys {
-    ($(#[doc = $table_doc:literal])+ $vis:vis $Table:ident in $part:ident; $(
+    ($(
         $(#[doc = $section_doc:literal])+
         $section:ident: $Section:ident {
             $(
@@ -45,17 +47,21 @@ macro_rules! keys {
             )+
         }
     )+) => {
-        $(#[doc = $table_doc])+
+        /// A node's configuration, with one field for each section of `config/holdfast.toml`.
+        ///
+        /// Releases add keys, so start from [`Default`] or [`NodeConfig::load`] and assign fields.
         #[derive(Debug, Clone, Default, PartialEq, Eq)]
-        $vis struct $Table {
-            $($(#[doc = $section_doc])+ $vis $section: $Section,)+
+        #[non_exhaustive]
+        pub struct NodeConfig {
+            $($(#[doc = $section_doc])+ pub $section: $Section,)+
         }
 
         $(
             $(#[doc = $section_doc])+
             #[derive(Debug, Clone, PartialEq, Eq)]
-            $vis struct $Section {
-                $($(#[doc = $doc])+ $vis $name: $kind,)+
+            #[non_exhaustive]
+            pub struct $Section {
+                $($(#[doc = $doc])+ pub $name: $kind,)+
             }
 
             impl Default for $Section {
@@ -77,24 +83,20 @@ macro_rules! keys {
                 docs: &[$($doc),+],
                 rule: $rule,
                 set: |config, value| {
-                    let field = &mut config.$part.$section.$name;
+                    let field = &mut config.$section.$name;
                     <$kind>::from_value(value).map(|value| *field = value).is_some()
                 },
-                get: |config| config.$part.$section.$name.to_value(),
+                get: |config| config.$section.$name.to_value(),
             },
         )+)+];
     };
 }
-pub(super) use keys;
 
 keys! {
-    /// A node's configuration. Loading checks every bound and every constraint between keys.
-    pub Config in base;
-
     /// Settings that are fixed for the life of the cluster. Only `holdfast cluster init --config
     /// FILE` applies them; without a file it uses the defaults. Afterwards each node reads them
     /// from its identity file and ignores this section.
-    cluster: Cluster {
+    cluster: ClusterSection {
         /// The number of Raft groups that items are spread over. Each has its own leader, so
         /// several machines can share the work. On one machine, extra shards only add overhead.
         shards: u16 = 4, integer(1, 64);
@@ -111,7 +113,7 @@ keys! {
     }
 
     /// This node.
-    node: Node {
+    node: NodeSection {
         /// The directory for the log, the pages and the identity file. Each node needs its own, on
         /// a disk that honours fsync.
         data_dir: PathBuf = PathBuf::from("data"), Rule::Path;
@@ -131,7 +133,7 @@ keys! {
     }
 
     /// The listener for services and operators.
-    http: Http {
+    http: HttpSection {
         /// The address to listen on.
         listen: SocketAddr = loopback(7101), Rule::Listen;
         /// The address for clients, used in redirects and leader hints. If empty, `listen` is used.
@@ -153,10 +155,19 @@ keys! {
         connections_max: usize = 10_000, integer(1, 1_000_000);
         /// How long a stopping node waits for requests in progress.
         drain_ms: u64 = 5_000, integer(0, 10 * MINUTE_MS);
+        /// A PEM file with the API's certificate chain. If empty, the API has no TLS.
+        tls_cert: Option<PathBuf> = None, Rule::OptionalText;
+        /// A PEM file with the private key of `tls_cert`.
+        tls_key: Option<PathBuf> = None, Rule::OptionalText;
+        /// The clients that may connect without TLS once the API has a certificate.
+        plain: HttpPlain = HttpPlain::Loopback, Rule::OneOf(HttpPlain::WORDS);
+        /// Host names, separated by commas. If set, a node that requires no token answers only to
+        /// these names, to `localhost` and to IP addresses, which stops DNS rebinding.
+        hosts: Option<String> = None, Rule::OptionalText;
     }
 
     /// The listener for the other nodes, and the connections to them.
-    peer: Peer {
+    peer: PeerSection {
         /// The address to listen on.
         listen: SocketAddr = loopback(7201), Rule::Listen;
         /// The address for other nodes. If empty, `listen` is used.
@@ -185,11 +196,20 @@ keys! {
         /// How long sent bytes may stay unacknowledged before the kernel closes the connection.
         /// Without this limit a connection can hang for tens of seconds after a partition heals.
         tcp_user_timeout_ms: u64 = 2_000, integer(100, 10 * MINUTE_MS);
+        /// A PEM file with this node's certificate for its peers. If empty, peers use no TLS.
+        tls_cert: Option<PathBuf> = None, Rule::OptionalText;
+        /// A PEM file with the private key of `tls_cert`.
+        tls_key: Option<PathBuf> = None, Rule::OptionalText;
+        /// A PEM file with the authorities that sign this cluster's node certificates.
+        tls_ca: Option<PathBuf> = None, Rule::OptionalText;
+        /// Whether a node with a certificate still talks to peers without one. Use `allow` only
+        /// while the nodes change over to TLS.
+        plain: PeerPlain = PeerPlain::Refuse, Rule::OneOf(PeerPlain::WORDS);
     }
 
     /// Elections and the leader lease. Must be the same on every node, because the lease relies on
     /// how long followers refuse to vote.
-    raft: Raft {
+    raft: RaftSection {
         /// The interval between a leader's heartbeats.
         heartbeat_ms: u64 = 50, integer(5, 10_000);
         /// The minimum election timeout: the time without a leader before a node starts an
@@ -207,7 +227,7 @@ keys! {
     }
 
     /// Each shard's request queue, and the batching of requests into log entries.
-    batch: Batch {
+    batch: BatchSection {
         /// The largest log entry. Commands that do not fit wait for the next one.
         entry_bytes_max: u64 = 256 * KIB, integer(4 * KIB, 4 * MIB);
         /// The most log entries proposed but not yet applied. Two keep both disk and network busy.
@@ -226,7 +246,7 @@ keys! {
     }
 
     /// Stock transfers between the buckets of an item.
-    stock: Stock {
+    stock: StockSection {
         /// How long a placement waits at an empty bucket for stock from other buckets. Allow ten
         /// round trips between nodes. Above the default, the timeouts of transfers grow with it.
         wait_ms_max: u64 = 250, integer(0, 10_000);
@@ -243,7 +263,7 @@ keys! {
     }
 
     /// The write-ahead log, one for all shards of the node.
-    log: Log {
+    log: LogSection {
         /// The size of a segment file. Segments are filled with zeros before use.
         segment_bytes: u64 = 64 * MIB, integer(MIB, 4 * GIB);
         /// The size of each shard's cache of recent entries, used to replicate and apply them.
@@ -260,7 +280,7 @@ keys! {
     }
 
     /// The wall clock. Must be the same on every node.
-    clock: Clock {
+    clock: ClockSection {
         /// The largest offset between this node's clock and those of a majority of members. Beyond
         /// it, the node reports the offset, hands over its leaderships and starts no elections.
         offset_ms_max: u64 = 2_000, integer(100, MINUTE_MS);
@@ -268,7 +288,7 @@ keys! {
 
     /// Checkpoints, which write a shard's changes to its pages. The first threshold reached starts
     /// one.
-    checkpoint: Checkpoint {
+    checkpoint: CheckpointSection {
         /// Bytes of log since the last checkpoint.
         log_bytes: u64 = 128 * MIB, integer(64 * KIB, 64 * GIB);
         /// Commands since the last checkpoint.
@@ -281,7 +301,7 @@ keys! {
     }
 
     /// Memory preallocation.
-    memory: Memory {
+    memory: MemorySection {
         /// Memory to touch at startup, since a first page fault costs 2–12 µs in a virtual machine.
         /// 0 disables this. Any other value also stops the process from returning memory to the
         /// system.
@@ -293,10 +313,114 @@ keys! {
     }
 
     /// Log messages on standard error.
-    log_output: LogOutput {
+    log_output: LogOutputSection {
         /// The least severe level to print.
         level: LogLevel = LogLevel::Info, Rule::OneOf(LogLevel::WORDS);
         /// Plain text, or one JSON object per line.
         format: LogFormat = LogFormat::Text, Rule::OneOf(LogFormat::WORDS);
+    }
+
+    /// Access control by bearer tokens.
+    access: AccessSection {
+        /// Whether a new cluster requires tokens. Set `required` in production. For an existing
+        /// cluster, run `holdfast access require`.
+        mode: AccessMode = AccessMode::Open, Rule::OneOf(AccessMode::WORDS);
+        /// A file with a token that has full rights on this node. If empty, `operator-token` in the
+        /// data directory. The node creates a missing file with mode 0600.
+        operator_token_file: Option<PathBuf> = None, Rule::OptionalText;
+    }
+
+    /// The record of changes that `GET /v1/events` serves.
+    events: EventsSection {
+        /// The disk space for this node's event files. The oldest are deleted first, also when the
+        /// disk runs short. 0 turns events off on this node and deletes its files.
+        bytes_max: u64 = GIB, integer(0, 256 * GIB);
+        /// The most concurrent requests and streams that read events. Further ones get a 503. The
+        /// tokens of one tenant get half.
+        readers_max: usize = 64, integer(1, 4_096);
+        /// The origins that webhooks may post to, separated by commas, as in
+        /// `https://shop.example.com`. Set the same on every node. If empty, none are sent.
+        webhook_origins: Option<String> = None, Rule::OptionalText;
+        /// A PEM file with the authorities that webhooks trust, read at the start. If empty, those
+        /// of the system.
+        webhook_ca: Option<PathBuf> = None, Rule::OptionalText;
+    }
+
+    /// OpenTelemetry traces of requests whose `traceparent` is marked as sampled.
+    trace: TraceSection {
+        /// The URL of an OTLP/HTTP collector, as in "http://127.0.0.1:4318". If empty, the node
+        /// records no traces.
+        endpoint: Option<String> = None, Rule::OptionalText;
+    }
+}
+
+keyword_enum! {
+    /// The verbosity of a node's log. Each level includes those before it.
+    pub LogLevel {
+        /// Failures.
+        Error = "error",
+        /// Conditions that an operator should check.
+        Warn = "warn",
+        /// Lifecycle events: leaders, checkpoints and peers.
+        Info = "info",
+        /// Every batch.
+        Debug = "debug",
+        /// Every event.
+        Trace = "trace"
+    }
+}
+
+keyword_enum! {
+    /// An option that is on or off.
+    pub Switch {
+        /// Enabled.
+        On = "on",
+        /// Disabled.
+        Off = "off"
+    }
+}
+
+keyword_enum! {
+    /// The format of log messages.
+    pub LogFormat {
+        /// Plain text.
+        Text = "text",
+        /// One JSON object per line.
+        Json = "json"
+    }
+}
+
+keyword_enum! {
+    /// The clients that may connect without TLS to an API that has a certificate.
+    #[non_exhaustive]
+    pub HttpPlain {
+        /// No client.
+        Nobody = "nobody",
+        /// Clients on a loopback address.
+        Loopback = "loopback",
+        /// Every client.
+        All = "all"
+    }
+}
+
+keyword_enum! {
+    /// Whether a node that has a certificate talks to peers without TLS.
+    #[non_exhaustive]
+    pub PeerPlain {
+        /// Peers must use TLS.
+        Refuse = "refuse",
+        /// Peers may connect without TLS.
+        Allow = "allow"
+    }
+}
+
+keyword_enum! {
+    /// Whether calls need a token.
+    #[non_exhaustive]
+    pub AccessMode {
+        /// Calls need no token.
+        Open = "open",
+        /// Calls need a token.
+        Required = "required"
     }
 }

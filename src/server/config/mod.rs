@@ -1,4 +1,4 @@
-//! A node's configuration: builds a validated [`Config`] from a TOML file, the environment and
+//! A node's configuration: builds a validated [`NodeConfig`] from a TOML file, the environment and
 //! flags.
 //!
 //! The table in `config/keys.rs` generates the structs, the parser, the variable names and
@@ -9,13 +9,12 @@
 //! The key `http.body_bytes_max` has the variable `HOLDFAST_HTTP__BODY_BYTES_MAX`, which may also
 //! be written `HOLDFAST_HTTP_BODY_BYTES_MAX`.
 //!
-//! Only [`Config::load`] touches a file.
+//! Only [`NodeConfig::load`] touches a file.
 
 mod constraints;
 mod error;
-mod keys;
+pub mod keys;
 mod rule;
-mod server_keys;
 
 use crate::server::collect::CollectTree;
 use std::collections::BTreeMap;
@@ -24,14 +23,10 @@ use std::path::{Path, PathBuf};
 
 use constraints::contradictions;
 pub use error::{ConfigError, ConfigFault, ConfigSource};
-use keys::ConfigKey;
-pub use keys::{
-    Batch, Checkpoint, Cluster, Config, Http, Log, LogOutput, Memory, Node, Peer, Raft,
-};
-pub(crate) use rule::{AccessMode, HttpPlain, PeerPlain, is_authority};
-pub use rule::{LogFormat, LogLevel, Switch};
+pub use keys::*;
+use keys::{ConfigKey, KEYS, SECTIONS};
+pub(crate) use rule::is_authority;
 use rule::{Rule, Value};
-pub(crate) use server_keys::{EventsConfig, ServerConfig};
 
 /// The prefix of Holdfast's environment variables.
 pub const ENV_PREFIX: &str = "HOLDFAST_";
@@ -48,8 +43,9 @@ const CLI_VARIABLES: [&str; 8] = [
     "HOLDFAST_STOP_DELAY_MS",
 ];
 
-/// Returns the environment variables that start with [`ENV_PREFIX`], for [`Config::from_parts`].
-/// Invalid Unicode is replaced, which leaves the refusal to the key's rule.
+/// Returns the environment variables that start with [`ENV_PREFIX`], for
+/// [`NodeConfig::from_parts`]. Invalid Unicode is replaced, which leaves the refusal to the key's
+/// rule.
 pub fn environment() -> Vec<(String, String)> {
     let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();
     let ours = |name: &std::ffi::OsStr| name.to_string_lossy().starts_with(ENV_PREFIX);
@@ -57,22 +53,14 @@ pub fn environment() -> Vec<(String, String)> {
     all.map(|(name, value)| (text(name), text(value))).collect()
 }
 
-/// Every setting of a node.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct NodeConfig {
-    pub(crate) base: Config,
-    pub(crate) server: ServerConfig,
-}
-
-impl From<Config> for NodeConfig {
-    fn from(base: Config) -> NodeConfig {
-        NodeConfig { base, server: ServerConfig::default() }
-    }
-}
-
 impl NodeConfig {
-    /// Like [`Config::from_parts`], for all keys.
-    pub(crate) fn from_parts(
+    /// Builds a configuration from TOML text, environment variables and flags (`section.key`,
+    /// value), in rising priority over the defaults. Ignores variables without [`ENV_PREFIX`].
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] lists every fault.
+    pub fn from_parts(
         toml: Option<&str>,
         env: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
@@ -83,18 +71,22 @@ impl NodeConfig {
         }
         loader.read_environment(env);
         for (name, text) in flags {
-            match all_keys().find(|key| key.path() == name) {
+            match KEYS.iter().find(|key| key.path() == name) {
                 Some(key) => loader.set(key, key.rule.parse(&text), ConfigSource::Flag),
                 None => loader.faults.push(unknown(ConfigSource::Flag, &name)),
             }
         }
         let ConfigLoader { config, faults } = loader;
-        let faults = if faults.is_empty() { contradictions(&config.base) } else { faults };
+        let faults = if faults.is_empty() { contradictions(&config) } else { faults };
         if faults.is_empty() { Ok(config) } else { Err(ConfigError { faults }) }
     }
 
-    /// Like [`Config::load`], for all keys.
-    pub(crate) fn load(
+    /// Reads `file`, then builds the configuration as [`NodeConfig::from_parts`] does.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`]: the file cannot be read, or any fault of its content.
+    pub fn load(
         file: Option<&Path>,
         env: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
@@ -106,66 +98,10 @@ impl NodeConfig {
         NodeConfig::from_parts(Some(&text), env, flags)
     }
 
-    /// Refuses server keys instead of dropping them, so that no node is left open by accident.
-    /// `http.hosts` passes, because programs load the files of `config/cluster`, which set it.
-    fn into_base(self) -> Result<Config, ConfigError> {
-        let defaults = NodeConfig::default();
-        let faults: Vec<_> = server_keys::KEYS
-            .iter()
-            .filter(|key| (key.get)(&self) != (key.get)(&defaults) && key.path() != "http.hosts")
-            .map(|key| ConfigFault::Invalid {
-                origin: ConfigSource::File,
-                key: key.path(),
-                found: (key.get)(&self).to_string(),
-                rule: "its default, because only `holdfast serve` applies this key".to_owned(),
-            })
-            .collect();
-        if faults.is_empty() { Ok(self.base) } else { Err(ConfigError { faults }) }
-    }
-}
-
-fn all_keys() -> impl Iterator<Item = &'static ConfigKey> {
-    keys::KEYS.iter().chain(server_keys::KEYS)
-}
-
-fn sections() -> impl Iterator<Item = &'static (&'static str, &'static [&'static str])> {
-    let is_new = |name| keys::SECTIONS.iter().all(|(known, _)| *known != name);
-    keys::SECTIONS.iter().chain(server_keys::SECTIONS.iter().filter(move |(name, _)| is_new(*name)))
-}
-
-impl Config {
-    /// Builds a configuration from TOML text, environment variables and flags (`section.key`,
-    /// value), in rising priority over the defaults. Ignores variables without [`ENV_PREFIX`].
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`] lists every fault. Keys of TLS, access control and tracing must have their
-    /// defaults, and `http.hosts` is ignored: only `holdfast serve` applies them.
-    pub fn from_parts(
-        toml: Option<&str>,
-        env: impl IntoIterator<Item = (String, String)>,
-        flags: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<Config, ConfigError> {
-        NodeConfig::from_parts(toml, env, flags)?.into_base()
-    }
-
-    /// Reads `file`, then builds the configuration as [`Config::from_parts`] does.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`]: the file cannot be read, or any fault of its content.
-    pub fn load(
-        file: Option<&Path>,
-        env: impl IntoIterator<Item = (String, String)>,
-        flags: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<Config, ConfigError> {
-        NodeConfig::load(file, env, flags)?.into_base()
-    }
-
     /// Returns a small configuration for a test: data under `data_dir`, ports chosen by the system,
     /// a log of small segments, no ballast. It satisfies every rule.
-    pub fn for_test(data_dir: impl Into<PathBuf>) -> Config {
-        let mut config = Config::default();
+    pub fn for_test(data_dir: impl Into<PathBuf>) -> NodeConfig {
+        let mut config = NodeConfig::default();
         config.node.data_dir = data_dir.into();
         config.http.listen.set_port(0);
         config.http.threads = 1;
@@ -183,9 +119,8 @@ impl Config {
     /// [`ConfigError`] lists every broken rule.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let mut faults = Vec::new();
-        let config = NodeConfig::from(self.clone());
-        for key in all_keys() {
-            let value = (key.get)(&config);
+        for key in KEYS {
+            let value = (key.get)(self);
             if !key.rule.allows(&value) {
                 let (key, found, rule) = (key.path(), value.to_string(), key.rule.to_string());
                 faults.push(ConfigFault::Invalid { origin: ConfigSource::Flag, key, found, rule });
@@ -198,17 +133,23 @@ impl Config {
     /// Renders this configuration as TOML, with each key's description, unit, bounds, default and
     /// variable. `config/holdfast.toml` is the output for the defaults.
     pub fn to_toml_documented(&self) -> String {
-        let (config, defaults) = (NodeConfig::from(self.clone()), NodeConfig::default());
+        let defaults = NodeConfig::default();
         let mut text = String::from(FILE_HEAD);
-        for (section, docs) in sections() {
+        for (section, docs) in SECTIONS {
             text += &format!("\n{}[{section}]\n", comment(docs));
-            for key in all_keys().filter(|key| key.section == *section) {
+            for key in KEYS.iter().filter(|key| key.section == *section) {
                 let (rule, unit, default) = (key.rule, key.unit(), (key.get)(&defaults));
                 text += &format!("\n{}# {rule}{unit} · default {default}\n", comment(key.docs));
-                text += &format!("# {}\n{} = {}\n", key.variable(), key.name, (key.get)(&config));
+                text += &format!("# {}\n{} = {}\n", key.variable(), key.name, (key.get)(self));
             }
         }
         text
+    }
+
+    /// Lists the keys whose value differs from that in `other`, as `section.key` and this value.
+    pub(crate) fn differences(&self, other: &NodeConfig) -> Vec<(String, String)> {
+        let differing = KEYS.iter().filter(|key| (key.get)(self) != (key.get)(other));
+        differing.map(|key| (key.path(), (key.get)(self).to_string())).collect()
     }
 }
 
@@ -226,9 +167,9 @@ fn comment(lines: &[&str]) -> String {
     lines.iter().flat_map(|line| ["#", line.trim_end(), "\n"]).collect()
 }
 
-impl Http {
+impl HttpSection {
     /// Returns how many threads serve HTTP: `threads`, or half of this machine's cores, at least 1.
-    pub fn thread_count(&self) -> usize {
+    pub(crate) fn thread_count(&self) -> usize {
         if self.threads > 0 {
             return usize::from(self.threads);
         }
@@ -237,29 +178,29 @@ impl Http {
     }
 
     /// Returns the address for clients: `advertise`, or else the listening address.
-    pub fn advertised(&self) -> String {
+    pub(crate) fn advertised(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.listen.to_string())
     }
 }
 
-impl Peer {
+impl PeerSection {
     /// Returns the address for peers: `advertise`, or else the listening address.
-    pub fn advertised(&self) -> String {
+    pub(crate) fn advertised(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.listen.to_string())
     }
 }
 
-impl Raft {
+impl RaftSection {
     /// Returns the leader lease in ms. In openraft it equals the maximum election timeout: a
     /// follower refuses other candidates for that long after the leader's last message.
-    pub fn lease_ms(&self) -> u64 {
+    pub(crate) fn lease_ms(&self) -> u64 {
         self.election_max_ms
     }
 }
 
-impl Batch {
+impl BatchSection {
     /// Returns the queue capacity reserved for confirm, release and extend.
-    pub fn finish_lane(&self) -> usize {
+    pub(crate) fn finish_lane(&self) -> usize {
         self.queue_max * usize::from(self.finish_lane_percent) / 100
     }
 }
@@ -318,13 +259,13 @@ impl ConfigLoader {
             toml::Table::new()
         });
         for (section, content) in table {
-            let is_known = sections().any(|(name, _)| *name == section);
+            let is_known = SECTIONS.iter().any(|(name, _)| *name == section);
             let Some(keys) = content.as_table().filter(|_| is_known) else {
                 self.faults.push(unknown(origin, &section));
                 continue;
             };
             for (name, value) in keys {
-                match all_keys().find(|key| key.section == section && key.name == name) {
+                match KEYS.iter().find(|key| key.section == section && key.name == name) {
                     Some(key) => self.set(key, Value::from_toml(value), origin),
                     None => self.faults.push(unknown(origin, &format!("{section}.{name}"))),
                 }
@@ -339,7 +280,7 @@ impl ConfigLoader {
             .collect_tree();
         let (origin, mut seen) = (ConfigSource::Environment, Vec::new());
         for (variable, text) in ours {
-            let Some(key) = all_keys().find(|key| key.is_named_by(&variable)) else {
+            let Some(key) = KEYS.iter().find(|key| key.is_named_by(&variable)) else {
                 self.faults.push(unknown(origin, &variable));
                 continue;
             };
@@ -364,11 +305,11 @@ fn is_foreign_variable(name: &str, text: &str) -> bool {
 
 fn unknown(origin: ConfigSource, key: &str) -> ConfigFault {
     let known: Vec<String> = match origin {
-        ConfigSource::Environment => all_keys().map(ConfigKey::variable).collect(),
+        ConfigSource::Environment => KEYS.iter().map(ConfigKey::variable).collect(),
         ConfigSource::File if !key.contains('.') => {
-            sections().map(|(name, _)| (*name).to_owned()).collect()
+            SECTIONS.iter().map(|(name, _)| (*name).to_owned()).collect()
         }
-        ConfigSource::File | ConfigSource::Flag => all_keys().map(ConfigKey::path).collect(),
+        ConfigSource::File | ConfigSource::Flag => KEYS.iter().map(ConfigKey::path).collect(),
     };
     // Bounds the cost of a very long key.
     let prefix: String = key.chars().take(100).collect();

@@ -179,7 +179,7 @@ macro_rules! integer_settings {
 
 integer_settings!(u16, u32, u64, usize);
 
-fn text_of(value: &Value) -> Option<&str> {
+pub(super) fn text_of(value: &Value) -> Option<&str> {
     match value {
         Value::Text(text) => Some(text),
         Value::Integer(_) => None,
@@ -227,21 +227,21 @@ impl Setting for SocketAddr {
 }
 
 macro_rules! keyword_enum {
-    ($(#[$doc:meta])* $vis:vis $name:ident {
+    ($(#[$doc:meta])* pub $name:ident {
         $($(#[$variant_doc:meta])* $variant:ident = $word:literal),+
     }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        $vis enum $name {
+        pub enum $name {
             $($(#[$variant_doc])* $variant),+
         }
 
         impl $name {
             /// All keywords, in order.
-            $vis const WORDS: &'static [&'static str] = &[$($word),+];
+            pub const WORDS: &'static [&'static str] = &[$($word),+];
 
             /// Returns the keyword used in configuration files.
-            $vis fn as_str(self) -> &'static str {
+            pub fn as_str(self) -> &'static str {
                 match self {
                     $($name::$variant => $word),+
                 }
@@ -262,54 +262,4 @@ macro_rules! keyword_enum {
         }
     };
 }
-
-keyword_enum! {
-    /// The verbosity of a node's log. Each level includes those before it.
-    pub LogLevel {
-        /// Failures.
-        Error = "error",
-        /// Conditions that an operator should check.
-        Warn = "warn",
-        /// Lifecycle events: leaders, checkpoints and peers.
-        Info = "info",
-        /// Every batch.
-        Debug = "debug",
-        /// Every event.
-        Trace = "trace"
-    }
-}
-
-keyword_enum! {
-    /// An option that is on or off.
-    pub Switch {
-        /// Enabled.
-        On = "on",
-        /// Disabled.
-        Off = "off"
-    }
-}
-
-keyword_enum! {
-    /// The format of log messages.
-    pub LogFormat {
-        /// Plain text.
-        Text = "text",
-        /// One JSON object per line.
-        Json = "json"
-    }
-}
-
-keyword_enum! {
-    /// The clients that may connect without TLS to an API that has a certificate.
-    pub(crate) HttpPlain { Nobody = "nobody", Loopback = "loopback", All = "all" }
-}
-
-keyword_enum! {
-    /// Whether a node that has a certificate talks to peers without TLS.
-    pub(crate) PeerPlain { Refuse = "refuse", Allow = "allow" }
-}
-
-keyword_enum! {
-    /// Whether calls need a token.
-    pub(crate) AccessMode { Open = "open", Required = "required" }
-}
+pub(super) use keyword_enum;

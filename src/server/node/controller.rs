@@ -1,7 +1,7 @@
 //! The life cycle of a node: empty, adopted, running, stopped.
 
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -19,7 +19,7 @@ use super::parts::Parts;
 use super::running::RunningNode;
 use super::startup::NodeStartup;
 use crate::server::access::AccessControl;
-use crate::server::config::{Config, EventsConfig};
+use crate::server::config::NodeConfig;
 use crate::server::ledger::{SchemaVersion, ShardId};
 use crate::server::membership::OrderError;
 use crate::server::peer::Spawner;
@@ -75,12 +75,10 @@ pub struct StopReason {
 
 /// Owns a node's phase and performs its transitions. Shared by all threads.
 pub struct NodeController {
-    pub(super) config: Config,
+    pub(super) config: NodeConfig,
     pub(super) parts: Parts,
     pub(super) main_thread: Spawner,
     pub(super) access: Arc<AccessControl>,
-    /// Set before the start; otherwise the defaults apply.
-    pub(super) events_config: OnceLock<EventsConfig>,
     pub(super) started: Instant,
     pub(super) phase: Mutex<NodePhase>,
     /// Serialises phase changes.
@@ -100,13 +98,14 @@ impl std::fmt::Debug for NodeController {
 
 impl NodeController {
     /// Opens a node and starts it if it belongs to a cluster. Forwarded requests run on
-    /// `main_thread`.
+    /// `main_thread`. The keys of TLS, access control, webhooks and traces need a whole `Node`.
     ///
     /// # Errors
     ///
     /// [`NodeError`], whose message names the remedy. No data is changed.
-    pub async fn open(
-        config: Config,
+    #[doc(hidden)]
+    pub async fn open_with(
+        config: NodeConfig,
         parts: Parts,
         main_thread: Spawner,
     ) -> Result<Arc<NodeController>, NodeError> {
@@ -120,7 +119,7 @@ impl NodeController {
     /// Checks the directory without loading the shards. Returns the members to pass to
     /// [`NodeController::start`] if the node belongs to a cluster.
     pub(super) fn prepare(
-        config: Config,
+        config: NodeConfig,
         parts: Parts,
         main_thread: Spawner,
     ) -> Result<(Arc<NodeController>, Option<Vec<MemberSpec>>), NodeError> {
@@ -163,7 +162,6 @@ impl NodeController {
             config,
             parts,
             main_thread,
-            events_config: OnceLock::new(),
             started: runtime::now(),
             phase: Mutex::new(phase),
             changing: AsyncMutex::new(()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::server::config::Config;
+use crate::server::config::NodeConfig;
 use crate::server::duties::MaintenanceConfig;
 use crate::server::http;
 use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion};
@@ -23,11 +23,11 @@ fn bytes(count: u64) -> usize {
 }
 
 /// Returns the schema versions that a node with this configuration supports.
-pub(crate) fn supported_schemas(config: &Config) -> SchemaRange {
+pub(crate) fn supported_schemas(config: &NodeConfig) -> SchemaRange {
     SchemaRange::up_to(SchemaVersion(config.node.schema_max).min(SchemaVersion::NEWEST))
 }
 
-pub(crate) fn log_options(config: &Config) -> LogOptions {
+pub(crate) fn log_options(config: &NodeConfig) -> LogOptions {
     LogOptions {
         segment_bytes: config.log.segment_bytes,
         payload_bytes_max: bytes(config.log.segment_bytes / 2).min(16 << 20),
@@ -37,7 +37,7 @@ pub(crate) fn log_options(config: &Config) -> LogOptions {
     }
 }
 
-pub(super) fn shard(config: &Config) -> ShardLimits {
+pub(super) fn shard(config: &NodeConfig) -> ShardLimits {
     let batch = &config.batch;
     ShardLimits {
         pause_after: ms(config.raft.pause_after_ms),
@@ -52,7 +52,7 @@ pub(super) fn shard(config: &Config) -> ShardLimits {
     }
 }
 
-pub(super) fn transfer(config: &Config) -> TransferLimits {
+pub(super) fn transfer(config: &NodeConfig) -> TransferLimits {
     let stock = &config.stock;
     TransferLimits {
         wait_max: ms(stock.wait_ms_max),
@@ -63,7 +63,7 @@ pub(super) fn transfer(config: &Config) -> TransferLimits {
     }
 }
 
-pub(super) fn maintenance(config: &Config, own: NodeId) -> MaintenanceConfig {
+pub(super) fn maintenance(config: &NodeConfig, own: NodeId) -> MaintenanceConfig {
     let checkpoint = &config.checkpoint;
     MaintenanceConfig {
         checkpoint_log_bytes: checkpoint.log_bytes,
@@ -75,7 +75,7 @@ pub(super) fn maintenance(config: &Config, own: NodeId) -> MaintenanceConfig {
     }
 }
 
-pub(super) fn peer(config: &Config) -> PeerLimits {
+pub(super) fn peer(config: &NodeConfig) -> PeerLimits {
     let peer = &config.peer;
     /// Bytes allowed for the framing around a message's entries or pages.
     const FRAME_OVERHEAD: u64 = 64 << 10;
@@ -102,7 +102,7 @@ pub(super) fn peer(config: &Config) -> PeerLimits {
     }
 }
 
-pub(super) fn http(config: &Config) -> http::Limits {
+pub(super) fn http(config: &NodeConfig) -> http::Limits {
     let http = &config.http;
     http::Limits {
         body_bytes_max: bytes(http.body_bytes_max),
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_node_that_sends_small_pieces_of_a_checkpoint_takes_the_large_ones_of_others() {
-        let mut config = Config::default();
+        let mut config = NodeConfig::default();
         config.peer.chunk_bytes_max = 16 << 10;
         let (limits, usual) = (peer(&config), PeerLimits::default());
         assert_eq!(limits.chunk_bytes_max, 16 << 10);
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_node_that_writes_small_entries_takes_the_large_ones_of_others() {
-        let mut config = Config::default();
+        let mut config = NodeConfig::default();
         config.batch.entry_bytes_max = 4 << 10;
         config.peer.append_bytes_max = 16 << 10;
         assert!(peer(&config).frame_bytes_max.append > 4 << 20);
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_node_reads_what_its_build_reads_unless_it_is_held_back() {
-        let mut config = Config::default();
+        let mut config = NodeConfig::default();
         assert_eq!(supported_schemas(&config), SchemaRange::up_to(SchemaVersion::NEWEST));
         config.node.schema_max = 1;
         assert_eq!(supported_schemas(&config), SchemaRange::up_to(SchemaVersion::FIRST));

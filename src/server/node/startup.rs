@@ -16,7 +16,6 @@ use super::limits::{self, ms};
 use super::peer_port::PeerService;
 use super::running::{RunningNode, member_of, run_on};
 use crate::server::collect::CollectTree;
-use crate::server::config::EventsConfig;
 use crate::server::feed::EventFeed;
 use crate::server::http::encode_event;
 use crate::server::ledger::ShardId;
@@ -59,12 +58,10 @@ struct ShardContext<'a> {
 impl NodeStartup<'_> {
     /// Opens the log unless it is given, starts every shard and listens for peers.
     pub(super) async fn open(self, log: Option<NodeLog>) -> Result<RunningNode, NodeError> {
-        let NodeController { config, parts, main_thread, access, events_config, .. } =
-            self.controller;
-        let events_config = events_config.get_or_init(EventsConfig::default);
+        let NodeController { config, parts, main_thread, access, .. } = self.controller;
         let began = runtime::now();
         let log = log.map_or_else(|| self.controller.open_log(&self.identity), Ok)?;
-        let events = self.start_event_store(events_config.bytes_max)?;
+        let events = self.start_event_store()?;
         let local = LocalIdentity {
             cluster_id: self.identity.cluster_id,
             id: PeerId { node: self.identity.node, log_uuid: self.identity.log_uuid },
@@ -90,7 +87,7 @@ impl NodeStartup<'_> {
         let transfer = limits::transfer(config);
         let service = Service::open(node, &shards, members, network.clone(), transfer, policy);
         service.attach_access(access);
-        let (router, readers_max) = (Arc::clone(&service.router), events_config.readers_max);
+        let (router, readers_max) = (Arc::clone(&service.router), config.events.readers_max);
         let feed = EventFeed::start(events, router, &self.identity, readers_max, encode_event)
             .map_err(|error| NodeError::io("the reader of events", error))?;
         let feed = Arc::clone(service.feed.get_or_init(|| feed));
@@ -147,14 +144,14 @@ impl NodeStartup<'_> {
         })
     }
 
-    fn start_event_store(&self, bytes_max: u64) -> Result<Arc<EventStore>, NodeError> {
+    fn start_event_store(&self) -> Result<Arc<EventStore>, NodeError> {
         let floor_bytes = full_disk::floor_bytes(&self.controller.config);
         let options = EventStoreOptions {
             disk: Arc::clone(&self.controller.parts.disk),
             dir: self.controller.dir().join(EVENTS_DIR),
             cluster_id: self.identity.cluster_id,
             shards: self.identity.settings.shards,
-            bytes_max,
+            bytes_max: self.controller.config.events.bytes_max,
             // Events give way well before the disk counts as full.
             free_bytes_min: floor_bytes.saturating_add(floor_bytes / 2),
         };

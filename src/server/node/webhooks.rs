@@ -14,7 +14,7 @@ use super::controller::NodeController;
 use super::running::RunningNode;
 use crate::client::Credentials;
 use crate::server::clock::WallClock;
-use crate::server::config::ServerConfig;
+use crate::server::config::EventsSection;
 use crate::server::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart};
 use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::events::EventCursor;
@@ -44,11 +44,11 @@ pub(super) struct WebhookDuty {
 
 impl WebhookDuty {
     /// Reads the allowed origins and the trusted authorities.
-    pub(super) fn configure(server: &ServerConfig) -> Result<WebhookDuty, NodeError> {
-        let list = server.events.webhook_origins.as_deref().unwrap_or_default();
+    pub(super) fn configure(events: &EventsSection) -> Result<WebhookDuty, NodeError> {
+        let list = events.webhook_origins.as_deref().unwrap_or_default();
         let origins = AllowedOrigins::parse(list).map_err(NodeError::Mismatch)?;
         let (mut authorities, mut lacks_authorities) = (Credentials::default(), false);
-        if let Some(file) = &server.events.webhook_ca {
+        if let Some(file) = &events.webhook_ca {
             let invalid = |error| NodeError::Mismatch(format!("events.webhook_ca: {error}"));
             authorities = authorities.ca_file(file).map_err(invalid)?;
         } else if origins.has_https() {
@@ -118,9 +118,9 @@ impl NodeController {
         origin: &str,
         receiver: crate::server::webhook::SimReceiver,
     ) -> Result<BoxFuture<'static, ()>, NodeError> {
-        let mut server = ServerConfig::default();
-        server.events.webhook_origins = Some(origin.to_owned());
-        let mut duty = WebhookDuty::configure(&server)?;
+        let mut events = self.config.events.clone();
+        events.webhook_origins = Some(origin.to_owned());
+        let mut duty = WebhookDuty::configure(&events)?;
         duty.transport.receiver = Some(receiver);
         state.webhooks.get_or_init(|| Arc::clone(&duty.webhooks));
         Ok(Box::pin(duty.run(Arc::downgrade(self))))

@@ -2,7 +2,7 @@
 
 use super::operator_file;
 use crate::server::access::LocalAccess;
-use crate::server::config::{AccessMode, PeerPlain, ServerConfig};
+use crate::server::config::{AccessMode, NodeConfig, PeerPlain};
 use crate::server::http::host_name;
 use crate::server::ledger::access::AccessMark;
 use crate::server::node::controller::{NodeController, NodePhase};
@@ -12,31 +12,30 @@ impl NodeController {
     /// Loads the operator token, and closes a new node if `access.mode` requires tokens.
     pub(in crate::server::node) fn configure_access(
         &self,
-        server: &ServerConfig,
         has_members: bool,
     ) -> Result<(), NodeError> {
+        let NodeConfig { access, http, peer, .. } = &self.config;
         let is_empty = matches!(*self.phase.lock(), NodePhase::Empty);
-        let mark = match server.access.mode {
+        let mark = match access.mode {
             AccessMode::Required if !has_members => AccessMark::FOUNDER,
             AccessMode::Open if is_empty => AccessMark::default(),
             AccessMode::Required | AccessMode::Open => self.access.mark(),
         };
         self.reset_access(mark).map_err(|error| NodeError::io("the access mode", error))?;
         self.access.set_lacks_replica(!has_members);
-        let hosts = server.http.hosts.as_deref().map(|list| {
-            let hosts = list.split(',').chain(self.config.http.advertise.as_deref());
+        let hosts = http.hosts.as_deref().map(|list| {
+            let hosts = list.split(',').chain(http.advertise.as_deref());
             hosts.map(|host| host_name(host.trim()).to_owned()).collect::<Vec<_>>()
         });
         let local = LocalAccess {
-            operator_hash: self.operator_hash(server)?,
+            operator_hash: self.operator_hash()?,
             hosts,
-            is_public: !self.config.http.listen.ip().to_canonical().is_loopback(),
-            has_api_tls: server.http.tls_cert.is_some(),
-            requires_peer_tls: server.peer.tls_cert.is_some()
-                && server.peer.plain == PeerPlain::Refuse,
+            is_public: !http.listen.ip().to_canonical().is_loopback(),
+            has_api_tls: http.tls_cert.is_some(),
+            requires_peer_tls: peer.tls_cert.is_some() && peer.plain == PeerPlain::Refuse,
         };
         self.access.local.get_or_init(|| local);
-        if server.access.mode == AccessMode::Required && !mark.is_required() {
+        if access.mode == AccessMode::Required && !mark.is_required() {
             tracing::warn!(
                 "`access.mode` applies only to a new cluster, and this cluster is open: run \
                  `holdfast access require`"
@@ -67,8 +66,8 @@ impl NodeController {
         }
     }
 
-    fn operator_hash(&self, server: &ServerConfig) -> Result<Option<[u8; 32]>, NodeError> {
-        let configured = &server.access.operator_token_file;
+    fn operator_hash(&self) -> Result<Option<[u8; 32]>, NodeError> {
+        let configured = &self.config.access.operator_token_file;
         let path = configured.clone().unwrap_or_else(|| self.dir().join("operator-token"));
         match operator_file::load(&path, &*self.parts.random) {
             Ok(hash) => {

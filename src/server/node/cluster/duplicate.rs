@@ -26,7 +26,7 @@ pub(crate) async fn answers(network: &Network, addr: &str) -> bool {
 
 /// Returns whether a duplicate responds at this node's advertised address, as when the
 /// configuration was copied along with the data. Call it before the peer port opens.
-pub(crate) async fn has_own_address(network: &Network, peer: &config::Peer) -> bool {
+pub(crate) async fn has_own_address(network: &Network, peer: &config::PeerSection) -> bool {
     let addr = peer.advertised();
     // A duplicate on the same socket makes the bind fail instead.
     addr != peer.listen.to_string() && answers_within(network, &addr, OWN_ADDRESS_TIMEOUT).await

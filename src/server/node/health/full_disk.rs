@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::server::config::Config;
+use crate::server::config::NodeConfig;
 use crate::server::node::parts::Parts;
 use crate::server::node::running::{RunningNode, run_on};
 use crate::server::runtime;
@@ -40,17 +40,17 @@ pub(super) struct SpaceLimits {
 }
 
 /// Returns the ballast: a file that reserves the space for checkpoints on a full disk.
-pub(crate) fn ballast(config: &Config, disk: &Arc<dyn Disk>) -> Ballast {
+pub(crate) fn ballast(config: &NodeConfig, disk: &Arc<dyn Disk>) -> Ballast {
     Ballast::new(Arc::clone(disk), config.node.data_dir.clone(), config.log.ballast_bytes)
 }
 
 /// Returns the free bytes below which placements are shed: two segments plus the ballast.
-pub(crate) fn floor_bytes(config: &Config) -> u64 {
+pub(crate) fn floor_bytes(config: &NodeConfig) -> u64 {
     config.log.segment_bytes.saturating_mul(2).saturating_add(config.log.ballast_bytes)
 }
 
 /// Releases the ballast if loading the data may need its space. The disk watch restores it later.
-pub(crate) fn release_ballast_for_start(config: &Config, parts: &Parts) {
+pub(crate) fn release_ballast_for_start(config: &NodeConfig, parts: &Parts) {
     match ballast(config, &parts.disk).release_for_start() {
         Ok(true) => tracing::warn!("the disk is nearly full: released the ballast to start"),
         Ok(false) => {}

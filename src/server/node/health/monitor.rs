@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use super::full_disk::{SpaceLimits, floor_bytes, watch_space};
-use crate::server::config::Config;
+use crate::server::config::NodeConfig;
 use crate::server::node::controller::NodeController;
 use crate::server::node::limits::ms;
 use crate::server::node::running::RunningNode;
@@ -95,7 +95,7 @@ async fn watch_clocks(running: Weak<RunningNode>) {
 async fn watch_health(
     controller: Weak<NodeController>,
     running: Weak<RunningNode>,
-    config: Config,
+    config: NodeConfig,
 ) {
     let mut hung_at: Option<Instant> = None;
     let mut offered_at: Option<Instant> = None;

@@ -6,7 +6,7 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use crate::server::clock::WallClock;
-use crate::server::config::{HttpPlain, PeerPlain, ServerConfig};
+use crate::server::config::{HttpPlain, NodeConfig, PeerPlain};
 use crate::server::node::NodeError;
 use crate::server::tls::port::{NodeTls, PlainClients, PortFiles, PortTls};
 
@@ -14,7 +14,7 @@ use crate::server::tls::port::{NodeTls, PlainClients, PortFiles, PortTls};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Loads the configured certificates. An incomplete set of keys is an error, not a plain port.
-pub(super) fn load(config: &ServerConfig) -> Result<NodeTls, NodeError> {
+pub(super) fn load(config: &NodeConfig) -> Result<NodeTls, NodeError> {
     let incomplete = |message: &str| Err(NodeError::Mismatch(message.to_owned()));
     let plain = match config.http.plain {
         HttpPlain::Nobody => PlainClients::Nobody,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::server::config::Config;
+use crate::server::config::NodeConfig;
 use crate::server::http::{Connections, TURNED_AWAY_MAX};
 use crate::server::node::NodeError;
 use crate::server::node::controller::NodeController;
@@ -51,7 +51,7 @@ impl DescriptorBudget {
     /// # Errors
     ///
     /// [`NodeError::Io`] when the limit is too low to run a node.
-    pub(crate) fn claim(config: &Config, shard_threads: u16) -> Result<Self, NodeError> {
+    pub(crate) fn claim(config: &NodeConfig, shard_threads: u16) -> Result<Self, NodeError> {
         let maximum = getrlimit(Resource::Nofile).maximum;
         if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
             tracing::warn!(%error, "the limit of open files could not be raised");

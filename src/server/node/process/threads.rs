@@ -19,7 +19,7 @@ use super::descriptors::DescriptorBudget;
 use super::memory::{release_unused, warm};
 use super::startup_log::log_startup;
 use crate::server::clock::WallClock;
-use crate::server::config::{Config, NodeConfig};
+use crate::server::config::NodeConfig;
 use crate::server::http::{self, ServiceStage};
 use crate::server::node::NodeError;
 use crate::server::node::controller::{NodeController, StopReason};
@@ -109,28 +109,15 @@ fn spawner(handle: Handle) -> Spawner {
 }
 
 impl Node {
-    /// Starts a node on its own threads. Must be called on a tokio runtime, which then serves the
-    /// peer port and runs phase changes.
-    ///
-    /// Raises the process's soft limit of open files. Returns once the data is loaded; `/livez`
-    /// answers before that.
-    ///
-    /// # Errors
-    ///
-    /// [`NodeError`], whose message names the remedy.
-    pub async fn start(config: Config) -> Result<Node, NodeError> {
-        Node::start_with(config.into()).await
-    }
-
-    /// Like [`Node::start`], with the settings for TLS, access control and tracing.
+    /// Starts a node on its own threads, and returns once its data is loaded. The caller's tokio
+    /// runtime then serves the peer port and runs phase changes.
     pub(crate) async fn start_with(config: NodeConfig) -> Result<Node, NodeError> {
-        let NodeConfig { base: config, server } = config;
         if cfg!(feature = "sim") {
             let message = "this binary was built for the simulator, which runs no real node";
             return Err(NodeError::Mismatch(message.to_owned()));
         }
-        let tls = certificates::load(&server)?;
-        let sending = WebhookDuty::configure(&server)?;
+        let tls = certificates::load(&config)?;
+        let sending = WebhookDuty::configure(&config.events)?;
         let _certificates = CertificateWatcher::start(tls.clone())?;
         let threads = shard_thread_count(config.node.shard_threads, config.cluster.shards);
         let budget = DescriptorBudget::claim(&config, threads)?;
@@ -159,13 +146,12 @@ impl Node {
         let control = spawner(Handle::current());
         let (controller, members) =
             NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
-        controller.events_config.get_or_init(|| server.events.clone());
-        controller.configure_access(&server, members.is_some())?;
+        controller.configure_access(members.is_some())?;
         let state = http::HttpState::new(
             Arc::new(NodeHandle(Arc::clone(&controller))),
             limits::http(&config),
         );
-        if let Some(endpoint) = &server.trace.endpoint {
+        if let Some(endpoint) = &config.trace.endpoint {
             let tracer =
                 Tracer::start(endpoint, config.http.advertised()).map_err(NodeError::Mismatch)?;
             state.tracer.get_or_init(|| tracer);
@@ -245,7 +231,7 @@ impl Node {
 
 /// Listens on `socket` and starts the HTTP threads.
 fn serve_http(
-    config: &Config,
+    config: &NodeConfig,
     socket: Socket,
     state: &Arc<http::HttpState>,
     stopped: &watch::Receiver<bool>,
@@ -288,7 +274,8 @@ pub(crate) fn network_factory(limits: PeerLimits, tls: Option<Arc<PortTls>>) -> 
     Arc::new(move |local| Network::tcp_with(local, limits.clone(), tls.clone()))
 }
 
-/// Returns a factory for an empty network: [`Node::start`] refuses to run in a simulated build.
+/// Returns a factory for an empty network: [`Node::start_with`] refuses to run in a simulated
+/// build.
 #[cfg(feature = "sim")]
 pub(crate) fn network_factory(limits: PeerLimits, _: Option<Arc<PortTls>>) -> NetworkOf {
     let nobody = SimNetwork::new(0, SimDefaults::default());
@@ -304,7 +291,7 @@ fn listen_error(key: &str, address: SocketAddr, error: std::io::Error) -> NodeEr
 
 /// Binds the HTTP address and checks that the peer address is free. An empty node opens its peer
 /// port only later, when it enters a cluster.
-fn addresses(config: &Config) -> Result<Socket, NodeError> {
+fn addresses(config: &NodeConfig) -> Result<Socket, NodeError> {
     let (peer, http) = (config.peer.listen, config.http.listen);
     // It does not listen, so that no peer is accepted and then dropped.
     let tried = http::bind(peer).map_err(|error| listen_error("peer.listen", peer, error))?;

@@ -39,7 +39,7 @@ pub use self::retirement::RetiredDirectory;
 use self::source::{SourceDirectory, recover_shard};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
-use crate::server::config::Config;
+use crate::server::config::NodeConfig;
 use crate::server::ledger::cart::BrokenCart;
 use crate::server::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, ShardId};
 use crate::server::node::files;
@@ -340,7 +340,7 @@ async fn write_new(
 ) -> io::Result<()> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     std::fs::create_dir_all(dir)?;
-    let options = limits::log_options(&Config::default());
+    let options = limits::log_options(&NodeConfig::default());
     let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
         .map_err(io::Error::other)?;
     let page_worker = PageWorker::start()?;
