@@ -1,6 +1,117 @@
-//! Deliberate bugs that the tests must catch.
+//! Deliberate bugs that the tests must catch. Only a build with the feature `planted` has them.
 
-pub use crate::server::planted::{Fault, VARIABLE, carried, confession, planted};
+use std::fmt;
 
+use crate::server::planted as engine;
+pub use crate::server::planted::{VARIABLE, confession};
+
+macro_rules! released {
+    ($($name:ident)*) => {
+        /// A deliberate bug. [`VARIABLE`] selects one by its name. Later bugs have no variant here.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Fault {
+            $(#[doc = "[`Fault::rule`] describes this bug."] $name,)*
+        }
+
+        impl Fault {
+            /// Every variant, in the order of declaration.
+            pub const ALL: &'static [Fault] = &[$(Fault::$name,)*];
+
+            fn in_engine(self) -> engine::Fault {
+                match self {
+                    $(Fault::$name => engine::Fault::$name,)*
+                }
+            }
+        }
+    };
+}
+
+released! {
+    DoubleCredit StockLost AcceptedTwice StockUnchecked ReceiptsLostAtLoad ReceiptsForgotten
+    VoidForgets KeyDropped KeyNotJoined ForeignBuyer LimitBeforeKey LimitForgetsSales FloorIgnored
+    NoSync VoteNotSynced SyncRetried SpaceSwallowed UnknownIsNo ClientForgetsDoubt WallClock
+    TimeGoesBack ConfirmsExpired NeverStale StoppedMemory DeposedMemory NoReadIndex OpenInTransfer
+    RefusesInFlight SoldOutForever CollectOnce PausedSells ReturnsAll ExpiredCreditsTwice TailLost
+    DamageIsTear ForeignLog PortAtOnce PurgeAhead CheckpointNotSynced DigestUnchecked DigestsAlike
+    MinorityRules LeaseRead IdsReused ForgetsLate FullDiskWedge EarlyFormat LateAnswer DeletesHeld
+    StaleLayout UpgradeMissed RevokedSells StepsFollowPath HoleSkipped EventsNotSynced
+    SwapEndsEvents CutOffIsQuiet SeatHeldTwice SoldSeatsForgotten CountedGetsSeats SeatsRenumbered
+    SectionCountsTwice LateBlock DueSeatTaken SeatsBeforeKey OtherBestSeats ResellsReturned
+    MapUnchangedAtLoad MarkFalls UndrawnSells OpeningSkipsDraw DueUnitsSniped RunPassesList
+    LapsedWaitServed WaitNotRetained LineExpires ClockEndsLines GatheredTwice LateLineHeld
+    ReturnReleasesLines CartReacquired ConfirmsGathering ForgetsHeldLine ForgetsOwingCart
+    DeletesOwingCart LineOfSuccessor EarlyLineRefused OwnLineRefuses WebhookSkips WebhookIdReused
+    WebhookStaleReport
+}
+
+impl Fault {
+    /// Returns the name that selects the fault.
+    pub fn name(self) -> &'static str {
+        self.in_engine().name()
+    }
+
+    /// Returns the number of the broken law and a description of the bug.
+    pub fn rule(self) -> &'static str {
+        self.in_engine().rule()
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Returns whether the fault is enabled in this process.
+#[cfg(not(feature = "planted"))]
+pub const fn planted(_: Fault) -> bool {
+    false
+}
+
+/// Returns whether the fault is enabled in this process.
+#[cfg(feature = "planted")]
+pub fn planted(fault: Fault) -> bool {
+    engine::planted(fault.in_engine())
+}
+
+/// Returns the fault that is enabled in this process.
+#[cfg(not(feature = "planted"))]
+pub const fn carried() -> Option<Fault> {
+    None
+}
+
+/// Returns the fault that is enabled in this process, if [`Fault`] has a variant for it.
+///
+/// # Panics
+///
+/// If [`VARIABLE`] holds an unknown name: a typo must not pass as a run with a fault.
+#[cfg(feature = "planted")]
+pub fn carried() -> Option<Fault> {
+    Fault::ALL.iter().copied().find(|fault| planted(*fault))
+}
+
+/// Lists the engine's faults for the ladder, and promises nothing.
 #[doc(hidden)]
-pub use crate::server::planted::table;
+pub mod table {
+    use super::{engine, fmt};
+
+    /// A fault of the engine's table.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct NamedFault {
+        /// The name that selects the fault.
+        pub name: &'static str,
+        /// The number of the broken law and a description of the bug.
+        pub rule: &'static str,
+    }
+
+    impl fmt::Display for NamedFault {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.pad(self.name)
+        }
+    }
+
+    /// Lists every fault, also those that [`Fault`](super::Fault) lacks.
+    pub fn all() -> impl Iterator<Item = NamedFault> {
+        engine::Fault::ALL.iter().map(|fault| NamedFault { name: fault.name(), rule: fault.rule() })
+    }
+}

@@ -101,7 +101,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
     }
     let mut response = response::text(code, text);
     if confession.is_some() {
-        let fault = crate::server::planted::table::selected().map_or("none", |fault| fault.name);
+        let fault = crate::server::planted::carried().map_or("none", |fault| fault.name());
         response.headers_mut().insert(HEADER_PLANTED, HeaderValue::from_static(fault));
     }
     Ok(response)
