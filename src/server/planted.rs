@@ -13,17 +13,9 @@ mod table;
 use std::fmt;
 
 pub use table::Fault;
-pub(crate) use table::Fault as Bug;
 
 /// The environment variable that names the fault.
 pub const VARIABLE: &str = "PLANTED_FAULT";
-
-impl Bug {
-    #[inline(always)]
-    pub(crate) fn is_planted(self) -> bool {
-        planted(self)
-    }
-}
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

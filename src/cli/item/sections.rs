@@ -22,7 +22,7 @@ use crate::cli::output::{Console, escape_controls, progress, rows};
 use crate::cli::request::{edit, item_path, send};
 use crate::client::{CallError, Client};
 use crate::server::http::HallDraft;
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 
 /// Checking stops after the section that reaches this many errors.
 const ERRORS_MAX: usize = 100;
@@ -82,7 +82,7 @@ impl SectionsArgs {
             let path = section_path(&self.item, name);
             let known = before.list("sections").iter().find(|live| live["section"] == *name);
             let result = match known {
-                None if Bug::BlocksFollowSeats.is_planted() => {
+                None if planted(Fault::BlocksFollowSeats) => {
                     send(client, Method::PUT, &path, Some(&json!({"rows": section["rows"]})))
                         .await?;
                     edit(client, &path, &|_| section.clone()).await

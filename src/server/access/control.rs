@@ -20,7 +20,7 @@ use crate::server::ledger::UnixMs;
 use crate::server::ledger::access::{
     AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState,
 };
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 use crate::server::runtime::{self, Instant, suspend};
 
 /// How long after the start of a successful survey a node accepts changes by token. The promise is
@@ -197,7 +197,7 @@ impl AccessControl {
         let tokens = pages.tokens().map(|one| (one.id.clone(), Arc::new(one.clone())));
         let tokens: BTreeMap<_, _> = tokens.collect_tree();
         let mut limits = pages.tenants();
-        if Bug::TenantLimitsLost.is_planted() && self.table.read().revision == 0 {
+        if planted(Fault::TenantLimitsLost) && self.table.read().revision == 0 {
             limits.values_mut().for_each(|limits| limits.holds = None);
         }
         let limits_placements =

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::server::ledger::cart::{LineRef, RecordAddress};
 use crate::server::ledger::{Answer, Command, HoldView, ShardId};
-use crate::server::planted::Bug;
+use crate::server::planted::Fault;
 use crate::server::routing::Router;
 use crate::server::runtime;
 use crate::server::shard::{
@@ -38,7 +38,7 @@ impl CartSettlement {
     /// Runs on the shard's runtime until the node stops.
     pub(crate) async fn run(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) {
         let mut task = CartSettlement { shard, router, after: None };
-        let mut first = FirstLeadership::under(Bug::SettlementEnds);
+        let mut first = FirstLeadership::under(Fault::SettlementEnds);
         while !*stop.borrow() && !first.has_ended(&task.shard) {
             let carts = if task.shard.leads() { task.next_carts() } else { Vec::new() };
             let has_progressed = !carts.is_empty() && task.settle(carts).await;

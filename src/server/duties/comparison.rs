@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::config::MaintenanceConfig;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 use crate::server::raft::DigestMismatch;
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant};
@@ -103,7 +103,7 @@ impl Comparison {
 
     /// Compares until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Bug::ComparisonEnds);
+        let mut first = FirstLeadership::under(Fault::ComparisonEnds);
         while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             if let Some(accusation) = self.shard.replica().take_accusation() {
                 self.verify_accusation(accusation).await;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use crate::server::ledger::draw::NUMBER_RANGE;
 use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::{Command, ItemNumber, SetMark};
-use crate::server::planted::Bug;
+use crate::server::planted::Fault;
 use crate::server::routing::Router;
 use crate::server::runtime;
 use crate::server::shard::{FirstLeadership, ShardHandle};
@@ -26,7 +26,7 @@ pub(crate) async fn raise_marks(
     stop: watch::Receiver<bool>,
 ) {
     let mut cursor = ItemNumber(0);
-    let mut first = FirstLeadership::under(Bug::RaisingEnds);
+    let mut first = FirstLeadership::under(Fault::RaisingEnds);
     while !*stop.borrow() && !first.has_ended(&shard) {
         if shard.leads() {
             let deadline = runtime::now() + COMMAND_TIMEOUT;

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::checkpoints::CheckpointSchedule;
 use super::config::MaintenanceConfig;
 use crate::server::ledger::{Answer, Command, LeaderId};
-use crate::server::planted::Bug;
+use crate::server::planted::Fault;
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{FirstLeadership, Outcome, ShardHandle};
@@ -72,7 +72,7 @@ impl Maintenance {
     }
 
     async fn poll_loop(mut self) {
-        let mut first = FirstLeadership::under(Bug::ExpiryEnds);
+        let mut first = FirstLeadership::under(Fault::ExpiryEnds);
         while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             let began = runtime::now();
             let swept_to_the_limit = self.advance_time().await;

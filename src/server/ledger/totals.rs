@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::bucket::Bucket;
 use super::item::{ItemKey, StoredItem};
 use super::{BucketRef, Figures, Ledger, UnixMs};
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 
 /// The rank of a bucket; greater is busier. Both parts are coarse, so the ranking rarely changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -182,10 +182,10 @@ impl Ledger {
             totals.count_bucket(bucket, tenant, UnixMs(0));
         }
         self.items.iter().for_each(|(key, item)| totals.count_item(key, item));
-        if Bug::CopyLosesDraw.is_planted() {
+        if planted(Fault::CopyLosesDraw) {
             totals.with_draws.retain(|(home, _)| *home == self.context.shard);
         }
-        if Bug::SpreadListLost.is_planted() {
+        if planted(Fault::SpreadListLost) {
             totals.spread.clear();
         }
     }

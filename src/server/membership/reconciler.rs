@@ -27,7 +27,7 @@ use crate::server::ledger::{
     LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, RosterNode, RosterRole,
     UnixMs,
 };
-use crate::server::planted::Bug;
+use crate::server::planted::Fault;
 use crate::server::raft::{Member, MemberChange, Membership};
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{FirstLeadership, ShardHandle, millis};
@@ -179,7 +179,7 @@ impl Reconciler {
 
     /// Reconciles the shard's membership until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Bug::ReconcilingEnds);
+        let mut first = FirstLeadership::under(Fault::ReconcilingEnds);
         while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             // This runs without a fresh quorum too: the moved member may be the missing vote.
             self.resign_if_member_moved().await;

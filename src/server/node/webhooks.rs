@@ -20,7 +20,7 @@ use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::events::EventCursor;
 use crate::server::ledger::webhooks::WebhookId;
 use crate::server::ledger::{ROSTER_SHARD, UnixMs, WebhookReached};
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant, JoinHandle};
 use crate::server::shard::ShardHandle;
@@ -71,7 +71,7 @@ impl WebhookDuty {
         let mut poll_at = runtime::now();
         while let Some(controller) = controller.upgrade() {
             tasks.retain(|_, task| {
-                Bug::WebhookStaysStopped.is_planted() || task.now_or_never().is_none()
+                planted(Fault::WebhookStaysStopped) || task.now_or_never().is_none()
             });
             let feed = controller.running().map(|running| {
                 for id in led_webhooks(&running) {
@@ -150,7 +150,7 @@ impl LeaderHost {
     async fn serve(self, id: WebhookId) {
         let mut sender = None;
         while let Some((mut job, is_current)) = self.assignment(id) {
-            if Bug::NewSenderSkips.is_planted()
+            if planted(Fault::NewSenderSkips)
                 && sender.is_none()
                 && job.hook.progress.last_status.is_some_and(|status| status < 300)
             {
@@ -165,7 +165,7 @@ impl LeaderHost {
     /// Reads a webhook. The flag is whether the leadership fence vouches for it: a new or cut-off
     /// leader may not know of its removal.
     fn assignment(&self, id: WebhookId) -> Option<(Assignment, bool)> {
-        let is_deposed = !self.shard.is_leader() && !Bug::WebhookKeepsPause.is_planted();
+        let is_deposed = !self.shard.is_leader() && !planted(Fault::WebhookKeepsPause);
         if *self.stop.borrow() || is_deposed {
             return None;
         }
@@ -175,7 +175,7 @@ impl LeaderHost {
         drop(state);
         let kept_by_each = self.duty.kept_by_each.lock().clone();
         let is_current =
-            self.shard.fence.may_answer(applied).is_ok() || Bug::DeposedSenderPosts.is_planted();
+            self.shard.fence.may_answer(applied).is_ok() || planted(Fault::DeposedSenderPosts);
         Some((Assignment { hook, webhooks, kept_by_each }, is_current))
     }
 }

@@ -16,7 +16,7 @@ use crate::server::feed::EventFeed;
 use crate::server::ledger::{Command, NodeId, ShardId};
 use crate::server::membership::{Coordinator, Reconciler};
 use crate::server::peer::Network;
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 use crate::server::raft::PackedCommand;
 use crate::server::routing::{
     MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, no_such_shard,
@@ -89,7 +89,7 @@ impl Service {
             && let Some(mut reply) = handle.answer_from_memory(&question, consistency)
             && !is_misrouted(&reply)
         {
-            if !Bug::LocalRefusalIsFree.is_planted() {
+            if !planted(Fault::LocalRefusalIsFree) {
                 handle.count_refusal(&question, &mut reply);
             }
             let asked = Addressed { shard, question, consistency };
@@ -159,7 +159,7 @@ impl Service {
         if questions.len() == 1
             && let Some(mut reply) = self.router.answer_from_memory(&questions[0])
         {
-            if !Bug::ForwardedRefusalIsFree.is_planted() {
+            if !planted(Fault::ForwardedRefusalIsFree) {
                 handle.count_refusal(&questions[0].question, &mut reply);
             }
             return vec![self.exchange.wait_if_dry(questions.remove(0), reply, deadline).await];

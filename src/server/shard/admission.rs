@@ -17,7 +17,7 @@ use crate::server::ledger::{
     Answer, Confirm, Found, HoldState, HoldView, ItemRef, NameRef, Precheck, Query, Refusal,
     ShardId,
 };
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 use crate::server::raft::{AppliedState, PackedCommand, Replica};
 use crate::server::runtime::{self, Instant};
 
@@ -65,7 +65,7 @@ impl DrawAdmission {
         }
         if let Some(place) = command.placing() {
             let may_wait = || place.detach_options().is_some_and(|it| it.1.wait_ms.is_some());
-            if Bug::WaitSkipsDraw.is_planted() && may_wait() {
+            if planted(Fault::WaitSkipsDraw) && may_wait() {
                 return None;
             }
             return self.exclude_buyer(place.name, place.buyer, foreseen, state);
@@ -108,7 +108,7 @@ impl DrawAdmission {
             return Some(Exclusion { answer: answer.clone(), far_on: None });
         }
         let now = clock.time();
-        if now.is_none() && Bug::RestartedNodeAdmits.is_planted() {
+        if now.is_none() && planted(Fault::RestartedNodeAdmits) {
             return None;
         }
         let wait_ms = |number| mark.least_wait_ms(number, now.unwrap_or(clock.ledger.now()));

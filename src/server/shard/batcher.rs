@@ -22,7 +22,7 @@ use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
 use super::question::{Outcome, Reply};
 use crate::server::ledger::{Answer, Demand, LeaderId, PauseReason, UnixMs};
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 use crate::server::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::server::runtime::{self, Instant, suspend};
 
@@ -330,7 +330,7 @@ impl Batcher {
             let Some(entry) = self.proposed.remove(at) else { return };
             for AdmittedCommand { ask, claim } in entry.commands {
                 self.answer_from_receipt(&ask);
-                if !Bug::LostClaimsKept.is_planted() {
+                if !planted(Fault::LostClaimsKept) {
                     self.gate.settle(&claim);
                 }
             }

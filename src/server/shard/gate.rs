@@ -27,7 +27,7 @@ use crate::server::ledger::{
     Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
     Prefetched, Query, Receipt, Refusal, SchemaVersion, Scope, ShardId,
 };
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 use crate::server::raft::{AppliedState, Group, PackedCommand, Replica};
 use crate::server::storage::LogPosition;
 
@@ -281,7 +281,7 @@ impl Gate {
         };
         let foreseen = foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger));
         if let Some(exclusion) = self.admission.exclude(command, &foreseen, state)
-            && !(Bug::NewLeaderSkipsDraw.is_planted() && self.fence.may_answer(applied).is_err())
+            && !(planted(Fault::NewLeaderSkipsDraw) && self.fence.may_answer(applied).is_err())
         {
             return self.reply_from_memory(exclusion.answer, applied);
         }
@@ -374,7 +374,7 @@ impl Gate {
     pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
         let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
         for AdmittedCommand { ask, claim } in queued {
-            if !Bug::QueuedSeatsKept.is_planted() {
+            if !planted(Fault::QueuedSeatsKept) {
                 self.named.release(&claim);
             }
             for waiting in self.in_flight.give_back(&claim, &self.filter) {

@@ -12,7 +12,7 @@ use super::question::{Outcome, Reply};
 use crate::server::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
 use crate::server::ledger::cart::{CartRole, LinePart, is_line_key};
 use crate::server::ledger::{Answer, HoldRefusal, LeaderId, Ledger, PlaceRef, Precheck, Refusal};
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
 
@@ -56,7 +56,7 @@ impl Quotas {
         let quota = access.limits_of(place.name.tenant).buyer_attempts_per_minute?;
         let attempt = attempt_of(place).filter(|it| *it == AttemptKind::Probe || counts())?;
         let leadership = fence.leadership().map(|leadership| leadership.id);
-        let leadership = leadership.filter(|_| !Bug::AttemptsKept.is_planted());
+        let leadership = leadership.filter(|_| !planted(Fault::AttemptsKept));
         let scope = AttemptScope { item: place.name, buyer, leadership };
         access.count_attempt(scope, attempt, quota.get()).err().map(refusal)
     }
@@ -116,11 +116,10 @@ impl HoldEstimates {
         ledger: &Ledger,
         leader: Option<LeaderId>,
     ) -> Option<Reply> {
-        let is_counted =
-            |it: &PlaceRef<'_>| !(Bug::LineIsNoHold.is_planted() && is_line_key(it.key));
+        let is_counted = |it: &PlaceRef<'_>| !(planted(Fault::LineIsNoHold) && is_line_key(it.key));
         let tenant = command.placing().filter(is_counted)?.name.tenant;
         let quota = access.limits_of(tenant).holds?.get();
-        let leader = leader.filter(|_| !Bug::HoldCountKept.is_planted());
+        let leader = leader.filter(|_| !planted(Fault::HoldCountKept));
         let valid_for = Some((leader, access.generation()));
         if self.valid_for != valid_for {
             *self = HoldEstimates { valid_for, tenants: BTreeMap::new() };

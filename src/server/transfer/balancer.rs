@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::exchange::StockExchange;
 use super::spreading::Spreading;
 use crate::server::ledger::{BucketRef, ShardId};
-use crate::server::planted::Bug;
+use crate::server::planted::Fault;
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{FirstLeadership, ShardHandle};
 
@@ -49,7 +49,7 @@ impl Balancer {
 
     /// Balances until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Bug::BalancingEnds);
+        let mut first = FirstLeadership::under(Fault::BalancingEnds);
         while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             if self.shard.leads() {
                 self.poll();

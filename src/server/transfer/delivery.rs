@@ -18,7 +18,7 @@ use crate::server::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
     ItemCursor, ItemRef, Refusal, SettleStock, ShardId,
 };
-use crate::server::planted::Bug;
+use crate::server::planted::Fault;
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{FirstLeadership, ShardHandle};
 
@@ -115,7 +115,7 @@ impl Delivery {
 
     /// Delivers until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Bug::DeliveryEnds);
+        let mut first = FirstLeadership::under(Fault::DeliveryEnds);
         while !*self.stop.borrow() && !first.has_ended(&self.shard) {
             self.scan.advance(&self.shard, &self.exchange);
             if self.shard.leads() {

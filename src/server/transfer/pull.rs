@@ -14,7 +14,7 @@ use super::levels::{LevelSurvey, free_for, pair_of};
 use super::policy::Supply;
 use super::waiters::{QueueSummary, StockWaiters};
 use crate::server::ledger::{AcceptStock, Answer, BucketRef, Command, Level, SettleStock, ShardId};
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 use crate::server::routing::{BucketRequest, BucketResponse, Pull, SpreadLayout, TransferRequest};
 use crate::server::runtime::{self, Instant};
 
@@ -170,7 +170,7 @@ struct PullGuard {
 
 impl Drop for PullGuard {
     fn drop(&mut self) {
-        if !self.is_over && !Bug::PullKept.is_planted() {
+        if !self.is_over && !planted(Fault::PullKept) {
             self.waiters.abandon_pull(self.bucket);
         }
     }

@@ -18,7 +18,7 @@ use crate::server::ledger::webhooks::{
     WebhookProgress, WebhookRecord, WebhookSpec, WebhookTrouble,
 };
 use crate::server::ledger::{UnixMs, WebhookReached};
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 use crate::server::runtime::Instant;
 use crate::server::runtime::random::SplitMix64;
 
@@ -88,7 +88,7 @@ impl WebhookSender {
         let (hook, now) = (&job.hook, host.now());
         // The webhook was changed, or another leader has got further.
         let is_behind = !self.progress.cursor.covers(&hook.progress.cursor);
-        if hook.generation != self.generation || is_behind && !Bug::WebhookKeepsPause.is_planted() {
+        if hook.generation != self.generation || is_behind && !planted(Fault::WebhookKeepsPause) {
             *self = WebhookSender::new(hook, now);
         }
         if now >= self.report_at && self.has_news(job) {
@@ -207,7 +207,7 @@ impl WebhookSender {
         if trouble != WebhookTrouble::EventsUnavailable {
             pause = RETRY_MAX.min(pause * 2_u32.saturating_pow(self.progress.failures));
             self.progress.failures = self.progress.failures.saturating_add(1);
-        } else if Bug::ElectionStopsWebhook.is_planted() {
+        } else if planted(Fault::ElectionStopsWebhook) {
             pause = Duration::from_secs(u32::MAX.into());
         }
         pause = pause.max(self.retry_at.max(now) - now);

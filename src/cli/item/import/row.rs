@@ -14,7 +14,7 @@ use crate::cli::item::{definition_of, find};
 use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::request::{availability_path, item_path};
 use crate::client::{CallError, Client};
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 
 /// The most attempts at a row whose item changes concurrently or whose write gets no response.
 const ATTEMPTS_MAX: usize = 3;
@@ -141,7 +141,7 @@ async fn obstacle(
 
 async fn create(client: &Client, item: &str, wanted: Value) -> Result<(), CallError> {
     let (path, body) = (item_path(item, ""), without_nulls(wanted));
-    if Bug::ImportCreatesBare.is_planted() {
+    if planted(Fault::ImportCreatesBare) {
         let bare = without_nulls(json!({"total": body["total"], "buckets": body["buckets"]}));
         client.send(Method::PUT, &path, Some(&bare), None, client.deadline()).await?;
     }
@@ -163,8 +163,8 @@ async fn update(
     };
     let total = changes.iter().find(|change| change.field == "total");
     let is_raise = total.map(|total| {
-        (total.to.as_u64() > total.from.as_u64() && !Bug::ImportRaisesFirst.is_planted())
-            || Bug::ImportLowersLast.is_planted()
+        (total.to.as_u64() > total.from.as_u64() && !planted(Fault::ImportRaisesFirst))
+            || planted(Fault::ImportLowersLast)
     });
     let mut revision = wanted.count("revision");
     let mut definition = definition_of(wanted);
@@ -181,7 +181,7 @@ async fn update(
     // Unchanged rules are written too: an interrupted import may have left them on their way.
     let awaits_copies = is_raise == Some(true)
         && wanted["layout"].list("buckets").len() > 1
-        && !Bug::ImportOutrunsCopies.is_planted();
+        && !planted(Fault::ImportOutrunsCopies);
     if awaits_copies || changes.iter().any(|change| change.field != "total") {
         let path = item_path(item, "");
         let defined = client.put_if_match(&path, &definition, revision, client.deadline()).await?;

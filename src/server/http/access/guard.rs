@@ -17,7 +17,7 @@ use crate::server::http::route::Route;
 use crate::server::http::server::visitor::Visitor;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::access::Scopes;
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 use crate::server::runtime;
 
 /// A token is checked again if its body takes longer, because the lease may have ended.
@@ -145,7 +145,7 @@ impl HttpState {
     /// Counts a batch whose body could not be read as one call. [`HttpState::admit`] has counted
     /// any other request.
     pub(crate) fn count_unread(&self, route: Route, call: &HttpCall) {
-        if route == Route::BatchHolds && !Bug::UnreadBatchIsFree.is_planted() {
+        if route == Route::BatchHolds && !planted(Fault::UnreadBatchIsFree) {
             // Above the limit too, the response names the body's fault and closes the connection.
             self.charge(call, 1, Priority::Ordinary).ok();
         }

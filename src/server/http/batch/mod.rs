@@ -27,7 +27,7 @@ use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, ProblemKind};
 use crate::server::access::Priority;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 use crate::server::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::server::runtime::Instant;
 use crate::server::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
@@ -36,7 +36,7 @@ use crate::server::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     match parse(call) {
         Ok(batch) => execute(state, call, batch).await,
-        Err(failure) if Bug::MalformedBatchIsFree.is_planted() => Err(failure),
+        Err(failure) if planted(Fault::MalformedBatchIsFree) => Err(failure),
         Err(failure) => {
             // It has no operations to count, but it is a call like any malformed single request.
             state.charge(call, 1, Priority::Ordinary)?;
@@ -97,7 +97,7 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
         ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
     };
     let priority = if parsed.iter().all(is_finish) { Priority::Urgent } else { Priority::Ordinary };
-    let calls = if !is_plain && Bug::GeneralBatchIsOneCall.is_planted() { 1 } else { parsed.len() };
+    let calls = if !is_plain && planted(Fault::GeneralBatchIsOneCall) { 1 } else { parsed.len() };
     let _in_flight = state.charge(call, calls, priority)?;
     state.counts.batch(is_plain);
     let places = packer.finish();
@@ -167,7 +167,7 @@ async fn prepare(state: &HttpState, requests: &mut Vec<Request>) -> Failed {
     for (at, Request { question, deadline, .. }) in requests.iter_mut().enumerate() {
         if let Question::Command(command) = question
             && !state.is_prepared(command)
-            && !(Bug::BatchSkipsSchema.is_planted() && keys::is_ready(state, command))
+            && !(planted(Fault::BatchSkipsSchema) && keys::is_ready(state, command))
         {
             work.push(async move { Some((at, state.prepare(command, *deadline).await.err()?)) });
         }

@@ -7,7 +7,7 @@ use crate::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
 use crate::server::http::holds::NOTE_BYTES_MAX;
 use crate::server::http::request::fields::is_text;
 use crate::server::ledger::{NameRef, PlaceRef};
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 use crate::server::printable::{below, equal};
 use crate::server::raft::Packer;
 
@@ -37,7 +37,7 @@ pub(crate) fn read(body: &[u8], tenant: &str) -> Option<Packer> {
     }
     parser.take(b'}')?;
     let is_all = parser.text[parser.at..].bytes().all(is_space);
-    let fits = packer.len() <= BATCH_OPERATIONS_MAX || Bug::PlainBatchUnlimited.is_planted();
+    let fits = packer.len() <= BATCH_OPERATIONS_MAX || planted(Fault::PlainBatchUnlimited);
     (is_all && fits).then_some(packer)
 }
 
@@ -141,7 +141,7 @@ impl<'a> PlainParser<'a> {
         let Template { before, between, after, is_key_first } = template.as_ref()?;
         let id = |text: &'a str| {
             let (id, rest) = text.split_at(plain_length(text.as_bytes())?);
-            let is_id = api::check_id(id.as_bytes()).is_ok() || Bug::TemplateUnchecked.is_planted();
+            let is_id = api::check_id(id.as_bytes()).is_ok() || planted(Fault::TemplateUnchecked);
             is_id.then_some((id, rest))
         };
         let (first, rest) = id(self.text[self.at..].strip_prefix(before)?)?;

@@ -29,7 +29,7 @@ use crate::server::ledger::{
     Answer, Command, Define, Definition, Found, HoldRules, ItemName, ItemView, Mode, Query,
     RegionPlan, SchemaVersion, SetMode,
 };
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 use crate::server::shard::Consistency;
 
 /// The size limit of an item's metadata, keys included.
@@ -86,7 +86,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Box::pin(draw::check_addition(state, call, &name)).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
-    if Bug::LimitFollowsStock.is_planted() && total.is_some() && !define.definition.has_settings() {
+    if planted(Fault::LimitFollowsStock) && total.is_some() && !define.definition.has_settings() {
         let mut bare = define.clone();
         bare.definition.limit_per_buyer = None;
         state.change(call, spread::define(state, bare)?).await?;

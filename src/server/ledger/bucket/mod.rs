@@ -32,7 +32,7 @@ use super::slot::chunk::chunk_of;
 use super::slot::{HoldSlot, chunk};
 use super::waiting::WaitListEntry;
 use super::{BucketRef, RegionOrdinal};
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 
 /// One hour in ms. Records placed in the same hour are forgotten together.
 pub(super) const HOUR_MS: u64 = 3_600_000;
@@ -294,7 +294,7 @@ impl Bucket {
         };
         records.next = records.next.max(sequence.saturating_add(1));
         records.insert_key(fragment, sequence);
-        if record.operations.len() > 0 && !Bug::OperationKeysLost.is_planted() {
+        if record.operations.len() > 0 && !planted(Fault::OperationKeysLost) {
             OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
         }
         self.has_quoted_keys |= record.key.starts_with('"');

@@ -15,7 +15,7 @@ use crate::server::ledger::{
     Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Place, PlaceOptions,
     PlaceRef, Placement, Refusal, UnixMs,
 };
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 
 /// A placement as the caller wrote it: the cart's own, or a line.
 #[derive(Debug, Clone)]
@@ -88,7 +88,7 @@ impl CartOrder {
     pub(crate) fn attempt(&self, line: usize) -> Command {
         let request = self.hash();
         let own = format!("attempt-{request:016x}");
-        let key = if Bug::KnownKeyPolls.is_planted() { &self.cart.place.key } else { &own };
+        let key = if planted(Fault::KnownKeyPolls) { &self.cart.place.key } else { &own };
         self.lines[line].command(key, CartRole::Probe { request })
     }
 }

@@ -10,7 +10,7 @@ use crate::server::collect::CollectTree;
 use crate::server::ledger::{
     Batch, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger, LogIndex, Release,
 };
-use crate::server::planted::Bug;
+use crate::server::planted::{Fault, planted};
 
 /// The key and the note of the operations that a recovery performs.
 const RECOVERY: &str = "holdfast recover";
@@ -83,7 +83,7 @@ impl Ledger {
     fn unfinished_records(&self) -> Vec<RecordAddress> {
         let mut keys: Vec<_> = self.context.carts.unfinished.keys().map(|(key, _)| *key).collect();
         keys.dedup();
-        keys.retain(|key| key.home == self.context.shard || !Bug::RecoverySkipsCopies.is_planted());
+        keys.retain(|key| key.home == self.context.shard || !planted(Fault::RecoverySkipsCopies));
         let buckets = keys.iter().filter_map(|key| self.buckets.get(key));
         let records = buckets.flat_map(|bucket| bucket.records());
         records.filter(|(_, it)| CartShare::of(it) != CartShare::default()).map(|it| it.0).collect()

@@ -105,7 +105,7 @@ impl Confirm {
             }
             RecordStatus::Expired => {
                 ledger.check_on_sale(hold.item, hold.location.region)?;
-                if !Bug::ReacquireSkipsWindow.is_planted() {
+                if !planted(Fault::ReacquireSkipsWindow) {
                     ledger.check_sale_window(hold.item)?;
                 }
                 check_buyer(hold.item, record.buyer)?;

@@ -193,8 +193,7 @@ impl Ledger {
         }
         check_buyer(item, buyer)?;
         self.check_on_sale(item, location.region)?;
-        if !(Bug::CartSkipsWindow.is_planted() && options.cart.is_some() && !is_line_key(place.key))
-        {
+        if !(planted(Fault::CartSkipsWindow) && options.cart.is_some() && !is_line_key(place.key)) {
             self.check_sale_window(item)?;
         }
         if options.wait_ms.is_some() {
@@ -204,7 +203,7 @@ impl Ledger {
         if let Some(wait_ms) = options.wait_ms {
             return self.plan_wait(place, wait_ms, (location, item, bucket));
         }
-        let skips_limit = Bug::LineSkipsLimit.is_planted() && is_line_key(place.key);
+        let skips_limit = planted(Fault::LineSkipsLimit) && is_line_key(place.key);
         let limit = item.rules.limit.filter(|_| !skips_limit);
         let demand = self.grant(location, bucket, buyer, limit, place.quantity)?;
         let mut plan = PlacePlan::new(location, demand);

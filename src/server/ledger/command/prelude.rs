@@ -9,4 +9,4 @@ pub(super) use crate::server::ledger::validate::{
     units_in_words,
 };
 pub(super) use crate::server::ledger::*;
-pub(super) use crate::server::planted::{Bug, Fault, planted};
+pub(super) use crate::server::planted::{Fault, planted};

@@ -18,7 +18,7 @@ use crate::server::ledger::{
     Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
     Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,
 };
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 
 /// The maximum number of placements in a run.
 const RUN_MAX: usize = 1_024;
@@ -145,7 +145,7 @@ impl Ledger {
                 } else if let Some(command) = batch.other(at) {
                     answers.push(command.execute(self));
                 }
-                let is_late = Bug::OfferEntryLate.is_planted() && batch.placing(at).is_none();
+                let is_late = planted(Fault::OfferEntryLate) && batch.placing(at).is_none();
                 (at, prefetched) = (at.saturating_add(1), rest);
                 if !is_late {
                     self.serve_changed_lists(at);
@@ -282,7 +282,7 @@ impl Ledger {
         let mut buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
         let (bucket, None) = (buckets.next()?, buckets.next()) else { return None };
         self.check_on_sale(item, region.ordinal).ok()?;
-        if !Bug::RunSkipsWindow.is_planted() {
+        if !planted(Fault::RunSkipsWindow) {
             self.check_sale_window(item).ok()?;
         }
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
@@ -304,7 +304,7 @@ impl Ledger {
             bucket: bucket.key,
             limit: item.rules.limit,
             buyer_required: item.record.definition.buyer_required()
-                || (item.draw_rules().is_some() && !Bug::RunNeedsNoBuyer.is_planted()),
+                || (item.draw_rules().is_some() && !planted(Fault::RunNeedsNoBuyer)),
             template: RecordTemplate::of(&hold),
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),

@@ -18,7 +18,7 @@ use crate::server::ledger::{
     BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, SchemaVersion, Settings,
     ShardId,
 };
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 
 fn error<T>(what: impl Into<String>) -> Result<T, LoadError> {
     Err(LoadError(what.into()))
@@ -128,11 +128,11 @@ impl PageLoader {
         // It took the name for good, even if it was deleted before the older copy was erased.
         let older = self.ledger.named(record.name.borrowed()).map(|(_, it)| it.record.created_at);
         let took_name = record.retired && older.is_some_and(|at| at <= record.created_at);
-        if took_name && !Bug::OldCopyRegainsName.is_planted() {
+        if took_name && !planted(Fault::OldCopyRegainsName) {
             self.ledger.names.remove(&record.name);
         }
         let mut item = StoredItem::new(record);
-        if Bug::CopyLosesLimit.is_planted() && item.record.home.is_none() {
+        if planted(Fault::CopyLosesLimit) && item.record.home.is_none() {
             std::sync::Arc::make_mut(&mut item.rules).limit = None;
         }
         let context = &mut self.ledger.context;
@@ -167,7 +167,7 @@ impl PageLoader {
             let name = PageId::of_item(PageKind::Adjustments, key, number);
             context.add_to_digest(name, |out| out.extend_from_slice(bytes));
             let beyond = next.is_some_and(|next| number >= next);
-            let is_lost = Bug::CopyLosesMoveKeys.is_planted() && next.is_none();
+            let is_lost = planted(Fault::CopyLosesMoveKeys) && next.is_none();
             let is_duplicate = receipt.is_receipt()
                 && !is_lost
                 && item.keys.insert(receipt.index_key(), number).is_some();
@@ -291,7 +291,7 @@ impl PageLoader {
         }
         ledger.context.now = meta.now;
         ledger.context.carts.owing.values_mut().for_each(|since| *since = meta.now);
-        if Bug::CopyLosesCartDebts.is_planted() {
+        if planted(Fault::CopyLosesCartDebts) {
             ledger.context.carts.owing.retain(|at, _| at.0.home == meta.shard);
         }
         ledger.context.index = meta.index;
@@ -307,13 +307,13 @@ impl PageLoader {
                 return error(format!("the record of item {} contradicts its home shard", key.1));
             }
         }
-        let is_lost = |item: &StoredItem| Bug::ErasureDutyLost.is_planted() && item.record.retired;
+        let is_lost = |item: &StoredItem| planted(Fault::ErasureDutyLost) && item.record.retired;
         let items_with_duties =
             ledger.items.iter().filter(|(_, item)| item.has_duties() && !is_lost(item));
         ledger.context.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
         let keys: Vec<ItemKey> = ledger.items.iter().map(|(key, _)| key).collect();
         for key in keys {
-            if Bug::CopyLosesWindowTimer.is_planted() && key.0 != ledger.context.shard {
+            if planted(Fault::CopyLosesWindowTimer) && key.0 != ledger.context.shard {
                 continue;
             }
             ledger.schedule_window_event(key);
@@ -325,7 +325,7 @@ impl PageLoader {
             check_bucket(ledger, key)?;
             ledger.schedule_forgetting(key);
         }
-        if !Bug::ListTimersLost.is_planted() {
+        if !planted(Fault::ListTimersLost) {
             ledger.schedule_loaded_lists();
         }
         ledger.context.swept = 0;
@@ -341,13 +341,13 @@ fn earmark(ledger: &mut Ledger) {
     for bucket in buckets.values_mut() {
         let key = bucket.key;
         let Some(item) = items.get(&(key.home, key.item)) else { continue };
-        let is_lost = Bug::CopyLosesDeliveries.is_planted() && item.record.home.is_none();
+        let is_lost = planted(Fault::CopyLosesDeliveries) && item.record.home.is_none();
         if !item.record.retired && in_transit(bucket) > 0 && !is_lost {
             context.unsettled.insert(key);
         }
         let Some(home) = item.record.home.as_ref().filter(|_| key.bucket.0 == 0) else { continue };
         bucket.earmark = home.lowering.as_ref().map_or(0, |lowering| lowering.units);
-        if Bug::LoweringEarmarkLost.is_planted() {
+        if planted(Fault::LoweringEarmarkLost) {
             bucket.earmark = 0;
         }
     }

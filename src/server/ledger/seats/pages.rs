@@ -9,7 +9,7 @@ use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::page::value::{self, encode_value_page};
 use crate::server::ledger::page::{PageId, PageKind};
 use crate::server::ledger::{Ledger, LoadError, LogIndex};
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 
 /// The share of an entry's clean-up budget that erasing a section uses, in records.
 const ERASE_COST: usize = 128;
@@ -120,7 +120,7 @@ fn load_hall(
             }
         }
     }
-    bucket.earmark = if Bug::BlocksUncounted.is_planted() { 0 } else { hall.blocked() };
+    bucket.earmark = if planted(Fault::BlocksUncounted) { 0 } else { hall.blocked() };
     bucket.hall = Some(Box::new(hall));
     Some(())
 }

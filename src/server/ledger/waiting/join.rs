@@ -9,7 +9,7 @@ use crate::server::ledger::validate::{Checked, invalid, refuse, require};
 use crate::server::ledger::{
     Answer, Demand, HoldRefusal, Ledger, PlacePlan, PlaceRef, Refusal, WaitingRules,
 };
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 
 impl Ledger {
     /// Plans a placement with `wait_ms` for an item that is on sale.
@@ -23,7 +23,7 @@ impl Ledger {
         let now = self.context.now.0;
         let mut wait = HoldWait { wait_ms, offered_at: None, ticket: 0 };
         let mut plan = PlacePlan::new(location, Demand::default());
-        let limit = item.rules.limit.filter(|_| !Bug::WaitSkipsLimit.is_planted());
+        let limit = item.rules.limit.filter(|_| !planted(Fault::WaitSkipsLimit));
         match self.grant(location, bucket, place.buyer, limit, place.quantity) {
             Ok(demand) => (plan.demand, wait.offered_at) = (demand, Some(now)),
             Err(answer) if lacks_units(&answer) => {

@@ -14,7 +14,7 @@ use crate::server::ledger::context::{LedgerContext, reschedule};
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::slot::chunk::chunk_of;
 use crate::server::ledger::{BucketRef, Ledger, Mode};
-use crate::server::planted::{Bug, Fault, planted};
+use crate::server::planted::{Fault, planted};
 
 /// The greatest budget of an entry, in steps. Part of the log format.
 const STEPS_MAX: u32 = 2_048;
@@ -113,10 +113,10 @@ impl Ledger {
         }
         if let Some(hold) = list.first_covered_by(bucket.sellable(now))
             && self.check_on_sale(item, bucket.stock.region).is_ok()
-            && (self.check_sale_window(item).is_ok() || Bug::OfferSkipsWindow.is_planted())
+            && (self.check_sale_window(item).is_ok() || planted(Fault::OfferSkipsWindow))
         {
             let is_live = hold.ends_at > now || planted(Fault::LapsedWaitServed);
-            if !is_live && Bug::LapsedWaitBlocks.is_planted() {
+            if !is_live && planted(Fault::LapsedWaitBlocks) {
                 return None;
             }
             return Some(if is_live { ListStep::Offer(hold) } else { ListStep::End(hold) });
@@ -127,7 +127,7 @@ impl Ledger {
     /// Returns the earliest time at which the list can have work without a command.
     fn next_visit(&self, key: BucketRef) -> Option<u64> {
         let now = self.context.now.0;
-        if self.next_step(key).is_some() && !Bug::BacklogForgotten.is_planted() {
+        if self.next_step(key).is_some() && !planted(Fault::BacklogForgotten) {
             return Some(now);
         }
         let ends_at = self.context.waiting.lists.get(&key)?.first_to_end().map(|hold| hold.ends_at);
