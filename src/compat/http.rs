@@ -1,7 +1,8 @@
 //! A node's HTTP server.
 
+pub use super::route::Route;
 pub use crate::server::http::HttpState as Front;
 pub use crate::server::http::{
-    Connections, Limits, Route, bind, document, document_json, empty_handler_router, listen, page,
-    router, serve,
+    Connections, Limits, bind, document, document_json, empty_handler_router, listen, page, router,
+    serve,
 };

@@ -18,6 +18,7 @@ pub mod peer;
 pub mod planted;
 pub mod printable;
 pub mod raft;
+mod route;
 mod router;
 pub mod routing;
 pub mod runtime;

@@ -6,5 +6,6 @@ mod http_desk;
 mod item_rules;
 mod names_and_keys;
 mod openapi;
+mod routes;
 mod serve;
 mod spellings;

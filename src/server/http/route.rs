@@ -1,6 +1,5 @@
 //! The route table, which drives routing, dispatch, metrics and the OpenAPI document.
 //!
-//! [`Route`] is released, so this table is closed: a new route needs a table that is not public.
 //! `openapi/routes.rs` describes each route under its operation id, and `access/policy.rs` assigns
 //! its scope.
 
