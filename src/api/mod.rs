@@ -1,7 +1,8 @@
-//! The request and response types of the HTTP API, shared by the server and the client.
+//! The request and response types of the HTTP API.
 //!
 //! The client serialises these types with serde_json. The server has its own strict parser, which a
-//! test keeps consistent with them. The conversions from ledger types are in `http/`.
+//! test keeps consistent with them. A released struct gains no fields, so a body on the wire may
+//! have more members than its type here; the OpenAPI document lists them all.
 
 mod adjustment;
 mod cluster;

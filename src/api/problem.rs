@@ -291,17 +291,22 @@ kinds! {
          keyed change until it is answered. A void concerns placing keys only.";
 }
 
+/// Returns the `Retry-After` in seconds of a problem with these members, if waiting helps.
+pub(crate) fn retry_after_s(slug: &str, retryable: bool, reason: Option<&str>) -> Option<u64> {
+    match slug {
+        "insufficient-stock" => retryable.then_some(1),
+        "item-paused" | "overloaded" | "outcome-unknown" => Some(1),
+        // Another node can answer at once.
+        "not-serving" if reason == Some("access-stale") => None,
+        "not-serving" => Some(5),
+        _ => None,
+    }
+}
+
 impl Problem {
     /// Returns the `Retry-After` in seconds, for problems where waiting helps.
     pub(crate) fn retry_after_s(&self) -> Option<u64> {
-        match self.slug() {
-            "insufficient-stock" => self.retryable.then_some(1),
-            "item-paused" | "overloaded" | "outcome-unknown" => Some(1),
-            // Another node can answer at once.
-            "not-serving" if self.reason.as_deref() == Some("access-stale") => None,
-            "not-serving" => Some(5),
-            _ => None,
-        }
+        retry_after_s(self.slug(), self.retryable, self.reason.as_deref())
     }
 
     /// Creates a problem. `detail` gives the cause and the caller's next step.

@@ -1,6 +1,7 @@
 //! The HTTP interface: its contract, bad input, sockets and the OpenAPI document.
 
 mod bad_input;
+mod bodies;
 mod contract;
 mod http_desk;
 mod item_rules;

@@ -174,7 +174,7 @@ impl HttpState {
         let mut call = HttpCall { parts, body: Bytes::new(), arrived, clearance };
         let mut response = self.respond(route, &mut call, body).await;
         if self.access.is_in_use() {
-            response = self.conclude(route, &call, response).await;
+            self.conclude(route, &call, &mut response);
         }
         timer.end(response.status());
         if route == Route::ListEvents {
@@ -232,6 +232,7 @@ impl HttpState {
 
 /// Turns a failure into its response, with advice that fits the route.
 fn refuse(route: Route, call: &HttpCall, mut failure: HttpError) -> Response {
+    failure.problem.show(call.positions());
     explain::request(&mut failure.problem, &call.body);
     if let Some(action) = advice::action_of(route) {
         advice::advise(&mut failure.problem, action);

@@ -112,3 +112,31 @@ async fn connections_without_a_token_cannot_take_all_places() {
     assert_eq!(read.on(&mut trusted).await.status, 200);
     assert_eq!(read.on(&mut fleet.caller(1)).await.status, 200);
 }
+
+#[tokio::test]
+async fn positions_in_lines_waiting_holds_and_problems_follow_the_tenants_setting() {
+    let fleet = secured(Plan::new(1, 1)).await;
+    let token = shop(&fleet, "shop", 9).await;
+    let rare = json!({"total": 0, "limit_per_buyer": 2, "waiting": {}});
+    call(&token, "PUT /v1/items/rare").json(rare).gets(201, &fleet, 1).await;
+    for (key, is_hidden) in [("shown", false), ("hidden", true)] {
+        limit(&fleet, json!({"hide_positions": is_hidden})).await;
+        let lines = json!([{"item": "ticket", "quantity": 1}]);
+        let cart = json!({"quantity": 1, "buyer": key, "lines": lines});
+        let cart = call(&token, PLACE).key(key).json(cart).gets(201, &fleet, 1).await;
+        let wait = json!({"quantity": 1, "buyer": key, "wait_ms": 60_000});
+        let wait = call(&token, "POST /v1/items/rare/holds").key(key).json(wait);
+        let give_back = json!({"op": "return", "hold": cart.body["id"], "key": "back"});
+        let batch = call(&token, BATCH).json(json!({"operations": [give_back]}));
+        let single = call(&token, &format!("POST /v1/holds/{}/return", cart.text_of("id")));
+        let (wait, batch) = (wait.gets(202, &fleet, 1).await, batch.gets(200, &fleet, 1).await);
+        let (single, result) =
+            (single.key("b").gets(409, &fleet, 1).await, &batch.body["results"][0]);
+        for hold in
+            [&cart.body["lines"][0], &wait.body, &single.body["hold"], &result["problem"]["hold"]]
+        {
+            assert_eq!(hold["revision"].as_u64().map(|it| it == 0), Some(is_hidden), "{hold}");
+        }
+        assert_eq!(result.get("commit").is_none(), is_hidden, "{result}");
+    }
+}

@@ -8,10 +8,11 @@ use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::policy::Permission;
+use super::positions::Positions;
 use super::problems::{FORBIDDEN, MISSING, OTHER_TENANT, SCOPE, UNAUTHENTICATED};
-use super::{audit, browser, positions};
+use super::{audit, browser};
 use crate::server::access::{Denial, InFlightPermit, Principal, Priority, Tenant, secret};
-use crate::server::http::problem::HttpError;
+use crate::server::http::problem::{COMMIT, HttpError};
 use crate::server::http::request::HttpCall;
 use crate::server::http::route::Route;
 use crate::server::http::server::visitor::Visitor;
@@ -39,6 +40,13 @@ impl Clearance {
     pub(crate) fn hides_positions(&self) -> bool {
         let sees_all = self.principal.token().is_some_and(|token| token.tenant.is_none());
         !sees_all && self.tenant.as_ref().is_some_and(|tenant| tenant.limits.hide_positions)
+    }
+}
+
+impl HttpCall {
+    /// Returns whether the response shows log positions.
+    pub(crate) fn positions(&self) -> Positions {
+        if self.clearance.hides_positions() { Positions::Hidden } else { Positions::Shown }
     }
 }
 
@@ -163,20 +171,14 @@ impl HttpState {
         Ok(self.access.admit(tenant, operations, priority)?)
     }
 
-    /// Records an administrative call, and removes from the response what the caller may not see.
-    pub(crate) async fn conclude(
-        &self,
-        route: Route,
-        call: &HttpCall,
-        response: Response,
-    ) -> Response {
+    /// Records an administrative call, and removes the header that the caller may not see.
+    pub(crate) fn conclude(&self, route: Route, call: &HttpCall, response: &mut Response) {
         if route.is_administrative() {
-            audit::record(&self.access, route, call, &response);
+            audit::record(&self.access, route, call, response);
         }
         if call.clearance.hides_positions() {
-            return Box::pin(positions::hide(route, response)).await;
+            response.headers_mut().remove(COMMIT);
         }
-        response
     }
 }
 

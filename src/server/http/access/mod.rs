@@ -7,7 +7,7 @@ pub(super) mod browser;
 pub(super) mod guard;
 pub(super) mod mode;
 pub(super) mod policy;
-mod positions;
+pub(super) mod positions;
 pub(super) mod problems;
 mod propagation;
 pub(super) mod tenants;

@@ -1,44 +1,56 @@
-//! Removes log positions from a response, for tenants with `hide_positions`.
+//! Log positions in response bodies, which a tenant with `hide_positions` may not see.
 //!
-//! Editing the finished body covers every writer, including the batch's, and costs other tenants
-//! nothing. A pattern such as `,"revision":` cannot occur inside a JSON string, whose quotes are
-//! escaped, and the edited bodies have no member names that a caller chooses.
+//! A body takes each position from the caller's [`Positions`], so it cannot be built without them.
+//! `tests/http/bodies.rs` lists the members that are positions, and fails for a new one.
+//! `HttpState::conclude` removes `Holdfast-Commit` on every route.
 
-use axum::body::{Body, to_bytes};
-use axum::response::Response;
-use memchr::memmem;
+use serde::{Serialize, Serializer};
 
-use crate::server::http::problem::COMMIT;
-use crate::server::http::route::Route;
+use crate::server::ledger::CommitPoint;
 
-/// Drops `Holdfast-Commit` and `commit`. Mandatory members become 0, so that clients still decode
-/// the body.
-pub(super) async fn hide(route: Route, response: Response) -> Response {
-    let (mut parts, body) = response.into_parts();
-    parts.headers.remove(COMMIT);
-    // An item's `revision` counts only that item's changes.
-    let shows_holds = route.path().contains("/holds") || route.path().contains("/receipts");
-    if !shows_holds && route != Route::Audit {
-        return Response::from_parts(parts, body);
-    }
-    let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
-    let edited = if shows_holds {
-        replace(&replace(&body, ",\"commit\":", ""), ",\"revision\":", ",\"revision\":0")
-    } else {
-        replace(&body, ",\"applied\":", ",\"applied\":0")
-    };
-    Response::from_parts(parts, Body::from(edited))
+/// Whether a caller sees log positions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Positions {
+    Hidden,
+    Shown,
 }
 
-/// Replaces each `member` and its value, which contains neither a comma nor a brace.
-fn replace(mut body: &[u8], member: &str, with: &str) -> Vec<u8> {
-    let (finder, mut edited) = (memmem::Finder::new(member), Vec::with_capacity(body.len()));
-    while let Some(at) = finder.find(body) {
-        edited.extend_from_slice(&body[..at]);
-        edited.extend_from_slice(with.as_bytes());
-        let value = &body[at + member.len()..];
-        body = &value[memchr::memchr2(b',', b'}', value).unwrap_or(value.len())..];
+impl Positions {
+    /// Returns a log index for a mandatory member.
+    pub(crate) fn index(self, index: u64) -> Position {
+        Position { index, positions: self }
     }
-    edited.extend_from_slice(body);
-    edited
+
+    /// Returns a commit point for an optional member, which is absent if it is hidden.
+    pub(crate) fn commit(self, commit: Option<CommitPoint>) -> Option<CommitPoint> {
+        commit.filter(|_| self == Positions::Shown)
+    }
+}
+
+/// A log index in a body. A hidden one is written as 0, so that clients still decode the body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Position {
+    index: u64,
+    positions: Positions,
+}
+
+impl Position {
+    /// Sets the visibility of a position that was built before its caller was known.
+    pub(crate) fn show(&mut self, positions: Positions) {
+        self.positions = positions;
+    }
+
+    /// Returns the number that the caller sees.
+    pub(crate) fn visible(self) -> u64 {
+        match self.positions {
+            Positions::Hidden => 0,
+            Positions::Shown => self.index,
+        }
+    }
+}
+
+impl Serialize for Position {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u64(self.visible())
+    }
 }

@@ -2,9 +2,10 @@
 
 use axum::http::{HeaderMap, HeaderValue, header};
 
-use crate::api::{Problem, ProblemKind};
+use crate::api::ProblemKind;
 use crate::server::access::{Denial, LimitPolicy, Throttled};
 use crate::server::http::problem::HttpError;
+use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::catalog::ProblemType;
 
 pub(crate) const UNAUTHENTICATED: ProblemType = ProblemType {
@@ -112,7 +113,11 @@ impl From<Throttled> for HttpError {
 }
 
 /// Adds the headers of a 429 (draft-ietf-httpapi-ratelimit-headers), or a 401 or 403 (RFC 6750).
-pub(crate) fn add_headers(problem: &Problem, throttled: Option<&Throttled>, to: &mut HeaderMap) {
+pub(crate) fn add_headers(
+    problem: &ProblemBody,
+    throttled: Option<&Throttled>,
+    to: &mut HeaderMap,
+) {
     if let Some(&Throttled { policy, quota, wait_s }) = throttled {
         let (name, _, parameters) = describe(policy);
         let value = |text: String| HeaderValue::try_from(text).expect("plain ASCII");

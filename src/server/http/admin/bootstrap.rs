@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::bodies::JoinedBody;
 use crate::api::{self, ProblemKind};
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
@@ -9,7 +10,6 @@ use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::Json;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::access::AccessMark;
 use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion, Settings};
 use crate::server::membership::JoinClaim;
 use crate::server::routing::{MemberSpec, uuid_hex};
@@ -100,15 +100,6 @@ fn refused(why: String) -> HttpError {
     HttpError::new(ProblemKind::ClusterRefused, why)
 }
 
-/// An [`api::Joined`] with the mark that keeps the new node closed until it has caught up.
-#[derive(serde::Serialize)]
-struct JoinedBody {
-    #[serde(flatten)]
-    joined: api::Joined,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    access: Option<AccessMark>,
-}
-
 /// `POST /admin/v1/join`
 pub(crate) async fn join(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -122,7 +113,7 @@ pub(crate) async fn join(state: &HttpState, call: &HttpCall) -> HandlerResult {
         http_addr: member.http_addr,
         region: member.region,
     });
-    let joined = api::Joined {
+    response::ok(&JoinedBody {
         cluster_id: uuid_hex(&admitted.cluster_id),
         node: admitted.admission.node.0,
         operation: admitted.admission.operation,
@@ -135,9 +126,8 @@ pub(crate) async fn join(state: &HttpState, call: &HttpCall) -> HandlerResult {
             sold_retention_ms: settings.sold_retention_ms,
         },
         members: members.collect(),
-    };
-    let access = state.access.is_in_use().then(|| state.access.mark());
-    response::ok(&JoinedBody { joined, access })
+        access: state.access.is_in_use().then(|| state.access.mark()),
+    })
 }
 
 fn read_claim(fields: &mut Fields<'_>) -> Option<JoinClaim> {

@@ -1,8 +1,10 @@
 //! The operator routes under `/admin/v1`. This file reports the cluster and its digests.
 
+pub(super) mod bodies;
 pub(super) mod bootstrap;
 pub(super) mod nodes;
 
+use self::bodies::ClusterBody;
 use super::health::{self, troubles};
 use super::problem::HttpError;
 use super::request::HttpCall;
@@ -14,23 +16,13 @@ use crate::server::routing::MemberSpec;
 use crate::server::service::{LogStatus, NodeStatus};
 use crate::server::shard::{Role, ShardStatus};
 
-/// An [`api::Cluster`] with a warning that is not a trouble: it must not fail `holdfast status`.
-#[derive(serde::Serialize)]
-struct ClusterBody {
-    #[serde(flatten)]
-    cluster: api::Cluster,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    open_on_public_address: bool,
-}
-
 /// `GET /admin/v1/cluster`
 pub(crate) async fn cluster(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let status = state.node.status();
-    let mut cluster = view(&status);
+    let mut cluster = view(&status, state.access.is_open_on_public_address());
     cluster.troubles.extend(health::certificates::troubles(state, &status));
-    let open_on_public_address = state.access.is_open_on_public_address();
-    response::ok(&ClusterBody { cluster, open_on_public_address })
+    response::ok(&cluster)
 }
 
 /// Returns how many more nodes may fail before some shard loses its quorum.
@@ -45,8 +37,8 @@ pub(super) fn failures_tolerated(status: &NodeStatus) -> u64 {
     status.shards.iter().map(tolerated).min().unwrap_or(0) as u64
 }
 
-fn view(status: &NodeStatus) -> api::Cluster {
-    api::Cluster {
+fn view(status: &NodeStatus, open_on_public_address: bool) -> ClusterBody {
+    ClusterBody {
         cluster_id: status.cluster_id.clone(),
         node: status.node.0,
         name: status.name.clone(),
@@ -73,6 +65,7 @@ fn view(status: &NodeStatus) -> api::Cluster {
         wall_clock: response::time(status.wall_clock),
         uptime_ms: status.uptime_ms,
         stopped: status.stopped.clone(),
+        open_on_public_address,
     }
 }
 

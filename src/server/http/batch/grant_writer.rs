@@ -1,16 +1,18 @@
 //! Serialises the grants of a batch directly into the response body.
 //!
 //! A batch holds up to a thousand grants that share most of their fields. A test checks that the
-//! output equals the serialisation of [`crate::api::OperationResult`] byte for byte.
+//! hold equals the serialisation of its `HoldBody` byte for byte.
 
 use std::sync::Arc;
 
 use crate::api::Timestamp;
+use crate::server::http::access::positions::Positions;
 use crate::server::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
 
 /// Serialises grants and caches the fragments that consecutive grants share.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct GrantWriter {
+    positions: Positions,
     item: (String, Vec<u8>),
     /// By shard, because a batch over many items alternates between their log entries.
     entries: [CachedEntry; 16],
@@ -30,7 +32,7 @@ struct CachedTerms {
 }
 
 impl CachedTerms {
-    fn new(of: &Arc<HoldTerms>) -> CachedTerms {
+    fn new(of: &Arc<HoldTerms>, positions: Positions) -> CachedTerms {
         let mut out = b",\"region\":".to_vec();
         text(&of.region, &mut out);
         out.extend_from_slice(b",\"placed_at\":\"");
@@ -42,7 +44,7 @@ impl CachedTerms {
         out.extend_from_slice(b",\"extends_left\":");
         number(u64::from(of.extends_left), &mut out);
         out.extend_from_slice(b",\"revision\":");
-        number(of.revision, &mut out);
+        number(positions.index(of.revision).visible(), &mut out);
         CachedTerms { of: Arc::clone(of), written: out }
     }
 
@@ -52,6 +54,10 @@ impl CachedTerms {
 }
 
 impl GrantWriter {
+    pub(crate) fn new(positions: Positions) -> GrantWriter {
+        GrantWriter { positions, item: Default::default(), entries: Default::default() }
+    }
+
     /// Writes the result of a placement that made a hold.
     pub(crate) fn write(
         &mut self,
@@ -80,16 +86,17 @@ impl GrantWriter {
         let shard = commit.map_or(0, |commit| usize::from(commit.shard.0)) % self.entries.len();
         let entry = &mut self.entries[shard];
         let known = entry.terms.take().filter(|terms| terms.matches(&placed.terms));
-        let terms = entry.terms.insert(known.unwrap_or_else(|| CachedTerms::new(&placed.terms)));
+        let terms = known.unwrap_or_else(|| CachedTerms::new(&placed.terms, self.positions));
+        let terms = entry.terms.insert(terms);
         out.extend_from_slice(&terms.written);
         if let Some(reference) = place.reference {
             out.extend_from_slice(b",\"reference\":");
             text(reference, out);
         }
         out.push(b'}');
-        if let Some(commit) = commit {
-            if entry.commit.0.as_ref() != Some(commit) {
-                entry.commit = (Some(*commit), format!(",\"commit\":\"{commit}\"").into_bytes());
+        if let Some(commit) = self.positions.commit(commit.copied()) {
+            if entry.commit.0 != Some(commit) {
+                entry.commit = (Some(commit), format!(",\"commit\":\"{commit}\"").into_bytes());
             }
             out.extend_from_slice(&entry.commit.1);
         }
@@ -114,8 +121,7 @@ fn text(value: &str, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::OperationResult;
-    use crate::server::http::response;
+    use crate::server::http::holds::bodies::HoldBody;
     use crate::server::ledger::{HoldId, LeaderId, LogIndex, NameRef, NodeId, ShardId, UnixMs};
 
     #[test]
@@ -148,25 +154,23 @@ mod tests {
         let [placed, later] = [terms, later].map(|terms| Placed { id, terms: Arc::new(terms) });
         let leader = LeaderId { term: 7, node: NodeId(3) };
         let commit = CommitPoint { shard: ShardId(2), leader, index: LogIndex(99) };
-        let mut writer = GrantWriter::default();
-        for (place, placed, commit) in [
-            (plain, &placed, Some(commit)),
-            (escaped, &later, None),
-            (escaped, &placed, Some(commit)),
-        ] {
-            let result = OperationResult {
-                status: 201,
-                hold: Some(response::hold(placed.view(place))),
-                problem: None,
-                commit: commit.map(|commit| commit.to_string()),
-                replayed: false,
-            };
-            let mut written = Vec::new();
-            writer.write(place, placed, commit.as_ref(), &mut written);
-            assert_eq!(
-                String::from_utf8(written).expect("JSON is UTF-8"),
-                serde_json::to_string(&result).expect("our own types serialise")
-            );
+        for positions in [Positions::Shown, Positions::Hidden] {
+            let mut writer = GrantWriter::new(positions);
+            for (place, placed, commit) in [
+                (plain, &placed, Some(commit)),
+                (escaped, &later, None),
+                (escaped, &placed, Some(commit)),
+            ] {
+                let hold = HoldBody::new(placed.view(place), positions);
+                let hold = serde_json::to_string(&hold).expect("our own types serialise");
+                let end = positions.commit(commit).map(|at| format!(r#","commit":"{at}""#));
+                let mut written = Vec::new();
+                writer.write(place, placed, commit.as_ref(), &mut written);
+                assert_eq!(
+                    String::from_utf8(written).expect("JSON is UTF-8"),
+                    format!(r#"{{"status":201,"hold":{hold}{}}}"#, end.unwrap_or_default())
+                );
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 //! The whole batch fails only if its body is not a list of operations or is too long. An invalid
 //! operation gets its own 400 or 422 and does not affect the others.
 
+pub(super) mod bodies;
 mod grant_writer;
 mod plain_parser;
 
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
 
+use self::bodies::ResultBody;
 use self::grant_writer::GrantWriter;
 use super::holds::shortage::{self, StockRequest};
 use super::holds::{
@@ -20,10 +22,9 @@ use super::problem::{HttpError, Origin, advice, map_answer, not_found};
 use super::request::fields::Fields;
 use super::request::json::Json;
 use super::request::{HttpCall, explain};
-use super::response::bodies::WithHold;
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
-use crate::api::{BATCH_OPERATIONS_MAX, OperationResult, ProblemKind};
+use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind};
 use crate::server::access::Priority;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
@@ -154,7 +155,7 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
         }
     }
     let deadline = shortage::review_deadline(deadline);
-    let body = results(state, pending, &places, replies, &call.body, deadline).await;
+    let body = results(state, pending, &places, replies, call, deadline).await;
     Ok(response::json_bytes(StatusCode::OK, body, &Origin::default()))
 }
 
@@ -223,28 +224,29 @@ enum PendingResult {
     Invalid(Box<HttpError>),
 }
 
-/// Writes [`crate::api::BatchResults`].
+/// Writes a [`bodies::BatchBody`].
 async fn results(
     state: &HttpState,
     pending: Vec<PendingResult>,
     places: &PackedPlaces,
     replies: Vec<Reply>,
-    body: &[u8],
+    call: &HttpCall,
     deadline: Instant,
 ) -> Vec<u8> {
     /// The approximate size of a serialised grant.
     const GRANT_BYTES: usize = 384;
     let mut out = Vec::with_capacity(pending.len().saturating_mul(GRANT_BYTES).saturating_add(32));
-    let (mut grants, mut replies) = (GrantWriter::default(), replies.into_iter());
+    let positions = call.positions();
+    let (mut grants, mut replies) = (GrantWriter::new(positions), replies.into_iter());
     let mut places = places.asked();
-    let mut sent = explain::BatchExplainer::of(body);
+    let mut sent = explain::BatchExplainer::of(&call.body);
     out.extend_from_slice(b"{\"results\":[");
     for (at, pending) in pending.into_iter().enumerate() {
         if at > 0 {
             out.push(b',');
         }
         let mut reply = || replies.next().expect("one reply for each question, counted");
-        let mut result = match pending {
+        let result = match pending {
             PendingResult::Place => {
                 let reply = reply();
                 let place = places.next().expect("one was packed for each place");
@@ -265,14 +267,17 @@ async fn results(
                 if action == HoldAction::Place {
                     places.next();
                 }
-                failed(action, *failure)
+                Err(advised(action, *failure))
             }
-            PendingResult::Invalid(failure) => refused(*failure),
+            PendingResult::Invalid(failure) => Err(*failure),
         };
-        if let Some(problem) = &mut result.body.problem {
-            sent.complete(problem, at);
-        }
-        result.merge_problem();
+        let result = match result {
+            Ok((done, origin)) => ResultBody::done(done, origin, positions),
+            Err(mut failure) => {
+                sent.complete(&mut failure.problem, at);
+                ResultBody::failed(failure, positions)
+            }
+        };
         serde_json::to_writer(&mut out, &result).expect("our own types serialise");
     }
     out.extend_from_slice(b"]}");
@@ -344,7 +349,7 @@ async fn placement_result(
     place: PlaceRef<'_>,
     reply: Reply,
     deadline: Instant,
-) -> WithHold<OperationResult> {
+) -> Result<(HoldResult, Origin), HttpError> {
     let mut decided = map_answer(reply);
     if let Err(failure) = &mut decided {
         let (place, options) = place.detach_options().unwrap_or((place, Default::default()));
@@ -359,28 +364,14 @@ async fn placement_result(
 fn result_of(
     action: HoldAction,
     decided: Result<(Answer, Origin), HttpError>,
-) -> WithHold<OperationResult> {
-    let (answer, origin) = match decided {
-        Ok(decided) => decided,
-        Err(failure) => return failed(action, failure),
-    };
-    match classify(action, answer) {
-        Ok(HoldResult { status, hold, replayed }) => {
-            let (status, commit) = (status.as_u16(), origin.commit.map(|at| at.to_string()));
-            WithHold::new(OperationResult { status, commit, replayed, ..Default::default() }, hold)
-        }
-        Err(failure) => failed(action, failure.with_origin(origin)),
-    }
+) -> Result<(HoldResult, Origin), HttpError> {
+    let classified = decided.and_then(|(answer, origin)| {
+        Ok((classify(action, answer).map_err(|failure| failure.with_origin(origin))?, origin))
+    });
+    classified.map_err(|failure| advised(action, failure))
 }
 
-fn failed(action: HoldAction, mut failure: HttpError) -> WithHold<OperationResult> {
+fn advised(action: HoldAction, mut failure: HttpError) -> HttpError {
     advice::advise(&mut failure.problem, action);
-    refused(failure)
-}
-
-fn refused(failure: HttpError) -> WithHold<OperationResult> {
-    let commit = failure.origin.commit.map(|at| at.to_string());
-    let (status, problem) = (failure.problem.status, Some(failure.problem));
-    let result = OperationResult { status, problem, commit, ..Default::default() };
-    WithHold::refused(result, failure.members, failure.not_admitted)
+    failure
 }

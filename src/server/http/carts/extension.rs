@@ -55,10 +55,11 @@ pub(crate) async fn check(
     }
     let line = (0..sites.len()).position(|at| item_of(at) == item).unwrap_or_default();
     let name = state.read_local(item.0, |ledger| ledger.line_view(&cart.lines()[line])).flatten();
-    let failure = HttpError::from(Refusal::ItemPaused { reason }).with_origin(origin);
+    let mut failure = HttpError::from(Refusal::ItemPaused { reason }).with_origin(origin);
+    failure.problem.line = Some(line);
     Err(match name {
         Some(hold) => super::refusal::of_line(failure, line, &hold.name.item),
-        None => failure.with_member("line", line),
+        None => failure,
     })
 }
 

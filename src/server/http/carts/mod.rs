@@ -44,9 +44,9 @@ pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) 
     let failure = match outcome {
         CartOutcome::Gathered { cart: hold, lines } => {
             let answer = Answer::Hold { hold, replayed: false };
-            return respond(HoldAction::Place, answer, Some(lines), &origin);
+            return respond(call, HoldAction::Place, answer, Some(lines), &origin);
         }
-        CartOutcome::Known(cart) => return replay(state, cart, origin, deadline).await,
+        CartOutcome::Known(cart) => return replay(state, call, cart, origin, deadline).await,
         CartOutcome::Refused(why) => {
             Box::pin(refusal::of_cart(state, &order, why, origin, deadline)).await
         }
@@ -65,6 +65,7 @@ pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) 
 /// Answers a call whose key has a cart that is complete or has ended.
 async fn replay(
     state: &HttpState,
+    call: &HttpCall,
     hold: Box<HoldView>,
     origin: Origin,
     deadline: Instant,
@@ -76,7 +77,7 @@ async fn replay(
     if hold.is_returned_cart() && lines::may_be_sold(lines.as_deref()) {
         return Err(HttpError::from(Refusal::HoldConfirmed { hold }).with_origin(origin));
     }
-    respond(HoldAction::Place, Answer::Hold { hold, replayed: true }, lines, &origin)
+    respond(call, HoldAction::Place, Answer::Hold { hold, replayed: true }, lines, &origin)
 }
 
 /// Runs an attempt to its outcome. Once the cart exists, trouble is no refusal: the step is

@@ -108,7 +108,8 @@ pub(super) fn of_line(mut failure: HttpError, at: usize, item: &str) -> HttpErro
         errors.iter_mut().for_each(|error| error.field = format!("lines.{at}.{}", error.field));
         *problem = validation(errors);
     }
-    failure.with_member("line", at).with_member("item", item)
+    (problem.line, problem.item) = (Some(at), Some(item.to_owned()));
+    failure
 }
 
 /// Counts a cart that a probe refused as one attempt on the line's item. The probe itself cannot

@@ -3,10 +3,12 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::{self, Timestamp};
+use crate::api::Timestamp;
 use crate::server::feed::EventSource;
+use crate::server::http::access::positions::Positions;
+use crate::server::http::holds::bodies::HoldBody;
+use crate::server::http::items::bodies::ItemBody;
 use crate::server::http::response;
-use crate::server::http::response::bodies::{HoldBody, ItemBody};
 use crate::server::ledger::events::{EventCursor, EventData, LedgerEvent};
 
 /// A page of events.
@@ -54,7 +56,6 @@ enum EventState {
 #[derive(Serialize, ToSchema)]
 struct HoldEvent {
     #[serde(flatten)]
-    #[schema(value_type = api::Hold)]
     hold: HoldBody,
     /// Only in `hold.returned`: the units that came back with this event.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,7 +96,6 @@ struct ItemEvent {
     /// The item's number. A recreated item has a new one.
     number: u64,
     /// The item as `GET /v1/items/{item}` shows it, or last showed it.
-    #[schema(value_type = api::Item)]
     definition: ItemBody,
     /// The log index of the change.
     revision: u64,
@@ -108,7 +108,9 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
     let LedgerEvent { kind, index: revision, step, time, item, data } = event;
     let data = match data {
         EventData::Hold { view, returned } => {
-            EventState::Hold(Box::new(HoldEvent { hold: (*view).into(), returned, step }))
+            // A caller whose positions are hidden gets no events.
+            let hold = HoldBody::new(*view, Positions::Shown);
+            EventState::Hold(Box::new(HoldEvent { hold, returned, step }))
         }
         EventData::Stock { bucket, region, available, held, sold } => {
             EventState::Stock(StockEvent {

@@ -7,11 +7,11 @@
 
 use futures_util::future::join;
 
-use crate::api::{Problem, ProblemKind};
+use crate::api::ProblemKind;
 use crate::server::http::backend::home_among;
 use crate::server::http::problem::advice::unknown_as_late;
+use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::{HttpError, Origin, map_reply};
-use crate::server::http::response;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt,
@@ -172,7 +172,7 @@ pub(crate) async fn complete_void(
     }
 }
 
-fn no_placing_key(used: KeyUse) -> Problem {
+fn no_placing_key(used: KeyUse) -> ProblemBody {
     let owner = match &used.hold {
         Some(hold) => format!("hold {}, which is {}", hold.id, hold.state.word()),
         None => "this item".to_owned(),
@@ -182,12 +182,13 @@ fn no_placing_key(used: KeyUse) -> Problem {
          and has undone nothing. Do not refund a payment because of it.",
         used.operation
     );
-    let hold = used.hold.map(|hold| Box::new(response::hold(*hold)));
-    Problem {
+    let problem = ProblemBody {
         field: Some("operation".to_owned()),
         reason: Some("not-a-placing-key".to_owned()),
-        state: hold.as_ref().map(|hold| hold.state),
-        hold,
-        ..Problem::new(ProblemKind::KeyReused, detail)
+        ..ProblemBody::new(ProblemKind::KeyReused, detail)
+    };
+    match used.hold {
+        Some(hold) => problem.with_hold(*hold),
+        None => problem,
     }
 }

@@ -1,7 +1,9 @@
 //! Hold routes: place, read, list, extend, confirm, release and return.
 
+pub(super) mod bodies;
 pub(super) mod keys;
 pub(super) mod receipts;
+pub(super) mod requests;
 pub(super) mod shortage;
 pub(super) mod transitions;
 
@@ -9,6 +11,7 @@ use std::borrow::Cow;
 
 use axum::http::StatusCode;
 
+use self::bodies::{HoldBody, HoldPage};
 use self::shortage::StockRequest;
 use self::transitions::Conclusion;
 use super::carts;
@@ -17,7 +20,6 @@ use super::problem::refusals::require_held;
 use super::problem::{HttpError, Origin, map_answer};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, explain};
-use super::response::bodies::{HoldBody, HoldPage};
 use super::response::{self, HandlerResult};
 use super::seats::{self, choice};
 use super::state::HttpState;
@@ -174,7 +176,7 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let decided = map_answer(state.propose(call, question).await?);
     let request = StockRequest::Place(place, &placement.options);
     let (answer, origin) = shortage::reviewed(state, call, request, decided).await?;
-    respond(HoldAction::Place, answer.shown(place), None, &origin)
+    respond(call, HoldAction::Place, answer.shown(place), None, &origin)
 }
 
 /// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`
@@ -197,10 +199,11 @@ pub(crate) async fn transition(
     if lines.is_none() {
         lines = carts::lines::settle_answer(state, &answer, deadline).await;
     }
-    respond(action, answer, lines, &origin)
+    respond(call, action, answer, lines, &origin)
 }
 
 pub(super) fn respond(
+    call: &HttpCall,
     action: HoldAction,
     answer: Answer,
     lines: Option<Vec<HoldView>>,
@@ -208,10 +211,10 @@ pub(super) fn respond(
 ) -> HandlerResult {
     let done = classify(action, answer).map_err(|failure| failure.with_origin(*origin))?;
     let Some(hold) = done.hold else { return Err(HttpError::unexpected(&done)) };
-    let body = HoldBody::from(*hold).with_lines(lines);
+    let body = HoldBody::with_lines(*hold, lines, call.positions());
     let mut response = response::json(done.status, &body, origin);
     if matches!(done.status, StatusCode::CREATED | StatusCode::ACCEPTED) {
-        response::set_location(&mut response, format!("/v1/holds/{}", body.hold.id));
+        response::set_location(&mut response, format!("/v1/holds/{}", body.id));
     }
     response::mark_replayed(&mut response, done.replayed);
     Ok(response)
@@ -225,7 +228,8 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     match state.find(call, query, consistency).await? {
         (Found::Hold(hold), origin) => {
             let lines = carts::lines::read(state, &hold, consistency, call.deadline()?).await?;
-            Ok(response::json(StatusCode::OK, &HoldBody::from(*hold).with_lines(lines), &origin))
+            let body = HoldBody::with_lines(*hold, lines, call.positions());
+            Ok(response::json(StatusCode::OK, &body, &origin))
         }
         (Found::NotFound, origin) => Err(origin.not_found("hold")),
         (other, _) => Err(HttpError::unexpected(&other)),
@@ -297,7 +301,8 @@ async fn page(
     all.sort_by_key(|hold| hold.id);
     any_more |= response::truncate_page(&mut all, limit).is_some();
     let next_cursor = all.last().filter(|_| any_more).map(|hold| hold.id.to_string());
-    let page = HoldPage { holds: all.into_iter().map(HoldBody::from).collect(), next_cursor };
+    let holds = all.into_iter().map(|hold| HoldBody::new(hold, call.positions())).collect();
+    let page = HoldPage { holds, next_cursor };
     if shards.len() > 1 {
         last_origin = Origin::default();
     }

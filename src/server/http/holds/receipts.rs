@@ -2,8 +2,8 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use serde::Serialize;
 
+use super::bodies::{HoldBody, ReceiptBody};
 use super::keys::{self, KeyStatus};
 use super::{HoldAction, classify};
 use crate::api::{self, ReceiptState};
@@ -11,7 +11,6 @@ use crate::server::http::carts;
 use crate::server::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::{HttpCall, Parameters};
-use crate::server::http::response::bodies::WithHold;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
@@ -20,19 +19,15 @@ use crate::server::ledger::{
 use crate::server::runtime::Instant;
 use crate::server::shard::{Consistency, Hop, Question, Reply, Request};
 
-/// A receipt. For a voided key, `detail` explains the limits of a void.
-#[derive(Serialize)]
-struct ReceiptBody {
-    #[serde(flatten)]
-    receipt: WithHold<api::Receipt>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    detail: Option<&'static str>,
-}
-
-fn respond(state: ReceiptState, hold: Option<Box<HoldView>>, origin: &Origin) -> Response {
+fn respond(
+    call: &HttpCall,
+    state: ReceiptState,
+    hold: Option<Box<HoldView>>,
+    origin: &Origin,
+) -> Response {
     let detail = (state == ReceiptState::Voided).then_some(api::VOIDED_MEANS);
-    let receipt = WithHold::new(api::Receipt { state, hold: None }, hold);
-    response::json(StatusCode::OK, &ReceiptBody { receipt, detail }, origin)
+    let hold = hold.map(|hold| HoldBody::new(*hold, call.positions()));
+    response::json(StatusCode::OK, &ReceiptBody { state, hold, detail }, origin)
 }
 
 fn scope_of(call: &HttpCall, parameters: &Parameters) -> Result<KeyScope, HttpError> {
@@ -89,7 +84,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Success::Found(Found::NotFound) => return Err(origin.not_found("item")),
         Success::Found(_) | Success::Answer(_) => return Err(HttpError::unexpected(&success)),
     };
-    Ok(respond(state, hold, &origin))
+    Ok(respond(call, state, hold, &origin))
 }
 
 /// Reads the fields that identify a key's scope. The caller finishes `fields`.
@@ -116,7 +111,7 @@ pub(crate) async fn void(state: &HttpState, call: &HttpCall) -> HandlerResult {
     carts::lines::settle_answer(state, &answer, call.deadline()?).await;
     let done = classify(HoldAction::Void, answer).map_err(|failure| failure.with_origin(origin))?;
     let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
-    let mut response = respond(state, done.hold, &origin);
+    let mut response = respond(call, state, done.hold, &origin);
     response::mark_replayed(&mut response, done.replayed);
     Ok(response)
 }

@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use crate::api::{Problem, ProblemKind};
+use crate::api::ProblemKind;
 use crate::server::http::backend::home_among;
 use crate::server::http::items::spread::shards_of;
 use crate::server::http::problem::HttpError;
+use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::request::HttpCall;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::seats::UnitChoice;
@@ -54,7 +55,7 @@ pub(crate) fn review_deadline(request_deadline: Instant) -> Instant {
 }
 
 /// Returns whether a problem says that the item may yet grant the request.
-pub(crate) fn invites_retry(problem: &Problem) -> bool {
+pub(crate) fn invites_retry(problem: &ProblemBody) -> bool {
     problem.retryable && problem.status == ProblemKind::SoldOut.status()
 }
 

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 
 use super::spread::find_shards;
 use crate::api::{self, ProblemKind};
+use crate::server::http::access::positions::{Position, Positions};
 use crate::server::http::problem::{HttpError, Origin, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
@@ -34,7 +35,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         if shards.len() > 1 && find_shards(state, call, &name, consistency).await? != shards {
             continue;
         }
-        return sum_audit(name.item, &shards, read, &astray);
+        return sum_audit(name.item, &shards, read, &astray, call.positions());
     }
     Err(HttpError::new(ProblemKind::Overloaded, "The layout kept changing during the audit."))
 }
@@ -68,6 +69,7 @@ fn sum_audit(
     shards: &[ShardId],
     read: Vec<(Found, Origin)>,
     astray: &[(ItemNumber, CountMismatch)],
+    positions: Positions,
 ) -> HandlerResult {
     let Some((Found::Audit(home), origin)) = read.first() else {
         return Err(not_found("item").into());
@@ -92,7 +94,7 @@ fn sum_audit(
                         bucket.held_counted = bucket.held_counted.saturating_add_signed(one.held);
                         bucket.sold_counted = bucket.sold_counted.saturating_add_signed(one.sold);
                     }
-                    sums.add(shard, audit.applied, bucket);
+                    sums.add(shard, positions.index(audit.applied), bucket);
                 }
             }
         } else if found != Found::NotFound {
@@ -113,7 +115,12 @@ struct AuditSums {
 }
 
 impl AuditSums {
-    fn add(&mut self, shard: ShardId, applied: u64, bucket: crate::server::ledger::BucketAudit) {
+    fn add(
+        &mut self,
+        shard: ShardId,
+        applied: Position,
+        bucket: crate::server::ledger::BucketAudit,
+    ) {
         for (donor, units) in &bucket.accepted {
             self.pairs.entry((*donor, bucket.bucket)).or_default().1 = *units;
         }
@@ -126,7 +133,7 @@ impl AuditSums {
         self.buckets.push(api::BucketAudit {
             id: bucket.bucket.0,
             shard: shard.0,
-            applied,
+            applied: applied.visible(),
             region: bucket.region,
             received: bucket.received,
             accepted: sum(&bucket.accepted),

@@ -2,6 +2,7 @@
 
 pub(super) mod adjustments;
 pub(super) mod audit;
+pub(super) mod bodies;
 pub(super) mod conditions;
 pub(super) mod draw;
 pub(super) mod layout;
@@ -17,11 +18,11 @@ pub(super) mod transfers;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 
+use self::bodies::{ItemBody, ItemPage};
 use super::carts;
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
-use super::response::bodies::{ItemBody, ItemPage};
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
 use crate::api::{self, ProblemKind, UNITS_MAX};

@@ -9,12 +9,11 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::bodies::StockBody;
 use super::stock::sum_stock;
-use crate::api;
 use crate::server::http::backend::home_among;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
-use crate::server::http::response::bodies::StockBody;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{Ledger, NameRef, ShardId};
@@ -23,7 +22,6 @@ use crate::server::ledger::{Ledger, NameRef, ShardId};
 #[derive(Serialize, ToSchema)]
 pub(crate) struct StockList {
     /// The items.
-    #[schema(value_type = Vec<api::Availability>)]
     items: Vec<StockBody>,
     /// The cursor of the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,7 +98,5 @@ fn stock_of(state: &HttpState, name: NameRef<'_>, shards: &[ShardId]) -> Option<
         let mark = ledger.draw_named(name).map(|draw| draw.mark().level);
         (ledger.waiting_for(name), mark, ledger.has_named_units(name, number))
     })?;
-    let mut body = StockBody::new(stock, list);
-    (body.mark, body.named_units) = (mark, named_units);
-    Some(body)
+    Some(StockBody { mark, named_units, ..stock.with_list(list) })
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 
+use super::bodies::StockBody;
 use super::spread;
 use crate::api::{self, SaleState};
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
-use crate::server::http::response::bodies::StockBody;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::http::{items, seats};
@@ -53,7 +53,7 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
         let lags = state.still_lags(&home_origin, call.deadline()?).await;
         list = local().filter(|_| !lags);
     }
-    let mut answer = StockBody::new(sum_stock(name.item, at_home.clone(), &read, detail), list);
+    let mut answer = sum_stock(name.item, at_home.clone(), &read, detail).with_list(list);
     answer.named_units = seats::is_distinct(state, &item);
     Ok(response::json(StatusCode::OK, &answer, &home_origin))
 }
@@ -63,7 +63,7 @@ pub(super) fn sum_stock(
     home: Availability,
     read: &[(ShardId, Availability)],
     detail: bool,
-) -> api::Availability {
+) -> StockBody {
     let mut sum = api::Stock::default();
     let mut regions: BTreeMap<String, api::Stock> = BTreeMap::new();
     let mut buckets = Vec::new();
@@ -95,7 +95,7 @@ pub(super) fn sum_stock(
     // arrival is acknowledged.
     let in_transit = total.saturating_sub(in_buckets);
     let (state, paused_reason) = sale_state(&home, sum.available.saturating_add(in_transit));
-    api::Availability {
+    StockBody {
         item,
         state,
         paused_reason,
@@ -108,6 +108,10 @@ pub(super) fn sum_stock(
         as_of: response::time(read.iter().map(|(_, s)| s.as_of).min().unwrap_or(home.as_of)),
         regions: detail.then_some(regions),
         buckets: detail.then_some(buckets),
+        waiting: None,
+        waiting_holds: None,
+        mark: None,
+        named_units: false,
     }
 }
 

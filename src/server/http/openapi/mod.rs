@@ -1,4 +1,4 @@
-//! `/openapi.json`, generated from the route table and the API types.
+//! `/openapi.json`, generated from the route table and the types of the bodies.
 //!
 //! A [`Route`] without a description in `routes.rs` does not compile. A test keeps
 //! `docs/openapi.json` equal to the generated document.
@@ -6,7 +6,6 @@
 mod access;
 mod draws;
 mod events;
-mod members;
 mod parameter;
 pub(super) mod route_doc;
 pub(super) mod routes;
@@ -26,7 +25,9 @@ use utoipa::openapi::{
     OpenApiBuilder, Ref, RefOr, ResponseBuilder, Server, ServerBuilder, ServerVariableBuilder,
 };
 
-use self::parameter::{id, integer, key, parameter, text, unicode_name};
+pub(super) use self::parameter::unicode_name;
+use self::parameter::{id, integer, key, parameter, text};
+pub(super) use self::schemas::nullable;
 use super::problem::advice;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
@@ -63,11 +64,9 @@ pub fn document() -> OpenApi {
         paths.add_path_operation(route.path(), vec![method(route)], registry.operation(route));
     }
     registry.name_operations();
-    registry.add_members();
     for mut body in std::mem::take(&mut registry.bodies) {
         registry.allow_null(&mut body);
     }
-    registry.complete_placements();
     let components = ComponentsBuilder::new()
         .schemas_from_iter(registry.schemas)
         .security_scheme(access::SCHEME, access::scheme())
@@ -139,7 +138,11 @@ impl SchemaRegistry {
         if route.path().contains('{') {
             doc = doc.or(&[api::ProblemKind::NotFound]);
         }
-        self.schemas.extend(doc.schemas);
+        for (name, schema) in doc.schemas {
+            // A released type must not replace the server's type of the same body.
+            assert!(self.schemas.get(&name).is_none_or(|it| *it == schema), "two types are {name}");
+            self.schemas.insert(name, schema);
+        }
         let advice = advice::action_of(route).map(|action| advice::advice(action).1);
         let v1 = route.path().starts_with("/v1/");
         let mut operation = OperationBuilder::new()

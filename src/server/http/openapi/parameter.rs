@@ -35,7 +35,7 @@ pub(super) fn key() -> RefOr<Schema> {
     name("^[!-~]([ -~]*[!-~])?$")
 }
 
-pub(super) fn unicode_name() -> RefOr<Schema> {
+pub(crate) fn unicode_name() -> RefOr<Schema> {
     name(r"^[^\x00-\x20\x7f-\x9f]([^\x00-\x1f\x7f-\x9f]*[^\x00-\x20\x7f-\x9f])?$")
 }
 

@@ -8,7 +8,8 @@ use utoipa::openapi::{Ref, RefOr, Required};
 
 use super::either;
 use super::parameter::{consistency, cursor, dry_run, key, limit, parameter};
-use crate::api::{self, ProblemKind as K};
+use crate::api::ProblemKind as K;
+use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::catalog::ProblemType;
 
 /// The description of a route.
@@ -30,7 +31,7 @@ pub(crate) struct RouteDoc {
 impl RouteDoc {
     pub(super) fn new(tag: &'static str, summary: &'static str) -> Self {
         let mut doc = RouteDoc { tag, summary, ..RouteDoc::default() };
-        doc.reference::<api::Problem>();
+        doc.reference::<ProblemBody>();
         doc.or(&[K::Malformed])
     }
 

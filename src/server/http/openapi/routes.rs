@@ -17,6 +17,13 @@ use super::route_doc::RouteDoc;
 pub(crate) use super::seats::*;
 pub(crate) use super::webhooks::*;
 use crate::api::{self, ProblemKind as K};
+use crate::server::http::admin::bodies::{ClusterBody, JoinedBody};
+use crate::server::http::batch::bodies::BatchBody;
+use crate::server::http::holds::bodies::{HoldBody, HoldPage, ReceiptBody};
+use crate::server::http::holds::requests::{
+    BatchRequest, ConfirmRequest, PlaceRequest, ReturnRequest,
+};
+use crate::server::http::items::bodies::{ItemBody, ItemPage, ItemRequest, StockBody};
 use crate::server::http::items::overview::StockList;
 use crate::server::http::problem::draws::NOT_ADMITTED;
 use crate::server::http::problem::holds::{HOLD_GATHERING, PART_OF_CART};
@@ -37,21 +44,21 @@ pub(crate) fn put_item() -> RouteDoc {
     RouteDoc::change("items", summary)
         .conditional()
         .or(&[UNITS_ARE_NAMED])
-        .body::<api::PutItem>(Required::False)
+        .body::<ItemRequest>(Required::False)
         .example(json!({"total": 100, "limit_per_buyer": 2, "buyer_required": true,
             "hold": {"ttl_ms": 600_000}}))
-        .returns::<api::Item>(200, "Updated or unchanged.")
-        .returns::<api::Item>(201, "Created.")
-        .returns::<api::Item>(202, PROPAGATING)
+        .returns::<ItemBody>(200, "Updated or unchanged.")
+        .returns::<ItemBody>(201, "Created.")
+        .returns::<ItemBody>(202, PROPAGATING)
         .or(&[K::UseAdjustments, K::NotImplemented])
 }
 
 pub(crate) fn list_items() -> RouteDoc {
-    RouteDoc::read("items", "Lists items by name").paged().returns::<api::ItemList>(200, "A page.")
+    RouteDoc::read("items", "Lists items by name").paged().returns::<ItemPage>(200, "A page.")
 }
 
 pub(crate) fn read_item() -> RouteDoc {
-    lookup::<api::Item>("items", "Reads an item").returns_text(304, NOT_MODIFIED)
+    lookup::<ItemBody>("items", "Reads an item").returns_text(304, NOT_MODIFIED)
 }
 
 pub(crate) fn delete_item() -> RouteDoc {
@@ -68,7 +75,7 @@ pub(crate) fn adjust_item() -> RouteDoc {
         .or(&[UNITS_ARE_NAMED])
         .body::<api::AdjustItem>(Required::True)
         .example(json!({"delta": 50, "reason": "second batch"}))
-        .returns::<api::Item>(200, "Changed.")
+        .returns::<ItemBody>(200, "Changed.")
         .or(&[K::StockCommitted, K::PreconditionRequired, K::NotImplemented])
 }
 
@@ -91,7 +98,7 @@ pub(crate) fn close_item() -> RouteDoc {
 }
 
 pub(crate) fn read_availability() -> RouteDoc {
-    lookup::<api::Availability>("items", "Reads an item's stock, from the local replica by default")
+    lookup::<StockBody>("items", "Reads an item's stock, from the local replica by default")
         .with(query("detail", one_of(&["buckets"]), "Adds the stock of each region and bucket."))
 }
 
@@ -157,11 +164,11 @@ pub(crate) fn list_stock() -> RouteDoc {
 pub(crate) fn place_hold() -> RouteDoc {
     RouteDoc::change("holds", "Places a hold")
         .keyed()
-        .body::<api::PlaceHold>(Required::True)
+        .body::<PlaceRequest>(Required::True)
         .example(json!({"quantity": 2, "buyer": "ann", "reference": "cart-81"}))
-        .returns::<api::Hold>(201, "Placed.")
-        .returns::<api::Hold>(200, "A replay: the hold that this key placed.")
-        .returns::<api::Hold>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
+        .returns::<HoldBody>(201, "Placed.")
+        .returns::<HoldBody>(200, "A replay: the hold that this key placed.")
+        .returns::<HoldBody>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
         .or(&[K::KeyVoided, K::SaleNotOpen])
         .or(&[UNITS_TAKEN, NOT_ADJACENT, UNITS_ARE_NAMED, NOT_ADMITTED, WAITING_LIST_FULL])
         .or(&NO_STOCK)
@@ -176,12 +183,12 @@ pub(crate) fn list_holds() -> RouteDoc {
         .with(query("state", states, "Filters by state."))
         .with(query("unit", unicode_name(), "Finds the hold that has this named unit now."))
         .paged()
-        .returns::<api::HoldList>(200, "A page.")
+        .returns::<HoldPage>(200, "A page.")
         .or(&[K::NotFound, K::Validation])
 }
 
 pub(crate) fn read_hold() -> RouteDoc {
-    lookup::<api::Hold>("holds", "Reads a hold, even after it has ended")
+    lookup::<HoldBody>("holds", "Reads a hold, even after it has ended")
 }
 
 pub(crate) fn extend_hold() -> RouteDoc {
@@ -193,7 +200,7 @@ pub(crate) fn extend_hold() -> RouteDoc {
 }
 
 pub(crate) fn confirm_hold() -> RouteDoc {
-    transition::<api::ConfirmHold>("Sells a hold's units")
+    transition::<ConfirmRequest>("Sells a hold's units")
         .example(json!({"reference": "payment-81"}))
         .or(&[UNITS_TAKEN, NOT_ADMITTED, HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
         .or(&ENDED)
@@ -208,7 +215,7 @@ pub(crate) fn release_hold() -> RouteDoc {
 }
 
 pub(crate) fn return_hold() -> RouteDoc {
-    transition::<api::ReturnHold>("Returns sold units to stock")
+    transition::<ReturnRequest>("Returns sold units to stock")
         .example(json!({"quantity": 1}))
         .or(&ENDED)
         .or(&[K::HoldNotSold])
@@ -220,9 +227,9 @@ pub(crate) fn batch_holds() -> RouteDoc {
         json!({"op": "place", "key": "order-81", "item": "ticket", "quantity": 2, "buyer": "ann"});
     let confirm = json!({"op": "confirm", "key": "pay-80", "hold": "hld_..."});
     RouteDoc::new("holds", "Runs up to 1,000 independent operations")
-        .body::<api::Batch>(Required::True)
+        .body::<BatchRequest>(Required::True)
         .example(json!({"operations": [place, confirm]}))
-        .returns::<api::BatchResults>(200, "One result for each operation, in order.")
+        .returns::<BatchBody>(200, "One result for each operation, in order.")
         .or(&[K::BodyTimeout, K::TooLarge, K::Internal])
 }
 
@@ -231,20 +238,20 @@ pub(crate) fn read_receipt() -> RouteDoc {
         .with(item_in_query())
         .with(query("buyer", unicode_name(), "The buyer that the placement named."))
         .with(query("region", id(), "The region that the placement named."))
-        .returns::<api::Receipt>(200, "The receipt.")
+        .returns::<ReceiptBody>(200, "The receipt.")
 }
 
 pub(crate) fn void_key() -> RouteDoc {
     RouteDoc::change("holds", "Voids a placing key permanently")
         .body::<api::VoidKey>(Required::True)
         .example(json!({"item": "ticket", "buyer": "ann"}))
-        .returns::<api::Receipt>(200, "Voided, or the hold that the key had already made.")
+        .returns::<ReceiptBody>(200, "Voided, or the hold that the key had already made.")
         .or(&[K::KeyReused])
 }
 
 pub(crate) fn read_cluster() -> RouteDoc {
     RouteDoc::new("cluster", "Reads this node's view of the cluster")
-        .returns::<api::Cluster>(200, "The cluster.")
+        .returns::<ClusterBody>(200, "The cluster.")
 }
 
 pub(crate) fn read_digest() -> RouteDoc {
@@ -266,7 +273,7 @@ pub(crate) fn accept_invitation() -> RouteDoc {
 }
 
 pub(crate) fn accept_admission() -> RouteDoc {
-    init_step::<api::Joined, api::Begun>("Starts an empty node with the response of /admin/v1/join")
+    init_step::<JoinedBody, api::Begun>("Starts an empty node with the response of /admin/v1/join")
 }
 
 pub(crate) fn list_nodes() -> RouteDoc {
@@ -308,7 +315,7 @@ pub(crate) fn replace_node() -> RouteDoc {
 pub(crate) fn join_cluster() -> RouteDoc {
     RouteDoc::change("nodes", "Admits a new machine that presents a join token")
         .body::<api::Join>(Required::True)
-        .returns::<api::Joined>(200, "Admitted.")
+        .returns::<JoinedBody>(200, "Admitted.")
 }
 
 pub(crate) fn upgrade_cluster() -> RouteDoc {
@@ -386,8 +393,8 @@ pub(super) fn lookup<T: ToSchema>(tag: &'static str, summary: &'static str) -> R
 
 fn mode_change(summary: &'static str) -> RouteDoc {
     RouteDoc::change("items", summary)
-        .returns::<api::Item>(200, "The updated item.")
-        .returns::<api::Item>(202, PROPAGATING)
+        .returns::<ItemBody>(200, "The updated item.")
+        .returns::<ItemBody>(202, PROPAGATING)
         .or(&[K::ItemClosed, K::Validation])
 }
 
@@ -395,7 +402,7 @@ fn transition<B: ToSchema>(summary: &'static str) -> RouteDoc {
     RouteDoc::change("holds", summary)
         .keyed()
         .body::<B>(Required::False)
-        .returns::<api::Hold>(200, "The hold's current state.")
+        .returns::<HoldBody>(200, "The hold's current state.")
 }
 
 fn init_step<B: ToSchema, T: ToSchema>(summary: &'static str) -> RouteDoc {

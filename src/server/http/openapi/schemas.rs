@@ -7,12 +7,16 @@ use utoipa::openapi::{Ref, RefOr};
 
 use super::{SchemaRegistry, either};
 
+/// The requests whose types say which members take `null`: their optional `quantity` does not.
+const PLACEMENTS: [&str; 2] = ["PlaceHold", "PlaceOperation"];
+
 impl SchemaRegistry {
     /// Allows `null` for every optional field of a request body, at any depth.
     pub(super) fn allow_null(&mut self, schema: &mut RefOr<Schema>) {
         if let RefOr::Ref(reference) = schema {
             let name = reference.ref_location.rsplit('/').next().unwrap_or_default();
-            if self.nullable.insert(name.to_owned())
+            if !PLACEMENTS.contains(&name)
+                && self.nullable.insert(name.to_owned())
                 && let Some(mut named) = self.schemas.remove(name)
             {
                 self.allow_null(&mut named);
@@ -66,6 +70,11 @@ fn or_null(field: &mut RefOr<Schema>) {
             object.schema_type = SchemaType::Array(vec![only.clone(), Type::Null]);
         }
     } else {
-        *field = either(field.clone(), Object::with_type(Type::Null).into());
+        *field = nullable(field.clone());
     }
+}
+
+/// Returns a schema that also accepts `null`.
+pub(crate) fn nullable(schema: RefOr<Schema>) -> RefOr<Schema> {
+    either(schema, Object::with_type(Type::Null).into())
 }

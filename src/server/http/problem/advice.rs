@@ -3,7 +3,8 @@
 //! Only a placement can be given up with a void. Every other change is repeated until it is
 //! answered: a caller who "voids" a confirm and refunds has given a sold ticket away.
 
-use crate::api::{Problem, ProblemKind};
+use super::body::ProblemBody;
+use crate::api::ProblemKind;
 use crate::server::http::holds::HoldAction;
 use crate::server::http::route::Route;
 use crate::server::shard::{Outcome, Reply};
@@ -65,7 +66,7 @@ pub(crate) fn advice(action: HoldAction) -> (&'static str, &'static str) {
 }
 
 /// Gives an `outcome-unknown` the advice for its operation. Other problems stay unchanged.
-pub(crate) fn advise(problem: &mut Problem, action: HoldAction) {
+pub(crate) fn advise(problem: &mut ProblemBody, action: HoldAction) {
     if problem.status == ProblemKind::OutcomeUnknown.status() {
         let (reason, detail) = advice(action);
         problem.reason = Some(reason.to_owned());

@@ -4,10 +4,8 @@
 //! [`ProblemType`] constant and list it in `EXTENSIONS`. `HttpError::new` and the OpenAPI
 //! descriptions accept both.
 
-use std::borrow::Cow;
-
 use super::{draws, holds, waiting};
-use crate::api::{Problem, ProblemKind};
+use crate::api::ProblemKind;
 use crate::server::http::access::problems::{
     FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST,
 };
@@ -69,12 +67,6 @@ impl ProblemType {
 
     pub(crate) fn slug(self) -> &'static str {
         self.uri.trim_start_matches("/problems/")
-    }
-
-    pub(crate) fn problem(self, detail: Cow<'static, str>) -> Problem {
-        let ProblemType { status, retryable, retry_same_key, .. } = self;
-        let (kind, title) = (self.uri.into(), self.title.into());
-        Problem { kind, title, status, detail, retryable, retry_same_key, ..Problem::default() }
     }
 }
 

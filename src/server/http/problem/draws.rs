@@ -1,11 +1,8 @@
 //! The problems of draws.
 
-use axum::http::header;
-use axum::response::Response;
-
+use super::HttpError;
+use super::body::ProblemBody;
 use super::catalog::ProblemType;
-use super::{HttpError, LAST_PROBLEM};
-use crate::api::Problem;
 use crate::server::shard::NotAdmitted;
 
 pub(crate) const NOT_ADMITTED: ProblemType = ProblemType {
@@ -42,22 +39,12 @@ pub(super) fn why_not_admitted(refusal: NotAdmitted) -> &'static str {
 impl From<NotAdmitted> for HttpError {
     fn from(refusal: NotAdmitted) -> HttpError {
         let detail = [why_not_admitted(refusal), " Retry later with the same key."].concat();
-        HttpError { not_admitted: Some(Box::new(refusal)), ..HttpError::new(NOT_ADMITTED, detail) }
+        HttpError::from(ProblemBody {
+            number: refusal.number,
+            mark: Some(refusal.mark),
+            available: Some(refusal.available),
+            retry_after_ms: Some(refusal.retry_after_ms),
+            ..ProblemBody::new(NOT_ADMITTED, detail)
+        })
     }
-}
-
-/// Adds `Retry-After` and the buyer's members to a response. The rest of the body is the same for
-/// every buyer, and comes from the cache.
-pub(super) fn complete(response: &mut Response, problem: &Problem, refusal: &NotAdmitted) {
-    /// Room for the four members.
-    const MEMBERS_BYTES: usize = 128;
-    let shared = LAST_PROBLEM.with(|last| last.of(problem));
-    let closing_brace = shared.len() - 1;
-    let mut body = Vec::with_capacity(shared.len() + MEMBERS_BYTES);
-    body.extend_from_slice(&shared[..closing_brace]);
-    serde_json::to_writer(&mut body, refusal).expect("our own types serialise");
-    body[closing_brace] = b',';
-    *response.body_mut() = body.into();
-    let seconds = refusal.retry_after_ms.div_ceil(1_000);
-    response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
 }

@@ -1,5 +1,6 @@
 //! The problems for each [`HoldRefusal`].
 
+use super::body::ProblemBody;
 use super::catalog::ProblemType;
 use super::{HttpError, waiting};
 use crate::server::http::seats::problems as seats;
@@ -44,7 +45,8 @@ impl From<HoldRefusal> for HttpError {
             ),
             HoldRefusal::PartOfCart { cart } => {
                 let detail = format!("The hold is a line of the cart {cart}. Send the call there.");
-                HttpError::new(PART_OF_CART, detail).with_member("cart", cart.to_string())
+                let cart = Some(cart.to_string());
+                ProblemBody { cart, ..ProblemBody::new(PART_OF_CART, detail) }.into()
             }
         }
     }

@@ -4,6 +4,7 @@
 //! never reported as a refusal. Every problem states the cause and the caller's next step.
 
 pub(super) mod advice;
+pub(super) mod body;
 pub(super) mod catalog;
 pub(super) mod draws;
 pub(super) mod holds;
@@ -18,13 +19,13 @@ use axum::http::header::{self, HeaderName, HeaderValue};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 
+use self::body::ProblemBody;
 use self::catalog::ProblemType;
 use self::refusals::{paused, refusal, why_paused};
 use super::access;
 use super::response;
-use super::response::bodies::{ProblemBody, ProblemMembers};
 use super::response::memo::Memo;
-use crate::api::{self, Problem, ProblemKind};
+use crate::api::{self, ProblemKind};
 use crate::server::access::Throttled;
 use crate::server::ledger::{Answer, CommitPoint, Found, HoldRefusal, NodeId, Refusal};
 use crate::server::shard::{NotAdmitted, Outcome, Reply};
@@ -75,11 +76,8 @@ pub(crate) enum Success {
 /// A problem or a redirect that ends a request.
 #[derive(Debug)]
 pub(crate) struct HttpError {
-    pub problem: Box<Problem>,
+    pub problem: Box<ProblemBody>,
     pub origin: Origin,
-    pub members: Option<ProblemMembers>,
-    /// The members of `not-admitted`, which is too frequent for `members`.
-    pub not_admitted: Option<Box<NotAdmitted>>,
     /// The exceeded limit, for the headers of a 429.
     pub throttled: Option<Box<Throttled>>,
     /// The address of the node that leads, for a 307.
@@ -90,7 +88,7 @@ pub(crate) struct HttpError {
 
 impl HttpError {
     pub(crate) fn new(kind: impl Into<ProblemType>, detail: impl Into<Cow<'static, str>>) -> Self {
-        HttpError::from(kind.into().problem(detail.into()))
+        HttpError::from(ProblemBody::new(kind, detail))
     }
 
     /// A `validation` problem for a single field.
@@ -127,7 +125,7 @@ impl HttpError {
         let problem = &mut self.problem;
         if problem.slug() == ProblemKind::OutcomeUnknown.slug() {
             // A read has no effect, so its outcome cannot be unknown.
-            **problem = Problem::new(ProblemKind::DeadlinePassed, "");
+            **problem = ProblemBody::new(ProblemKind::DeadlinePassed, "");
         }
         problem.detail = match ProblemKind::by_slug(problem.slug()) {
             Some(ProblemKind::ItemPaused) => {
@@ -174,12 +172,6 @@ impl HttpError {
         self
     }
 
-    /// Adds a member that [`Problem`] does not have.
-    pub(crate) fn with_member(mut self, name: &str, value: impl Into<serde_json::Value>) -> Self {
-        self.members.get_or_insert_default().insert(name.to_owned(), value.into());
-        self
-    }
-
     pub(crate) fn closing(mut self) -> HttpError {
         self.close = true;
         self
@@ -194,14 +186,6 @@ impl HttpError {
         self.origin.put(&mut response);
         let throttled = self.throttled.as_deref();
         access::problems::add_headers(&self.problem, throttled, response.headers_mut());
-        if let Some(refusal) = &self.not_admitted {
-            draws::complete(&mut response, &self.problem, refusal);
-        }
-        if self.members.is_some() {
-            let HttpError { members, not_admitted, .. } = self;
-            let body = ProblemBody { problem: Some(self.problem), members, not_admitted };
-            *response.body_mut() = response::to_json(&body).into();
-        }
         if self.close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
@@ -218,14 +202,12 @@ impl From<Refusal> for HttpError {
     }
 }
 
-impl From<Problem> for HttpError {
-    fn from(problem: Problem) -> HttpError {
+impl From<ProblemBody> for HttpError {
+    fn from(problem: ProblemBody) -> HttpError {
         let problem = Box::new(problem);
         HttpError {
             problem,
             origin: Origin::default(),
-            members: None,
-            not_admitted: None,
             throttled: None,
             redirect_to: None,
             close: false,
@@ -241,14 +223,19 @@ thread_local! {
         })
     };
     /// A sold-out item produces the same problem for every request.
-    static LAST_PROBLEM: Memo<Problem, Bytes> = const {
+    static LAST_PROBLEM: Memo<ProblemBody, Bytes> = const {
         Memo::new(|problem| response::to_json(problem).into())
     };
 }
 
 /// Writes a problem as `application/problem+json`.
-pub(crate) fn problem_response(problem: &Problem) -> Response {
-    let mut response = Response::new(Body::from(LAST_PROBLEM.with(|last| last.of(problem))));
+pub(crate) fn problem_response(problem: &ProblemBody) -> Response {
+    // `not-admitted` differs for each buyer, so caching it would only add a copy.
+    let body = match problem.mark {
+        Some(_) => Body::from(response::to_json(problem)),
+        None => Body::from(LAST_PROBLEM.with(|last| last.of(problem))),
+    };
+    let mut response = Response::new(body);
     *response.status_mut() =
         StatusCode::from_u16(problem.status).expect("the list of problems has HTTP statuses");
     let headers = response.headers_mut();
@@ -299,17 +286,17 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
         Outcome::Found(found) => return Ok((Success::Found(found), origin)),
         Outcome::InFlight => return Ok((Success::InFlight, origin)),
         Outcome::Paused(reason) => paused(reason.word()),
-        Outcome::Overloaded => Problem::new(
+        Outcome::Overloaded => ProblemBody::new(
             ProblemKind::Overloaded,
             "The node is overloaded; nothing was taken. Retry with the same key after a pause.",
         ),
-        Outcome::Late => Problem::new(
+        Outcome::Late => ProblemBody::new(
             ProblemKind::DeadlinePassed,
             "The deadline passed before anything was proposed; nothing was taken. Retry with the \
              same key, with a longer Holdfast-Deadline-Ms if this happens often.",
         ),
-        Outcome::Unknown => Problem::new(ProblemKind::OutcomeUnknown, advice::REPEAT),
-        Outcome::NotServing(why) => Problem::new(ProblemKind::NotServing, why),
+        Outcome::Unknown => ProblemBody::new(ProblemKind::OutcomeUnknown, advice::REPEAT),
+        Outcome::NotServing(why) => ProblemBody::new(ProblemKind::NotServing, why),
         Outcome::Elsewhere { node, http } => {
             let detail = format!("Node {node} leads; ask it at {http}.");
             let mut failure = HttpError::new(ProblemKind::NotServing, detail).with_origin(origin);
@@ -322,9 +309,9 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
 }
 
 /// Returns the problem for a missing resource.
-pub(crate) fn not_found(what: &str) -> Problem {
+pub(crate) fn not_found(what: &str) -> ProblemBody {
     let detail = format!("There is no such {what}, or it belongs to another tenant.");
-    Problem::new(ProblemKind::NotFound, detail)
+    ProblemBody::new(ProblemKind::NotFound, detail)
 }
 
 /// Whether a rule is a predicate whose subject is its field.
@@ -334,11 +321,11 @@ fn is_predicate(rule: &str) -> bool {
 }
 
 /// Returns the problem for invalid fields.
-pub(crate) fn validation(errors: Vec<api::FieldError>) -> Problem {
+pub(crate) fn validation(errors: Vec<api::FieldError>) -> ProblemBody {
     let detail = match errors.as_slice() {
         [one] if is_predicate(&one.rule) => format!("`{}` {}.", one.field, one.rule),
         [one] => format!("`{}`: {}.", one.field, one.rule),
         many => format!("{} fields break a rule; see `errors`.", many.len()),
     };
-    Problem { errors, ..Problem::new(ProblemKind::Validation, detail) }
+    ProblemBody { errors, ..ProblemBody::new(ProblemKind::Validation, detail) }
 }

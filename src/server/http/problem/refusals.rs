@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
+use super::body::ProblemBody;
 use super::{HttpError, draws, not_found, validation};
-use crate::api::{self, Problem, ProblemKind as K};
+use crate::api::{self, ProblemKind as K};
 use crate::server::access::Throttled;
 use crate::server::http::{access, response};
 use crate::server::ledger::{HoldRefusal, HoldState, HoldView, Refusal, UnixMs};
@@ -12,22 +13,22 @@ use crate::server::shard::NotAdmitted;
 const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
 
 /// Returns the problem for a refusal.
-pub(crate) fn refusal(refused: Refusal) -> Problem {
+pub(crate) fn refusal(refused: Refusal) -> ProblemBody {
     match refused {
         Refusal::SoldOut { may_return } => sold_out(may_return),
         Refusal::InsufficientStock { available } => insufficient_stock(available),
         Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),
         Refusal::ItemPaused { reason } => paused(reason.word()),
-        Refusal::ItemClosed => Problem::new(
+        Refusal::ItemClosed => ProblemBody::new(
             K::ItemClosed,
             "The item is closed permanently and takes no new holds. Existing holds remain valid.",
         ),
-        Refusal::RegionClosed => Problem::new(
+        Refusal::RegionClosed => ProblemBody::new(
             K::RegionClosed,
             "The region is closed until it gets a quota above 0. Other regions are not affected.",
         ),
         Refusal::SaleNotOpen { opens_at, closes_at } => not_open(opens_at, closes_at),
-        Refusal::KeyVoided => Problem::new(
+        Refusal::KeyVoided => ProblemBody::new(
             K::KeyVoided,
             "The key was voided and made no hold. Use a fresh key for a new attempt.",
         ),
@@ -36,7 +37,7 @@ pub(crate) fn refusal(refused: Refusal) -> Problem {
                 "The key was already used with a different `{field}`. Repeat the first request \
                  unchanged, or use a fresh key for this one."
             );
-            Problem { field: Some(field), ..Problem::new(K::KeyReused, detail) }
+            ProblemBody { field: Some(field), ..ProblemBody::new(K::KeyReused, detail) }
         }
         Refusal::HoldExpired { hold } => hold_problem(K::HoldExpired, hold),
         Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
@@ -48,8 +49,8 @@ pub(crate) fn refusal(refused: Refusal) -> Problem {
                 "Extensions used: {extends_used}. The hold can last until {latest} at most. \
                  Confirm or release it."
             );
-            let problem = Problem::new(K::ExtendBudgetSpent, detail);
-            Problem { extends_used: Some(extends_used), latest: Some(latest), ..problem }
+            let problem = ProblemBody::new(K::ExtendBudgetSpent, detail);
+            ProblemBody { extends_used: Some(extends_used), latest: Some(latest), ..problem }
         }
         Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
         Refusal::ItemNotFound => not_found("item"),
@@ -61,28 +62,37 @@ pub(crate) fn refusal(refused: Refusal) -> Problem {
                  Remove fewer units, or wait for holds to end."
             );
             let [needed, available, held, sold] = [needed, available, held, sold].map(Some);
-            Problem { needed, available, held, sold, ..Problem::new(K::StockCommitted, detail) }
+            ProblemBody {
+                needed,
+                available,
+                held,
+                sold,
+                ..ProblemBody::new(K::StockCommitted, detail)
+            }
         }
         Refusal::OpenHolds { held } => {
             let detail = units_are(held) + " held. Close the item; delete it once its holds end.";
-            Problem { held: Some(held), ..Problem::new(K::StockCommitted, detail) }
+            ProblemBody { held: Some(held), ..ProblemBody::new(K::StockCommitted, detail) }
         }
         Refusal::UseAdjustments { total } => {
             let detail = format!("The total is {total}. Omit `total`, or POST to …/adjustments.");
-            Problem { total: Some(total), ..Problem::new(K::UseAdjustments, detail) }
+            ProblemBody { total: Some(total), ..ProblemBody::new(K::UseAdjustments, detail) }
         }
         Refusal::RevisionMismatch { revision } => {
             let detail = format!("The current revision is {revision}. Read the item again.");
-            Problem { revision: Some(revision), ..Problem::new(K::RevisionMismatch, detail) }
+            ProblemBody {
+                revision: Some(revision),
+                ..ProblemBody::new(K::RevisionMismatch, detail)
+            }
         }
         Refusal::TransferRefused { rule } => {
-            Problem::new(K::StockCommitted, format!("Nothing was moved: {rule}."))
+            ProblemBody::new(K::StockCommitted, format!("Nothing was moved: {rule}."))
         }
         Refusal::NotOwner | Refusal::UnderWay { .. } | Refusal::NotAnswered { .. } => {
             paused("moving")
         }
         Refusal::NotUnderWay | Refusal::LowerInSteps => {
-            Problem::new(K::Internal, "The steps of an operation ran out of order.")
+            ProblemBody::new(K::Internal, "The steps of an operation ran out of order.")
         }
     }
 }
@@ -106,31 +116,34 @@ pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str
     }
 }
 
-fn sold_out(may_return: bool) -> Problem {
+fn sold_out(may_return: bool) -> ProblemBody {
     let detail: Cow<'static, str> = if may_return {
         [MAY_RETURN, " A later retry may use the same key."].concat().into()
     } else {
         "Nothing is left, and nothing is held that could come back.".into()
     };
-    let problem = Problem::new(K::SoldOut, detail);
-    Problem { may_return: Some(may_return), retryable: may_return, ..problem }
+    let problem = ProblemBody::new(K::SoldOut, detail);
+    ProblemBody { may_return: Some(may_return), retryable: may_return, ..problem }
 }
 
 fn why_insufficient(available: u64) -> String {
     units_are(available) + " available now: fewer than requested, or stock is in transit."
 }
 
-fn insufficient_stock(available: u64) -> Problem {
+fn insufficient_stock(available: u64) -> ProblemBody {
     let detail = why_insufficient(available) + " Ask for fewer, or retry with the same key.";
-    Problem { available_hint: Some(available), ..Problem::new(K::InsufficientStock, detail) }
+    ProblemBody {
+        available_hint: Some(available),
+        ..ProblemBody::new(K::InsufficientStock, detail)
+    }
 }
 
-fn buyer_limit(limit: u64, held: u64, sold: u64) -> Problem {
+fn buyer_limit(limit: u64, held: u64, sold: u64) -> ProblemBody {
     let left = limit.saturating_sub(held.saturating_add(sold));
     let detail =
         format!("The buyer holds {held} and has bought {sold} of at most {limit}: {left} left.");
-    let problem = Problem::new(K::BuyerLimit, detail);
-    Problem { limit: Some(limit), held: Some(held), sold: Some(sold), ..problem }
+    let problem = ProblemBody::new(K::BuyerLimit, detail);
+    ProblemBody { limit: Some(limit), held: Some(held), sold: Some(sold), ..problem }
 }
 
 /// Explains the cause and the duration of a pause.
@@ -143,12 +156,12 @@ pub(super) fn why_paused(reason: &str) -> &'static str {
     }
 }
 
-pub(super) fn paused(reason: &str) -> Problem {
+pub(super) fn paused(reason: &str) -> ProblemBody {
     let detail = format!("{} Nothing was taken: retry with the same key.", why_paused(reason));
-    Problem { reason: Some(reason.to_owned()), ..Problem::new(K::ItemPaused, detail) }
+    ProblemBody { reason: Some(reason.to_owned()), ..ProblemBody::new(K::ItemPaused, detail) }
 }
 
-fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> Problem {
+fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> ProblemBody {
     let (opens_at, closes_at) = (opens_at.map(response::time), closes_at.map(response::time));
     let detail = match (opens_at, closes_at) {
         (Some(at), None) => format!("The sale opens at {at}."),
@@ -158,11 +171,11 @@ fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> Problem {
     };
     // Without an opening time, the refusal can only mean that the sale is over.
     let retryable = opens_at.is_some();
-    Problem { opens_at, closes_at, retryable, ..Problem::new(K::SaleNotOpen, detail) }
+    ProblemBody { opens_at, closes_at, retryable, ..ProblemBody::new(K::SaleNotOpen, detail) }
 }
 
 /// Returns the problem for a hold that is in the wrong state for a request.
-pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> Problem {
+pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
     let expired_at = response::time(hold.expires_at);
     let detail = match hold.state {
         HoldState::Expired if hold.lacks_offer() => {
@@ -194,13 +207,8 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> Problem {
             "The hold is held, not sold: there is nothing to return. POST to …/release.".to_owned()
         }
     };
-    let hold = response::hold(*hold);
-    Problem {
-        state: Some(hold.state),
-        expired_at: (kind == K::HoldExpired).then_some(expired_at),
-        hold: Some(Box::new(hold)),
-        ..Problem::new(kind, detail)
-    }
+    let expired_at = (kind == K::HoldExpired).then_some(expired_at);
+    ProblemBody { expired_at, ..ProblemBody::new(kind, detail) }.with_hold(*hold)
 }
 
 /// Returns the hold if it is still held, and otherwise the problem for its state.

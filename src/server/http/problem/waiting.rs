@@ -1,6 +1,7 @@
 //! The problems of waiting lists.
 
 use super::HttpError;
+use super::body::ProblemBody;
 use super::catalog::ProblemType;
 use crate::api::ProblemKind;
 use crate::server::ledger::Refusal;
@@ -33,7 +34,7 @@ pub(super) fn hold_waiting(ahead: u64) -> HttpError {
         "The hold has no units yet. Holds ahead of it: {ahead}. Send this call again once it is \
          held, or release it to leave the list."
     );
-    HttpError::new(HOLD_WAITING, detail).with_member("ahead", ahead)
+    ProblemBody { ahead: Some(ahead), ..ProblemBody::new(HOLD_WAITING, detail) }.into()
 }
 
 pub(super) fn list_full(max: u32) -> HttpError {
@@ -52,10 +53,12 @@ pub(super) fn sold_out(may_return: bool, waiting: u64) -> HttpError {
         failure.problem.detail =
             "Nothing is left, and units that come back go to the waiting list first.".into();
     }
-    failure.with_member("waiting", waiting)
+    failure.problem.waiting = Some(waiting);
+    failure
 }
 
 pub(super) fn open_waits(waiting: u64) -> HttpError {
     let detail = "Holds are waiting for the item. Close it, which ends their waits, and delete it.";
-    HttpError::new(ProblemKind::StockCommitted, detail).with_member("waiting", waiting)
+    let problem = ProblemBody::new(ProblemKind::StockCommitted, detail);
+    ProblemBody { waiting: Some(waiting), ..problem }.into()
 }

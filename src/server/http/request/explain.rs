@@ -5,7 +5,8 @@
 //! is parsed a second time, for refused requests only.
 
 use super::json::{self, Json};
-use crate::api::{FieldError, Problem};
+use crate::api::FieldError;
+use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::{HttpError, validation};
 
 /// The most characters of a caller's value that a message repeats.
@@ -41,7 +42,7 @@ pub(crate) fn quoted(value: &[u8]) -> String {
 }
 
 /// Completes the problem of a single request, if it lists broken rules.
-pub(crate) fn request(problem: &mut Problem, body: &[u8]) {
+pub(crate) fn request(problem: &mut ProblemBody, body: &[u8]) {
     if !problem.errors.is_empty()
         && let Ok(sent) = json::parse(body)
     {
@@ -61,7 +62,7 @@ impl<'a> BatchExplainer<'a> {
     }
 
     /// Completes the problem of the operation at this index, if it lists broken rules.
-    pub(crate) fn complete(&mut self, problem: &mut Problem, at: usize) {
+    pub(crate) fn complete(&mut self, problem: &mut ProblemBody, at: usize) {
         if problem.errors.is_empty() {
             return;
         }
@@ -72,7 +73,7 @@ impl<'a> BatchExplainer<'a> {
     }
 }
 
-fn complete(problem: &mut Problem, sent: &Json<'_>) {
+fn complete(problem: &mut ProblemBody, sent: &Json<'_>) {
     let has = |field: &str| find(sent, field).is_some_and(|value| *value != Json::Null);
     for FieldError { field, rule } in &mut problem.errors {
         let source = DERIVED.iter().find(|(derived, source)| derived == field && has(source));

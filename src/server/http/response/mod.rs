@@ -1,6 +1,13 @@
-//! Builds responses, and converts ledger types to API types.
+//! Builds responses.
+//!
+//! Each body has one type, which the server writes and from which its OpenAPI schema derives. That
+//! is the type in [`crate::api`] until the body needs a member that the released type lacks. It is
+//! then a type in the `bodies.rs` of its folder, and callers can still decode it as the `api` type.
+//!
+//! In those types, the order of the fields is the order on the wire, and doc comments are published
+//! as descriptions. `#[doc = "…"]` keeps a long one on one line. `value_type = isize` or `usize`
+//! describes an integer without a `format`.
 
-pub(super) mod bodies;
 pub(super) mod memo;
 
 use axum::body::Body;
@@ -11,9 +18,8 @@ use serde::Serialize;
 
 use super::problem::{HttpError, Origin, REPLAYED};
 use super::request::HttpCall;
-use crate::api::{self, Timestamp};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{HoldState, HoldView, ItemView, Mode, RegionPlan, UnixMs};
+use crate::api::Timestamp;
+use crate::server::ledger::UnixMs;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
@@ -116,85 +122,4 @@ pub(crate) fn etag(revision: u64) -> HeaderValue {
 /// Converts ledger time to its API type.
 pub(crate) fn time(at: UnixMs) -> Timestamp {
     Timestamp(at.0)
-}
-
-/// The state of a hold.
-fn hold_state(state: HoldState) -> api::HoldState {
-    match state {
-        HoldState::Held => api::HoldState::Held,
-        HoldState::Sold => api::HoldState::Sold,
-        HoldState::Released => api::HoldState::Released,
-        HoldState::Expired => api::HoldState::Expired,
-        HoldState::Returned => api::HoldState::Returned,
-    }
-}
-
-/// A hold.
-pub(crate) fn hold(view: HoldView) -> api::Hold {
-    let expires_in_ms = match view.state {
-        HoldState::Held => view.expires_at.0.saturating_sub(view.now.0),
-        HoldState::Sold | HoldState::Released | HoldState::Expired | HoldState::Returned => 0,
-    };
-    let of_confirm = view.note().filter(|_| view.state != HoldState::Released);
-    let reference = view.placement_reference().or(of_confirm).map(str::to_owned);
-    api::Hold {
-        id: view.id.to_string(),
-        item: view.name.item,
-        state: hold_state(view.state),
-        quantity: view.quantity,
-        sold: view.sold,
-        buyer: view.buyer,
-        region: view.region,
-        placed_at: time(view.placed_at),
-        expires_at: time(view.expires_at),
-        expires_in_ms,
-        extends_left: view.extends_left,
-        revision: view.revision,
-        reference,
-    }
-}
-
-/// An item.
-pub(crate) fn item(view: ItemView) -> api::Item {
-    let (state, paused_reason) = match (view.invariant_broken, view.mode) {
-        (true, _) => (api::ItemState::Paused, Some("invariant".to_owned())),
-        (false, Mode::Open) => (api::ItemState::Open, None),
-        (false, Mode::Paused) => {
-            let reason = if view.deleting { "deletion" } else { "operator" };
-            (api::ItemState::Paused, Some(reason.to_owned()))
-        }
-        (false, Mode::Closed) => (api::ItemState::Closed, None),
-    };
-    let definition = view.definition;
-    let regions = view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
-        (name, api::RegionSpec { quota, floor, buckets })
-    });
-    let buckets = view.buckets.iter().map(|place| api::BucketPlace {
-        id: place.bucket.0,
-        shard: place.shard.0,
-        region_ordinal: place.region.0,
-    });
-    let (opens_at, closes_at) = (definition.opens_at.map(time), definition.closes_at.map(time));
-    let sale = opens_at.or(closes_at).map(|_| api::SaleWindow { opens_at, closes_at });
-    api::Item {
-        item: view.name.item,
-        number: view.number.0,
-        state,
-        paused_reason,
-        total: view.total,
-        revision: view.revision,
-        default_region: view.default_region,
-        regions: regions.collect_tree(),
-        hold: api::HoldRules {
-            ttl_ms: Some(definition.rules.ttl_ms),
-            max_ttl_ms: Some(definition.rules.ttl_ms_max),
-            max_extends: Some(definition.rules.extends_max),
-            max_lifetime_ms: Some(definition.rules.lifetime_ms_max),
-        },
-        limit_per_buyer: definition.buyer_limit(),
-        sale,
-        metadata: definition.into_metadata(),
-        layout: api::Layout { home_shard: view.home.0, buckets: buckets.collect() },
-        created_at: time(view.created_at),
-    }
 }

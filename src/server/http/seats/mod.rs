@@ -8,9 +8,9 @@ pub(super) mod problems;
 pub(super) mod sections;
 
 use super::backend::home_among;
+use super::holds::bodies::{HoldBody, HoldPage};
 use super::problem::{HttpError, Origin};
 use super::request::{HttpCall, Parameters};
-use super::response::bodies::{HoldBody, HoldPage};
 use super::state::HttpState;
 use crate::server::ledger::{HoldView, ItemName, ItemView, Ledger, Refusal};
 use crate::server::shard::Consistency;
@@ -45,7 +45,8 @@ pub(super) async fn holder(
     let consistency = parameters.consistency(Consistency::Leader)?;
     let read = |ledger: &Ledger| ledger.hold_of_unit(name.borrowed(), &unit);
     let hold = read_at_home(state, call, name, consistency, read).await?;
-    let holds = hold.map(|hold| *hold).filter(is_wanted).map(HoldBody::from).into_iter().collect();
+    let show = |hold| HoldBody::new(hold, call.positions());
+    let holds = hold.map(|hold| *hold).filter(is_wanted).map(show).into_iter().collect();
     Ok((HoldPage { holds, next_cursor: None }, Origin::default()))
 }
 

@@ -40,8 +40,8 @@ pub(crate) const UNITS_ARE_NAMED: ProblemType = ProblemType {
 
 pub(crate) fn units_taken(units: Vec<String>, may_return: bool) -> HttpError {
     let detail = format!("Not free: {}. Nothing was taken; choose others.", units.join(", "));
-    let mut failure = HttpError::new(UNITS_TAKEN, detail).with_member("units", units);
-    failure.problem.retryable = may_return;
+    let mut failure = HttpError::new(UNITS_TAKEN, detail);
+    (failure.problem.units, failure.problem.retryable) = (Some(units), may_return);
     failure
 }
 

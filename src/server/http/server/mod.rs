@@ -48,7 +48,8 @@ use self::socket::MonitoredSocket;
 use super::Limits;
 use super::events::stream::is_stream_request;
 use super::problem::HttpError;
-use crate::api::{Problem, ProblemKind};
+use super::problem::body::ProblemBody;
+use crate::api::ProblemKind;
 use crate::server::runtime;
 use crate::server::tls::port::PortTls;
 
@@ -163,7 +164,7 @@ fn is_connection_error(error: &io::Error) -> bool {
 /// only closed: an `EventSource` tries again after that, but never after a 503.
 async fn reject(stream: TcpStream, tls: Option<Arc<PortTls>>) {
     let Ok((mut stream, _)) = negotiate(stream, tls.as_deref()).await else { return };
-    let problem = Problem::new(
+    let problem = ProblemBody::new(
         ProblemKind::Overloaded,
         "This node is at its connection limit; nothing was taken. Use fewer connections, or \
          another node, and retry with the same key.",
@@ -180,7 +181,7 @@ async fn reject(stream: TcpStream, tls: Option<Arc<PortTls>>) {
 }
 
 /// Serialises a complete problem response with `Connection: close`.
-pub(super) fn raw_response(problem: &Problem, reason: &str, more: &str) -> Vec<u8> {
+pub(super) fn raw_response(problem: &ProblemBody, reason: &str, more: &str) -> Vec<u8> {
     let body = serde_json::to_string(problem).unwrap_or_default();
     let (status, length) = (problem.status, body.len());
     let kind = "content-type: application/problem+json\r\n";

@@ -14,7 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::activity::Activity;
 use super::raw_response;
-use crate::api::{Problem, ProblemKind};
+use crate::api::ProblemKind;
+use crate::server::http::problem::body::ProblemBody;
 use crate::server::tls::stream::MaybeTls;
 
 /// The most bytes that are discarded after an unparsable request.
@@ -80,13 +81,13 @@ fn replace_bare_response(bytes: &[u8], head_bytes_max: usize) -> Option<Vec<u8>>
     }
     let (problem, reason) = if status == b"400 " {
         let message = "The request line or a header is not valid HTTP. Nothing was done.";
-        (Problem::new(ProblemKind::Malformed, message), "Bad Request")
+        (ProblemBody::new(ProblemKind::Malformed, message), "Bad Request")
     } else {
         let message = format!(
             "The head of the request is larger than {head_bytes_max} bytes, or has more than 100 \
              lines. Nothing was done; send fewer or shorter headers."
         );
-        (Problem::new(ProblemKind::HeadTooLarge, message), "Request Header Fields Too Large")
+        (ProblemBody::new(ProblemKind::HeadTooLarge, message), "Request Header Fields Too Large")
     };
     Some(raw_response(&problem, reason, ""))
 }

@@ -1,0 +1,86 @@
+//! The responses that show the cluster to an operator or to a new node.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::api;
+use crate::server::ledger::access::AccessMark;
+
+/// The cluster as one node sees it (`GET /admin/v1/cluster`).
+#[derive(Serialize, ToSchema)]
+#[schema(as = Cluster)]
+pub(crate) struct ClusterBody {
+    /// The cluster's id in hex; absent before `cluster init`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub cluster_id: Option<String>,
+    /// The id of the answering node; 0 if it has none.
+    pub node: u64,
+    /// The node's configured name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub name: Option<String>,
+    /// The node's HTTP address.
+    #[schema(required = false)]
+    pub http_addr: String,
+    /// The node's data directory.
+    #[schema(required = false)]
+    pub data_dir: String,
+    /// The members known to the node.
+    pub nodes: Vec<api::Node>,
+    /// The node's shards.
+    pub shards: Vec<api::Shard>,
+    /// How many more nodes may fail before some shard has no quorum, as far as this node sees.
+    pub failures_tolerated: u64,
+    /// The version that the answering node runs.
+    #[schema(required = false)]
+    pub version: String,
+    /// The schema version that the cluster writes, and those that the answering node reads.
+    #[schema(required = false)]
+    pub schema: api::Schema,
+    /// The answering node's log and the disk under it.
+    #[schema(required = false)]
+    pub disk: api::NodeDisk,
+    /// The node's clock compared with the other members' clocks.
+    #[schema(required = false)]
+    pub clock: api::NodeClock,
+    /// The node's Raft timers, which are the same on every node.
+    #[schema(required = false)]
+    pub timers: api::NodeTimers,
+    /// The faults that the node sees, the most severe first.
+    #[schema(required = false)]
+    pub troubles: Vec<api::Trouble>,
+    /// The answering node's wall clock.
+    pub wall_clock: api::Timestamp,
+    /// The time since the node started, in ms.
+    pub uptime_ms: u64,
+    /// The reason why the node has stopped serving.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stopped: Option<String>,
+    /// True if this node listens beyond the loopback and requires no token; absent otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    // A trouble instead would fail `holdfast status`.
+    pub open_on_public_address: bool,
+}
+
+/// The response to a successful join.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Joined)]
+pub(crate) struct JoinedBody {
+    /// The cluster id.
+    pub cluster_id: String,
+    /// The unique id.
+    pub node: u64,
+    /// The operation that adds the node.
+    pub operation: u64,
+    /// The cluster's fixed settings.
+    pub settings: api::ClusterSettings,
+    /// The members, including the new node.
+    pub members: Vec<api::Member>,
+    /// The cluster's access revision and mode, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Object)]
+    // It keeps the new node closed until the node has caught up.
+    pub access: Option<AccessMark>,
+}

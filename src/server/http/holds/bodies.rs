@@ -1,0 +1,232 @@
+//! The responses that show holds.
+
+use serde::ser::Error as _;
+use serde::{Serialize, Serializer};
+use utoipa::ToSchema;
+
+use crate::api::{ReceiptState, Timestamp};
+use crate::server::http::access::positions::{Position, Positions};
+use crate::server::http::response::time;
+use crate::server::ledger::{HoldState, HoldView};
+
+/// The state of a hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = HoldState)]
+pub(crate) enum HoldStateName {
+    Held,
+    Sold,
+    Released,
+    Expired,
+    Returned,
+    Waiting,
+}
+
+/// A hold.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[serde(remote = "Self")]
+#[schema(as = Hold)]
+pub(crate) struct HoldBody {
+    /// The hold's opaque id.
+    pub id: String,
+    /// The item.
+    item: String,
+    /// The state, which is `expired` from the deadline on.
+    pub state: HoldStateName,
+    /// The units originally reserved.
+    quantity: u64,
+    /// Units sold now: confirmed and not returned.
+    sold: u64,
+    /// The buyer, when one was named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    buyer: Option<String>,
+    /// The region.
+    region: String,
+    /// The time of the placement.
+    placed_at: Timestamp,
+    /// The hold's deadline. While the hold is `waiting`, the end of its wait.
+    expires_at: Timestamp,
+    /// The ledger time left until the deadline, in ms; 0 unless the hold is `held` or `waiting`.
+    expires_in_ms: u64,
+    /// How many extensions are left.
+    extends_left: u32,
+    /// The log index of the hold's last change.
+    #[schema(value_type = u64)]
+    pub revision: Position,
+    /// The `reference` of the placement or, if that had none, of the confirm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    reference: Option<String>,
+    #[doc = "The `reference` of the confirm that sold the hold. Stored from schema version 4 on. \
+             Omitted inside a problem."]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    confirm_reference: Option<String>,
+    #[doc = "The `reason` of the release that ended the hold. Stored from schema version 4 on. \
+             Omitted inside a problem."]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    release_reason: Option<String>,
+    /// For a line: the id of its cart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    cart: Option<String>,
+    /// True while a cart does not have all its lines.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    gathering: bool,
+    /// For a cart: the number of its lines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = isize)]
+    line_count: Option<usize>,
+    #[doc = "A cart's lines, in the order of the request. Omitted in lists, batches, receipts and \
+             problems, and if a line's shard did not answer in time."]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, max_items = 32, no_recursion)]
+    lines: Option<Vec<HoldBody>>,
+    /// The named units. A sold hold lists those that it still has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, min_items = 1, max_items = 64)]
+    units: Option<Vec<String>>,
+    /// With `units`: whether they lie side by side.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    adjacent: Option<bool>,
+    /// While the hold is `waiting`: the number of holds that have waited longer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = usize)]
+    ahead: Option<u64>,
+    /// The `wait_ms` of the placement. Omitted inside a problem.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = usize)]
+    wait_ms: Option<u64>,
+    /// With `wait_ms`: the time at which the hold got its units, if it did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String, format = DateTime)]
+    offered_at: Option<Timestamp>,
+}
+
+impl HoldBody {
+    pub(crate) fn new(view: HoldView, positions: Positions) -> HoldBody {
+        let (note, facts) = (view.note().map(str::to_owned), view.facts());
+        let mut body = HoldBody::basic(view, positions);
+        if body.state == HoldStateName::Released {
+            body.release_reason = note;
+        } else {
+            body.confirm_reference = note;
+        }
+        if let Some(facts) = facts {
+            body.cart = facts.line.map(|line| line.cart.to_string());
+            body.gathering = facts.is_gathering;
+            body.line_count = facts.cart.as_ref().map(|cart| cart.terms.sites.len());
+            body.wait_ms = facts.wait.map(|wait| wait.wait_ms);
+            body.offered_at = facts.wait.and_then(|wait| wait.offered_at).map(Timestamp);
+            (body.adjacent, body.ahead) = (facts.adjacent, facts.ahead);
+            body.units = facts.units;
+        }
+        body
+    }
+
+    /// Returns the short form of a hold inside a problem. A waiting hold is `held` there, so that
+    /// every problem decodes as [`crate::api::Problem`].
+    pub(crate) fn in_problem(view: HoldView) -> HoldBody {
+        let mut body = HoldBody::basic(view, Positions::Hidden);
+        if body.state == HoldStateName::Waiting {
+            body.state = HoldStateName::Held;
+        }
+        body
+    }
+
+    /// As [`HoldBody::new`], with a cart's lines, which come from their own shards.
+    pub(crate) fn with_lines(
+        view: HoldView,
+        lines: Option<Vec<HoldView>>,
+        positions: Positions,
+    ) -> HoldBody {
+        let show = |hold| HoldBody::new(hold, positions);
+        let mut body = show(view);
+        body.lines = lines.map(|lines| lines.into_iter().map(show).collect());
+        body
+    }
+
+    /// Returns a hold without its note and its facts.
+    fn basic(view: HoldView, positions: Positions) -> HoldBody {
+        let left_ms = view.expires_at.0.saturating_sub(view.now.0);
+        let (state, expires_in_ms) = match view.state {
+            HoldState::Held if view.is_waiting() => (HoldStateName::Waiting, left_ms),
+            HoldState::Held => (HoldStateName::Held, left_ms),
+            HoldState::Sold => (HoldStateName::Sold, 0),
+            HoldState::Released => (HoldStateName::Released, 0),
+            HoldState::Expired => (HoldStateName::Expired, 0),
+            HoldState::Returned => (HoldStateName::Returned, 0),
+        };
+        let of_confirm = view.note().filter(|_| view.state != HoldState::Released);
+        let reference = view.placement_reference().or(of_confirm).map(str::to_owned);
+        HoldBody {
+            id: view.id.to_string(),
+            item: view.name.item,
+            state,
+            quantity: view.quantity,
+            sold: view.sold,
+            buyer: view.buyer,
+            region: view.region,
+            placed_at: time(view.placed_at),
+            expires_at: time(view.expires_at),
+            expires_in_ms,
+            extends_left: view.extends_left,
+            revision: positions.index(view.revision),
+            reference,
+            confirm_reference: None,
+            release_reason: None,
+            cart: None,
+            gathering: false,
+            line_count: None,
+            lines: None,
+            units: None,
+            adjacent: None,
+            ahead: None,
+            wait_ms: None,
+            offered_at: None,
+        }
+    }
+}
+
+impl Serialize for HoldBody {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // `remote = "Self"` makes the derived code an inherent function, which these calls reach.
+        if self.state != HoldStateName::Waiting {
+            return HoldBody::serialize(self, serializer);
+        }
+        // Releases send the members of a waiting hold in alphabetical order.
+        let sorted = HoldBody::serialize(self, serde_json::value::Serializer);
+        sorted.map_err(S::Error::custom)?.serialize(serializer)
+    }
+}
+
+/// A page of holds.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = HoldList)]
+pub(crate) struct HoldPage {
+    /// The holds, in the order of their ids.
+    pub holds: Vec<HoldBody>,
+    /// The cursor of the next page; absent on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub next_cursor: Option<String>,
+}
+
+/// The receipt of a placing key (`GET /v1/receipts/{key}`).
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Receipt)]
+pub(crate) struct ReceiptBody {
+    /// The outcome of a placing key.
+    pub state: ReceiptState,
+    /// The hold that the key made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub hold: Option<HoldBody>,
+    /// With `voided`: a sentence on the limits of a void.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub detail: Option<&'static str>,
+}

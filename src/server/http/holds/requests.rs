@@ -1,0 +1,223 @@
+//! The request bodies of holds and batches, for the OpenAPI document. The handlers read them with
+//! `Fields`, which reports every broken rule.
+
+use serde::Serialize;
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::{ArrayBuilder, Schema};
+use utoipa::{PartialSchema, ToSchema};
+
+use crate::api;
+use crate::server::http::openapi::{nullable, unicode_name};
+use crate::server::ledger::cart::LINES_MAX;
+use crate::server::ledger::seats::HOLD_UNITS_MAX;
+
+// `#[schema]` takes only literals. The responses repeat these limits too.
+const _: () = assert!(HOLD_UNITS_MAX == 64 && LINES_MAX == 32 && api::TTL_MS_MAX == 31_622_400_000);
+
+/// Declares a body with the members that a placement shares with the lines of its cart.
+macro_rules! placement {
+    ($(#[$attribute:meta])* $visibility:vis struct $name:ident { $($own:tt)* }) => {
+        #[derive(Serialize, ToSchema)]
+        #[serde(deny_unknown_fields)]
+        $(#[$attribute])*
+        $visibility struct $name {
+            /// The number of units.
+            #[schema(required = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
+            quantity: u64,
+            /// The buyer, whose units count against the item's limit. Required if the item has
+            /// `buyer_required`.
+            #[schema(min_length = 1, max_length = 128)]
+            buyer: Option<String>,
+            /// The buyer's region, the same on every retry; the item's default region when absent.
+            #[schema(min_length = 1, max_length = 128)]
+            region: Option<String>,
+            /// The caller's own reference, at most 128 bytes.
+            #[schema(min_length = 1, max_length = 128)]
+            reference: Option<String>,
+            #[schema(schema_with = named_units)]
+            units: Option<Vec<String>>,
+            /// Chooses the best units of this category.
+            category: Option<String>,
+            /// Chooses the best units of this section.
+            section: Option<String>,
+            /// Chooses the best units in rows of this name.
+            row: Option<String>,
+            /// Accepts only units side by side.
+            adjacent: Option<bool>,
+            $($own)*
+        }
+    };
+}
+
+placement! {
+    /// Reserves units (`POST /v1/items/{item}/holds`).
+    #[schema(as = PlaceHold)]
+    pub(crate) struct PlaceRequest {
+        /// Lifetime in ms; the item's default when absent.
+        #[schema(minimum = 1, maximum = 31_622_400_000_i64)]
+        ttl_ms: Option<u64>,
+        #[doc = "If too few units are free, the hold joins the item's waiting list for up to this \
+                 many ms (202). Needs `buyer`, and a `quantity` of at most 100."]
+        #[schema(value_type = Option<usize>, minimum = 1, maximum = 31_622_400_000_i64)]
+        wait_ms: Option<u64>,
+        /// Further holds, placed all or none. Needs `buyer` and schema version 5.
+        #[schema(max_items = 32)]
+        lines: Option<Vec<LineRequest>>,
+    }
+}
+
+placement! {
+    /// A hold that ends with its cart, for the same buyer.
+    #[schema(as = CartLine)]
+    struct LineRequest {
+        #[schema(schema_with = unicode_name)]
+        item: String,
+    }
+}
+
+fn named_units() -> RefOr<Schema> {
+    let units = ArrayBuilder::new().items(String::schema());
+    let units = units.min_items(Some(1)).max_items(Some(HOLD_UNITS_MAX));
+    let about = "Holds these units, all or none. Without it, `quantity` is required.";
+    nullable(units.description(Some(about)).into())
+}
+
+/// Sells a hold's units (`POST /v1/holds/{id}/confirm`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ConfirmHold)]
+pub(crate) struct ConfirmRequest {
+    /// The units to sell; all by default. The rest is released.
+    #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
+    quantity: Option<u64>,
+    /// Whether an expired hold may take stock again in the same step, under the item's current
+    /// `limit_per_buyer` and `buyer_required`.
+    reacquire: Option<bool>,
+    /// The caller's own reference, at most 128 bytes.
+    #[schema(min_length = 1, max_length = 128)]
+    reference: Option<String>,
+    /// The named units to act on; all when absent.
+    #[schema(nullable = false, min_items = 1, max_items = 64)]
+    units: Option<Vec<String>>,
+}
+
+/// Brings sold units back to stock (`POST /v1/holds/{id}/return`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ReturnHold)]
+pub(crate) struct ReturnRequest {
+    /// The units to return; by default all that are still sold.
+    #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
+    quantity: Option<u64>,
+    /// The named units to act on; all when absent.
+    #[schema(nullable = false, min_items = 1, max_items = 64)]
+    units: Option<Vec<String>>,
+}
+
+/// Up to 1,000 independent operations (`POST /v1/holds:batch`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = Batch)]
+pub(crate) struct BatchRequest {
+    /// The operations.
+    #[schema(max_items = 1_000)]
+    operations: Vec<OperationRequest>,
+}
+
+/// One operation of a batch. Each carries its idempotency key; the other fields are those of the
+/// single call of that name.
+#[derive(Serialize, ToSchema)]
+#[serde(tag = "op", rename_all = "lowercase")]
+#[schema(as = Operation)]
+#[expect(dead_code, reason = "only the schema is used")]
+enum OperationRequest {
+    /// Places a hold.
+    Place {
+        /// The idempotency key.
+        key: String,
+        /// The item.
+        item: String,
+        /// The number of units.
+        #[schema(required = false)]
+        quantity: u64,
+        /// The buyer.
+        buyer: Option<String>,
+        /// The buyer's region.
+        region: Option<String>,
+        /// Lifetime in ms.
+        ttl_ms: Option<u64>,
+        /// The caller's own reference.
+        reference: Option<String>,
+        #[schema(schema_with = named_units)]
+        units: Option<Vec<String>>,
+        /// Chooses the best units of this category.
+        category: Option<String>,
+        /// Chooses the best units of this section.
+        section: Option<String>,
+        /// Chooses the best units in rows of this name.
+        row: Option<String>,
+        /// Accepts only units side by side.
+        adjacent: Option<bool>,
+        #[doc = "If too few units are free, the hold joins the item's waiting list for up to this \
+                 many ms (202). Needs `buyer`, and a `quantity` of at most 100."]
+        #[schema(value_type = Option<usize>, minimum = 1, maximum = 31_622_400_000_i64)]
+        wait_ms: Option<u64>,
+    },
+    /// Moves a hold's deadline.
+    Extend {
+        /// The idempotency key.
+        key: String,
+        /// The hold's id.
+        hold: String,
+        /// Lifetime from now in ms.
+        ttl_ms: Option<u64>,
+    },
+    /// Sells a hold's units.
+    Confirm {
+        /// The idempotency key.
+        key: String,
+        /// The hold's id.
+        hold: String,
+        /// The units to sell; all by default. The rest is released.
+        quantity: Option<u64>,
+        /// Whether an expired hold may take stock again.
+        reacquire: Option<bool>,
+        /// The caller's own reference.
+        reference: Option<String>,
+        /// The named units to act on; all when absent.
+        #[schema(nullable = false, min_items = 1, max_items = 64)]
+        units: Option<Vec<String>>,
+    },
+    /// Gives a hold's units back.
+    Release {
+        /// The idempotency key.
+        key: String,
+        /// The hold's id.
+        hold: String,
+        /// The reason, at most 128 bytes.
+        reason: Option<String>,
+    },
+    /// Brings sold units back to stock.
+    Return {
+        /// The idempotency key.
+        key: String,
+        /// The hold's id.
+        hold: String,
+        /// The number of units.
+        quantity: Option<u64>,
+        /// The named units to act on; all when absent.
+        #[schema(nullable = false, min_items = 1, max_items = 64)]
+        units: Option<Vec<String>>,
+    },
+    /// Voids a placing key permanently.
+    Void {
+        /// The key to void.
+        key: String,
+        /// The item.
+        item: String,
+        /// The buyer that the placement named.
+        buyer: Option<String>,
+        /// The region that the placement named.
+        region: Option<String>,
+    },
+}

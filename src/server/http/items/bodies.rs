@@ -1,0 +1,229 @@
+//! The bodies that define and show items and their stock.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::draw::DrawSource;
+use super::settings::WaitingList;
+use crate::api::{
+    BucketPlace, BucketStock, HoldRules, ItemState, Layout, RegionSpec, SaleState, SaleWindow,
+    Stock, Timestamp,
+};
+use crate::server::collect::CollectTree;
+use crate::server::http::response::time;
+use crate::server::ledger::{ItemSettings, ItemView, Mode, RegionPlan, WaitingTotals};
+
+/// Creates or configures an item (`PUT /v1/items/{item}`). The body replaces the whole definition:
+/// omitted fields get their defaults.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = PutItem)]
+pub(crate) struct ItemRequest {
+    /// The total stock. Required on creation; afterwards it must be unchanged or absent.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    total: Option<u64>,
+    /// The number of buckets, each on its own shard; 1 by default. Fixed at creation, and at most
+    /// the number of shards. With `regions`, set it for each region instead.
+    #[schema(minimum = 1)]
+    buckets: Option<u16>,
+    /// Regions by name at creation; their quotas sum to the total.
+    regions: Option<BTreeMap<String, RegionSpec>>,
+    /// The rules for holds placed from now on.
+    #[schema(nullable = false)]
+    hold: Option<HoldRules>,
+    /// How many units a buyer may have held and sold at once within a region. A sale counts for as
+    /// long as its record is kept: 90 days by default.
+    ///
+    /// Warning: placements without `buyer` are not counted together, so they bypass the limit. Set
+    /// `buyer_required` to refuse them.
+    #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
+    limit_per_buyer: Option<u64>,
+    /// The period in which holds can be placed.
+    #[schema(nullable = false)]
+    sale: Option<SaleWindow>,
+    /// Caller-defined metadata, at most 4 KiB in total, stored unchanged.
+    metadata: Option<BTreeMap<String, String>>,
+    #[doc = "Whether a placement without `buyer` is refused with 422; false when absent. Set it \
+             beside every `limit_per_buyer`. Needs schema version 4."]
+    buyer_required: Option<bool>,
+    #[schema(nullable = false)]
+    draw: Option<DrawSource>,
+    #[schema(nullable = false)]
+    waiting: Option<WaitingList>,
+}
+
+/// An item.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Item)]
+pub(crate) struct ItemBody {
+    /// The name.
+    item: String,
+    /// The item's number. An item that is deleted and created again gets a new one.
+    number: u64,
+    /// The item's operating state.
+    state: ItemState,
+    /// The cause of the pause: `operator`, `invariant` or `deletion`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    paused_reason: Option<String>,
+    /// The total stock.
+    total: u64,
+    /// Changes with every definition, total or state; also its `ETag`. From schema version 4 on, an
+    /// item that is created again starts above the revisions of its predecessors.
+    revision: u64,
+    /// The region for placements that name none.
+    default_region: String,
+    /// The regions by name.
+    regions: BTreeMap<String, RegionSpec>,
+    /// The rules for holds placed from now on.
+    hold: HoldRules,
+    /// How many units a buyer may have held and sold at once within a region. A sale counts for as
+    /// long as its record is kept: 90 days by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    limit_per_buyer: Option<u64>,
+    /// The period in which holds can be placed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    sale: Option<SaleWindow>,
+    /// Caller-defined metadata, at most 4 KiB in total, stored unchanged.
+    metadata: BTreeMap<String, String>,
+    /// The locations of the item's buckets.
+    layout: Layout,
+    /// The time of creation.
+    created_at: Timestamp,
+    /// True if a placement without `buyer` is refused; absent otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    buyer_required: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    draw: Option<DrawSource>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    waiting: Option<WaitingList>,
+}
+
+impl From<ItemView> for ItemBody {
+    fn from(view: ItemView) -> ItemBody {
+        let (state, paused_reason) = match (view.invariant_broken, view.mode) {
+            (true, _) => (ItemState::Paused, Some("invariant".to_owned())),
+            (false, Mode::Open) => (ItemState::Open, None),
+            (false, Mode::Paused) => {
+                let reason = if view.deleting { "deletion" } else { "operator" };
+                (ItemState::Paused, Some(reason.to_owned()))
+            }
+            (false, Mode::Closed) => (ItemState::Closed, None),
+        };
+        let definition = view.definition;
+        let ItemSettings { draw, waiting } = definition.settings();
+        let regions =
+            view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
+                (name, RegionSpec { quota, floor, buckets })
+            });
+        let buckets = view.buckets.iter().map(|place| BucketPlace {
+            id: place.bucket.0,
+            shard: place.shard.0,
+            region_ordinal: place.region.0,
+        });
+        let (opens_at, closes_at) = (definition.opens_at.map(time), definition.closes_at.map(time));
+        let sale = opens_at.or(closes_at).map(|_| SaleWindow { opens_at, closes_at });
+        ItemBody {
+            item: view.name.item,
+            number: view.number.0,
+            state,
+            paused_reason,
+            total: view.total,
+            revision: view.revision,
+            default_region: view.default_region,
+            regions: regions.collect_tree(),
+            hold: HoldRules {
+                ttl_ms: Some(definition.rules.ttl_ms),
+                max_ttl_ms: Some(definition.rules.ttl_ms_max),
+                max_extends: Some(definition.rules.extends_max),
+                max_lifetime_ms: Some(definition.rules.lifetime_ms_max),
+            },
+            limit_per_buyer: definition.buyer_limit(),
+            sale,
+            buyer_required: definition.buyer_required(),
+            draw: draw.map(|draw| DrawSource { source: draw.source }),
+            waiting: waiting.map(WaitingList::from),
+            metadata: definition.into_metadata(),
+            layout: Layout { home_shard: view.home.0, buckets: buckets.collect() },
+            created_at: time(view.created_at),
+        }
+    }
+}
+
+/// A page of items.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ItemList)]
+pub(crate) struct ItemPage {
+    /// The items, in the order of their names.
+    pub items: Vec<ItemBody>,
+    /// The cursor of the next page; absent on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub next_cursor: Option<String>,
+}
+
+/// An item's stock (`GET /v1/items/{item}/availability`).
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Availability)]
+pub(crate) struct StockBody {
+    /// The item.
+    pub item: String,
+    /// Whether the item can be reserved.
+    pub state: SaleState,
+    /// The cause of the pause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub paused_reason: Option<String>,
+    /// Units that a placement could take.
+    pub available: u64,
+    /// Units held.
+    pub held: u64,
+    /// Units sold.
+    pub sold: u64,
+    /// Units in transit between buckets.
+    pub in_transit: u64,
+    /// Units that no placement could take: set aside for a lower total, or blocked.
+    pub earmarked: u64,
+    /// The total stock.
+    pub total: u64,
+    /// The ledger time of the last entry on the item's shards. On an idle shard this time is old,
+    /// although the figures are current.
+    pub as_of: Timestamp,
+    /// Each region's stock, with `?detail=buckets`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub regions: Option<BTreeMap<String, Stock>>,
+    /// Each bucket's stock, with `?detail=buckets`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub buckets: Option<Vec<BucketStock>>,
+    /// The units that waiting holds ask for; absent without a waiting list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = usize)]
+    pub waiting: Option<u64>,
+    /// The waiting holds; absent without a waiting list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = usize)]
+    pub waiting_holds: Option<u64>,
+    /// In `/v1/stock` only: the mark of the item's draw.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = isize)]
+    pub mark: Option<u64>,
+    /// Present and true if the item has sections.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub named_units: bool,
+}
+
+impl StockBody {
+    /// Adds the size of the item's waiting list, if it has one.
+    pub(super) fn with_list(self, list: Option<WaitingTotals>) -> StockBody {
+        let (waiting, waiting_holds) = list.map(|list| (list.units, list.holds)).unzip();
+        StockBody { waiting, waiting_holds, ..self }
+    }
+}
