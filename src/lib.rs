@@ -43,6 +43,8 @@
 //! are the released interface of the engine: they keep working, but do not follow its new
 //! features. The engine itself is the hidden module `server`, which promises nothing.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 pub mod api;
 pub mod cli;
 pub mod client;

@@ -1,5 +1,7 @@
 //! The `holdfast` binary: parses the command line and runs one subcommand.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 use std::process::ExitCode;
 
 /// Requests allocate on one thread and free on another, which often takes a lock in system

@@ -3,6 +3,8 @@
 //! A node reads the [`WallClock`] that it was given, so tests and the simulator can skew it.
 //! `shard` derives ledger time from this clock; the ledger never reads it.
 
+#![expect(clippy::disallowed_methods, reason = "the only reader of the machine's wall clock")]
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 

@@ -4,6 +4,8 @@
 //! simulated node deterministic. In a real build each function calls its tokio namesake. Both
 //! builds use `tokio::sync` channels, which need no tokio runtime and wake waiters in order.
 
+#![expect(clippy::disallowed_methods, reason = "all other code takes time and tasks from here")]
+
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::source::{Source, names_under};
-use super::{imported_rooms, room, sources};
+use super::Source;
+use super::imports::room;
+use super::project::sources;
 
 /// Rooms whose files may not import each other in a cycle.
 const LAYERED_ROOMS: [&str; 7] =
@@ -12,29 +13,25 @@ const LAYERED_ROOMS: [&str; 7] =
 /// Maps each module to the modules that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-fn imports_between_rooms(files: &[Source]) -> Imports {
+fn imports_between_rooms(files: &[&Source]) -> Imports {
     let mut imports = Imports::new();
     for file in files {
-        let Some(from) = room(&file.path) else { continue };
-        let targets = imported_rooms(file).into_iter().map(|(_, name)| name);
-        imports.entry(from.to_owned()).or_default().extend(targets);
+        let names = file.imports().filter(|name| file.is_shipped(name.at));
+        let targets = names.map(|name| room(&name.segments).to_owned());
+        imports.entry(room(&file.module).to_owned()).or_default().extend(targets);
     }
     imports
 }
 
 /// Collects the imports between the files of one room. A submodule counts as part of its parent.
 /// `mod.rs` imports every file, so a name taken from its re-exports always closes a cycle.
-fn imports_within(room: &str, files: &[Source]) -> Imports {
-    let folder = format!("src/server/{room}/");
+fn imports_within(files: &[&Source]) -> Imports {
     let mut imports = Imports::new();
     for file in files {
-        let Some(path) = file.path.strip_prefix(&folder) else { continue };
-        let from = path.split(['/', '.']).next().unwrap_or(path);
-        let depth = path.trim_end_matches("/mod.rs").split('/').count();
-        for prefix in [vec!["super"; depth].join("::"), format!("crate::server::{room}")] {
-            let targets = names_under(&file.shipped, &prefix).into_iter().map(|(_, name)| name);
-            imports.entry(from.to_owned()).or_default().extend(targets);
-        }
+        let Some((room, [from, ..])) = file.module.split_at_checked(3) else { continue };
+        let names = file.imports().filter(|name| file.is_shipped(name.at));
+        let targets = names.filter_map(|name| name.segments.strip_prefix(room)?.first().cloned());
+        imports.entry(from.clone()).or_default().extend(targets);
     }
     let modules: BTreeSet<String> = imports.keys().cloned().collect();
     for targets in imports.values_mut().filter(|targets| !targets.is_subset(&modules)) {
@@ -71,7 +68,7 @@ fn rooms_have_no_import_cycle() {
 #[test]
 fn files_of_layered_rooms_have_no_import_cycle() {
     for room in LAYERED_ROOMS {
-        let cycle = find_cycle(imports_within(room, &sources(&[&format!("src/server/{room}/")])));
+        let cycle = find_cycle(imports_within(&sources(&[&format!("src/server/{room}/")])));
         assert_eq!(cycle, None, "in src/server/{room}: move the shared item to a lower file");
     }
 }
@@ -80,10 +77,8 @@ fn files_of_layered_rooms_have_no_import_cycle() {
 fn cycle_between_rooms_is_noticed() {
     let cycle = |path| {
         let clock = Source::new("src/server/clock.rs", "use crate::server::runtime;");
-        find_cycle(imports_between_rooms(&[
-            clock,
-            Source::new(path, "use crate::server::clock::Clock;"),
-        ]))
+        let other = Source::new(path, "use crate::server::clock::Clock;");
+        find_cycle(imports_between_rooms(&[&clock, &other]))
     };
     assert_eq!(cycle("src/server/runtime/life.rs").as_deref(), Some("clock -> runtime -> clock"));
     assert_eq!(cycle("src/compat/runtime.rs"), None);
@@ -104,6 +99,6 @@ fn cycle_between_files_is_noticed() {
             Source::new("src/server/shard/b.rs", "use super::c::C;"),
             Source::new(&format!("src/server/shard/{path}"), text),
         ];
-        assert_eq!(find_cycle(imports_within("shard", &files)).as_deref(), expected, "{text}");
+        assert_eq!(find_cycle(imports_within(&files.each_ref())).as_deref(), expected, "{text}");
     }
 }

@@ -1,43 +1,64 @@
-//! A type name has one meaning in the crate.
-//!
-//! Released names cannot change, so two `pub` types may share one: most such pairs are a ledger
-//! type and its JSON form in `api`. The simulator's counterpart of a type also has its name.
+//! A name says what is inside, and a type name has one meaning in the engine.
 
 use std::collections::BTreeMap;
 
-use super::source::{Source, is_word, words};
-use super::{fault, sources};
+use super::project::{ALL, sources};
+use super::{Source, assert_none, enforce, finds};
 
-/// A command's handler has the name of its variant, which is released.
-const EXCUSED: [&str; 1] = ["MoveStock"];
+/// Names that say nothing about what is inside.
+const BANNED_NAMES: [&str; 9] =
+    ["util", "utils", "common", "helpers", "misc", "base", "core", "types", "manager"];
 
-/// Returns the offset and name of each type that a file defines, and whether it is `pub`.
-fn definitions(code: &str) -> Vec<(usize, &str, bool)> {
-    let mut found = Vec::new();
-    for keyword in ["struct", "enum", "trait", "type"] {
-        for at in words(code, keyword) {
-            let before = code[..at].rsplit('\n').next().unwrap_or_default();
-            let rest = code[at + keyword.len()..].trim_start();
-            let name = &rest[..rest.bytes().take_while(|byte| is_word(*byte)).count()];
-            // Indented ones are associated types, or local to a function or module.
-            if !name.is_empty() && !before.starts_with(' ') {
-                found.push((at, name, before == "pub "));
-            }
-        }
-    }
-    found
+/// A type of these folders is promised to callers, and may share its name with one other type.
+const PROMISED: [&str; 4] = ["src/api/", "src/client/", "src/compat/", "src/server/ledger/frozen/"];
+
+/// Released names that one more type may have, each with its reason.
+const SHARED_NAMES: [(&str, &str); 6] = [
+    ("Batch", "released in `api`, `config` and `ledger`"),
+    ("Log", "released in both `config` and `storage::log`"),
+    ("Node", "released in `api`, `config` and `node`"),
+    ("Raft", "released in `config`; the other is an alias of openraft's `Raft`"),
+    ("DatabaseState", "released in both `storage::checkpoint` and `offline::doctor`"),
+    ("HoldState", "released in both `api` and `ledger`, and the engine has a successor"),
+];
+
+fn banned_names(file: &Source) -> Vec<String> {
+    let declared = file.mentions("mod").map(|keyword| &keyword.after);
+    let banned =
+        file.module.iter().chain(declared).filter(|it| BANNED_NAMES.contains(&it.as_str()));
+    banned
+        .map(|it| format!("{}: `{it}` says nothing: use a noun of the domain", file.path))
+        .collect()
 }
 
-fn doubled_names(files: &[Source]) -> Vec<String> {
-    let mut first: BTreeMap<&str, (&Source, bool)> = BTreeMap::new();
+#[test]
+fn no_file_or_module_has_a_name_that_says_nothing() {
+    enforce(banned_names, ALL);
+}
+
+#[test]
+fn name_that_says_nothing_is_noticed() {
+    finds(banned_names, "src/server/http/utils.rs", "", 1);
+    finds(banned_names, "tests/common/mod.rs", "", 1);
+    finds(banned_names, "src/lib.rs", "pub mod helpers;", 1);
+    finds(banned_names, "src/lib.rs", "mod types { }", 1);
+    finds(banned_names, "src/server/http/mod.rs", "use std::fmt; // mod util;\nmod problem;", 0);
+}
+
+/// The simulator's counterpart of a type has its name, in the same file or in a folder `sim`.
+fn doubled_names(files: &[&Source]) -> Vec<String> {
+    let mut owners: BTreeMap<&str, BTreeMap<&str, bool>> = BTreeMap::new();
+    for file in files.iter().filter(|file| !file.is_test && !file.path.contains("/sim/")) {
+        for name in &file.types {
+            owners.entry(name).or_default().insert(&file.path, file.is_in(&PROMISED));
+        }
+    }
     let mut faults = Vec::new();
-    for file in files.iter().filter(|file| !file.path.contains("/sim/")) {
-        for (at, name, is_public) in definitions(&file.shipped) {
-            let (other, is_released) = *first.entry(name).or_insert((file, is_public));
-            if other.path != file.path && !(is_public && is_released) && !EXCUSED.contains(&name) {
-                let advice = format!("{} has a `{name}` too: rename one", other.path);
-                faults.push(fault(file, at, &advice));
-            }
+    for (name, files) in owners {
+        let excused = usize::from(SHARED_NAMES.iter().any(|(released, _)| *released == name));
+        let in_engine = files.values().filter(|is_promised| !**is_promised).count();
+        if in_engine > 1 + excused || files.len() > 2 + excused {
+            faults.push(format!("{:?} each have a `{name}`: rename one", files.keys()));
         }
     }
     faults
@@ -45,17 +66,27 @@ fn doubled_names(files: &[Source]) -> Vec<String> {
 
 #[test]
 fn no_two_types_share_a_name() {
-    let faults = doubled_names(&sources(&["src/"]));
-    assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
+    assert_none(doubled_names(&sources(&["src/"])));
 }
 
 #[test]
 fn doubled_name_is_noticed() {
     let count = |one: &str, other: &str| {
-        doubled_names(&[Source::new("src/a.rs", one), Source::new("src/b.rs", other)]).len()
+        let files = [Source::new("src/server/a.rs", one), Source::new("src/cli/b.rs", other)];
+        doubled_names(&files.each_ref()).len()
     };
-    assert_eq!(count("pub struct Slot;", "pub(crate) enum Slot {}"), 1);
-    assert_eq!(count("type Row = u8;", "trait Row {}"), 1);
-    assert_eq!(count("pub struct Slot;", "pub enum Slot {}"), 0);
-    assert_eq!(count("struct Item;", "impl Iterator for A {\n    type Item = u8;\n}"), 0);
+    assert_eq!(count("pub struct Slot;", "pub enum Slot {}"), 1);
+    assert_eq!(count("type Row = u8;", "mod inner { trait Row {} }"), 1);
+    assert_eq!(count("number! { Row(u8) }", "any_macro! { struct Row; }"), 1);
+    assert_eq!(count("struct Item;", "impl Iterator for A { type Item = u8; }"), 0);
+    assert_eq!(count("struct Item;", "#[cfg(test)] struct Item;"), 0);
+}
+
+#[test]
+fn promised_type_shares_its_name_with_one_other_at_most() {
+    let files = ["server/a", "server/ledger/frozen/a", "api/a", "client/a", "compat/a"]
+        .map(|stem| Source::new(&format!("src/{stem}.rs"), "pub struct Slot;"));
+    let files = files.each_ref();
+    assert!(files.windows(2).all(|pair| doubled_names(pair).is_empty()));
+    assert!(files.windows(3).all(|three| doubled_names(three).len() == 1));
 }

@@ -1,51 +1,42 @@
 //! Every read that the ledger offers is compared between a loaded and a running ledger.
 
-use super::source::{Source, closing, words};
-use super::{fault, sources};
+use super::project::sources;
+use super::{Source, assert_none};
 
 /// The file that compares the reads.
 const COMPARED_IN: &str = "src/server/ledger/tests/twins/reads.rs";
 /// These read only the settings, count since the load, or serve only tests.
 const EXCUSED: [&str; 3] = ["key_names", "placed_in_runs", "mark_for_test"];
 
-/// Returns the offset and name of each `&self` method of `Ledger` that other rooms can call.
-fn reads(code: &str) -> Vec<(usize, &str)> {
-    let mut found = Vec::new();
-    for (start, _) in code.match_indices("impl Ledger {") {
-        let block = &code[start..closing(code, start + "impl Ledger ".len())];
-        for at in words(block, "fn") {
-            let is_offered = ["pub ", "pub(crate) "].iter().any(|it| block[..at].ends_with(it));
-            let Some((name, rest)) = block[at + "fn ".len()..].split_once('(') else { continue };
-            if is_offered && rest.trim_start().starts_with("&self") {
-                found.push((start + at, name.split('<').next().unwrap_or(name)));
-            }
+/// Other rooms, such as `compat`, can only wrap the ledger's own reads.
+fn uncompared(file: &Source, compared: &Source) -> Vec<String> {
+    let is_compared = |name| compared.mentions(name).any(|it| it.before == "." && it.is_called());
+    let mut faults = Vec::new();
+    for (at, owner, name) in file.getters.iter().filter(|_| file.is_in(&["src/server/ledger/"])) {
+        if owner == "Ledger" && !file.is_test && !EXCUSED.contains(&&**name) && !is_compared(name) {
+            faults.push(file.fault(*at, &format!("call `{name}` in {COMPARED_IN}")));
         }
     }
-    found
-}
-
-fn uncompared(file: &Source, compared: &str) -> Vec<String> {
-    let is_compared = |name| EXCUSED.contains(&name) || compared.contains(&format!(".{name}("));
-    let missing = reads(&file.shipped).into_iter().filter(|(_, name)| !is_compared(*name));
-    missing.map(|(at, name)| fault(file, at, &format!("call `{name}` in {COMPARED_IN}"))).collect()
+    faults
 }
 
 #[test]
 fn every_read_of_the_ledger_is_compared_after_a_load() {
-    let files = sources(&["src/server/ledger/"]);
-    let compared = &files.iter().find(|file| file.path == COMPARED_IN).expect("the test").code;
-    let faults: Vec<_> = files.iter().flat_map(|file| uncompared(file, compared)).collect();
-    assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
+    let compared = sources(&[COMPARED_IN])[0];
+    assert_none(sources(&["src/"]).iter().flat_map(|file| uncompared(file, compared)));
 }
 
 #[test]
 fn uncompared_read_is_noticed() {
-    let count = |method: &str| {
-        let file =
-            Source::new("src/server/ledger/a.rs", &format!("impl Ledger {{\n{method} {{}}\n}}"));
-        uncompared(&file, "it.old()").len()
-    };
-    assert_eq!(count("pub(crate) fn new<'a>(\n&self)"), 1);
-    assert_eq!(count("pub fn old(&self)"), 0);
-    assert_eq!(count("pub fn new(&mut self)") + count("pub(super) fn new(&self)"), 0);
+    let compared = Source::new(COMPARED_IN, "fn f() { it.old() }");
+    for (path, method, count) in [
+        ("src/server/ledger/a.rs", "pub(crate) fn new<'a>(\n&'a self)", 1),
+        ("src/server/ledger/a.rs", "pub fn old(&self)", 0),
+        ("src/server/ledger/a.rs", "pub fn new(&mut self)", 0),
+        ("src/server/ledger/a.rs", "pub(super) fn new(&self)", 0),
+        ("src/compat/ledger.rs", "pub fn new(&self)", 0),
+    ] {
+        let file = Source::new(path, &format!("impl Ledger {{ {method} {{}} }}"));
+        assert_eq!(uncompared(&file, &compared).len(), count, "{path}: {method}");
+    }
 }

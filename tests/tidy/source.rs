@@ -1,272 +1,190 @@
-//! A Rust file as the tidiness rules see it: its text, its code without comments and literals, and
-//! its code without tests. Not a parser: just enough of the lexer that a word in a comment or in a
-//! string is never taken for code.
+//! A Rust file as the rules see it: the items that `syn` finds, and the parts that are only tests.
+//!
+//! Syntax trees cannot cross threads, so a [`Source`] keeps only plain data.
+
+use std::mem;
+use std::ops::Range;
+
+use proc_macro2::{Ident, LineColumn, TokenStream, TokenTree};
+use syn::punctuated::Punctuated;
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
+use syn::{ImplItem, Item, Meta, ReceiverKind, Token, Type, Visibility};
+
+use super::tokens::{Name, Tokens};
+
+/// Macros that define a type for each capitalised name at the top level of their input.
+const TYPE_MACROS: [&str; 3] = ["keys", "keyword_enum", "number"];
 
 /// One file of the project.
+#[derive(Default)]
 pub(super) struct Source {
-    /// Its path from the root, with `/`.
+    /// The path from the root, with `/`.
     pub(super) path: String,
-    /// The unchanged text.
     pub(super) text: String,
-    /// With comments and literals blanked; lines and columns stay where they are.
-    pub(super) code: String,
-    /// With the items under `#[cfg(test)]` blanked as well; all blank in a file of tests.
-    pub(super) shipped: String,
+    /// The module's path, which begins with `crate` in `src/`.
+    pub(super) module: Vec<String>,
+    pub(super) tokens: Tokens,
+    /// The shipped types of the file's modules. Associated and local types are left out.
+    pub(super) types: Vec<String>,
+    /// The shipped `&self` methods that the whole crate can call, as (position, type, method).
+    pub(super) getters: Vec<(LineColumn, String, String)>,
+    /// Whether the whole file is test code.
+    pub(super) is_test: bool,
+    /// The parts under `#[cfg(test)]`.
+    pub(super) test_parts: Vec<Range<LineColumn>>,
+    /// The modules that the file declares under `#[cfg(test)]`.
+    pub(super) test_modules: Vec<Vec<String>>,
 }
 
 impl Source {
-    /// Reads a file's text.
     pub(super) fn new(path: &str, text: &str) -> Source {
-        let code = blank_comments_and_literals(text);
-        let shipped =
-            if is_all_tests(path) { blank(&code, 0, code.len()) } else { blank_tests(&code) };
-        Source { path: path.to_owned(), text: text.to_owned(), code, shipped }
-    }
-
-    /// Returns the code of tests only: the whole file under `tests/`, else the cut-out parts.
-    pub(super) fn tests(&self) -> String {
-        let cut = self.code.bytes().zip(self.shipped.bytes());
-        let bytes =
-            cut.map(|(all, shipped)| if all == shipped && all != b'\n' { b' ' } else { all });
-        String::from_utf8(bytes.collect()).expect("blanked code is ASCII")
-    }
-
-    /// Treats the whole file as test code, whatever its name.
-    pub(super) fn mark_as_tests(&mut self) {
-        self.shipped = blank(&self.code, 0, self.code.len());
-    }
-}
-
-/// Returns whether a path belongs to a test-only file.
-fn is_all_tests(path: &str) -> bool {
-    path.starts_with("tests/") || path.ends_with("/tests.rs") || path.contains("/tests/")
-}
-
-/// Returns the line number, from 1, of a byte offset.
-pub(super) fn line_of(code: &str, at: usize) -> usize {
-    code[..at].bytes().filter(|b| *b == b'\n').count() + 1
-}
-
-fn blank(code: &str, from: usize, to: usize) -> String {
-    let blanked = code.bytes().enumerate().map(|(at, byte)| match byte {
-        b'\n' => byte,
-        _ if (from..to).contains(&at) => b' ',
-        _ => byte,
-    });
-    String::from_utf8(blanked.collect()).expect("blanked code is ASCII")
-}
-
-/// Blanks comments and string and character literals, and replaces non-ASCII bytes. Offsets stay
-/// the same as in the text.
-fn blank_comments_and_literals(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut code: Vec<u8> = bytes.iter().map(|b| if b.is_ascii() { *b } else { b'?' }).collect();
-    let mut at = 0;
-    while at < bytes.len() {
-        let end = literal_end(bytes, at);
-        if let Some(end) = end {
-            let end = end.min(bytes.len());
-            code[at..end].iter_mut().filter(|b| **b != b'\n').for_each(|b| *b = b' ');
-            at = end;
-        } else if is_word(bytes[at]) {
-            // Skip whole words, so that the `r` of `for"…"` does not begin a raw string.
-            while at < bytes.len() && is_word(bytes[at]) {
-                at += 1;
-            }
-        } else {
-            at += 1;
+        let stem = path.trim_end_matches(".rs");
+        let stem = ["/mod", "/lib", "/main"].iter().fold(stem, |it, end| it.trim_end_matches(end));
+        let stem = stem.strip_prefix("src").map_or(stem.to_owned(), |rest| format!("crate{rest}"));
+        let module: Vec<String> = stem.split('/').map(str::to_owned).collect();
+        let is_test = module.iter().any(|name| name == "tests");
+        let mut file =
+            Source { path: path.to_owned(), text: text.to_owned(), is_test, ..Source::default() };
+        let stream: TokenStream = text.parse().unwrap_or_else(|error| panic!("{path}: {error}"));
+        if !is_test {
+            let tree: syn::File =
+                syn::parse2(stream.clone()).unwrap_or_else(|error| panic!("{path}: {error}"));
+            TestParts { found: &mut file.test_parts, is_test: false }.visit_file(&tree);
+            file.add_items(&tree.items, &module);
         }
+        file.tokens.scan(stream, &module, &[], "");
+        Source { module, ..file }
     }
-    String::from_utf8(code).expect("blanked code is ASCII")
-}
 
-/// Returns whether a byte can be part of an identifier.
-pub(super) fn is_word(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || byte == b'_'
-}
+    pub(super) fn is_in(&self, places: &[&str]) -> bool {
+        places.iter().any(|place| self.path.starts_with(place))
+    }
 
-fn is_letter(c: char) -> bool {
-    c.is_ascii_alphanumeric() || c == '_'
-}
+    pub(super) fn is_shipped(&self, at: LineColumn) -> bool {
+        !self.is_test && !self.test_parts.iter().any(|part| part.contains(&at))
+    }
 
-/// Returns where the comment or literal that begins here ends.
-fn literal_end(bytes: &[u8], at: usize) -> Option<usize> {
-    let rest = &bytes[at..];
-    if rest.starts_with(b"//") {
-        return Some(at + rest.iter().position(|b| *b == b'\n').unwrap_or(rest.len()));
+    /// Returns the names that contain these segments, such as `HashMap::new`, in tests too.
+    pub(super) fn mentions<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a Name> {
+        let wanted: Vec<&str> = path.split("::").collect();
+        // Searching the text first spares most files the slower search.
+        let names = if self.text.contains(wanted[0]) { &self.tokens.names[..] } else { &[] };
+        names.iter().filter(move |name| name.segments.windows(wanted.len()).any(|it| it == wanted))
     }
-    if rest.starts_with(b"/*") {
-        return Some(block_comment_end(bytes, at));
-    }
-    let prefix = rest.iter().take_while(|b| matches!(b, b'b' | b'c' | b'r')).count();
-    let hashes = rest[prefix..].iter().take_while(|b| **b == b'#').count();
-    let quoted = rest.get(prefix + hashes) == Some(&b'"');
-    if quoted && prefix <= 2 && (hashes == 0 || rest[..prefix].contains(&b'r')) {
-        let start = at + prefix + hashes + 1;
-        if rest[..prefix].contains(&b'r') {
-            let close = [&b"\""[..], &vec![b'#'; hashes]].concat();
-            let found = bytes[start..].windows(close.len()).position(|w| w == close);
-            return Some(found.map_or(bytes.len(), |found| start + found + close.len()));
-        }
-        return Some(quote_end(bytes, start, b'"'));
-    }
-    match rest {
-        [b'b', b'\'', ..] => Some(quote_end(bytes, at + 2, b'\'')),
-        // 'x' or '\…' is a character; 'name without a second quote is a lifetime.
-        [b'\'', b'\\', ..] => Some(quote_end(bytes, at + 1, b'\'')),
-        [b'\'', _, b'\'', ..] => Some(at + 3),
-        [b'\'', first, ..] if !first.is_ascii() => Some(quote_end(bytes, at + 1, b'\'')),
-        _ => None,
-    }
-}
 
-fn quote_end(bytes: &[u8], mut at: usize, quote: u8) -> usize {
-    while at < bytes.len() {
-        match bytes[at] {
-            b'\\' => at += 2,
-            byte if byte == quote => return at + 1,
-            _ => at += 1,
-        }
+    /// Returns the [mentions](Source::mentions) outside tests.
+    pub(super) fn uses<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a Name> {
+        self.mentions(path).filter(|name| self.is_shipped(name.at))
     }
-    bytes.len()
-}
 
-fn block_comment_end(bytes: &[u8], start: usize) -> usize {
-    let (mut at, mut depth) = (start, 0_usize);
-    while at < bytes.len() {
-        if bytes[at..].starts_with(b"/*") {
-            depth += 1;
-            at += 2;
-        } else if bytes[at..].starts_with(b"*/") {
-            depth -= 1;
-            at += 2;
-            if depth == 0 {
-                return at;
-            }
-        } else {
-            at += 1;
-        }
+    /// Returns the paths that begin with `crate` or `super`, in tests too.
+    pub(super) fn imports(&self) -> impl Iterator<Item = &Name> {
+        self.tokens.names.iter().filter(|name| name.segments[0] == "crate")
     }
-    bytes.len()
-}
 
-/// Returns the offset after the bracket that closes the one at `open`.
-pub(super) fn closing(code: &str, open: usize) -> usize {
-    let mut depth = 0_usize;
-    for (at, byte) in code.bytes().enumerate().skip(open) {
-        match byte {
-            b'(' | b'[' | b'{' => depth += 1,
-            b')' | b']' | b'}' => {
-                depth = depth.saturating_sub(1);
-                if depth == 0 {
-                    return at + 1;
+    pub(super) fn fault(&self, at: LineColumn, advice: &str) -> String {
+        format!("{}:{}: {advice}", self.path, at.line)
+    }
+
+    fn add_items(&mut self, items: &[Item], module: &[String]) {
+        for item in items {
+            if let Item::Struct(syn::ItemStruct { ident, .. })
+            | Item::Enum(syn::ItemEnum { ident, .. })
+            | Item::Trait(syn::ItemTrait { ident, .. })
+            | Item::Type(syn::ItemType { ident, .. }) = item
+            {
+                self.add_type(ident);
+            } else if let Item::Impl(block) = item {
+                self.add_getters(block);
+            } else if let Item::Macro(call) = item {
+                self.add_macro(&call.mac, module);
+            } else if let Item::Mod(inner) = item {
+                let path = [module, &[inner.ident.to_string()]].concat();
+                if !self.is_shipped(inner.ident.span().start()) {
+                    self.test_modules.push(path);
+                } else if let Some((_, items)) = &inner.content {
+                    self.add_items(items, &path);
                 }
             }
-            _ => {}
         }
     }
-    code.len()
-}
 
-/// Returns the offset after the block or semicolon that ends this item.
-fn item_end(code: &str, mut at: usize) -> usize {
-    let bytes = code.as_bytes();
-    while at < bytes.len() {
-        match bytes[at] {
-            b';' => return at + 1,
-            b'{' => return closing(code, at),
-            b'(' | b'[' => at = closing(code, at),
-            _ => at += 1,
+    fn add_type(&mut self, name: &Ident) {
+        if self.is_shipped(name.span().start()) {
+            self.types.push(name.to_string());
         }
     }
-    bytes.len()
-}
 
-/// Returns the start and end offsets of test-only `#[cfg(…)]` attributes.
-fn test_attributes(code: &str) -> Vec<(usize, usize)> {
-    let mut found = Vec::new();
-    for (at, _) in code.match_indices("#[cfg(") {
-        let end = closing(code, at + 1);
-        let words: Vec<&str> = code[at + 6..end].split(|c: char| !is_letter(c)).collect();
-        if words.contains(&"test") && !words.contains(&"not") && !words.contains(&"any") {
-            found.push((at, end));
-        }
-    }
-    found
-}
-
-fn blank_tests(code: &str) -> String {
-    let mut shipped = code.to_owned();
-    for (from, end) in test_attributes(code) {
-        shipped = blank(&shipped, from, item_end(code, end));
-    }
-    shipped
-}
-
-/// Returns the names of the modules in files of their own that this file declares for tests only.
-pub(super) fn test_modules(code: &str) -> Vec<String> {
-    let mut names = Vec::new();
-    for (_, end) in test_attributes(code) {
-        let item = &code[end..item_end(code, end)];
-        let mut words = item.trim_end_matches(';').split_whitespace().skip_while(|w| *w != "mod");
-        if let (true, Some(_), Some(name)) = (item.ends_with(';'), words.next(), words.next()) {
-            names.push(name.to_owned());
-        }
-    }
-    names
-}
-
-/// Returns the offsets at which `name` occurs as a whole word.
-pub(super) fn words<'a>(code: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
-    code.match_indices(name).map(|(at, _)| at).filter(move |at| {
-        let bytes = code.as_bytes();
-        (*at == 0 || !is_word(bytes[at - 1]))
-            && bytes.get(at + name.len()).is_none_or(|b| !is_word(*b))
-    })
-}
-
-/// Returns the first names behind `root::`, those in braces too: `root::{a::B, c}` gives a and c.
-pub(super) fn names_under(code: &str, root: &str) -> Vec<(usize, String)> {
-    let mut names = Vec::new();
-    for at in words(code, root) {
-        let Some(rest) = code[at + root.len()..].strip_prefix("::") else { continue };
-        let start = code.len() - rest.len();
-        if !rest.starts_with('{') {
-            names.push((at, rest.chars().take_while(|c| is_letter(*c)).collect()));
-            continue;
-        }
-        let mut depth = 0_usize;
-        let mut fresh = false;
-        for (offset, byte) in code[start..closing(code, start)].bytes().enumerate() {
-            match byte {
-                b'{' => {
-                    depth += 1;
-                    fresh = depth == 1;
+    fn add_macro(&mut self, call: &syn::Macro, module: &[String]) {
+        if let Ok(body) = call.parse_body::<syn::File>() {
+            self.add_items(&body.items, module);
+        } else if TYPE_MACROS.iter().any(|name| call.path.is_ident(name)) {
+            for token in call.tokens.clone() {
+                if let TokenTree::Ident(name) = token
+                    && name.to_string().starts_with(char::is_uppercase)
+                {
+                    self.add_type(&name);
                 }
-                b'}' => depth -= 1,
-                b',' => fresh = depth == 1,
-                _ if fresh && is_word(byte) => {
-                    let name = code[start + offset..].chars().take_while(|c| is_letter(*c));
-                    names.push((start + offset, name.collect()));
-                    fresh = false;
-                }
-                _ => {}
             }
         }
     }
-    names
-}
 
-/// Returns every function with a body: its name, and its first and last line.
-pub(super) fn functions(code: &str) -> Vec<(String, usize, usize)> {
-    let mut found = Vec::new();
-    for at in words(code, "fn") {
-        let name: String =
-            code[at + 2..].trim_start().chars().take_while(|c| is_letter(*c)).collect();
-        let end = item_end(code, at);
-        if !name.is_empty() && code[..end].ends_with('}') {
-            found.push((name, line_of(code, at), line_of(code, end - 1)));
+    fn add_getters(&mut self, block: &syn::ItemImpl) {
+        let Type::Path(owner) = &*block.self_ty else { return };
+        let Some(owner) = owner.path.segments.last() else { return };
+        for item in &block.items {
+            let ImplItem::Fn(syn::ImplItemFn { vis, sig, .. }) = item else { continue };
+            let is_offered = matches!(vis, Visibility::Public(_))
+                || matches!(vis, Visibility::Restricted(to) if to.path.is_ident("crate"));
+            let receiver = sig.receiver().map(|receiver| &receiver.kind);
+            let at = sig.ident.span().start();
+            if is_offered
+                && matches!(receiver, Some(ReceiverKind::Reference(_, _, None)))
+                && self.is_shipped(at)
+            {
+                self.getters.push((at, owner.ident.to_string(), sig.ident.to_string()));
+            }
         }
     }
-    found
+}
+
+/// Collects the extent of each node that only a test build contains.
+struct TestParts<'a> {
+    found: &'a mut Vec<Range<LineColumn>>,
+    /// Whether the innermost node has `#[cfg(test)]`.
+    is_test: bool,
+}
+
+macro_rules! visit_nodes {
+    ($($visit:ident: $node:ident),*) => {$(
+        fn $visit(&mut self, node: &syn::$node) {
+            let outer = mem::take(&mut self.is_test);
+            visit::$visit(self, node);
+            if mem::replace(&mut self.is_test, outer) {
+                let span = node.span();
+                self.found.push(span.start()..span.end());
+            }
+        }
+    )*};
+}
+
+impl Visit<'_> for TestParts<'_> {
+    visit_nodes! {
+        visit_item: Item, visit_impl_item: ImplItem, visit_trait_item: TraitItem, visit_stmt: Stmt,
+        visit_expr: Expr, visit_arm: Arm, visit_field: Field, visit_field_value: FieldValue,
+        visit_field_pat: FieldPat, visit_variant: Variant, visit_fn_arg: FnArg
+    }
+
+    fn visit_attribute(&mut self, attribute: &syn::Attribute) {
+        self.is_test |= attribute.path().is_ident("cfg") && requires_test(&attribute.meta);
+    }
+}
+
+/// Returns whether a condition can hold only in a test build.
+fn requires_test(condition: &Meta) -> bool {
+    let Meta::List(list) = condition else { return condition.path().is_ident("test") };
+    let parts = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated);
+    (list.path.is_ident("cfg") || list.path.is_ident("all"))
+        && parts.is_ok_and(|parts| parts.iter().any(requires_test))
 }

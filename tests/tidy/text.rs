@@ -1,15 +1,21 @@
-//! Rules for prose: the openings of doc comments, paths in the manual, and the cases in tests.
+//! Rules for prose: doc comments, paths in any file, and the cases in tests.
 
 use std::collections::BTreeSet;
 
-use super::source::Source;
-use super::{all_sources, finds, hold, paths, root};
+use super::project::{ALL, root, texts};
+use super::{Source, assert_none, enforce, finds};
 
 /// A sentence with one of these openings has no named subject.
 const OPENINGS: [&str; 4] = ["What", "Who", "Whoever", "Those"];
 
 /// The number of publicly reported faults of other systems that the tests cover.
 const CASES: usize = 71;
+
+fn missing_first_words(file: &Source) -> Vec<String> {
+    let begins = file.text.starts_with("//! ") || file.text.starts_with("//!\n");
+    let advice = "begin with `//!`: what this file is, what it promises, what it never does";
+    if begins { Vec::new() } else { vec![format!("{}:1: {advice}", file.path)] }
+}
 
 fn sentences_without_a_subject(file: &Source) -> Vec<String> {
     let mut faults = Vec::new();
@@ -40,6 +46,25 @@ fn dead_paths(page: &str, text: &str) -> Vec<String> {
     links.chain(quoted).map(|path| format!("{page}: `{path}` does not exist")).collect()
 }
 
+fn paths_of_a_machine(path: &str, text: &str) -> Vec<String> {
+    // Spelled apart, or this file would break its own rule.
+    let places = ["ho me", "ro ot", "wo rk", "Us ers"];
+    let places = places.map(|place| format!("/{}/", place.replace(' ', "")));
+    let mut faults = Vec::new();
+    for place in places.into_iter().filter(|place| text.contains(place)) {
+        for (line, n) in text.lines().zip(1..) {
+            let absolute = line.match_indices(&place).any(|(at, _)| {
+                let before = line[..at].chars().next_back();
+                before.is_none_or(|c| !c.is_alphanumeric() && !"._-}*".contains(c))
+            });
+            if absolute {
+                faults.push(format!("{path}:{n}: `{place}` is a place on one machine"));
+            }
+        }
+    }
+    faults
+}
+
 /// Returns the ids of the cases that a test file's header lists.
 fn cases(text: &str) -> impl Iterator<Item = &str> {
     text.lines()
@@ -48,37 +73,54 @@ fn cases(text: &str) -> impl Iterator<Item = &str> {
         .filter(|id| id.len() == 3)
 }
 
-/// Returns the path and content of each text file whose path matches.
-fn texts(matches: fn(&str) -> bool) -> Vec<(String, String)> {
-    let read =
-        |path: String| Some((path.clone(), std::fs::read_to_string(root().join(path)).ok()?));
-    paths().into_iter().filter(|path| matches(path)).filter_map(read).collect()
+#[test]
+fn every_file_says_what_it_is() {
+    enforce(missing_first_words, ALL);
+}
+
+#[test]
+fn file_without_first_words_is_noticed() {
+    finds(missing_first_words, "src/server/node.rs", "use std::fmt;", 1);
+    finds(missing_first_words, "src/server/node.rs", "// A comment.", 1);
+    finds(missing_first_words, "src/server/node.rs", "//! The node.", 0);
 }
 
 #[test]
 fn doc_comments_name_their_subject() {
-    hold(sentences_without_a_subject, &all_sources());
+    enforce(sentences_without_a_subject, ALL);
 }
 
 #[test]
 fn sentence_without_a_subject_is_noticed() {
     let rule = sentences_without_a_subject;
     finds(rule, "src/server/node.rs", "//! What was written last.", 1);
-    finds(rule, "src/server/node.rs", "    /// A cache. Whoever asks gets it.", 1);
-    finds(rule, "src/server/node.rs", "/// Returns what the peer sent. Whole frames only.", 0);
+    finds(rule, "src/server/node.rs", "    /// A cache. Whoever asks gets it.\nstruct A;", 1);
+    finds(rule, "src/server/node.rs", "//! Returns what the peer sent. Whole frames only.", 0);
 }
 
 #[test]
 fn manual_names_only_files_that_exist() {
     let pages = texts(|path| path.ends_with(".md"));
-    let faults: Vec<_> = pages.iter().flat_map(|(page, text)| dead_paths(page, text)).collect();
-    assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
+    assert_none(pages.iter().flat_map(|(page, text)| dead_paths(page, text)));
 }
 
 #[test]
 fn dead_path_is_noticed() {
     assert_eq!(dead_paths("docs/a.md", "[a](gone.md#top), `src/gone.rs`").len(), 2);
     assert_eq!(dead_paths("docs/a.md", "[a](../README.md#limits), `src/lib.rs`").len(), 0);
+}
+
+#[test]
+fn no_file_names_a_place_on_one_machine() {
+    assert_none(texts(|_| true).iter().flat_map(|(path, text)| paths_of_a_machine(path, text)));
+}
+
+#[test]
+fn place_on_one_machine_is_noticed() {
+    let home = format!("/{}/ann/holdfast", "home");
+    assert_eq!(paths_of_a_machine("README.md", &format!("see {home}")).len(), 1);
+    assert_eq!(paths_of_a_machine("README.md", &format!("cd \"{home}\"\n{home}")).len(), 2);
+    assert_eq!(paths_of_a_machine("README.md", &format!("a.example{home} and $HOME/x")).len(), 0);
 }
 
 #[test]

@@ -129,6 +129,7 @@ impl LogDriver {
         for QueuedRequest { request, .. } in group {
             while !self.try_reserve(&request.record)? {
                 #[cfg(not(feature = "sim"))]
+                #[expect(clippy::disallowed_methods, reason = "the log has its own thread")]
                 std::thread::sleep(FULL_DISK_POLL);
                 #[cfg(feature = "sim")]
                 runtime::sleep(FULL_DISK_POLL).await;

@@ -304,6 +304,7 @@ impl OpenPages {
 
     /// Drops the database and waits for sled to release its file lock. Until then, sled's threads
     /// may still write or truncate.
+    #[expect(clippy::disallowed_methods, reason = "sled's threads run in real time")]
     fn close(&mut self) -> Result<(), PageError> {
         let Some(trees) = self.trees.take() else {
             return Ok(());

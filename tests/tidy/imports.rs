@@ -1,0 +1,186 @@
+//! Rules for imports: the floors of the rooms, and the places that may name a library.
+
+use super::project::{read, sources};
+use super::{Source, enforce, finds};
+
+/// The rooms of `src/` and `src/server/`, and their floors: a room imports only from lower ones.
+const FLOORS: &[(&str, u8)] = &[
+    // `lib.rs` and `main.rs`.
+    ("crate", TOP_FLOOR),
+    // The module itself, which only lists the engine's rooms.
+    ("server", TOP_FLOOR),
+    // Holds only released paths, so no room may import it.
+    ("compat", TOP_FLOOR),
+    ("cli", 11),
+    ("offline", 10),
+    ("node", 9),
+    ("http", 8),
+    ("service", 7),
+    ("webhook", 7),
+    ("duties", 6),
+    ("feed", 6),
+    ("membership", 6),
+    ("transfer", 6),
+    ("routing", 5),
+    ("shard", 4),
+    ("raft", 3),
+    ("trace", 3),
+    ("storage", 2),
+    ("peer", 2),
+    ("client", 2),
+    ("access", 2),
+    ("ledger", 1),
+    ("api", 1),
+    ("codec", 1),
+    ("config", 1),
+    ("clock", 1),
+    ("runtime", 1),
+    ("tls", 1),
+    // The ledger calls it too. Without its feature it is a constant.
+    ("planted", 0),
+    // The rule for names, which the ledger and the wire types share.
+    ("printable", 0),
+    ("collect", 0),
+];
+
+/// The floor whose files may import every room.
+const TOP_FLOOR: u8 = 12;
+
+/// Imports between two rooms of one floor, each with its reason.
+const BESIDE: [(&str, &str, &str); 2] = [
+    ("clock", "ledger", "wall time is told in the ledger's unit, UnixMs"),
+    ("clock", "runtime", "in the simulator wall time is virtual time"),
+];
+
+/// Crates that only these places of `src/` may name.
+const CRATES: [(&str, &[&str]); 6] = [
+    ("openraft", &["src/server/raft/"]),
+    ("openraft_rt", &["src/server/raft/", "src/server/runtime"]),
+    ("openraft_rt_tokio", &["src/server/raft/", "src/server/runtime"]),
+    ("openraft_rt_sim", &["src/server/raft/", "src/server/runtime"]),
+    ("sled", &["src/server/storage/"]),
+    ("axum", &["src/server/http/"]),
+];
+
+/// Returns the room of a path that begins with `crate`.
+pub(super) fn room(path: &[String]) -> &str {
+    let depth = if path.get(1).is_some_and(|name| name == "server") { 2 } else { 1 };
+    &path[depth.min(path.len() - 1)]
+}
+
+fn floor(room: &str) -> Option<u8> {
+    FLOORS.iter().find(|(name, _)| *name == room).map(|(_, floor)| *floor)
+}
+
+fn imports_that_climb(file: &Source) -> Vec<String> {
+    let here = room(&file.module);
+    let Some(own) = floor(here) else {
+        return vec![format!("{}: `{here}` is no room; add it to FLOORS", file.path)];
+    };
+    let mut faults = Vec::new();
+    for name in file.imports().filter(|name| file.is_shipped(name.at)) {
+        let there = room(&name.segments);
+        if there == here || own == TOP_FLOOR {
+            continue;
+        }
+        let is_beside = BESIDE.iter().any(|(from, to, _)| (*from, *to) == (here, there));
+        if name.is_relative {
+            faults
+                .push(file.fault(name.at, "this `super::` leaves the room; begin with `crate::`"));
+        } else if !is_beside && floor(there).is_none_or(|other| other >= own) {
+            let advice = format!(
+                "`{here}` (floor {own}) may not import `{there}`; take what you need as an \
+                 argument, or move the item down"
+            );
+            faults.push(file.fault(name.at, &advice));
+        }
+    }
+    faults
+}
+
+#[test]
+fn rooms_import_only_from_lower_floors() {
+    enforce(imports_that_climb, &["src/"]);
+}
+
+#[test]
+fn every_room_of_the_table_exists() {
+    let files = sources(&["src/"]);
+    for (name, _) in FLOORS {
+        let exists = files.iter().any(|file| room(&file.module) == *name);
+        assert!(exists, "`{name}` is in FLOORS and not in src/; remove it");
+    }
+}
+
+#[test]
+fn import_that_climbs_is_noticed() {
+    for (path, text, count) in [
+        ("shard/gate.rs", "use crate::server::http::Router;", 1),
+        ("duties/mod.rs", "use crate::server::transfer::Delivery;", 1),
+        ("routing/router.rs", "use crate::server::transfer::StockExchange;", 1),
+        ("node/mod.rs", "use crate::{server::offline::recover};", 1),
+        ("shard/gate.rs", "use crate::server::{ledger::{Ledger, http}, node::N, raft as r};", 1),
+        ("ledger/bucket.rs", "fn f() -> crate::server::codec::CodecError {}", 1),
+        ("storage/log.rs", "fn f(p: crate::server::peer::Peer) {}", 1),
+        ("shard/gate.rs", "fn f() { select! { a = crate::server::http::g() => {} } }", 1),
+        ("shard/gate.rs", "macro_rules! m { () => { $crate::server::http::g() } }", 1),
+        ("shard/gate.rs", "use crate::server::nowhere::X; use crate::server as s;", 2),
+        ("attic.rs", "fn f() {}", 1),
+        ("codec.rs", "use super::node::Node;", 1),
+        ("http/items.rs", "use super::super::shard::Gate;", 1),
+        ("http/items.rs", "use super::problem::Problem; use crate::server::shard::Gate;", 0),
+        ("codec.rs", "mod inner { pub(in crate::server) use super::Reader; }", 0),
+        ("clock.rs", "use crate::server::ledger::UnixMs;", 0),
+        ("ledger/mod.rs", "// crate::cli\nconst A: &str = \"crate::cli::x\";", 0),
+        ("codec.rs", "#[cfg(test)] mod tests { use super::*; use crate::server::node::N; }", 0),
+    ] {
+        finds(imports_that_climb, &format!("src/server/{path}"), text, count);
+    }
+    finds(imports_that_climb, "src/lib.rs", "use crate::server::node::Node;", 0);
+    finds(imports_that_climb, "src/compat/shard.rs", "use crate::server::service::Service;", 0);
+}
+
+fn crates_out_of_place(file: &Source) -> Vec<String> {
+    let mut faults = Vec::new();
+    for (name, places) in CRATES.into_iter().filter(|(_, places)| !file.is_in(places)) {
+        let advice = format!("`{name}` is named only in {places:?}; use that room's interface");
+        faults.extend(file.mentions(name).map(|name| file.fault(name.at, &advice)));
+    }
+    faults
+}
+
+#[test]
+fn each_library_is_named_only_in_its_room() {
+    enforce(crates_out_of_place, &["src/"]);
+}
+
+#[test]
+fn library_out_of_place_is_noticed() {
+    let rule = crates_out_of_place;
+    finds(rule, "src/server/shard/gate.rs", "use openraft::Raft;", 1);
+    finds(rule, "src/server/raft/mod.rs", "use sled::Db;", 1);
+    finds(rule, "src/server/node.rs", "use axum as web;", 1);
+    finds(rule, "src/server/node.rs", "fn f() { openraft_rt_sim::SimRuntime::new() }", 1);
+    finds(rule, "src/server/runtime.rs", "use openraft_rt::Instant;", 0);
+    finds(rule, "src/server/runtime.rs", "use openraft::Raft;", 1);
+    finds(rule, "src/server/raft/mod.rs", "use openraft::Raft; // sled, axum", 0);
+}
+
+fn uses_of_the_product(file: &Source) -> Vec<String> {
+    let advice = "the partition suite talks HTTP only and never names `holdfast`; copy the code";
+    file.mentions("holdfast").map(|name| file.fault(name.at, advice)).collect()
+}
+
+#[test]
+fn partition_suite_shares_no_code_with_what_it_judges() {
+    enforce(uses_of_the_product, &["jepsen/"]);
+    let depends = |line: &str| line.starts_with("holdfast") || line.contains("path = \"..");
+    assert!(!read("jepsen/Cargo.toml").lines().any(depends), "jepsen may not depend on holdfast");
+}
+
+#[test]
+fn partition_suite_that_names_the_product_is_noticed() {
+    let rule = uses_of_the_product;
+    finds(rule, "jepsen/src/model.rs", "use holdfast::api::Hold;", 1);
+    finds(rule, "jepsen/src/model.rs", "const BINARY: &str = \"holdfast\"; // holdfast::", 0);
+}
