@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::boundary::FROZEN;
 use super::project::{ALL, sources};
 use super::{Source, assert_none, enforce, finds};
 
@@ -10,7 +11,7 @@ const BANNED_NAMES: [&str; 9] =
     ["util", "utils", "common", "helpers", "misc", "base", "core", "types", "manager"];
 
 /// A type of these folders is promised to callers, and may share its name with one other type.
-const PROMISED: [&str; 4] = ["src/api/", "src/client/", "src/compat/", "src/server/ledger/frozen/"];
+const PROMISED: [&str; 4] = ["src/api/", "src/client/", "src/compat/", FROZEN];
 
 /// Released names that one more type may have, each with its reason.
 const SHARED_NAMES: [(&str, &str); 6] = [
