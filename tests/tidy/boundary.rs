@@ -13,7 +13,7 @@ const CODECS: [&str; 3] = [
 ];
 
 /// The modules of today's code. Every other name at the crate's root belongs to `compat`.
-const CURRENT: [&str; 4] = ["server", "cli", "api", "client"];
+const CURRENT: [&str; 5] = ["server", "cli", "api", "client", "embed"];
 
 fn released_imports(file: &Source) -> Vec<String> {
     let is_current = |path: &[String]| path.get(1).is_some_and(|it| CURRENT.contains(&it.as_str()));

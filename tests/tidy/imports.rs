@@ -12,6 +12,7 @@ const FLOORS: &[(&str, u8)] = &[
     // Holds only released paths, so no room may import it.
     ("compat", TOP_FLOOR),
     ("cli", 11),
+    ("embed", 10),
     ("offline", 10),
     ("node", 9),
     ("http", 8),

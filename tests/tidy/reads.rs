@@ -13,7 +13,11 @@ fn uncompared(file: &Source, compared: &Source) -> Vec<String> {
     let is_compared = |name| compared.mentions(name).any(|it| it.before == "." && it.is_called());
     let mut faults = Vec::new();
     for (at, owner, name) in file.getters.iter().filter(|_| file.is_in(&["src/server/ledger/"])) {
-        if owner == "Ledger" && !file.is_test && !EXCUSED.contains(&&**name) && !is_compared(name) {
+        if owner == "Ledger"
+            && !file.is_test
+            && !EXCUSED.contains(&name.as_str())
+            && !is_compared(name)
+        {
             faults.push(file.fault(*at, &format!("call `{name}` in {COMPARED_IN}")));
         }
     }
