@@ -20,10 +20,11 @@ use super::request::body::{discard_body, read_body};
 use super::request::{HttpCall, explain};
 use super::response::HandlerResult;
 use super::route::Route;
-use super::{Limits, events, holds};
+use super::{Limits, batch, events, holds};
 use crate::api::{self, ProblemKind};
 use crate::server::access::AccessControl;
 use crate::server::clock::WallClock;
+use crate::server::planted::{Fault, planted};
 use crate::server::runtime;
 use crate::server::service::NodeApi;
 use crate::server::tls::port::NodeTls;
@@ -201,7 +202,10 @@ impl HttpState {
         call.body = match read_body(&self.limits, &call.parts, body).await {
             Ok(body) => body,
             Err(failure) => {
-                self.count_unread(route, call);
+                if route == Route::BatchHolds && !planted(Fault::UnreadBatchIsFree) {
+                    // Above the limit too, the response names the body's fault.
+                    batch::charge(self, call, None).ok();
+                }
                 return failure.into_response(&call.parts.uri);
             }
         };

@@ -18,7 +18,6 @@ use crate::server::http::route::Route;
 use crate::server::http::server::visitor::Visitor;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::access::Scopes;
-use crate::server::planted::{Fault, planted};
 use crate::server::runtime;
 
 /// A token is checked again if its body takes longer, because the lease may have ended.
@@ -146,17 +145,8 @@ impl HttpState {
         call: &mut HttpCall,
     ) -> Result<Option<InFlightPermit>, HttpError> {
         self.authorize(route, call)?;
-        // A batch is counted once its operations are known.
+        // `batch::charge` counts a batch, once its operations are known.
         if route == Route::BatchHolds { Ok(None) } else { self.charge(call, 1, route.priority()) }
-    }
-
-    /// Counts a batch whose body could not be read as one call. [`HttpState::admit`] has counted
-    /// any other request.
-    pub(crate) fn count_unread(&self, route: Route, call: &HttpCall) {
-        if route == Route::BatchHolds && !planted(Fault::UnreadBatchIsFree) {
-            // Above the limit too, the response names the body's fault and closes the connection.
-            self.charge(call, 1, Priority::Ordinary).ok();
-        }
     }
 
     /// Counts operations against the tenant's limits. Keep the permit until they are answered.

@@ -25,7 +25,7 @@ use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
 use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind};
-use crate::server::access::Priority;
+use crate::server::access::{InFlightPermit, Priority};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
 use crate::server::planted::{Fault, planted};
@@ -35,19 +35,38 @@ use crate::server::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
 
 /// `POST /v1/holds:batch`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    match parse(call) {
-        Ok(batch) => execute(state, call, batch).await,
-        Err(failure) if planted(Fault::MalformedBatchIsFree) => Err(failure),
-        Err(failure) => {
-            // It has no operations to count, but it is a call like any malformed single request.
-            state.charge(call, 1, Priority::Ordinary)?;
-            Err(failure)
-        }
-    }
+    let parsed = parse(call);
+    let _in_flight = charge(state, call, parsed.as_ref().ok())?;
+    execute(state, call, parsed?).await
+}
+
+/// Counts a batch against its tenant's limits: one call for each operation, or one call if it has
+/// no valid list of operations. Keep the permit until the operations are answered.
+///
+/// The whole cost is charged at once, after the body. Only the operations show whether the batch
+/// may use the reserve, and a batch above the burst or the share passes only while its tenant is
+/// idle, which a first call charged for the head would end.
+pub(super) fn charge(
+    state: &HttpState,
+    call: &HttpCall,
+    batch: Option<&ParsedBatch>,
+) -> Result<Option<InFlightPermit>, HttpError> {
+    let is_finish = |operation: &ParsedOperation| match operation {
+        ParsedOperation::Other(action, _) => *action != HoldAction::Return,
+        ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
+    };
+    let is_urgent = batch.is_some_and(|batch| batch.parsed.iter().all(is_finish));
+    let calls = match batch {
+        None if planted(Fault::MalformedBatchIsFree) => return Ok(None),
+        None => 1,
+        Some(batch) if !batch.is_plain && planted(Fault::GeneralBatchIsOneCall) => 1,
+        Some(batch) => batch.parsed.len(),
+    };
+    state.charge(call, calls, if is_urgent { Priority::Urgent } else { Priority::Ordinary })
 }
 
 /// A request that is a list of operations.
-struct ParsedBatch {
+pub(super) struct ParsedBatch {
     parsed: Vec<ParsedOperation>,
     packer: Packer,
     /// Whether [`plain_parser`] read it. It then has only plain names and no quoted keys.
@@ -93,13 +112,6 @@ pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<ParsedOp
 /// Submits the operations and writes the results.
 async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> HandlerResult {
     let ParsedBatch { parsed, packer, is_plain, deadline } = batch;
-    let is_finish = |operation: &ParsedOperation| match operation {
-        ParsedOperation::Other(action, _) => *action != HoldAction::Return,
-        ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
-    };
-    let priority = if parsed.iter().all(is_finish) { Priority::Urgent } else { Priority::Ordinary };
-    let calls = if !is_plain && planted(Fault::GeneralBatchIsOneCall) { 1 } else { parsed.len() };
-    let _in_flight = state.charge(call, calls, priority)?;
     state.counts.batch(is_plain);
     let places = packer.finish();
     let mut next = places.iter();
