@@ -13,7 +13,7 @@ use crate::server::ledger::{Answer, Command, LeaderId};
 use crate::server::planted::Fault;
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{FirstLeadership, Outcome, ShardHandle};
+use crate::server::shard::{FirstLeadership, Outcome, ShardHandle, backlog};
 
 /// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -77,12 +77,11 @@ impl Maintenance {
             let began = runtime::now();
             let swept_to_the_limit = self.advance_time().await;
             self.move_leadership().await;
+            let took = runtime::now() - began;
             if !swept_to_the_limit {
                 runtime::sleep(POLL_INTERVAL).await;
-            } else if self.shard.replica().read().ledger.has_list_backlog() {
-                // Offers are costly. Without a rest, the slowest replica would fall ever further
-                // behind, and so would the requests that wait for it.
-                runtime::sleep((runtime::now() - began).min(POLL_INTERVAL)).await;
+            } else if let Some(pause) = backlog::pause_after(self.shard.replica(), took) {
+                runtime::sleep(pause).await;
             } else {
                 runtime::yield_now().await;
             }

@@ -189,7 +189,7 @@ impl Batcher {
         let waiting = self.queued();
         if entries >= self.limits.entries_in_flight_max
             || !self.linger.is_enough(waiting, commands, runtime::now())
-            || (entries > 0 && waiting < linger::WELL_FILLED && self.serves_backlog())
+            || (entries > 0 && backlog::delays(self.group.replica(), waiting))
         {
             return None;
         }
@@ -224,12 +224,6 @@ impl Batcher {
             in_doubt: false,
         });
         Some(PreparedEntry { ticket, leader, payload: builder.finish(stamp) })
-    }
-
-    /// Returns whether every entry also makes a full share of a waiting list's offers. A second
-    /// small entry in flight would then only queue behind the first on every replica.
-    fn serves_backlog(&self) -> bool {
-        self.group.replica().read().ledger.has_list_backlog()
     }
 
     fn fill(
@@ -368,6 +362,7 @@ impl Batcher {
     }
 }
 
+pub(crate) mod backlog;
 mod linger;
 mod load;
 #[cfg(test)]

@@ -26,6 +26,7 @@ mod status;
 mod unit_claims;
 
 pub use batcher::AgreedClock;
+pub(crate) use batcher::backlog;
 pub(crate) use call::Addressed;
 pub(crate) use deadline::{is_expired, late_or_paused, millis, time_between};
 pub use fence::FenceCause;

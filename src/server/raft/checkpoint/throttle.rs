@@ -81,14 +81,6 @@ impl Throttle {
         !stored.membership().voter_ids().any(|voter| voter == target)
     }
 
-    /// Returns the number of followers in a majority, if `target` votes and no change of voters is
-    /// under way.
-    pub(crate) fn followers_needed(&self, target: u64) -> Option<usize> {
-        let state = self.replica.read();
-        let [voters] = &state.membership().membership().get_joint_config()[..] else { return None };
-        voters.contains(&target).then_some(voters.len() / 2)
-    }
-
     /// Retains the log after `index`, the end of a checkpoint being sent to `target`.
     pub(crate) fn pin_log(&self, target: u64, index: LogIndex) -> LogPin {
         self.in_flight.lock().insert(target, index);

@@ -182,7 +182,8 @@ pub(crate) async fn start_group_with(
     let throttle = Throttle::new(Arc::clone(&replica), log.clone());
     let leader_contact = Arc::clone(&replica.leader_contact);
     let store = LogStore::new(log, options.append_bytes_max, options.node, leader_contact);
-    let peers = RaftClientFactory::new(network, shard, store.appended.clone(), throttle.clone());
+    let appended = store.appended.clone();
+    let peers = RaftClientFactory::new(network, shard, appended, replica.clone(), throttle.clone());
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
     let (ticks, pacing) = (store.ticks.clone(), peers.pacing.clone());
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine)

@@ -36,6 +36,7 @@ use crate::server::raft::checkpoint::snapshot::{
 use crate::server::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
 use crate::server::raft::entry::{Member, TypeConfig};
 use crate::server::raft::log::end::LogEnd;
+use crate::server::raft::replica::Replica;
 use crate::server::runtime;
 use crate::server::storage::{CheckpointError, PinnedCheckpoint};
 
@@ -63,6 +64,7 @@ pub(crate) struct RaftClientFactory {
     network: Network,
     shard: ShardId,
     appended: LogEnd,
+    replica: Arc<Replica>,
     throttle: Throttle,
     pub(crate) pacing: Pacing,
     /// Recent vote links, each with the end of its reuse.
@@ -74,10 +76,11 @@ impl RaftClientFactory {
         network: Network,
         shard: ShardId,
         appended: LogEnd,
+        replica: Arc<Replica>,
         throttle: Throttle,
     ) -> RaftClientFactory {
         let (pacing, vote_links) = (Pacing::default(), Arc::default());
-        RaftClientFactory { network, shard, appended, throttle, pacing, vote_links }
+        RaftClientFactory { network, shard, appended, replica, throttle, pacing, vote_links }
     }
 
     /// openraft makes a client for each vote and drops it at the vote's timeout. If that cancelled
@@ -113,6 +116,7 @@ impl RaftClientFactory {
             in_flight: None,
             pacing: self.pacing.clone(),
             appended: self.appended.clone(),
+            replica: Arc::clone(&self.replica),
             throttle: self.throttle.clone(),
         }
     }
@@ -144,6 +148,7 @@ pub(crate) struct RaftClient {
     in_flight: Option<PinnedCheckpoint>,
     pacing: Pacing,
     appended: LogEnd,
+    replica: Arc<Replica>,
     throttle: Throttle,
 }
 
@@ -224,6 +229,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         let appends = AppendStream {
             link: self.appends.clone(),
             appended: self.appended.clone(),
+            replica: Arc::clone(&self.replica),
             throttle: self.throttle.clone(),
             pacer: self.pacing.stream(self.appends.to().node.0),
             last_sent: 0,
@@ -355,6 +361,7 @@ impl RaftClient {
 struct AppendStream<S> {
     link: Link,
     appended: LogEnd,
+    replica: Arc<Replica>,
     throttle: Throttle,
     pacer: StreamPacer,
     /// The last index of the latest request.
@@ -421,7 +428,7 @@ impl<S> AppendStream<S> {
         self.step = step.map(|step| (step, last));
         self.last_sent = last;
         let may_wait = bytes < PACED_BYTES_MAX && self.appended.beyond(last) == 0;
-        self.pacer.sent(self.throttle.followers_needed(self.link.to().node.0).filter(|_| may_wait));
+        self.pacer.sent(self.pacer.followers_needed(&self.replica).filter(|_| may_wait));
         self.sent.push_back(SentAppend { last, bytes, answer, result: None });
         Ok(())
     }

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use super::kind;
 use crate::server::codec;
 use crate::server::raft::group::Group;
+use crate::server::raft::replica::Replica;
 use crate::server::runtime::{self, Instant};
 
 /// The longest time that an append is held back after the previous one.
@@ -103,6 +104,14 @@ pub(super) struct StreamPacer {
 }
 
 impl StreamPacer {
+    /// Returns the number of followers in a majority, if the target votes and no change of voters
+    /// is under way.
+    pub(super) fn followers_needed(&self, replica: &Replica) -> Option<usize> {
+        let state = replica.read();
+        let [voters] = &state.membership().membership().get_joint_config()[..] else { return None };
+        voters.contains(&self.target).then_some(voters.len() / 2)
+    }
+
     /// Records an append. With `needed`, the number of followers in a majority, the next may wait.
     pub(super) fn sent(&mut self, needed: Option<usize>) {
         self.needed = needed;

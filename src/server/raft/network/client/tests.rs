@@ -170,8 +170,9 @@ mod over_the_wire {
             checkpoint(&opened, &replica).await;
             let id = PeerId { node: NodeId(1), log_uuid: fixtures::uuid(NodeId(1)) };
             let network = Network::tcp(LocalIdentity { cluster_id: CLUSTER, id }, limits);
-            let throttle = Throttle::new(replica, opened.shard_log());
-            let peers = RaftClientFactory::new(network, SHARD, LogEnd::default(), throttle);
+            let throttle = Throttle::new(Arc::clone(&replica), opened.shard_log());
+            let peers =
+                RaftClientFactory::new(network, SHARD, LogEnd::default(), replica, throttle);
             let (sender, seen) = mpsc::channel(1024);
             let other = fixtures::network(NodeId(2));
             let listening = other.listen("127.0.0.1:0", Arc::new(Recorder(sender)));
