@@ -212,15 +212,12 @@ struct MemberAddress {
 async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, CliError> {
     let mut views = Vec::new();
     for (url, client) in clients {
-        views.push(match client.get("/admin/v1/cluster").await {
+        let (result, last) = client.get_with_last_problem("/admin/v1/cluster").await;
+        views.push(match result {
             Ok(response) => Some(decode(url, response.body)?),
             // An empty node may have no view yet.
             Err(CallError::Refused(problem)) if problem.status == 404 => None,
-            Err(CallError::Unavailable(last))
-                if last.contains("not-serving") && !last.contains(crate::server::http::LOADING) =>
-            {
-                None
-            }
+            Err(_) if last.is_some_and(|it| it.slug == "not-serving" && !it.is_loading()) => None,
             Err(e) => return Err(CliError::Unavailable(format!("cannot query {url}: {e}"))),
         });
     }

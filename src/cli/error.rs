@@ -51,6 +51,15 @@ impl CliError {
     }
 }
 
+/// Returns the cause in a usage error, without its label and the hints after it. clap offers the
+/// cause only as text; `usage_errors_are_cut_down_to_their_cause` fails if that text changes.
+pub(super) fn usage_cause(error: &clap::Error) -> Option<String> {
+    let text = error.render().to_string();
+    let cause = text.strip_prefix("error: ")?;
+    let hints = ["\n\nUsage:", "\n\nFor more information"].map(|hint| cause.find(hint));
+    Some(cause[..hints.into_iter().flatten().min().unwrap_or(cause.len())].trim().to_owned())
+}
+
 impl From<CallError> for CliError {
     fn from(error: CallError) -> CliError {
         match error {

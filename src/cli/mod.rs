@@ -47,7 +47,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use crate::client::{CallError, Client, ClientConfig};
 use crate::server::ledger::{SchemaRange, SchemaVersion};
 use crate::server::runtime;
-use error::CliError;
+use error::{CliError, usage_cause};
 use output::{Console, is_interactive};
 
 /// Exit codes, for `--help`.
@@ -256,11 +256,9 @@ fn reject_arguments(error: &clap::Error, is_json: bool) -> ExitCode {
     let _ = error.print();
     if is_json && error.use_stderr() {
         let missing = error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
-        let message = error.render().to_string();
-        let message = message.strip_prefix("error: ").filter(|_| !missing);
-        let message = message.and_then(|message| message.split("\n\nUsage:").next());
-        let message = message.unwrap_or("a verb or an argument is missing: see `holdfast --help`");
-        let message = message.split("\n\nFor more information").next().unwrap_or(message).trim();
+        let cause = usage_cause(error).filter(|_| !missing);
+        let message =
+            cause.as_deref().unwrap_or("a verb or an argument is missing: see `holdfast --help`");
         Console::new(true).failure_json(&CliError::Usage(message.to_owned()));
     }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))

@@ -21,6 +21,7 @@ use super::output::format::{bar, listed, size, span, trouble};
 use super::output::{Console, cell, schema_range, table, width};
 use super::{CliError, GlobalArgs};
 use crate::client::CallError;
+use crate::server::http::{is_about_quorum, silence};
 use crate::server::offline::recover::members_in;
 use crate::server::runtime::sleep;
 use poll::{ClusterPoll, is_stale, stale_trouble};
@@ -111,7 +112,7 @@ fn all_troubles(
     let (mut found, mut down) = (strays::troubles(cluster), Vec::new());
     for node in cluster.list("nodes").iter().filter(|node| view_of(views, node).is_none()) {
         let (id, address) = (&node["id"], node.text("http_addr"));
-        down.push(format!("node {id} ({address}) does not answer "));
+        down.push(silence(id, address));
         if stray_at(cluster, node).is_some() {
             continue;
         }
@@ -122,17 +123,14 @@ fn all_troubles(
             "on its machine: systemctl status holdfast; journalctl -u holdfast -n 50. If the \
              machine is lost: holdfast node replace {id}"
         );
-        found.push(warning(&format!("node {id} ({address}) does not answer"), &why, &act));
+        found.push(warning(&silence(id, address), &why, &act));
     }
     found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_trouble));
     found.extend(differing_settings(views));
     let reported = views.iter().flat_map(|view| {
         // A stale node mistakes its own isolation for a loss of quorum.
-        let is_mistaken = move |one: &&Value| {
-            let what = one.text("what");
-            is_stale(cluster, view)
-                && (what.ends_with("paused (quorum-lost)") || what.contains("no leader is known"))
-        };
+        let is_mistaken =
+            move |one: &&Value| is_stale(cluster, view) && is_about_quorum(one.text("what"));
         view.list("troubles").iter().filter(move |one| !is_mistaken(one))
     });
     for one in reported {

@@ -27,8 +27,13 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1_800);
 /// The most concurrent handshakes with one node. The pool dials for every request that finds no
 /// idle connection. Without a limit, a short stall starts more handshakes than can finish in time.
 const HANDSHAKES_MAX: usize = 4;
-/// Marks a failure that a retry at the same node cannot cure.
-pub(crate) const TLS_REJECTED: &str = "TLS failed: ";
+/// Marks a [`TlsRejection`] in the text of a [`Failure`](super::Failure), which cannot grow.
+pub(super) const TLS_REJECTED: &str = "TLS failed: ";
+
+/// A failed handshake that a retry at the same server cannot cure.
+#[derive(Debug, thiserror::Error)]
+#[error("{TLS_REJECTED}{0}")]
+pub(crate) struct TlsRejection(String);
 
 /// An HTTP/1.1 client that reuses its connections.
 pub(crate) type Pool = legacy::Client<Connector, Full<bytes::Bytes>>;
@@ -84,7 +89,7 @@ impl Connector {
         let handshake = MaybeTls::connect(stream, self.credentials.tls(), host);
         timeout_at(deadline, handshake).await?.map(TokioIo::new).map_err(|error| {
             match tls::rejection(&error) {
-                Some(cause) => format!("{TLS_REJECTED}{cause}").into(),
+                Some(cause) => TlsRejection(cause).into(),
                 None => error.into(),
             }
         })

@@ -275,8 +275,9 @@ impl Client {
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
         let operation =
             (!call.is_cart).then(|| BatchOperation::new("place", item, key, &request.body));
-        let RetryOutcome { result, unanswered, limit } =
+        let RetryOutcome { result, unanswered, problem } =
             self.retry_batched(&request, operation, until).await;
+        let limit = problem.filter(|problem| problem.status == 429);
         // A limit says nothing about the key, so an earlier call may have a hold.
         let is_in_doubt = unanswered || (key_was_used && limit.is_some());
         let result = limit.map_or(result, |problem| Err(CallError::Refused(*problem)));

@@ -276,6 +276,16 @@ impl Client {
         self.execute(request, deadline).await
     }
 
+    /// As [`Client::get`], and also returns the temporary problem on which the attempts ran out.
+    pub(crate) async fn get_with_last_problem(
+        &self,
+        path: &str,
+    ) -> (Result<Answered, CallError>, Option<Box<Problem>>) {
+        let request = ClientRequest::new(Method::GET, path, None, Bytes::new());
+        let outcome = self.retry(&request, self.deadline()).await;
+        (outcome.result.and_then(|answer| answered(&answer, outcome.unanswered)), outcome.problem)
+    }
+
     /// Reads one resource as text (`/metrics`).
     ///
     /// # Errors
@@ -379,8 +389,8 @@ impl Client {
         request: ClientRequest,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let RetryOutcome { result, unanswered, limit } = self.retry(&request, deadline).await;
-        let limit = limit.filter(|problem| problem.limits_every_node());
+        let RetryOutcome { result, unanswered, problem } = self.retry(&request, deadline).await;
+        let limit = problem.filter(|problem| problem.limits_every_node());
         let result = limit.map_or(result, |problem| Err(CallError::Refused(*problem)));
         let may_still_apply = unanswered && request.method != Method::GET;
         match result {

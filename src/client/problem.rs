@@ -5,6 +5,7 @@ use std::fmt;
 use serde_json::{Map, Value};
 
 use super::Incoming;
+use crate::api::REASON_LOADING;
 
 /// The phrase that follows `node 3 ` in the problem detail of a removed node.
 pub const WAS_REMOVED: &str = "was removed from the cluster";
@@ -90,10 +91,20 @@ impl Problem {
         (self.slug == "not-serving" && self.detail.contains(WAS_REMOVED)) || self.status == 421
     }
 
+    /// Returns the member `reason`: the cause in one word.
+    pub(crate) fn reason_word(&self) -> Option<&str> {
+        self.members.get("reason").and_then(Value::as_str)
+    }
+
+    /// Returns whether the node is loading its data. An older node says so only in `detail`.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.reason_word() == Some(REASON_LOADING) || self.detail.contains("is loading its data")
+    }
+
     /// Returns whether a 429 names a limit that another node would apply too.
     pub(super) fn limits_every_node(&self) -> bool {
-        let reason = self.members.get("reason").and_then(Value::as_str);
-        self.slug == "too-many-requests" && !matches!(reason, Some("tenant" | "in-flight"))
+        self.slug == "too-many-requests"
+            && !matches!(self.reason_word(), Some("tenant" | "in-flight"))
     }
 
     /// Describes the failure without the server's retry advice.
@@ -122,8 +133,7 @@ impl Problem {
 
     /// Returns whether the item stays paused until an operator resumes it.
     pub fn waits_for_an_operator(&self) -> bool {
-        let reason = self.members.get("reason").and_then(Value::as_str);
-        self.slug == "item-paused" && matches!(reason, Some("operator" | "invariant"))
+        self.slug == "item-paused" && matches!(self.reason_word(), Some("operator" | "invariant"))
     }
 
     /// Returns whether the refusal applies to every attempt with this key: the key is void, belongs

@@ -45,8 +45,8 @@ pub(super) struct RetryOutcome {
     /// run out, a write with an unanswered attempt is `Unknown`, and all else is `Unavailable`.
     pub(super) result: Result<Incoming, CallError>,
     pub(super) unanswered: bool,
-    /// The 429 of the last attempt, if the attempts ran out on one. It says nothing about the key.
-    pub(super) limit: Option<Box<Problem>>,
+    /// The temporary problem on which the attempts ran out. It says nothing about the key.
+    pub(super) problem: Option<Box<Problem>>,
 }
 
 /// The history of a request's failed attempts.
@@ -54,7 +54,7 @@ pub(super) struct RetryOutcome {
 struct RetryState {
     /// The failure of the last attempt.
     last: String,
-    limit: Option<Box<Problem>>,
+    problem: Option<Box<Problem>>,
     unanswered: bool,
     /// Whether any node has accepted a connection.
     reached: bool,
@@ -64,13 +64,13 @@ struct RetryState {
 
 impl RetryState {
     fn into_outcome(self, request: &ClientRequest) -> RetryOutcome {
-        let RetryState { last, limit, unanswered, .. } = self;
+        let RetryState { last, problem, unanswered, .. } = self;
         let error = if unanswered && request.method != Method::GET {
             CallError::Unknown { key: request.key.clone(), last }
         } else {
             CallError::Unavailable(last)
         };
-        RetryOutcome { result: Err(error), unanswered, limit }
+        RetryOutcome { result: Err(error), unanswered, problem }
     }
 }
 
@@ -85,9 +85,10 @@ enum Attempt {
 enum AttemptFailure {
     Retry {
         last: String,
-        pause: Option<Duration>,
         unanswered: bool,
     },
+    /// The node reported a temporary problem or an unknown outcome.
+    Temporary(Box<Problem>),
     /// A rate limit refused the attempt.
     Limited(Box<Problem>),
     /// The connection could not be opened.
@@ -110,7 +111,7 @@ impl Client {
         until: Instant,
     ) -> RetryOutcome {
         if let Err(invalid) = request.check() {
-            return RetryOutcome { result: Err(invalid), unanswered: false, limit: None };
+            return RetryOutcome { result: Err(invalid), unanswered: false, problem: None };
         }
         let config = &self.shared.config;
         let (started, mut redirects, mut failures) = (now(), 0, 0_u32);
@@ -125,10 +126,10 @@ impl Client {
             let request = request.after(if failures == 0 { Duration::ZERO } else { at - started });
             let attempt = until.min(at + config.attempt_within + request.wait());
             let deadline = AttemptDeadline { attempt, overall: until };
-            state.limit = None;
+            state.problem = None;
             let failure = match self.attempt(&request, operation.take(), &node, deadline).await {
                 Attempt::Done(result) => {
-                    return RetryOutcome { result, unanswered: state.unanswered, limit: None };
+                    return RetryOutcome { result, unanswered: state.unanswered, problem: None };
                 }
                 Attempt::Redirect(leader) if redirects < REDIRECTS_MAX => {
                     state.reached = true;
@@ -140,7 +141,7 @@ impl Client {
                 }
                 Attempt::Redirect(leader) => {
                     let last = format!("redirected in circles, last to {leader}");
-                    AttemptFailure::Retry { last, pause: None, unanswered: false }
+                    AttemptFailure::Retry { last, unanswered: false }
                 }
                 Attempt::Failed(failure) => failure,
             };
@@ -177,17 +178,26 @@ impl Client {
                 state.last = reason;
                 return Some(Duration::ZERO);
             }
-            AttemptFailure::Retry { last, pause, unanswered } => {
+            AttemptFailure::Retry { last, unanswered } => {
                 state.last = last;
                 state.unanswered |= unanswered;
-                return Some(pause.unwrap_or_default().min(pause_max));
+                return Some(Duration::ZERO);
+            }
+            AttemptFailure::Temporary(problem) => {
+                // An election usually takes less than the one-second minimum of `Retry-After`, so a
+                // paused item uses the backoff instead.
+                let wait_s = problem.retry_after_s.filter(|_| problem.slug != "item-paused");
+                state.last = format!("{node}: {}", problem.reason());
+                state.unanswered |= problem.outcome_unknown();
+                state.problem = Some(problem);
+                return Some(Duration::from_secs(wait_s.unwrap_or(0)).min(pause_max));
             }
             AttemptFailure::WrongEndpoint(reason) => state.last = reason,
             AttemptFailure::Limited(problem) => {
                 let wait = Duration::from_secs(problem.retry_after_s.unwrap_or(0));
                 let is_everywhere = problem.limits_every_node();
                 state.last = format!("{node}: {}", problem.reason());
-                state.limit = Some(problem);
+                state.problem = Some(problem);
                 let at = now();
                 if at < until && wait < until - at {
                     return Some(if is_everywhere { wait } else { wait.min(pause_max) });
@@ -242,7 +252,7 @@ impl Client {
             }
             Err(Failure::Unanswered(reason)) => {
                 let last = format!("{node}: {reason}");
-                AttemptFailure::Retry { last, pause: None, unanswered: true }
+                AttemptFailure::Retry { last, unanswered: true }
             }
         })
     }
@@ -292,7 +302,6 @@ impl Client {
                 Some(leader) => Attempt::Redirect(leader),
                 None => Attempt::Failed(AttemptFailure::Retry {
                     last: format!("{node}: a redirect without an address"),
-                    pause: None,
                     unanswered: false,
                 }),
             };
@@ -310,14 +319,8 @@ impl Client {
         if problem.status == 429 && problem.nothing_taken_yet() {
             return Attempt::Failed(AttemptFailure::Limited(Box::new(problem)));
         }
-        let unanswered = problem.outcome_unknown();
-        if unanswered || problem.nothing_taken_yet() {
-            // An election usually takes less than the one-second minimum of `Retry-After`, so a
-            // paused item uses the backoff instead.
-            let waits = problem.slug != "item-paused";
-            let pause = problem.retry_after_s.filter(|_| waits).map(Duration::from_secs);
-            let last = format!("{node}: {}", problem.reason());
-            return Attempt::Failed(AttemptFailure::Retry { last, pause, unanswered });
+        if problem.outcome_unknown() || problem.nothing_taken_yet() {
+            return Attempt::Failed(AttemptFailure::Temporary(Box::new(problem)));
         }
         Attempt::Done(Err(CallError::Refused(problem)))
     }

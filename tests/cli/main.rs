@@ -5,6 +5,7 @@ mod hall;
 mod import;
 mod manual;
 mod operator;
+mod reasons;
 mod scripted;
 mod verbs;
 mod with_ledger;

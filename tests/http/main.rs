@@ -5,6 +5,7 @@ mod bodies;
 mod contract;
 mod http_desk;
 mod item_rules;
+mod messages;
 mod names_and_keys;
 mod openapi;
 mod routes;

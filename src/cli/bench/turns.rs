@@ -19,6 +19,7 @@ use super::report::{OTHERS_MAX, describe_run, per_second, rounded};
 use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::{Bench, Workload, run, security};
+use crate::cli::error::usage_cause;
 use crate::cli::output::progress::bar;
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::runtime::{now, sleep, timeout};
@@ -180,8 +181,8 @@ pub(super) async fn compare(
 fn parse(words: &str, first: &Bench) -> Result<Bench, CliError> {
     let command = Bench::augment_args(Command::new("--against").no_binary_name(true));
     let malformed = |error: clap::Error| {
-        let text = error.to_string();
-        let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+        let text = usage_cause(&error).unwrap_or_else(|| error.to_string());
+        let cause = text.lines().next().unwrap_or_default();
         CliError::Usage(format!("--against takes a workload and its flags: {cause}"))
     };
     let matches = command.try_get_matches_from(words.split_whitespace()).map_err(malformed)?;

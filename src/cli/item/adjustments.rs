@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
+use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, REASON_QUOTAS};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::output::advice::shell_quote;
@@ -66,8 +66,9 @@ impl AdjustArgs {
 
 /// Adds advice to a refusal of a total that would no longer cover the regions' quotas.
 fn with_quota_advice(problem: Problem, item: &str, has_region: bool) -> Problem {
-    let rules = problem.broken_rules();
-    if !rules.iter().any(|rule| rule.contains("the quotas, and their floors")) {
+    // An older node sends no reason.
+    let has_phrase = || problem.detail.contains("the quotas, and their floors");
+    if !problem.reason_word().map_or_else(has_phrase, |reason| reason == REASON_QUOTAS) {
         return problem;
     }
     let item = shell_quote(item);

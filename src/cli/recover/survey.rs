@@ -15,7 +15,6 @@ use crate::cli::status::discovery;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Outgoing, Problem, Tcp, Transport};
 use crate::server::collect::CollectTree;
-use crate::server::http::LOADING;
 use crate::server::ledger::NodeId;
 use crate::server::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
 use crate::server::runtime::now;
@@ -98,7 +97,7 @@ impl OldClusterSurvey {
         }
         for (member, _) in members.iter().zip(loading).filter(|(_, loading)| *loading) {
             survey.running.insert(member.node);
-            survey.answers.insert(member.http_addr.clone(), format!("a node {LOADING}"));
+            survey.answers.insert(member.http_addr.clone(), "a node is loading its data".into());
         }
         for one in http.answers {
             survey.note(left, one.at, serde_json::from_value(one.view).unwrap_or_default());
@@ -203,10 +202,11 @@ impl OldClusterSurvey {
     }
 }
 
-/// Returns whether a node is starting at this address. It answers only probes until it has loaded.
+/// Returns whether a node is starting at this address. It refuses every call under `/v1` at once,
+/// also one without a token.
 async fn is_loading(transport: &Tcp, url: &str) -> bool {
-    let answer = transport.send(Outgoing::get(url, "/readyz"), now() + PEER_TIMEOUT).await;
-    answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains(LOADING))
+    let answer = transport.send(Outgoing::get(url, "/v1/holds/none"), now() + PEER_TIMEOUT).await;
+    answer.is_ok_and(|answer| Problem::read(&answer).is_loading())
 }
 
 /// Returns whether a node runs at this address that a caller may need a CA or a token to query.

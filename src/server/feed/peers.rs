@@ -137,7 +137,7 @@ impl FeedPeers {
     }
 }
 
-/// The refusal of a frame kind by a build that does not know it.
+/// The refusal of a frame kind by a build that does not know it. Part of the peer format.
 pub(crate) const UNKNOWN_FRAME: &str = "this connection carries forwarded questions only";
 
 /// Fails unless this node and those that answered are at least half of the members. A node that is

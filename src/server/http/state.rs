@@ -237,7 +237,7 @@ impl HttpState {
 /// Turns a failure into its response, with advice that fits the route.
 fn refuse(route: Route, call: &HttpCall, mut failure: HttpError) -> Response {
     failure.problem.show(call.positions());
-    explain::request(&mut failure.problem, &call.body);
+    explain::request(&mut failure, &call.body);
     if let Some(action) = advice::action_of(route) {
         advice::advise(&mut failure.problem, action);
     }

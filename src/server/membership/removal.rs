@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::client::WAS_REMOVED;
 use crate::server::ledger::{NodeId, Roster, RosterRole};
 use crate::server::peer::PeerId;
 
@@ -33,12 +34,12 @@ pub fn member_status(roster: &Roster, peer: &PeerId) -> MemberStatus {
     }
 }
 
-/// Returns the message for a removed node.
+/// Returns the message for a removed node. Clients recognise it by [`WAS_REMOVED`].
 pub(crate) fn removal_message(node: NodeId) -> String {
     format!(
-        "node {node} was removed from the cluster, and its id is never used again. To bring this \
-         machine back: run `holdfast node add` on another node, empty this one's data directory, \
-         and start it with `holdfast serve --join URL --token TOKEN`"
+        "node {node} {WAS_REMOVED}, and its id is never used again. To bring this machine back: \
+         run `holdfast node add` on another node, empty this one's data directory, and start it \
+         with `holdfast serve --join URL --token TOKEN`"
     )
 }
 

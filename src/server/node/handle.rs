@@ -18,7 +18,7 @@ use crate::server::membership::{ClusterView, JoinClaim, Order, OrderError, Order
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::{
-    Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Service, Timers,
+    Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Service, Timers,
 };
 use crate::server::shard::{Histogram, Reply, Request};
 
@@ -107,7 +107,7 @@ impl NodeApi for NodeHandle {
                 status.members = running.service.router.members();
                 status.shards = running.shards.iter().map(|shard| shard.status()).collect();
                 status.clocks = running.clocks.status();
-                status.abstains = running.abstains.lock().clone();
+                status.abstains = running.abstains.lock().as_ref().map(|it| it.message().into());
                 status.schema.active = running.service.coordinator.local_schema().0;
                 status.stock = running.service.exchange.traffic();
                 status.log = log_status(running);
@@ -119,6 +119,10 @@ impl NodeApi for NodeHandle {
         status.log.disk_total_bytes = disk.total_bytes(dir).unwrap_or(0);
         status.log.disk_floor_bytes = floor_bytes(&self.0.config);
         status
+    }
+
+    fn abstention(&self) -> Option<Abstention> {
+        self.0.running()?.abstains.lock().clone()
     }
 
     fn shards(&self) -> Vec<ShardId> {

@@ -16,7 +16,7 @@ use crate::server::peer::{Listener, Network, Spawner};
 use crate::server::raft::{Group, Member, PeerDirectory};
 use crate::server::routing::{LeaderPreference, MemberSpec, uuid_bytes};
 use crate::server::runtime;
-use crate::server::service::Service;
+use crate::server::service::{Abstention, Service};
 use crate::server::shard::{FenceCause, ShardHandle};
 use crate::server::storage::{Ballast, Identity, NodeLog, PageWorker};
 
@@ -37,9 +37,9 @@ pub(crate) struct RunningNode {
     /// The node's previous peer address, at which no duplicate responded during startup.
     pub(super) vacated_addr: Option<String>,
     /// The reason this node does not stand for election, if any.
-    pub(super) abstains: Mutex<Option<String>>,
+    pub(super) abstains: Mutex<Option<Abstention>>,
     /// The reason the roster bars this node from leading, if any.
-    pub(super) drained: Mutex<Option<String>>,
+    pub(super) drained: Mutex<Option<Abstention>>,
     /// The peers that may connect.
     pub(super) directory: PeerDirectory,
     /// Whether the node is shutting down and will not stand for election again.
@@ -94,14 +94,14 @@ impl RunningNode {
     }
 
     /// Keeps this node from standing for election for `reason`, or lifts that with `None`.
-    pub(super) fn abstain(&self, reason: Option<String>) {
-        let stopping = || "it is stopping".to_owned();
+    pub(super) fn abstain(&self, reason: Option<Abstention>) {
+        let stopping = || Abstention::Unfit("it is stopping".to_owned());
         let reason = if self.stopping.load(Ordering::Acquire) { Some(stopping()) } else { reason };
         let mut abstains = self.abstains.lock();
         if *abstains == reason {
             return;
         }
-        match &reason {
+        match reason.as_ref().map(Abstention::message) {
             Some(why) if self.stopping.load(Ordering::Acquire) => {
                 tracing::debug!(%why, "no election")
             }

@@ -23,6 +23,7 @@ const HTTP_PREFIXES: [&[u8]; 8] =
 /// The most bytes of a misdirected HTTP request that are drained after the response.
 const UNREAD_MAX: usize = 64 << 10;
 /// The refusal of a correct hello without TLS. It proves to `recover` that the member is running.
+/// Part of the peer format.
 pub(crate) const MEMBER_NEEDS_TLS: &str =
     "a member connected without TLS: set its `peer.tls_cert`, or use `peer.plain = \"allow\"`";
 

@@ -14,4 +14,4 @@ pub use entrance::Service;
 pub use lobby::Lobby;
 pub use node_api::{Adopt, Adopted, JoinGrant, NodeApi};
 pub use peers::ForwardConversation;
-pub use status::{ClockStatus, LogStatus, NodeStatus, SchemaStatus, Timers};
+pub use status::{Abstention, ClockStatus, LogStatus, NodeStatus, SchemaStatus, Timers};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::status::NodeStatus;
+use super::status::{Abstention, NodeStatus};
 use crate::api;
 use crate::server::access::{AccessControl, AccessSurvey};
 use crate::server::feed::EventFeed;
@@ -27,6 +27,12 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Returns the status of the node and its shards.
     fn status(&self) -> NodeStatus;
+
+    /// Returns the reason why the node does not stand for election, if any.
+    #[doc(hidden)]
+    fn abstention(&self) -> Option<Abstention> {
+        self.status().abstains.map(Abstention::of_message)
+    }
 
     /// Returns the ids of the node's shards. Prefer this to [`NodeApi::status`], which collects
     /// every metric.

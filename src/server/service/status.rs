@@ -48,6 +48,37 @@ pub struct NodeStatus {
     pub schema: SchemaStatus,
 }
 
+/// The reason why a node does not stand for election.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Abstention {
+    /// An operator has drained the node.
+    Drained,
+    /// A running operation takes the node's vote.
+    Demoted,
+    /// A running operation removes or replaces the node.
+    Removed,
+    /// The node's disk or clock is faulty, or the node is stopping, as the message says.
+    Unfit(String),
+}
+
+impl Abstention {
+    /// Returns the text of [`NodeStatus::abstains`].
+    pub(crate) fn message(&self) -> &str {
+        match self {
+            Abstention::Drained => "it is drained: `holdfast node undrain` lets it lead again",
+            Abstention::Demoted => "it is being demoted: it will follow, without a vote",
+            Abstention::Removed => "it is being removed from the cluster",
+            Abstention::Unfit(why) => why,
+        }
+    }
+
+    /// Inverts [`Abstention::message`], for a node that reports only a [`NodeStatus`].
+    pub(crate) fn of_message(message: String) -> Abstention {
+        let known = [Abstention::Drained, Abstention::Demoted, Abstention::Removed];
+        known.into_iter().find(|it| it.message() == message).unwrap_or(Abstention::Unfit(message))
+    }
+}
+
 /// The schema version that the cluster writes, and those that a node reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaStatus {

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy;
 
 use crate::client::Credentials;
-use crate::client::connector::{Connector, Pool, TLS_REJECTED};
+use crate::client::connector::{Connector, Pool, TlsRejection};
 use crate::server::ledger::UnixMs;
 use crate::server::ledger::webhooks::WebhookTrouble;
 use crate::server::runtime;
@@ -115,7 +115,7 @@ pub(super) fn retry_after(headers: &HeaderMap, now: UnixMs) -> Option<Duration> 
 fn classify(error: &legacy::Error) -> PostOutcome {
     let root = std::iter::successors(error.source(), |cause| (*cause).source()).last();
     let cause = root.map_or_else(|| error.to_string(), ToString::to_string);
-    let trouble = match (error.is_connect(), cause.starts_with(TLS_REJECTED)) {
+    let trouble = match (error.is_connect(), root.is_some_and(|it| it.is::<TlsRejection>())) {
         (true, true) => WebhookTrouble::Tls,
         (true, false) => WebhookTrouble::NoConnection,
         (false, _) => WebhookTrouble::NoResponse,

@@ -99,6 +99,17 @@ async fn loading_node_is_alive_but_not_ready_and_stops_on_sigterm() {
 }
 
 #[tokio::test]
+async fn loading_node_names_its_reason_and_keeps_the_phrase_for_older_commands() {
+    let mut fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.kill(1);
+    fleet.set_on(1, "raft.election_max_ms", 60_000);
+    fleet.start_node(1);
+    let refused = until_status(&fleet, "/v1/items", 503).await;
+    assert_eq!(refused.text_of("reason"), "loading");
+    assert!(refused.text_of("detail").contains("is loading its data"), "{}", refused.text);
+}
+
+#[tokio::test]
 async fn recovery_counts_a_loading_node_as_running() {
     let mut fleet = Fleet::start(Plan::new(3, 1)).await;
     fleet.settle().await;

@@ -20,7 +20,7 @@ use crate::server::shard::{Role, ShardStatus};
 pub(crate) async fn cluster(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let status = state.node.status();
-    let mut cluster = view(&status, state.access.is_open_on_public_address());
+    let mut cluster = view(state, &status);
     cluster.troubles.extend(health::certificates::troubles(state, &status));
     response::ok(&cluster)
 }
@@ -37,7 +37,7 @@ pub(super) fn failures_tolerated(status: &NodeStatus) -> u64 {
     status.shards.iter().map(tolerated).min().unwrap_or(0) as u64
 }
 
-fn view(status: &NodeStatus, open_on_public_address: bool) -> ClusterBody {
+fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
     ClusterBody {
         cluster_id: status.cluster_id.clone(),
         node: status.node.0,
@@ -61,11 +61,11 @@ fn view(status: &NodeStatus, open_on_public_address: bool) -> ClusterBody {
             election_max_ms: status.timers.election_max,
             pause_after_ms: status.timers.pause_after,
         },
-        troubles: troubles::troubles(status),
+        troubles: troubles::troubles(status, state.node.abstention().as_ref()),
         wall_clock: response::time(status.wall_clock),
         uptime_ms: status.uptime_ms,
         stopped: status.stopped.clone(),
-        open_on_public_address,
+        open_on_public_address: state.access.is_open_on_public_address(),
     }
 }
 

@@ -18,7 +18,7 @@ use super::holds::shortage::{self, StockRequest};
 use super::holds::{
     HoldAction, HoldResult, PlaceFields, classify, keys, receipts, transition_command, transitions,
 };
-use super::problem::{HttpError, Origin, advice, map_answer, not_found};
+use super::problem::{BrokenRule, HttpError, Origin, advice, map_answer, not_found};
 use super::request::fields::Fields;
 use super::request::json::Json;
 use super::request::{HttpCall, explain};
@@ -286,7 +286,7 @@ async fn results(
         let result = match result {
             Ok((done, origin)) => ResultBody::done(done, origin, positions),
             Err(mut failure) => {
-                sent.complete(&mut failure.problem, at);
+                sent.complete(&mut failure, at);
                 ResultBody::failed(failure, positions)
             }
         };
@@ -316,8 +316,8 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
     if action == HoldAction::Place {
         let item = fields.required().id_text("item").unwrap_or_default();
         if fields.list("lines").is_some() {
-            fields
-                .reject("lines", "cannot be used in a batch: place a cart with a call of its own");
+            let rule = "cannot be used in a batch: place a cart with a call of its own";
+            fields.reject("lines", BrokenRule::Predicate(rule.into()));
         }
         let placement = PlaceFields::read(&mut fields);
         let placement = finish(fields, has_key, placement)?;

@@ -10,15 +10,15 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use tokio::sync::watch;
 
-use crate::api::ProblemKind;
+use crate::api::{ProblemKind, REASON_LOADING};
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response;
 use crate::server::http::route::Route;
 use crate::server::runtime;
 
-/// The phrase by which the command line distinguishes a loading node from an empty one.
-pub(crate) const LOADING: &str = "is loading its data";
+/// Older command lines recognise a loading node by this phrase, so it must not change.
+const LOADING: &str = "is loading its data";
 /// How long a request about this very node waits for the data: no other node can answer it.
 const LOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -69,7 +69,8 @@ impl Lifecycle {
                     return None;
                 }
                 let detail = format!("This node {LOADING}. Ask another node, or retry.");
-                let failure = HttpError::new(ProblemKind::NotServing, detail);
+                let failure =
+                    HttpError::new(ProblemKind::NotServing, detail).with_reason(REASON_LOADING);
                 let mut response = failure.into_response(&call.parts.uri);
                 // Clients should move on to the next node without a pause.
                 response.headers_mut().remove(header::RETRY_AFTER);

@@ -90,7 +90,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
         text.push('\n');
         write_shard_table(&status, &mut text);
         write_disk_and_clock(&status, &mut text);
-        for one in troubles::troubles(&status) {
+        for one in troubles::troubles(&status, state.node.abstention().as_ref()) {
             let mark = match one.severity {
                 Severity::Broken => "x",
                 Severity::Warning => "!",

@@ -7,11 +7,29 @@ use crate::api::{Severity, Trouble};
 use crate::server::http::health;
 use crate::server::ledger::PauseReason;
 use crate::server::routing::MemberSpec;
-use crate::server::service::NodeStatus;
+use crate::server::service::{Abstention, NodeStatus};
 use crate::server::shard::{Role, ShardStatus};
 
 /// The command that shows a node's recent log output.
 const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
+
+/// Part of the symptom of a shard without a leader.
+const NO_LEADER: &str = "no leader is known";
+
+/// Returns whether a symptom is that of shards without a quorum or a leader. A [`Trouble`] has no
+/// kind, so `holdfast status` relies on these words, also those of older nodes.
+pub(crate) fn is_about_quorum(symptom: &str) -> bool {
+    symptom.ends_with(&paused(PauseReason::QuorumLost)) || symptom.contains(NO_LEADER)
+}
+
+/// Returns the start of every symptom of a silent member. `holdfast status` merges them by it.
+pub(crate) fn silence(node: impl std::fmt::Display, http_addr: &str) -> String {
+    format!("node {node} ({http_addr}) does not answer")
+}
+
+fn paused(reason: PauseReason) -> String {
+    format!("paused ({})", reason.word())
+}
 
 fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
     Trouble { severity: Severity::Broken, what, why: why.into(), act: act.into() }
@@ -22,7 +40,7 @@ fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> Trou
 }
 
 /// Returns all current troubles, the most severe first.
-pub(crate) fn troubles(status: &NodeStatus) -> Vec<Trouble> {
+pub(crate) fn troubles(status: &NodeStatus, abstention: Option<&Abstention>) -> Vec<Trouble> {
     let mut found = Vec::new();
     let own = status.node;
     if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
@@ -49,6 +67,7 @@ pub(crate) fn troubles(status: &NodeStatus) -> Vec<Trouble> {
     }
     found.extend(disk_troubles(status));
     found.extend(clock_troubles(status));
+    found.extend(abstention.and_then(|it| abstention_finding(status, it)));
     found.extend(peer_troubles(status));
     for shard in &status.shards {
         found.extend(replica_troubles(status, shard));
@@ -119,28 +138,34 @@ fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
             "on that machine: chronyc tracking; set the clock right, and the node can lead again",
         )
     });
-    let mut found: Vec<Trouble> = far.collect();
-    let Some(why) = &status.abstains else { return found };
-    if why.starts_with("it is drained") {
-        found.push(warning(
+    far.collect()
+}
+
+/// Reports why the node does not lead, unless the finding about its clock or full disk does.
+fn abstention_finding(status: &NodeStatus, abstention: &Abstention) -> Option<Trouble> {
+    if status.clocks.wild {
+        return None;
+    }
+    let own = status.node;
+    let symptom = format!("node {own} does not lead: {}", abstention.message());
+    Some(match abstention {
+        Abstention::Drained => warning(
             format!("node {own} is drained"),
             "the node replicates but does not lead, as an operator requested",
             format!("after the maintenance: holdfast node undrain {own}"),
-        ));
-    } else if why.starts_with("it is being ") {
-        found.push(warning(
-            format!("node {own} does not lead: {why}"),
+        ),
+        Abstention::Demoted | Abstention::Removed => warning(
+            symptom,
             "a membership operation is in progress",
             "no action is needed; to see the progress: holdfast node list",
-        ));
-    } else if status.log.waits_for_room_ms.is_none() {
-        found.push(warning(
-            format!("node {own} does not lead: {why}"),
+        ),
+        Abstention::Unfit(_) if status.log.waits_for_room_ms.is_some() => return None,
+        Abstention::Unfit(_) => warning(
+            symptom,
             "leadership was handed over wherever another node could take it",
             "check the disk: dmesg, iostat -x 1; the node can lead again once the disk recovers",
-        ));
-    }
-    found
+        ),
+    })
 }
 
 /// Members that have failed to answer several times in a row.
@@ -152,7 +177,7 @@ fn peer_troubles(status: &NodeStatus) -> Vec<Trouble> {
     let reports = silent(status).map(|member| {
         let (node, http) = (member.node, &member.http_addr);
         warning(
-            format!("node {node} ({http}) does not answer node {}", status.node),
+            format!("{} node {}", silence(node, http), status.node),
             "every shard has one replica fewer until the node returns",
             format!(
                 "on its machine: systemctl status holdfast; {SHOW_LOG}. If the machine is gone: \
@@ -234,7 +259,7 @@ fn pause_trouble(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> 
     };
     let Some(reason) = kind else {
         return broken(
-            format!("{name}: no leader is known to node {}", status.node),
+            format!("{name}: {NO_LEADER} to node {}", status.node),
             "the affected items cannot be sold until a majority of the nodes is connected",
             restore_quorum,
         );
@@ -255,5 +280,5 @@ fn pause_trouble(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> 
         ),
         PauseReason::Restoring => ("the new leader has not applied its whole log yet", wait),
     };
-    broken(format!("{name}: paused ({})", reason.word()), why, act)
+    broken(format!("{name}: {}", paused(reason)), why, act)
 }

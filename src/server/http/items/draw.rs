@@ -9,7 +9,7 @@ use super::spread;
 use crate::api::ProblemKind;
 use crate::server::http::backend::home_among;
 use crate::server::http::problem::draws::ALREADY_DRAWN;
-use crate::server::http::problem::{HttpError, Origin};
+use crate::server::http::problem::{BrokenRule, HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
@@ -133,7 +133,7 @@ pub(super) async fn check_addition(
     } else {
         return Ok(());
     };
-    Err(HttpError::invalid("draw", rule))
+    Err(HttpError::invalid("draw", BrokenRule::Predicate(rule.into())))
 }
 
 /// `GET /v1/items/{item}/draw`

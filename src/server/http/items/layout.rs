@@ -9,9 +9,8 @@ use super::spread::{self, choose_shards, shard_locations};
 use super::{conditions, operation, region_change};
 use crate::api::{self, ProblemKind};
 use crate::server::http::problem::refusals::refusal;
-use crate::server::http::problem::{HttpError, Origin};
+use crate::server::http::problem::{BrokenRule, HttpError, Origin, Violations};
 use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Violations;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::seats;
 use crate::server::http::state::HttpState;
@@ -263,7 +262,7 @@ fn plan(
             "the quotas must sum to at most the total: they sum to {quotas}, it is {}",
             item.total
         );
-        violations.add("regions", message);
+        violations.add("regions", BrokenRule::Sentence(message));
     }
     let mut changes = Vec::new();
     for (name, was) in &item.regions {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::api::{RegionChange, UNITS_MAX};
-use crate::server::http::request::fields::{Fields, Violations};
+use crate::server::http::problem::Violations;
+use crate::server::http::request::fields::Fields;
 use crate::server::ledger::RegionPlan;
 
 /// Reads one region of the body.
@@ -56,7 +57,7 @@ mod tests {
         let mut violations = Violations::default();
         let plans =
             complete(BTreeMap::from([(name.to_owned(), change)]), &existing, &mut violations);
-        (plans.get(name).copied(), violations.0.into_iter().map(|error| error.field).collect())
+        (plans.get(name).copied(), violations.0.into_iter().map(|(field, _)| field).collect())
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub(super) mod draws;
 pub(super) mod holds;
 pub(super) mod pages;
 pub(super) mod refusals;
+mod violations;
 pub(super) mod waiting;
 
 use std::borrow::Cow;
@@ -22,6 +23,7 @@ use axum::response::Response;
 use self::body::ProblemBody;
 use self::catalog::ProblemType;
 use self::refusals::{paused, refusal, why_paused};
+pub(crate) use self::violations::{BrokenRule, Violations, validation};
 use super::access;
 use super::response;
 use super::response::memo::Memo;
@@ -80,6 +82,8 @@ pub(crate) struct HttpError {
     pub origin: Origin,
     /// The exceeded limit, for the headers of a 429.
     pub throttled: Option<Box<Throttled>>,
+    /// The source of `problem.errors`, unless the ledger has refused the request.
+    pub violations: Option<Box<Violations>>,
     /// The address of the node that leads, for a 307.
     redirect_to: Option<String>,
     /// Whether to close the connection after the response.
@@ -92,8 +96,8 @@ impl HttpError {
     }
 
     /// A `validation` problem for a single field.
-    pub(crate) fn invalid(field: &str, rule: impl Into<String>) -> HttpError {
-        validation(vec![api::FieldError { field: field.to_owned(), rule: rule.into() }]).into()
+    pub(crate) fn invalid(field: &str, rule: impl Into<BrokenRule>) -> HttpError {
+        Violations(vec![(field.to_owned(), rule.into())]).into()
     }
 
     /// The failure for a change that has started and whose result is unknown.
@@ -209,6 +213,7 @@ impl From<ProblemBody> for HttpError {
             problem,
             origin: Origin::default(),
             throttled: None,
+            violations: None,
             redirect_to: None,
             close: false,
         }
@@ -312,20 +317,4 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
 pub(crate) fn not_found(what: &str) -> ProblemBody {
     let detail = format!("There is no such {what}, or it belongs to another tenant.");
     ProblemBody::new(ProblemKind::NotFound, detail)
-}
-
-/// Whether a rule is a predicate whose subject is its field.
-fn is_predicate(rule: &str) -> bool {
-    let first = rule.split(' ').next().unwrap_or_default();
-    matches!(first, "is" | "has" | "must" | "cannot" | "neither")
-}
-
-/// Returns the problem for invalid fields.
-pub(crate) fn validation(errors: Vec<api::FieldError>) -> ProblemBody {
-    let detail = match errors.as_slice() {
-        [one] if is_predicate(&one.rule) => format!("`{}` {}.", one.field, one.rule),
-        [one] => format!("`{}`: {}.", one.field, one.rule),
-        many => format!("{} fields break a rule; see `errors`.", many.len()),
-    };
-    ProblemBody { errors, ..ProblemBody::new(ProblemKind::Validation, detail) }
 }

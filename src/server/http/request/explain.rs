@@ -5,9 +5,9 @@
 //! is parsed a second time, for refused requests only.
 
 use super::json::{self, Json};
-use crate::api::FieldError;
+use crate::api::{FieldError, REASON_QUOTAS};
 use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::problem::{HttpError, validation};
+use crate::server::http::problem::{BrokenRule, HttpError, Violations};
 
 /// The most characters of a caller's value that a message repeats.
 const SHOWN_CHARS_MAX: usize = 48;
@@ -18,13 +18,16 @@ const SHOWN_ENTRIES_MAX: usize = 4;
 const DERIVED: [(&str, &str); 3] =
     [("delta", "set_total"), ("regions.default.buckets", "buckets"), ("regions", "buckets")];
 
+/// The start of the ledger's rule that [`REASON_QUOTAS`] names.
+const QUOTAS: &str = "the quotas, and their floors";
+
 /// Ledger rules that state a fact: its start, the requirement, and its subject if it lacks one.
 const FACTS: [(&str, &str, &str); 9] = [
     ("the hold is for", "at most the units held", ""),
     ("the hold is confirmed for", "the quantity that was sold", ""),
     ("only ", "at most the units sold", ""),
     ("the total must stay", "smaller", ""),
-    ("the quotas, and their floors", "higher", ""),
+    (QUOTAS, "higher", ""),
     ("is closed", "an open region", "that region "),
     ("are changed by the item's layout", "unchanged", "regions and buckets "),
     ("cannot be changed", "as before", "it "),
@@ -42,11 +45,11 @@ pub(crate) fn quoted(value: &[u8]) -> String {
 }
 
 /// Completes the problem of a single request, if it lists broken rules.
-pub(crate) fn request(problem: &mut ProblemBody, body: &[u8]) {
-    if !problem.errors.is_empty()
+pub(crate) fn request(failure: &mut HttpError, body: &[u8]) {
+    if !failure.problem.errors.is_empty()
         && let Ok(sent) = json::parse(body)
     {
-        complete(problem, &sent);
+        complete(failure, &sent);
     }
 }
 
@@ -62,36 +65,56 @@ impl<'a> BatchExplainer<'a> {
     }
 
     /// Completes the problem of the operation at this index, if it lists broken rules.
-    pub(crate) fn complete(&mut self, problem: &mut ProblemBody, at: usize) {
-        if problem.errors.is_empty() {
+    pub(crate) fn complete(&mut self, failure: &mut HttpError, at: usize) {
+        if failure.problem.errors.is_empty() {
             return;
         }
         let body = self.parsed.get_or_insert_with(|| json::parse(self.body).unwrap_or(Json::Null));
         if let Some(sent) = find(body, &format!("operations.{at}")) {
-            complete(problem, sent);
+            complete(failure, sent);
         }
     }
 }
 
-fn complete(problem: &mut ProblemBody, sent: &Json<'_>) {
-    let has = |field: &str| find(sent, field).is_some_and(|value| *value != Json::Null);
-    for FieldError { field, rule } in &mut problem.errors {
-        let source = DERIVED.iter().find(|(derived, source)| derived == field && has(source));
-        if let Some((_, source)) = source.filter(|_| !has(field) && rule != "is required") {
-            (*source).clone_into(field);
-        }
-        let value = if matches!(sent, Json::Object(_)) { find(sent, field) } else { Some(sent) };
-        let got = || value.and_then(described).map(|it| format!("; got {it}")).unwrap_or_default();
-        if let Some((_, must_be, subject)) = FACTS.iter().find(|(fact, ..)| rule.starts_with(fact))
-        {
-            *rule = format!("must be {must_be}{}, but {subject}{rule}", got());
-        } else if (rule.starts_with("must ") || rule.starts_with("is required"))
-            && !rule.contains("; got ")
-        {
-            rule.push_str(&got());
+fn complete(failure: &mut HttpError, sent: &Json<'_>) {
+    let problem = &mut *failure.problem;
+    let own = failure.violations.take();
+    let mut violations = own.map_or_else(|| translate(problem, sent), |own| *own);
+    for (field, rule) in &mut violations.0 {
+        if let BrokenRule::Requirement(text) = rule {
+            text.push_str(&got(sent, field));
         }
     }
-    problem.detail = validation(problem.errors.clone()).detail;
+    let ProblemBody { errors, detail, .. } = violations.problem();
+    (problem.errors, problem.detail) = (errors, detail);
+}
+
+/// Restates the errors of a problem from the ledger in terms of the request.
+fn translate(problem: &mut ProblemBody, sent: &Json<'_>) -> Violations {
+    let has = |field: &str| find(sent, field).is_some_and(|value| *value != Json::Null);
+    let mut violations = Violations::default();
+    for FieldError { mut field, rule } in std::mem::take(&mut problem.errors) {
+        let source = DERIVED.iter().find(|(derived, source)| *derived == field && has(source));
+        if let Some((_, source)) = source.filter(|_| !has(&field)) {
+            (*source).clone_into(&mut field);
+        }
+        let rule = match FACTS.iter().find(|(fact, ..)| rule.starts_with(fact)) {
+            Some((fact, must_be, subject)) => {
+                problem.reason = (*fact == QUOTAS).then(|| REASON_QUOTAS.to_owned());
+                let got = got(sent, &field);
+                BrokenRule::Predicate(format!("must be {must_be}{got}, but {subject}{rule}"))
+            }
+            None => BrokenRule::of_ledger(rule),
+        };
+        violations.add(field, rule);
+    }
+    violations
+}
+
+/// Returns the clause that repeats a field's value, or nothing if the value cannot be described.
+fn got(sent: &Json<'_>, field: &str) -> String {
+    let value = if matches!(sent, Json::Object(_)) { find(sent, field) } else { Some(sent) };
+    value.and_then(described).map(|it| format!("; got {it}")).unwrap_or_default()
 }
 
 /// Follows a dotted path. Names of regions and metadata may contain dots themselves.

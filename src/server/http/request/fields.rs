@@ -9,35 +9,9 @@ use std::collections::BTreeMap;
 
 use super::json::{Json, Members};
 use super::names::NameRule;
-use crate::api::{self, FieldError, Timestamp, UNITS_MAX};
-use crate::server::http::problem::{HttpError, validation};
+use crate::api::{self, Timestamp, UNITS_MAX};
+use crate::server::http::problem::{BrokenRule, HttpError, Violations};
 use crate::server::ledger::UnixMs;
-
-/// The most violations that one response lists.
-const VIOLATIONS_MAX: usize = 100;
-
-/// The validation rules that a request has broken so far.
-#[derive(Debug, Default)]
-pub(crate) struct Violations(pub Vec<FieldError>);
-
-impl Violations {
-    /// Records a violation. An overlong field name is shortened.
-    pub(crate) fn add(&mut self, field: impl Into<String>, rule: impl Into<String>) {
-        if self.0.len() >= VIOLATIONS_MAX {
-            return;
-        }
-        let mut field = field.into();
-        if field.len() > 2 * api::ID_BYTES_MAX {
-            field = field.chars().take(api::ID_BYTES_MAX).chain("…".chars()).collect();
-        }
-        self.0.push(FieldError { field, rule: rule.into() });
-    }
-
-    /// Returns `value` if no rule was broken, and a `validation` problem otherwise.
-    pub(crate) fn check<T>(self, value: Option<T>) -> Result<T, HttpError> {
-        value.filter(|_| self.0.is_empty()).ok_or_else(|| validation(self.0).into())
-    }
-}
 
 /// A JSON object that is being read. Each reader returns `None` for an absent or invalid field.
 #[derive(Default)]
@@ -74,7 +48,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Records that a field of this object breaks a rule.
-    pub(crate) fn reject(&mut self, name: &str, rule: impl Into<String>) {
+    pub(crate) fn reject(&mut self, name: &str, rule: impl Into<BrokenRule>) {
         self.violations.add(format!("{}{name}", self.path), rule);
     }
 
@@ -95,7 +69,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a field with `convert`, whose error is the broken rule.
-    pub(crate) fn read<T, E: Into<String>>(
+    pub(crate) fn read<T, E: Into<BrokenRule>>(
         &mut self,
         name: &str,
         convert: impl FnOnce(Json<'a>) -> Result<T, E>,
@@ -230,7 +204,7 @@ impl<'a> Fields<'a> {
         self.object(name, |map| {
             for (key, json) in std::mem::take(&mut map.unread) {
                 if let Err(rule) = NameRule::Plain.read(Cow::Borrowed(&key)) {
-                    map.reject(&key, format!("its name {rule}"));
+                    map.reject(&key, BrokenRule::Sentence(format!("its name {rule}")));
                 } else if let Some(value) = map.nested(&key, json, read) {
                     values.insert(key.into_owned(), value);
                 }
@@ -252,7 +226,8 @@ impl<'a> Fields<'a> {
         });
         let bytes: usize = texts.iter().map(|(key, text)| key.len() + text.len()).sum();
         if bytes > max {
-            self.reject(name, format!("must be at most {max} bytes in all; got {bytes}"));
+            let rule = format!("must be at most {max} bytes in all; got {bytes}");
+            self.reject(name, BrokenRule::Predicate(rule));
         }
         texts
     }
@@ -260,7 +235,7 @@ impl<'a> Fields<'a> {
     /// Rejects every unread member as unknown.
     pub(crate) fn reject_unread(&mut self) {
         for (name, _) in std::mem::take(&mut self.unread) {
-            self.reject(&name, "is not a field of this request");
+            self.reject(&name, BrokenRule::Predicate("is not a field of this request".into()));
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use crate::server::http::problem::BrokenRule;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::Json;
 use crate::server::http::request::names::NameRule;
@@ -25,8 +26,8 @@ pub(crate) fn read(fields: &mut Fields<'_>, quantity: &mut Option<u64>) -> Optio
         return named.map(UnitChoice::Named);
     }
     if named.is_some() {
-        fields
-            .reject("units", "cannot be combined with `category`, `section`, `row` or `adjacent`");
+        let rule = "cannot be combined with `category`, `section`, `row` or `adjacent`";
+        fields.reject("units", BrokenRule::Predicate(rule.into()));
     }
     Some(UnitChoice::Best(Box::new(filter)))
 }
@@ -55,7 +56,8 @@ fn units(fields: &mut Fields<'_>, quantity: &mut Option<u64>) -> Option<UnitIds>
     let list = fields.list("units")?;
     let count = list.len() as u64;
     if !(1..=HOLD_UNITS_MAX).contains(&list.len()) {
-        fields.reject("units", format!("must list 1 to {HOLD_UNITS_MAX} units; got {count}"));
+        let rule = format!("must list 1 to {HOLD_UNITS_MAX} units; got {count}");
+        fields.reject("units", BrokenRule::Predicate(rule));
         return None;
     }
     if *quantity.get_or_insert(count) != count {

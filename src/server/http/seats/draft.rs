@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::sections::read_section;
 use crate::api::FieldError;
-use crate::server::http::problem::HttpError;
+use crate::server::http::problem::{BrokenRule, HttpError};
 use crate::server::http::request::explain;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::{self, JsonError};
@@ -29,7 +29,7 @@ impl HallDraft {
     /// The broken rules, as a node would list them. The draft is then unchanged.
     pub(crate) fn put(&mut self, name: &str, body: &[u8]) -> Result<(), Vec<FieldError>> {
         self.try_put(name, body).map_err(|mut failure| {
-            explain::request(&mut failure.problem, body);
+            explain::request(&mut failure, body);
             failure.problem.errors
         })
     }
@@ -37,7 +37,8 @@ impl HallDraft {
     fn try_put(&mut self, name: &str, body: &[u8]) -> Result<(), HttpError> {
         let sent = json::parse(body).map_err(|JsonError { rule, at }| {
             let place = explain::quoted(body.get(at..).unwrap_or_default());
-            HttpError::invalid("section", format!("is not valid at {place}: {rule}"))
+            let rule = format!("is not valid at {place}: {rule}");
+            HttpError::invalid("section", BrokenRule::Predicate(rule))
         })?;
         let section = read_section(name.to_owned(), Fields::of(sent, "section")?)?;
         let mut rows = self.rows + section.rows().len();

@@ -9,7 +9,7 @@ use super::choice::{lines, name};
 use super::read_at_home;
 use crate::api::ProblemKind;
 use crate::server::http::items::conditions::IfMatch;
-use crate::server::http::problem::{HttpError, not_found};
+use crate::server::http::problem::{BrokenRule, HttpError, not_found};
 use crate::server::http::request::fields::{Fields, whole_number};
 use crate::server::http::request::json::Json;
 use crate::server::http::request::names::NameRule;
@@ -121,7 +121,8 @@ pub(super) fn read_section(section: String, mut fields: Fields<'_>) -> Result<Se
 fn bounded<'a>(fields: &mut Fields<'a>, field: &str, max: usize) -> Vec<Json<'a>> {
     let list = fields.list(field).unwrap_or_default();
     if list.len() > max {
-        fields.reject(field, format!("must have at most {max} entries; got {}", list.len()));
+        let rule = format!("must have at most {max} entries; got {}", list.len());
+        fields.reject(field, BrokenRule::Predicate(rule));
         return Vec::new();
     }
     list

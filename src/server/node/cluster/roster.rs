@@ -23,32 +23,15 @@ use crate::server::node::limits;
 use crate::server::node::running::{RunningNode, member_of};
 use crate::server::routing::{LeaderPreference, MemberSpec};
 use crate::server::runtime::{self, vital};
+use crate::server::service::Abstention;
 
 /// Time between checks of the local roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time between membership polls, and between address checks.
 const QUERY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The reason a node must not lead.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LeadershipBan {
-    Drained,
-    Demoted,
-    Removed,
-}
-
-impl LeadershipBan {
-    fn message(self) -> &'static str {
-        match self {
-            LeadershipBan::Drained => "it is drained: `holdfast node undrain` lets it lead again",
-            LeadershipBan::Demoted => "it is being demoted: it will follow, without a vote",
-            LeadershipBan::Removed => "it is being removed from the cluster",
-        }
-    }
-}
-
 /// Returns the reason `node` must not lead, if any.
-fn ban(roster: &Roster, node: NodeId) -> Option<LeadershipBan> {
+fn ban(roster: &Roster, node: NodeId) -> Option<Abstention> {
     let seat = roster.nodes.get(&node)?;
     let leaves = seat.role == RosterRole::Leaving;
     if !seat.drained && !leaves {
@@ -57,10 +40,10 @@ fn ban(roster: &Roster, node: NodeId) -> Option<LeadershipBan> {
     let kind = roster.running().map(|(_, running)| running);
     let kind = kind.filter(|one| one.replaces.unwrap_or(one.node) == node).map(|one| one.kind);
     Some(match kind {
-        Some(OperationKind::Remove | OperationKind::Replace) => LeadershipBan::Removed,
-        Some(OperationKind::Demote) => LeadershipBan::Demoted,
-        Some(_) | None if leaves => LeadershipBan::Removed,
-        Some(_) | None => LeadershipBan::Drained,
+        Some(OperationKind::Remove | OperationKind::Replace) => Abstention::Removed,
+        Some(OperationKind::Demote) => Abstention::Demoted,
+        Some(_) | None if leaves => Abstention::Removed,
+        Some(_) | None => Abstention::Drained,
     })
 }
 
@@ -183,7 +166,7 @@ fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster
     let (members, preference) = members_of(roster);
     live.directory.replace(members.iter().filter_map(member_of).collect_tree());
     live.service.router.follow_members(members.clone(), preference);
-    *live.drained.lock() = ban(roster, own).map(|why| why.message().to_owned());
+    *live.drained.lock() = ban(roster, own);
     if let Err(error) = controller.save_members(&members) {
         tracing::error!(%error, "could not store the members; retrying at the next change");
     }
@@ -249,15 +232,15 @@ mod tests {
             Roster { nodes: [(NodeId(2), seat)].into(), operations, ..Roster::default() }
         };
         for (kind, role, expected) in [
-            (None, RosterRole::Voter, LeadershipBan::Drained),
-            (Some(OperationKind::Drain), RosterRole::Voter, LeadershipBan::Drained),
-            (Some(OperationKind::Demote), RosterRole::Voter, LeadershipBan::Demoted),
-            (Some(OperationKind::Remove), RosterRole::Voter, LeadershipBan::Removed),
-            (None, RosterRole::Leaving, LeadershipBan::Removed),
+            (None, RosterRole::Voter, Abstention::Drained),
+            (Some(OperationKind::Drain), RosterRole::Voter, Abstention::Drained),
+            (Some(OperationKind::Demote), RosterRole::Voter, Abstention::Demoted),
+            (Some(OperationKind::Remove), RosterRole::Voter, Abstention::Removed),
+            (None, RosterRole::Leaving, Abstention::Removed),
         ] {
             let reported = ban(&roster(kind, role), NodeId(2));
             assert_eq!(reported, Some(expected), "{kind:?} {role:?}");
         }
-        assert!(!LeadershipBan::Removed.message().contains("drain"));
+        assert!(!Abstention::Removed.message().contains("drain"));
     }
 }

@@ -18,6 +18,7 @@ use crate::server::node::controller::NodeController;
 use crate::server::node::limits::ms;
 use crate::server::node::running::RunningNode;
 use crate::server::runtime::{self, Instant, vital};
+use crate::server::service::Abstention;
 use crate::server::shard::FenceCause;
 
 /// Time between health checks.
@@ -133,7 +134,7 @@ async fn watch_health(
         }
         let is_hung = hung_at.is_some_and(|at| now - at < HEALTHY_FOR);
         let is_able = health.waits_for_room.is_none() && !is_hung;
-        let reason = if health.waits_for_room.is_some() {
+        let fault = if health.waits_for_room.is_some() {
             Some("its disk is full: the write-ahead log waits for room".to_owned())
         } else if is_hung {
             Some("the disk hangs: it takes too long to sync the log".to_owned())
@@ -141,8 +142,9 @@ async fn watch_health(
             let max = config.clock.offset_ms_max;
             Some(format!("its clock is more than {max} ms from a majority of the members"))
         } else {
-            live.drained.lock().clone()
+            None
         };
+        let reason = fault.map(Abstention::Unfit).or_else(|| live.drained.lock().clone());
         let (abstains, full) = (reason.is_some(), live.disk_full.load(Ordering::Relaxed));
         live.abstain(reason);
         live.publish_electability();

@@ -1,0 +1,53 @@
+//! The command line decides by a problem's `reason`, and by its words only if it has none.
+
+use serde_json::json;
+
+use crate::scripted::{self, Scripted};
+use crate::with_ledger::{holdfast, json, shop};
+
+#[test]
+fn cluster_init_does_not_take_a_loading_node_for_an_empty_one() {
+    for (reason, detail, is_loading) in [
+        (Some("loading"), "Other words.", true),
+        (None, "This node is loading its data.", true),
+        (None, "This node belongs to no cluster yet.", false),
+    ] {
+        let body = json!({"type": "/problems/not-serving", "reason": reason, "detail": detail});
+        let steps = (0..200).map(|_| scripted::json(503, &body.to_string()));
+        let node = Scripted::start(steps.collect());
+        let (url, dir) = (node.url(), tempfile::tempdir().expect("a directory"));
+        let plan = dir.path().join("plan.json");
+        let line = format!("cluster init --timeout-ms 500 --nodes {url} --plan {}", plan.display());
+        let output = holdfast(&url, &line);
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        let adopts = node.got().iter().any(|got| got.line == "POST /admin/v1/adopt");
+        assert_eq!(adopts, !is_loading, "{body}: {output:?}");
+    }
+}
+
+#[test]
+fn total_below_the_quotas_is_refused_with_a_reason_that_selects_the_advice() {
+    let (url, line) = (shop(), "item adjust x --delta -1");
+    json(&url, "item create x --total 10 --region eu=6 --region us=4", 0);
+    let mut problem = json(&url, line, 1)["problem"].take();
+    assert_eq!(problem["reason"], "quotas-exceed-total", "{problem}");
+    (problem["detail"], problem["errors"]) = (json!("Other words."), json!([]));
+    let node = Scripted::start(vec![scripted::json(422, &problem.to_string())]);
+    let output = holdfast(&node.url(), line);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("Use --region"), "{output:?}");
+}
+
+/// The cause is cut out of clap's text, whose label and hints may change with its version.
+#[test]
+fn usage_errors_are_cut_down_to_their_cause() {
+    let unused = Scripted::start(Vec::new());
+    for (line, cause) in [
+        ("status --xyz", "unexpected argument '--xyz' found"),
+        (
+            "item adjust x --delta few",
+            "invalid value 'few' for '--delta <UNITS>': invalid digit found in string",
+        ),
+    ] {
+        assert_eq!(json(&unused.url(), line, 2)["error"], cause);
+    }
+}
