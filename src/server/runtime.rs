@@ -84,6 +84,19 @@ where
     timeout_at(now() + limit, future).await
 }
 
+/// Runs blocking I/O on a thread of its own, or inline in the simulator. The thread is detached:
+/// tokio's pool would make the process wait for a hung disk at its exit.
+pub(crate) async fn blocking(
+    io: impl FnOnce() -> std::io::Result<()> + Send + 'static,
+) -> std::io::Result<()> {
+    if cfg!(feature = "sim") {
+        return io();
+    }
+    let (done, result) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().name("blocking-io".into()).spawn(move || done.send(io()).ok())?;
+    result.await.map_err(|_| std::io::Error::other("the thread for blocking I/O panicked"))?
+}
+
 /// Lets every other runnable task of this thread take its turn once.
 pub async fn yield_now() {
     let mut yielded = false;

@@ -215,17 +215,15 @@ impl AccessControl {
         self.generation.fetch_add(1, Ordering::Release);
     }
 
-    /// Calls `write` if the mark on disk is out of date. Only one task may call this.
-    pub(crate) fn store_mark(
-        &self,
-        write: impl FnOnce(&AccessMark) -> std::io::Result<()>,
-    ) -> std::io::Result<()> {
+    /// Returns the mark to store, if the one on disk is out of date. Only one task may store it.
+    pub(crate) fn unstored_mark(&self) -> Option<AccessMark> {
         let AccessTable { revision, known, stored, .. } = *self.table.read();
-        if stored.revision < revision || stored.required != known.required {
-            write(&known)?;
-            self.table.write().stored = known;
-        }
-        Ok(())
+        (stored.revision < revision || stored.required != known.required).then_some(known)
+    }
+
+    /// Records that `mark` is on disk.
+    pub(crate) fn note_stored(&self, mark: AccessMark) {
+        self.table.write().stored = mark;
     }
 
     /// Renews the lease if the survey, begun at `begun`, vouches for this node.

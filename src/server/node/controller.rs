@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex as AsyncMutex, watch};
 
 use super::NodeError;
 use super::cluster::roster;
-use super::files::{self, adoption};
+use super::files::{self, RecordFile, adoption};
 use super::health::full_disk::release_ballast_for_start;
 use super::health::log_status::log_status;
 use super::health::monitor;
@@ -20,7 +22,7 @@ use super::running::RunningNode;
 use super::startup::NodeStartup;
 use crate::server::access::AccessControl;
 use crate::server::config::NodeConfig;
-use crate::server::ledger::{SchemaVersion, ShardId};
+use crate::server::ledger::ShardId;
 use crate::server::membership::OrderError;
 use crate::server::peer::Spawner;
 use crate::server::routing::MemberSpec;
@@ -83,6 +85,8 @@ pub struct NodeController {
     pub(super) phase: Mutex<NodePhase>,
     /// Serialises phase changes.
     pub(super) changing: AsyncMutex<()>,
+    /// Serialises [`NodeController::store`]: two writes of one file would share a temporary file.
+    storing: AsyncMutex<()>,
     ended: watch::Sender<Option<StopReason>>,
     /// A failure that a restart may repair.
     failure: watch::Sender<Option<StopReason>>,
@@ -165,6 +169,7 @@ impl NodeController {
             started: runtime::now(),
             phase: Mutex::new(phase),
             changing: AsyncMutex::new(()),
+            storing: AsyncMutex::new(()),
             ended: watch::Sender::new(None),
             failure: watch::Sender::new(None),
         });
@@ -321,20 +326,24 @@ impl NodeController {
 
     /// Records the node's removal durably and stops it.
     pub(super) async fn leave_cluster(&self, why: String) {
-        if let Err(error) = files::REMOVAL.write(self.disk(), self.dir(), &why) {
+        if let Err(error) = self.store(files::REMOVAL, why.clone()).await {
             tracing::error!(%error, "the removal could not be stored");
         }
         self.halt(why, false, true).await;
     }
 
-    /// Stores the schema version for the next start.
-    pub(super) fn save_schema(&self, active: SchemaVersion) {
-        if let Err(error) = files::SCHEMA.write(self.disk(), self.dir(), &active) {
-            tracing::error!(%error, %active, "the schema version could not be stored");
-        }
+    /// Replaces a file of a running node. The main thread must not wait for the disk, because it
+    /// serves peers and runs the health watch that notices a hung disk.
+    pub(super) async fn store<T>(&self, file: RecordFile<T>, value: T) -> std::io::Result<()>
+    where
+        T: Serialize + DeserializeOwned + Send + 'static,
+    {
+        let _one = self.storing.lock().await;
+        let (disk, dir) = (Arc::clone(&self.parts.disk), self.dir().to_owned());
+        runtime::blocking(move || file.write(disk.as_ref(), &dir, &value)).await
     }
 
-    /// Stores the member list for the next start.
+    /// Stores the first member list, before the node runs.
     pub(super) fn save_members(&self, members: &[MemberSpec]) -> std::io::Result<()> {
         files::MEMBERS.write(self.disk(), self.dir(), &members.to_vec())
     }

@@ -308,24 +308,36 @@ impl Drop for LoopDisk {
     }
 }
 
-/// Case C17 on real processes: the leader's disk hangs.
-#[tokio::test]
-async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
-    let seed = seed();
+/// Starts three nodes on loop devices. Returns `None` if mounting is not allowed.
+///
+/// The images lie in memory. On the machine's own disk, another program's writes could delay every
+/// sync beyond `log.hung_ms`, and no node would be ready.
+async fn with_loop_disks(dead_ms: u64) -> Option<(Fleet, Vec<LoopDisk>, SmallDisk)> {
     let plan = Plan::new(3, 1).set("log.hung_ms", 300);
-    let mut fleet = Fleet::prepare(plan.set("log.dead_ms", 120_000));
+    let mut fleet = Fleet::prepare(plan.set("log.dead_ms", dead_ms));
+    let Some(images) = SmallDisk::mount(&fleet.dir().join("images"), 3 * 128) else {
+        skip("the right to mount a tmpfs");
+        return None;
+    };
     let mut disks = Vec::new();
     for id in fleet.ids() {
-        let image = fleet.dir().join(format!("{id}.img"));
         let at = fleet.dir().join(format!("disk-{id}"));
-        let Some(disk) = LoopDisk::mount(&at, &image) else {
+        let Some(disk) = LoopDisk::mount(&at, &images.0.join(format!("{id}.img"))) else {
             skip("the right to mount a loop device, and mkfs.ext4");
-            return;
+            return None;
         };
         fleet.set_on(id, "node.data_dir", at.join("data").display());
         disks.push(disk);
     }
     fleet.unite().await;
+    Some((fleet, disks, images))
+}
+
+/// Case C17 on real processes: the leader's disk hangs.
+#[tokio::test]
+async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
+    let seed = seed();
+    let Some((mut fleet, disks, _images)) = with_loop_disks(120_000).await else { return };
     fleet.put_units("ticket", 1_000_000).await;
     fleet.put_units("asked", 10).await;
     let buying = Buying::start("ticket", fleet.all_http(), 8, seed);
@@ -373,4 +385,29 @@ async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
     books.verify(&fleet, "ticket").await;
     drop(fleet);
     drop(disks);
+}
+
+/// An operator drains a node whose disk hangs, so the node must store a new roster. That write once
+/// blocked the thread of the health watch, and the node neither handed over nor ended.
+#[tokio::test]
+async fn node_ends_although_its_hung_disk_blocks_the_write_of_a_new_roster() {
+    let Some((fleet, disks, _images)) = with_loop_disks(5_000).await else { return };
+    fleet.put_units("ticket", 10).await;
+    let leader = fleet.leader_of("ticket").await;
+    if !disks[leader - 1].hang() {
+        skip("the right to freeze a file system");
+        return;
+    }
+    let (node, url) = (leader.to_string(), fleet.url(fleet.others(leader)[0]));
+    wait_for("the node is drained", SOON, async || {
+        let drained = holdfast(&["node", "drain", &node, "--no-wait", "--url", &url]);
+        if drained.code == Some(0) { Ok(()) } else { Err(drained.words()) }
+    })
+    .await;
+    // The process cannot exit before its blocked threads return.
+    wait_for("the node ends", SOON, async || {
+        let log = fleet.words(leader);
+        if log.contains("stopping: the node has failed") { Ok(()) } else { Err(log) }
+    })
+    .await;
 }

@@ -35,8 +35,7 @@ async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
         live.service.follow_access();
         if access.is_in_use() {
             calibrate(&controller, &live);
-            let (disk, dir) = (controller.disk(), controller.dir());
-            let stored = access.store_mark(|mark| files::ACCESS.write(disk, dir, mark));
+            let stored = store_mark(&controller).await;
             if let (Err(error), false) = (&stored, has_failed) {
                 tracing::error!(%error, "cannot store the access revision; retrying");
             }
@@ -51,6 +50,15 @@ async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
         drop((controller, live));
         runtime::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Stores the access mark if the one on disk is out of date.
+async fn store_mark(controller: &NodeController) -> std::io::Result<()> {
+    if let Some(mark) = controller.access.unstored_mark() {
+        controller.store(files::ACCESS, mark).await?;
+        controller.access.note_stored(mark);
+    }
+    Ok(())
 }
 
 /// Publishes the median of the members' clocks, and a tenant's share of the queue.

@@ -19,8 +19,8 @@ use crate::server::ledger::{NodeId, OperationKind, Roster, RosterRole, SchemaVer
 use crate::server::membership::member_spec;
 use crate::server::node::NodeError;
 use crate::server::node::controller::NodeController;
-use crate::server::node::limits;
 use crate::server::node::running::{RunningNode, member_of};
+use crate::server::node::{files, limits};
 use crate::server::routing::{LeaderPreference, MemberSpec};
 use crate::server::runtime::{self, vital};
 use crate::server::service::Abstention;
@@ -128,7 +128,7 @@ async fn follow(
         let mut known = applied_revision.lock().await;
         let newer = |roster: &Roster| (roster.revision > *known).then(|| roster.clone());
         if let Some(roster) = live.service.coordinator.with_roster(newer) {
-            apply_roster(&controller, &live, &roster);
+            apply_roster(&controller, &live, &roster).await;
             *known = roster.revision;
         }
         drop(known);
@@ -137,7 +137,9 @@ async fn follow(
         if active.max(beyond.unwrap_or_default()) > schema {
             schema = active.max(beyond.unwrap_or_default());
             tracing::info!(%schema, "the cluster's schema version");
-            controller.save_schema(schema);
+            if let Err(error) = controller.store(files::SCHEMA, schema).await {
+                tracing::error!(%error, active = %schema, "the schema version could not be stored");
+            }
         }
         if let Some(beyond) = beyond {
             let why = limits::supported_schemas(&controller.config).beyond(beyond);
@@ -155,7 +157,7 @@ async fn follow(
 }
 
 /// Applies a roster: the members, the leader preferences and this node's own role.
-fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster) {
+async fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster) {
     let own = live.identity.node;
     match roster.nodes.get(&own).map(|seat| seat.role) {
         Some(RosterRole::Removed) => return live.service.coordinator.dismiss_self(),
@@ -167,10 +169,10 @@ fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &Roster
     live.directory.replace(members.iter().filter_map(member_of).collect_tree());
     live.service.router.follow_members(members.clone(), preference);
     *live.drained.lock() = ban(roster, own);
-    if let Err(error) = controller.save_members(&members) {
+    let nodes = members.len();
+    if let Err(error) = controller.store(files::MEMBERS, members).await {
         tracing::error!(%error, "could not store the members; retrying at the next change");
     }
-    let nodes = members.len();
     tracing::info!(revision = roster.revision, nodes, "the roster of nodes has changed");
 }
 
@@ -197,7 +199,7 @@ async fn poll_membership(
             if let Some(roster) = reported.filter(|roster| roster.revision > *known)
                 && let Some(controller) = controller.upgrade()
             {
-                apply_roster(&controller, &live, &roster);
+                apply_roster(&controller, &live, &roster).await;
                 *known = roster.revision;
             }
         }
