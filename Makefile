@@ -20,6 +20,9 @@ TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_TH
 COUNTING_SKIPS = log=$$(mktemp); SKIP_LOG=$$log $(1); code=$$?; \
 	tee -a "$${SKIP_LOG:-/dev/null}" <"$$log"; echo "skipped tests: $$(wc -l <"$$log")"; \
 	rm "$$log"; exit $$code
+# Runs tests, and ends the output with the panic message of each one that failed.
+LISTING_PANICS = dir=$$(mktemp -d); { ( $(1) ); echo $$? >"$$dir/code"; } | tee "$$dir/output"; \
+	awk -f .ci/panics.awk "$$dir/output"; code=$$(cat "$$dir/code"); rm -r "$$dir"; exit $${code:-1}
 # A separate, optimised build: the feature puts every node on the simulator's runtime.
 SIM_TEST = $(CARGO) test --workspace --features holdfast/sim --config tests/simulation/profile.toml
 
@@ -42,10 +45,10 @@ lint: ## clippy, for the real and for the simulated build
 	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation --test api -- -D warnings
 
 test: ## the everyday tests: every law, and real clusters whose leader is killed
-	$(TEST) $(addprefix --skip ,escrow:: $(LONG))
+	$(call LISTING_PANICS,$(TEST) $(addprefix --skip ,escrow:: $(LONG)))
 
 test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
-	$(call COUNTING_SKIPS,$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG))
+	$(call LISTING_PANICS,$(call COUNTING_SKIPS,$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG)))
 
 # More seeds: examples/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
