@@ -19,7 +19,6 @@ pub mod planted;
 pub mod printable;
 pub mod raft;
 mod route;
-mod router;
 pub mod routing;
 pub mod runtime;
 pub mod service;

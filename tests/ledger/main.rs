@@ -1,5 +1,7 @@
 //! The ledger: a script for each rule, random runs against a model, and the escrow model check.
 
+#[path = "../dice/mod.rs"]
+mod dice;
 mod escrow;
 mod golden;
 mod log;

@@ -102,9 +102,9 @@ impl CartSettlement {
             return Vec::new();
         }
         let (consistency, deadline) = (Consistency::Leader, runtime::now() + STEP_TIMEOUT);
-        let address = |it: Command| Addressed { shard, question: it.into(), consistency };
-        let questions = commands.into_iter().map(address).collect();
-        let mut routed = self.router.route(shard, questions, deadline, Hop::Forward).await;
+        let address = |it: Command| Addressed { shard, statement: it.into(), consistency };
+        let statements = commands.into_iter().map(address).collect();
+        let mut routed = self.router.route(shard, statements, deadline, Hop::Forward).await;
         self.router.forward_moved(&mut routed, deadline, Hop::Forward).await;
         routed.replies
     }

@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use crate::server::ledger::draw::NUMBER_RANGE;
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::{Command, ItemNumber, SetMark};
 use crate::server::planted::Fault;
 use crate::server::routing::Router;
@@ -53,7 +52,7 @@ fn due_commands(shard: &ShardHandle, cursor: &mut ItemNumber) -> Vec<Command> {
         let Some(now) = state.time() else { return vec![Command::Advance] };
         let stock = shard.admission.stock(draw);
         let raise = |to| SetMark { item: draw.item, from: mark.level, to, taken: stock.taken() };
-        commands.extend(mark.next(stock, now).and_then(|to| raise(to).wrap().ok()));
+        commands.extend(mark.next(stock, now).map(|to| Command::SetMark(raise(to))));
     }
     commands
 }

@@ -18,7 +18,7 @@ use crate::server::ledger::{
 };
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Hop, Question, Reply, Request};
+use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
 
 /// The interval at which a lagging replica is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -32,25 +32,25 @@ pub(super) fn home_among(name: NameRef<'_>, shards: &[ShardId]) -> ShardId {
 }
 
 impl HttpState {
-    /// Sends one question with the request's deadline and redirect preference.
+    /// Sends one statement with the request's deadline and redirect preference.
     pub(crate) async fn ask(
         &self,
         call: &HttpCall,
-        question: Question,
+        statement: Statement,
         consistency: Consistency,
     ) -> Result<Reply, HttpError> {
         let (deadline, hop) = (call.deadline()?, call.hop());
-        Ok(self.node.ask(Request { question, deadline, consistency, hop }).await)
+        Ok(self.node.ask(Request { statement, deadline, consistency, hop }).await)
     }
 
-    /// Sends one of a request's several questions. It is forwarded, never redirected.
+    /// Sends one of a request's several statements. It is forwarded, never redirected.
     pub(super) async fn forward(
         &self,
-        question: Question,
+        statement: Statement,
         consistency: Consistency,
         deadline: Instant,
     ) -> Reply {
-        self.node.ask(Request { question, deadline, consistency, hop: Hop::Forward }).await
+        self.node.ask(Request { statement, deadline, consistency, hop: Hop::Forward }).await
     }
 
     /// As [`HttpState::submit`], and maps the reply.
@@ -68,21 +68,22 @@ impl HttpState {
         call: &HttpCall,
         command: Command,
     ) -> Result<Reply, HttpError> {
-        self.propose(call, Question::from(command)).await
+        command.check_size()?;
+        self.propose(call, Statement::from(command)).await
     }
 
     /// Proposes a packed command, after preparing it.
     pub(crate) async fn propose(
         &self,
         call: &HttpCall,
-        mut question: Question,
+        mut statement: Statement,
     ) -> Result<Reply, HttpError> {
-        if let Question::Command(command) = &mut question
+        if let Statement::Command(command) = &mut statement
             && !self.is_prepared(command)
         {
             Box::pin(self.prepare(command, call.deadline()?)).await?;
         }
-        self.ask(call, question, Consistency::Leader).await
+        self.ask(call, statement, Consistency::Leader).await
     }
 
     /// Returns whether a command needs no [`HttpState::prepare`]. True for nearly all of them.
@@ -117,7 +118,7 @@ impl HttpState {
         query: Query,
         consistency: Consistency,
     ) -> Result<(Found, Origin), HttpError> {
-        map_found(self.ask(call, Question::query(query, None), consistency).await?)
+        map_found(self.ask(call, Statement::query(query, None), consistency).await?)
     }
 
     /// Reads an item from its home shard. Fails with `not-found` if it does not exist.
@@ -145,8 +146,8 @@ impl HttpState {
     ) -> Result<Vec<(Found, Origin)>, HttpError> {
         let deadline = call.deadline()?;
         let requests = shards.iter().map(|shard| {
-            let question = Question::query(query.clone(), Some(*shard));
-            Request { question, deadline, consistency, hop: Hop::Forward }
+            let statement = Statement::query(query.clone(), Some(*shard));
+            Request { statement, deadline, consistency, hop: Hop::Forward }
         });
         let replies = self.node.ask_many(requests.collect()).await;
         if replies.len() != shards.len() {
@@ -184,14 +185,14 @@ impl HttpState {
 
     /// Asks the roster's leader for its log position, and returns [`HttpState::still_lags`] for it.
     pub(super) async fn roster_lags(&self, deadline: Instant) -> Result<bool, HttpError> {
-        let roster = Question::query(Query::Roster, None);
+        let roster = Statement::query(Query::Roster, None);
         let reply = self.forward(roster, Consistency::Leader, deadline).await;
         let (_, origin) = map_reply(unknown_as_late(reply))?;
         Ok(self.still_lags(&origin, deadline).await)
     }
 
     /// Asks a leader, and waits briefly until the local replica knows all that the leader knew.
-    /// Returns whether it does. `shard` is that of [`Question::query`].
+    /// Returns whether it does. `shard` is that of [`Statement::query`].
     pub(crate) async fn catch_up_with_leader(
         &self,
         query: Query,
@@ -199,7 +200,7 @@ impl HttpState {
         deadline: Instant,
     ) -> Result<bool, HttpError> {
         let reply =
-            self.forward(Question::query(query, shard), Consistency::Leader, deadline).await;
+            self.forward(Statement::query(query, shard), Consistency::Leader, deadline).await;
         let (_, origin) = map_found(reply)?;
         Ok(!self.still_lags(&origin, deadline).await)
     }

@@ -112,7 +112,7 @@ pub fn empty_handler_router() -> Router {
 
 impl HttpState {
     /// Creates the HTTP state of a node.
-    pub fn new(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<HttpState> {
+    pub fn of_node(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<HttpState> {
         let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
         let (access, counts) = (node.access().unwrap_or_else(open), HttpCounters::new());
         counts.connections.attach_access(&access);

@@ -83,7 +83,7 @@ impl fmt::Display for CommitPoint {
 }
 
 /// An item as its callers name it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ItemName {
     /// The tenant, 1–128 bytes of printable ASCII without `/`.
     pub tenant: String,
@@ -140,7 +140,9 @@ pub struct BucketRef {
 }
 
 /// Identifies an item across the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct ItemRef {
     /// The item's home shard.
     pub home: ShardId,

@@ -22,6 +22,7 @@
 //! | `compact/` | containers that keep an item small |
 //! | `access/` | tokens, tenants, the audit log |
 //! | `page/` | checkpoints, loading, the digest |
+//! | `frozen/` | the formats of schema versions 1 to 5, and their conversions |
 //!
 //! A hold is *due* from its deadline until it is *swept*, that is, stored as expired. A record is
 //! *forgotten* when its retention ends. A *cut* is the set of pages of one checkpoint.
@@ -38,6 +39,7 @@ mod context;
 pub(crate) mod draw;
 mod entry;
 pub(crate) mod events;
+pub(crate) mod frozen;
 mod hold;
 mod ids;
 mod item;
@@ -45,6 +47,7 @@ mod key;
 mod page;
 mod query;
 mod record;
+mod refusal;
 mod roster;
 mod schema;
 pub(crate) mod seats;
@@ -52,7 +55,6 @@ mod slot;
 #[cfg(test)]
 pub(crate) mod tests;
 mod totals;
-mod v4_fields;
 mod validate;
 mod waiting;
 pub(crate) mod webhooks;
@@ -61,15 +63,16 @@ pub use answer::*;
 pub use command::*;
 pub use entry::prefetch::{KeyHasher, PREFETCH_MAX, Prefetched};
 pub use entry::rules::EntryBudget;
-pub(crate) use hold::facts::HoldFacts;
+pub use hold::facts::HoldFacts;
 pub use hold::id::{HoldId, HoldIdText, NotAHoldId};
-pub(crate) use hold::options::PlaceOptions;
-pub(crate) use hold::refusal::HoldRefusal;
+pub use hold::options::PlaceOptions;
+pub use hold::view::{HoldState, HoldView};
 pub use ids::*;
 pub(crate) use item::adjustments::AdjustmentView;
 pub use item::definition::{Definition, HoldRules, Mode, RegionPlan};
 pub use item::listing::{ItemCursor, ItemSummary};
-pub(crate) use item::settings::ItemSettings;
+pub use item::settings::ItemSettings;
+pub use item::view::{BucketPlacement, CopyView, ItemView, RegionInfo};
 pub use key::hashes::home_shard;
 pub(crate) use key::quotes::{respelled, unquoted};
 pub(crate) use key::usage::KeyUse;
@@ -77,6 +80,7 @@ pub(crate) use page::load::PageLoader;
 pub(crate) use query::attainable::Attainable;
 pub use query::duties::DutyCursor;
 pub use query::*;
+pub use refusal::*;
 pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion};
 pub(crate) use waiting::rules::WaitingRules;

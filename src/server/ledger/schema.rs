@@ -14,7 +14,7 @@
 //! | 2 | `SetSchema` and its page; invitations for one region; manual transfers |
 //! | 3 | packed rows of placements in entries |
 //! | 4 | budgets in entries (`entry/rules.rs`); `buyer_required`; deletion at a revision |
-//! | 5 | commands in envelopes; pages of tokens, tenants and actions (`access/`) |
+//! | 5 | tokens and tenants, webhooks, seats, carts, waiting lists, draws |
 
 use std::fmt;
 
@@ -47,10 +47,8 @@ impl SchemaVersion {
     pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
     /// Leaders return the timings of traced requests.
     pub(crate) const TRACED_FORWARD: SchemaVersion = SchemaVersion(5);
-    /// The first in which a definition may have settings.
-    pub(crate) const ITEM_SETTINGS: SchemaVersion = SchemaVersion(5);
-    /// The first with commands in envelopes.
-    pub(crate) const ENVELOPES: SchemaVersion = SchemaVersion(5);
+    /// The first with tokens, webhooks, seats, carts, waiting lists and draws.
+    pub(crate) const FIFTH: SchemaVersion = SchemaVersion(5);
 
     /// Returns the message for a feature `what` that needs a newer version than this active one.
     /// `since` describes the consequence of using the feature too early.

@@ -51,6 +51,22 @@ use std::collections::BTreeMap;
 use super::page::PAGE_BYTES_MAX;
 use super::*;
 
+/// Lets tests write `arguments.into()` for a command.
+macro_rules! into_commands {
+    ($($name:ident)*) => {$(
+        impl From<$name> for Command {
+            fn from(arguments: $name) -> Command {
+                Command::$name(arguments)
+            }
+        }
+    )*};
+}
+
+into_commands! {
+    SetAccess RecordActions SetWebhook RemoveWebhook WebhookReached SetSection FinishUnits DrawValue
+    SetMark
+}
+
 /// xorshift: the same numbers from the same seed.
 pub(super) struct Random(pub(super) u64);
 
@@ -82,9 +98,7 @@ fn definition() -> Definition {
     Definition {
         rules: HoldRules { ttl_ms: 500, ttl_ms_max: 2_000, extends_max: 2, lifetime_ms_max: 3_000 },
         limit_per_buyer: Some(4),
-        opens_at: None,
-        closes_at: None,
-        metadata: BTreeMap::new(),
+        ..Definition::default()
     }
 }
 
@@ -123,8 +137,7 @@ fn place(buyer: &str, key: &str, quantity: u64) -> Command {
         buyer: Some(buyer.into()),
         key: key.into(),
         quantity,
-        ttl_ms: None,
-        reference: None,
+        ..Place::default()
     })
 }
 
@@ -151,7 +164,7 @@ impl Shard {
     fn apply(&mut self, stamp: u64, commands: Vec<Command>) -> Vec<Answer> {
         self.index += 1;
         let batch = Batch { stamp: UnixMs(stamp), commands };
-        batch.shown(self.ledger.apply(LogIndex(self.index), &batch))
+        batch.expand(self.ledger.apply_entry(LogIndex(self.index), &batch))
     }
 
     pub(super) fn one(&mut self, stamp: u64, command: Command) -> Answer {
@@ -166,14 +179,14 @@ impl Shard {
     }
 
     fn audit(&self) -> Audit {
-        match self.ledger.query(&Query::Audit(name())) {
+        match self.ledger.run_query(&Query::Audit(name())) {
             Found::Audit(audit) => *audit,
             other => panic!("expected an audit, got {other:?}"),
         }
     }
 
     fn stock(&self) -> (u64, u64, u64) {
-        match self.ledger.query(&Query::Availability(name())) {
+        match self.ledger.run_query(&Query::Availability(name())) {
             Found::Availability(found) => {
                 let bucket = &found.buckets[0];
                 (bucket.available, bucket.held, bucket.sold)

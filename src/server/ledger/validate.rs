@@ -25,7 +25,7 @@ pub(super) fn refuse<T>(refusal: Refusal) -> Checked<T> {
 
 /// Refuses a field that violates a rule.
 pub(super) fn invalid<T>(field: &str, rule: &str) -> Checked<T> {
-    refuse(Refusal::Invalid { field: field.to_owned(), rule: rule.to_owned() })
+    refuse(Refusal::invalid(field, rule))
 }
 
 /// Validates a tenant or region: 1–128 bytes of printable ASCII without `/`.
@@ -110,7 +110,7 @@ pub(super) fn definition(definition: &Definition) -> Checked<()> {
     require(lifetime_ms_max <= LIFETIME_MS_LIMIT, "hold.max_lifetime_ms", rule)?;
     require(ttl_ms_max <= lifetime_ms_max, "hold.max_ttl_ms", "must be at most max_lifetime_ms")?;
     require((1..=ttl_ms_max).contains(&ttl_ms), "hold.ttl_ms", "must be from 1 to max_ttl_ms")?;
-    if let Some(limit) = definition.buyer_limit() {
+    if let Some(limit) = definition.limit_per_buyer {
         quantity("limit_per_buyer", limit)?;
     }
     if let (Some(opens), Some(closes)) = (definition.opens_at, definition.closes_at) {
@@ -119,7 +119,7 @@ pub(super) fn definition(definition: &Definition) -> Checked<()> {
     let bytes = definition.metadata.iter().fold(0_usize, |sum, (key, value)| {
         sum.saturating_add(key.len()).saturating_add(value.len())
     });
-    let fits = bytes.saturating_sub(definition.settings_bytes()?) <= METADATA_BYTES_MAX;
+    let fits = bytes <= METADATA_BYTES_MAX;
     require(fits, "metadata", "must be at most 4096 bytes of keys and values in all")
 }
 

@@ -20,11 +20,11 @@ pub(super) type WebhookPages = PagedList<Option<WebhookRecord>, 1>;
 
 /// Identifies a webhook for its life. One that is removed and created again has another id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct WebhookId(pub u64);
+pub struct WebhookId(pub u64);
 
 /// The caller's settings of a webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WebhookSpec {
+pub struct WebhookSpec {
     pub tenant: String,
     pub name: String,
     pub url: String,
@@ -41,7 +41,7 @@ impl WebhookSpec {
 
 /// A stored webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WebhookRecord {
+pub struct WebhookRecord {
     pub id: WebhookId,
     /// The random number of the last change. Progress counts only within its generation.
     pub generation: u64,
@@ -54,7 +54,7 @@ pub(crate) struct WebhookRecord {
 
 /// The sender's last report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WebhookProgress {
+pub struct WebhookProgress {
     /// The receiver has acknowledged every matching event up to here.
     pub cursor: EventCursor,
     /// The time of the oldest event in the unacknowledged delivery.
@@ -79,7 +79,7 @@ impl WebhookProgress {
 
 /// The reason that a webhook does not advance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum WebhookTrouble {
+pub enum WebhookTrouble {
     BadStatus,
     Redirect,
     NoConnection,

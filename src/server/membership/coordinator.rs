@@ -15,7 +15,7 @@ use crate::server::ledger::{
 use crate::server::peer::PeerId;
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Outcome, Question};
+use crate::server::shard::{Outcome, Statement};
 
 /// The polling interval while this node catches up with the leader's roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -58,8 +58,8 @@ impl Coordinator {
     ///
     /// Fails if shard 0 has no leader.
     pub(crate) async fn read_roster(&self, deadline: Instant) -> Result<(Roster, UnixMs), String> {
-        let question = Question::query(Query::Roster, Some(ROSTER_SHARD));
-        let outcome = self.router.ask_shard(ROSTER_SHARD, question, deadline).await.outcome;
+        let statement = Statement::query(Query::Roster, Some(ROSTER_SHARD));
+        let outcome = self.router.ask_shard(ROSTER_SHARD, statement, deadline).await.outcome;
         let Outcome::Found(Found::Roster { roster, now }) = outcome else {
             let cause = describe(&outcome);
             return Err(format!("the roster cannot be read now ({cause}): try again"));
@@ -154,6 +154,8 @@ pub(crate) fn describe(outcome: &Outcome) -> String {
         Outcome::NotServing(message) => message.clone(),
         Outcome::Elsewhere { node, .. } => format!("node {node} is the leader now"),
         Outcome::InFlight => "the request is in flight".to_owned(),
-        Outcome::Answered(_) | Outcome::Found(_) => "unexpected answer".to_owned(),
+        Outcome::Answered(_) | Outcome::Found(_) | Outcome::Unsupported => {
+            "unexpected answer".to_owned()
+        }
     }
 }

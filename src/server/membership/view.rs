@@ -10,7 +10,7 @@ use super::order::{OrderError, RuleViolation};
 use super::report::ClusterView;
 use crate::server::ledger::{Answer, Command, ROSTER_SHARD, UnixMs};
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Outcome, Question, time_between};
+use crate::server::shard::{Outcome, Statement, time_between};
 
 /// The time for which a transient violation is retried. It exceeds an election with default timers.
 const TRANSIENT_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -55,8 +55,8 @@ impl Coordinator {
     pub(crate) async fn advance_roster(&self, deadline: Instant) -> Result<(), OrderError> {
         let until = retry_until(deadline);
         loop {
-            let question = Question::from(Command::Advance);
-            let outcome = self.router.ask_shard(ROSTER_SHARD, question, deadline).await.outcome;
+            let statement = Statement::from(Command::Advance);
+            let outcome = self.router.ask_shard(ROSTER_SHARD, statement, deadline).await.outcome;
             if let Outcome::Answered(Answer::Advanced { .. }) = outcome {
                 return Ok(());
             }

@@ -55,14 +55,14 @@ impl NodeHandle {
 impl NodeApi for NodeHandle {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
         match self.service() {
-            Some(service) => Box::pin(async move { service.answer(request).await }),
+            Some(service) => Box::pin(async move { service.serve(request).await }),
             None => Box::pin(ready(self.0.not_serving())),
         }
     }
 
     fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>> {
         match self.service() {
-            Some(service) => Box::pin(async move { service.answer_all(requests).await }),
+            Some(service) => Box::pin(async move { service.serve_all(requests).await }),
             None => Box::pin(ready(vec![self.0.not_serving(); requests.len()])),
         }
     }

@@ -16,10 +16,9 @@ use crate::client::Credentials;
 use crate::server::clock::WallClock;
 use crate::server::config::EventsSection;
 use crate::server::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart};
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::events::EventCursor;
 use crate::server::ledger::webhooks::WebhookId;
-use crate::server::ledger::{ROSTER_SHARD, UnixMs, WebhookReached};
+use crate::server::ledger::{Command, ROSTER_SHARD, UnixMs, WebhookReached};
 use crate::server::planted::{Fault, planted};
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant, JoinHandle};
@@ -212,7 +211,7 @@ impl SenderHost for LeaderHost {
     /// Needs no check of the schema version: a stored webhook proves it.
     fn report(&self, report: WebhookReached) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let command = report.wrap().expect("a report is smaller than its page");
+            let command = Command::WebhookReached(report);
             self.router.command_on(ROSTER_SHARD, command, self.now() + REPORT_TIMEOUT).await;
         })
     }

@@ -248,9 +248,7 @@ pub(crate) fn define(name: ItemName, total: u64) -> Command {
         definition: Definition {
             rules: Default::default(),
             limit_per_buyer: None,
-            opens_at: None,
-            closes_at: None,
-            metadata: BTreeMap::new(),
+            ..Definition::default()
         },
         if_revision: None,
     })
@@ -277,7 +275,7 @@ pub(crate) fn apply(replica: &Replica, entry: &EntryOf<TypeConfig>) {
     match &entry.payload {
         EntryPayload::Blank => replica.apply_control(at, None),
         EntryPayload::Normal(payload) => {
-            replica.apply_batch(at, &payload.batch().expect("a batch"), payload.0.len(), true)
+            replica.apply_batch(at, &payload.decode().expect("a batch"), payload.0.len(), true)
         }
         EntryPayload::Membership(membership) => {
             let id = Some(entry.log_id);
@@ -328,7 +326,7 @@ impl Alone {
         }
         let leader = self.group.leadership().expect("it leads").id;
         let now = self.group.replica().read().ledger.now();
-        let proposal = self.group.propose(builder.finish(UnixMs(now.0 + 1)), leader).await;
+        let proposal = self.group.submit(builder.finish(UnixMs(now.0 + 1)), leader).await;
         proposal.expect("it is proposed").await.expect("it is applied")
     }
 }
@@ -502,6 +500,6 @@ pub(crate) async fn apply_on(group: &Group, command: &Command) -> Applied {
     assert!(builder.push(&packed(command.clone())));
     let leader = group.leadership().expect("it leads").id;
     let now = group.replica().read().ledger.now();
-    let proposal = group.propose(builder.finish(UnixMs(now.0 + 1)), leader).await;
+    let proposal = group.submit(builder.finish(UnixMs(now.0 + 1)), leader).await;
     proposal.expect("it is proposed").await.expect("it is applied")
 }

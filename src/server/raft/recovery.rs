@@ -27,8 +27,8 @@ pub fn replay(ledger: &mut Ledger, entries: Vec<LogEntry>) -> io::Result<()> {
         let index = entry.position.index;
         let entry = from_log(entry).map_err(io::Error::other)?;
         if let EntryPayload::Normal(payload) = &entry.payload {
-            let batch = payload.batch().map_err(io::Error::other)?;
-            ledger.apply_unanswered(index, &batch);
+            let batch = payload.decode().map_err(io::Error::other)?;
+            ledger.apply_without_answers(index, &batch);
         }
     }
     Ok(())

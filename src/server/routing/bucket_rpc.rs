@@ -11,7 +11,7 @@ use super::forward::ShardEnvelope;
 use super::router::Router;
 use crate::server::codec;
 use crate::server::ledger::{
-    BucketId, BucketRef, ItemRef, ItemView, Levels, RegionOrdinal, ShardId, UnixMs,
+    BucketId, BucketRef, ItemRef, ItemView, Levels, RegionOrdinal, ShardId, UnixMs, frozen,
 };
 use crate::server::runtime::Instant;
 
@@ -86,7 +86,7 @@ pub(crate) enum BucketResponse {
         credits: Vec<(BucketId, u64)>,
     },
     /// The item, or `None` if it does not exist.
-    Layout(Option<Box<ItemView>>),
+    Layout(#[serde(with = "frozen::old_form")] Option<Box<ItemView>>),
     /// This node does not lead the shard with a fresh quorum.
     NotHere,
 }
@@ -149,7 +149,7 @@ impl Router {
     pub(crate) fn local_layout(&self, shard: ShardId, item: ItemRef) -> Option<BucketResponse> {
         let handle = self.shard(shard)?;
         let state = handle.replica.read();
-        let (view, applied) = (state.ledger.item_numbered(item.home, item.item), state.applied);
+        let (view, applied) = (state.ledger.item_by_number(item.home, item.item), state.applied);
         drop(state);
         handle.fence.may_answer(applied).ok()?;
         Some(BucketResponse::Layout(view.map(Box::new)))

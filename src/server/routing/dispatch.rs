@@ -1,4 +1,4 @@
-//! Sends questions to the leader of their shard, on this node or on another.
+//! Sends statements to the leader of their shard, on this node or on another.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::replies::{
 use super::router::Router;
 use crate::server::ledger::{Command, PauseReason, ShardId};
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Addressed, Consistency, Hop, Outcome, Question, Reply};
+use crate::server::shard::{Addressed, Consistency, Hop, Outcome, Reply, Statement};
 use crate::server::trace::Recorder;
 
 /// The period after startup in which requests wait for a leader. The peer port opens late, and
@@ -22,11 +22,11 @@ const STARTUP_GRACE: Duration = Duration::from_millis(1_500);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Router {
-    /// Sends questions to the leader of one shard. [`Router::forward_moved`] must follow.
+    /// Sends statements to the leader of one shard. [`Router::forward_moved`] must follow.
     pub(crate) async fn route(
         &self,
         shard: ShardId,
-        questions: Vec<Addressed>,
+        statements: Vec<Addressed>,
         deadline: Instant,
         hop: Hop,
     ) -> Routed {
@@ -38,33 +38,33 @@ impl Router {
             runtime::sleep(POLL_INTERVAL).await;
         }
         if handle.is_leader() {
-            self.ask_local(questions, deadline).await
+            self.ask_local(statements, deadline).await
         } else {
-            self.ask_remote(shard, questions, deadline, hop).await
+            self.ask_remote(shard, statements, deadline, hop).await
         }
     }
 
-    /// Sends the questions that met a leadership change to the new leader.
+    /// Sends the statements that met a leadership change to the new leader.
     pub(crate) async fn forward_moved(&self, routed: &mut Routed, deadline: Instant, hop: Hop) {
         let Some(shard) = routed.moved.first().map(|(_, asked)| asked.shard) else { return };
-        let (positions, questions): (Vec<usize>, Vec<_>) = routed.moved.drain(..).unzip();
+        let (positions, statements): (Vec<usize>, Vec<_>) = routed.moved.drain(..).unzip();
         let Routed { replies, misrouted, .. } =
-            self.ask_remote(shard, questions, deadline, hop).await;
+            self.ask_remote(shard, statements, deadline, hop).await;
         routed.misrouted.extend(misrouted.into_iter().map(|(at, asked)| (positions[at], asked)));
         for (at, reply) in positions.into_iter().zip(replies) {
             routed.replies[at] = reply;
         }
     }
 
-    /// Answers questions on this node, without forwarding.
-    pub(crate) async fn ask_local(&self, questions: Vec<Addressed>, deadline: Instant) -> Routed {
+    /// Answers statements on this node, without forwarding.
+    pub(crate) async fn ask_local(&self, statements: Vec<Addressed>, deadline: Instant) -> Routed {
         let has_limits = self.shards().first().is_some_and(|shard| shard.quotas.active().is_some());
-        if !has_limits && questions.iter().all(Addressed::needs_shard_thread) {
-            return self.submit_all(questions, deadline).await;
+        if !has_limits && statements.iter().all(Addressed::needs_shard_thread) {
+            return self.submit_all(statements, deadline).await;
         }
-        let mut replies = PartialReplies::new(questions.len());
-        let (mut positions, mut rest) = (Vec::new(), Vec::with_capacity(questions.len()));
-        for (at, asked) in questions.into_iter().enumerate() {
+        let mut replies = PartialReplies::new(statements.len());
+        let (mut positions, mut rest) = (Vec::new(), Vec::with_capacity(statements.len()));
+        for (at, asked) in statements.into_iter().enumerate() {
             match self.shards()[usize::from(asked.shard.0)].answer_now(&asked, deadline).await {
                 Some(reply) => replies.put(at, reply),
                 None => {
@@ -81,38 +81,38 @@ impl Router {
         Routed { replies: replies.finish(), ..routed }
     }
 
-    /// Submits questions to the gates of this node and waits for the replies.
-    async fn submit_all(&self, questions: Vec<Addressed>, deadline: Instant) -> Routed {
-        let count = questions.len();
+    /// Submits statements to the gates of this node and waits for the replies.
+    async fn submit_all(&self, statements: Vec<Addressed>, deadline: Instant) -> Routed {
+        let count = statements.len();
         if count == 0 {
             return Routed::default();
         }
-        let Some(sent) = self.pending_calls().send(questions, deadline) else {
+        let Some(sent) = self.pending_calls().send(statements, deadline) else {
             return Routed::all(Outcome::Overloaded, count);
         };
         let Ok(replies) = sent.answers.await else { return Routed::all(Outcome::Unknown, count) };
         sent.call.record_spans(&replies);
-        let question_at = |at: usize| sent.call.questions[at].clone();
+        let statement_at = |at: usize| sent.call.statements[at].clone();
         Routed {
-            dry: select(&replies, is_dry, question_at),
-            moved: select(&replies, is_moving, question_at),
-            misrouted: select(&replies, is_misrouted, question_at),
+            dry: select(&replies, is_dry, statement_at),
+            moved: select(&replies, is_moving, statement_at),
+            misrouted: select(&replies, is_misrouted, statement_at),
             replies,
         }
     }
 
-    /// Forwards or redirects questions to a leader on another node.
+    /// Forwards or redirects statements to a leader on another node.
     async fn ask_remote(
         &self,
         shard: ShardId,
-        questions: Vec<Addressed>,
+        statements: Vec<Addressed>,
         deadline: Instant,
         hop: Hop,
     ) -> Routed {
-        let count = questions.len();
+        let count = statements.len();
         let paused = |reason| Routed::all(Outcome::Paused(reason), count);
         let handle = &self.shards()[usize::from(shard.0)];
-        // A question sent to a silent leader would wait there until its deadline.
+        // A statement sent to a silent leader would wait there until its deadline.
         let leader = self.live_leader(shard).filter(|leader| leader.node != self.own());
         let Some(leader) = leader else {
             let is_own = handle.group.leader() == Some(self.own());
@@ -128,26 +128,26 @@ impl Router {
             return paused(PauseReason::QuorumLost);
         }
         handle.meter.forwarded(count);
-        let questions: Vec<_> =
-            questions.into_iter().map(|one| (one.question, one.consistency)).collect();
+        let statements: Vec<_> =
+            statements.into_iter().map(|one| (one.statement, one.consistency)).collect();
         let replies = match Recorder::current() {
-            None => forward(&link, shard, &questions, deadline).await,
+            None => forward(&link, shard, &statements, deadline).await,
             Some(recorder) => {
                 let (began, schema) = (runtime::now(), handle.replica.schema.version());
                 let (replies, timings) =
-                    Box::pin(forward_traced(&link, shard, &questions, deadline, schema)).await;
+                    Box::pin(forward_traced(&link, shard, &statements, deadline, schema)).await;
                 recorder.hop(leader.node, shard, began, timings);
                 replies
             }
         };
         let misrouted = select(&replies, is_misrouted, |at| {
-            let (question, consistency) = questions[at].clone();
-            Addressed { shard, question, consistency }
+            let (statement, consistency) = statements[at].clone();
+            Addressed { shard, statement, consistency }
         });
         Routed { replies, misrouted, ..Routed::default() }
     }
 
-    /// Submits one question to a gate of this node and waits for the reply.
+    /// Submits one statement to a gate of this node and waits for the reply.
     pub(crate) async fn submit(&self, asked: Addressed, deadline: Instant) -> Reply {
         let Some(sent) = self.pending_calls().send(vec![asked], deadline) else {
             return Reply::bare(Outcome::Overloaded);
@@ -164,22 +164,22 @@ impl Router {
         command: Command,
         deadline: Instant,
     ) -> Reply {
-        let (question, consistency) = (command.into(), Consistency::Leader);
-        self.submit(Addressed { shard, question, consistency }, deadline).await
+        let (statement, consistency) = (command.into(), Consistency::Leader);
+        self.submit(Addressed { shard, statement, consistency }, deadline).await
     }
 
-    /// Sends an internal question to the leader of a shard, on whichever node that is.
+    /// Sends an internal statement to the leader of a shard, on whichever node that is.
     pub(crate) fn ask_shard(
         &self,
         shard: ShardId,
-        question: Question,
+        statement: Statement,
         deadline: Instant,
     ) -> BoxFuture<'_, Reply> {
         Box::pin(async move {
             if self.shard(shard).is_none() {
                 return no_such_shard();
             }
-            let asked = vec![Addressed { shard, question, consistency: Consistency::Leader }];
+            let asked = vec![Addressed { shard, statement, consistency: Consistency::Leader }];
             let mut routed = self.route(shard, asked, deadline, Hop::Forward).await;
             self.forward_moved(&mut routed, deadline, Hop::Forward).await;
             routed.replies.pop().unwrap_or_else(Reply::unknown)

@@ -1,4 +1,4 @@
-//! Forwards questions to their shard's leader, in a single hop.
+//! Forwards statements to their shard's leader, in a single hop.
 //!
 //! Each attempt is sent once, and repeated elsewhere only after a definite rejection. If the
 //! connection breaks after sending, the outcome is unknown.
@@ -13,10 +13,10 @@ use crate::server::codec;
 use crate::server::ledger::{PauseReason, SchemaVersion, ShardId};
 use crate::server::peer::{Link, PeerError};
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Outcome, Question, Reply, millis, time_between};
+use crate::server::shard::{Consistency, Outcome, Reply, Statement, millis, time_between};
 use crate::server::trace::SpanTimings;
 
-/// The frame kind of forwarded questions.
+/// The frame kind of forwarded statements.
 pub const FORWARD_FRAME: u16 = 32;
 /// As [`FORWARD_FRAME`], but the leader's timings follow its replies.
 pub(crate) const TRACED_FORWARD_FRAME: u16 = 48;
@@ -42,14 +42,14 @@ impl<T: Serialize> ShardEnvelope<T> {
     }
 }
 
-/// Sends questions over a link and returns one reply for each, in order.
+/// Sends statements over a link and returns one reply for each, in order.
 pub(crate) async fn forward(
     link: &Link,
     shard: ShardId,
-    questions: &[(Question, Consistency)],
+    statements: &[(Statement, Consistency)],
     deadline: Instant,
 ) -> Vec<Reply> {
-    one_for_each(exchange(link, FORWARD_FRAME, shard, questions, deadline).await, questions.len())
+    one_for_each(exchange(link, FORWARD_FRAME, shard, statements, deadline).await, statements)
 }
 
 /// As [`forward`], with the leader's timings if every member can return them. An older build would
@@ -57,30 +57,30 @@ pub(crate) async fn forward(
 pub(super) async fn forward_traced(
     link: &Link,
     shard: ShardId,
-    questions: &[(Question, Consistency)],
+    statements: &[(Statement, Consistency)],
     deadline: Instant,
     schema: SchemaVersion,
 ) -> (Vec<Reply>, SpanTimings) {
     if schema < SchemaVersion::TRACED_FORWARD {
-        return (forward(link, shard, questions, deadline).await, SpanTimings::default());
+        return (forward(link, shard, statements, deadline).await, SpanTimings::default());
     }
     let (result, timings) =
-        match exchange(link, TRACED_FORWARD_FRAME, shard, questions, deadline).await {
+        match exchange(link, TRACED_FORWARD_FRAME, shard, statements, deadline).await {
             Ok((replies, timings)) => (Ok(replies), timings),
             Err(outcome) => (Err(outcome), SpanTimings::default()),
         };
-    (one_for_each(result, questions.len()), timings)
+    (one_for_each(result, statements), timings)
 }
 
-/// Sends one frame and decodes its response. A failure is the outcome of every question.
+/// Sends one frame and decodes its response. A failure is the outcome of every statement.
 async fn exchange<T: DeserializeOwned>(
     link: &Link,
     kind: u16,
     shard: ShardId,
-    questions: &[(Question, Consistency)],
+    statements: &[(Statement, Consistency)],
     deadline: Instant,
 ) -> Result<T, Outcome> {
-    let body = ShardEnvelope::encode(shard, questions, deadline).ok_or(Outcome::Overloaded)?;
+    let body = ShardEnvelope::encode(shard, statements, deadline).ok_or(Outcome::Overloaded)?;
     match link.send(kind, body, deadline).await {
         Ok(bytes) => codec::decode(&bytes).or(Err(Outcome::Unknown)),
         Err(error) => {
@@ -90,9 +90,18 @@ async fn exchange<T: DeserializeOwned>(
     }
 }
 
-fn one_for_each(result: Result<Vec<Reply>, Outcome>, count: usize) -> Vec<Reply> {
+fn one_for_each(
+    result: Result<Vec<Reply>, Outcome>,
+    statements: &[(Statement, Consistency)],
+) -> Vec<Reply> {
+    let count = statements.len();
     match result {
-        Ok(replies) if replies.len() == count => replies,
+        Ok(mut replies) if replies.len() == count => {
+            for ((statement, _), reply) in statements.iter().zip(&mut replies) {
+                statement.reply_decoder()(reply);
+            }
+            replies
+        }
         Ok(_) => vec![Reply::unknown(); count],
         Err(outcome) => vec![Reply::bare(outcome); count],
     }

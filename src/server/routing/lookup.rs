@@ -1,4 +1,4 @@
-//! Resolves questions to shards, and fetches the layouts that this requires.
+//! Resolves statements to shards, and fetches the layouts that this requires.
 //!
 //! A layout comes from the local replica of the item's home shard, or else from that shard's
 //! leader. It only selects the shard to ask; the ledger decides.
@@ -19,7 +19,7 @@ use crate::server::ledger::{
 };
 use crate::server::runtime::Instant;
 use crate::server::shard::{
-    Addressed, Consistency, Outcome, Question, Reply, Request, is_expired, late_or_paused,
+    Addressed, Consistency, Outcome, Reply, Request, Statement, is_expired, late_or_paused,
 };
 
 /// The layouts that could not be fetched.
@@ -34,10 +34,10 @@ pub(crate) struct LookupFailures {
 }
 
 impl LookupFailures {
-    /// Returns whether a question is about a key whose item's layout could not be refreshed.
-    pub(crate) fn blocks(&self, question: &Question) -> bool {
+    /// Returns whether a statement is about a key whose item's layout could not be refreshed.
+    pub(crate) fn blocks(&self, statement: &Statement) -> bool {
         !self.silent.is_empty()
-            && item_of_key_lookup(question).is_some_and(|name| self.silent.contains(&name.owned()))
+            && item_of_key_lookup(statement).is_some_and(|name| self.silent.contains(&name.owned()))
     }
 }
 
@@ -48,49 +48,50 @@ impl Router {
         requests: Vec<Request>,
         deadline: Instant,
     ) -> (ShardGroups, PartialReplies) {
-        let questions = requests.iter().map(|request| &request.question);
-        let failures = self.learn_missing(questions, deadline).await;
+        let statements = requests.iter().map(|request| &request.statement);
+        let failures = self.learn_missing(statements, deadline).await;
         if let Some(first) = requests.first() {
-            self.learn_first(&first.question);
+            self.learn_first(&first.statement);
         }
         let mut replies = PartialReplies::new(requests.len());
         let (mut groups, mut last) = (ShardGroups::default(), LastRoute::default());
-        for (at, Request { question, consistency, .. }) in requests.into_iter().enumerate() {
-            let shard = last.shard_of(&question, self.shard_count(), &self.directory);
-            let shard = shard.filter(|_| !failures.blocks(&question));
+        for (at, Request { statement, consistency, .. }) in requests.into_iter().enumerate() {
+            let shard = last.shard_of(&statement, self.shard_count(), &self.directory);
+            let shard = shard.filter(|_| !failures.blocks(&statement));
             let Some(handle) = shard.and_then(|shard| self.shard(shard)) else {
-                replies.put(at, self.unroutable(&question, &failures));
+                replies.put(at, self.unroutable(&statement, &failures));
                 continue;
             };
             if consistency == Consistency::Local
-                && let Some(reply) = handle.answer_from_memory(&question, consistency)
+                && let Some(reply) = handle.answer_from_memory(&statement, consistency)
             {
                 replies.put(at, reply);
             } else {
-                groups.push(at, Addressed { shard: handle.shard(), question, consistency });
+                groups.push(at, Addressed { shard: handle.shard(), statement, consistency });
             }
         }
         (groups, replies)
     }
 
-    /// Fetches the missing layouts for these questions, and refreshes those for voids and receipts.
+    /// Fetches the missing layouts for these statements, and refreshes those for voids and
+    /// receipts.
     ///
     /// A deleted item remains on its other shards until they learn of the deletion. With a stale
     /// layout, a key could be voided in the deleted item and still place a hold in its successor.
     pub(crate) async fn learn_missing(
         &self,
-        questions: impl IntoIterator<Item = &Question>,
+        statements: impl IntoIterator<Item = &Statement>,
         deadline: Instant,
     ) -> LookupFailures {
         let mut asked: Vec<BucketRef> = Vec::new();
         let mut stale_layouts: BTreeSet<ItemName> = BTreeSet::new();
-        for question in questions {
-            if let Some(bucket) = unlocated_bucket(question, &self.directory)
+        for statement in statements {
+            if let Some(bucket) = unlocated_bucket(statement, &self.directory)
                 && !asked.contains(&bucket)
             {
                 asked.push(bucket);
             }
-            if let Some(name) = item_of_key_lookup(question)
+            if let Some(name) = item_of_key_lookup(statement)
                 && self.directory.named(name).is_some()
             {
                 stale_layouts.insert(name.owned());
@@ -117,7 +118,7 @@ impl Router {
     async fn is_absent(&self, bucket: BucketRef, deadline: Instant) -> bool {
         let item = item_of(bucket);
         let Some(handle) = self.shard(item.home) else { return true };
-        let here = handle.replica.read().ledger.item_numbered(item.home, item.item);
+        let here = handle.replica.read().ledger.item_by_number(item.home, item.item);
         if let Some(view) = here {
             self.directory.learn(&view);
         }
@@ -135,29 +136,29 @@ impl Router {
         self.directory.shard_of_bucket(bucket).is_none()
     }
 
-    /// Returns the reply to a question that could not be routed.
-    pub(crate) fn unroutable(&self, question: &Question, failures: &LookupFailures) -> Reply {
-        let bucket = unlocated_bucket(question, &self.directory);
+    /// Returns the reply to a statement that could not be routed.
+    pub(crate) fn unroutable(&self, statement: &Statement, failures: &LookupFailures) -> Reply {
+        let bucket = unlocated_bucket(statement, &self.directory);
         let may_exist = bucket.is_some_and(|bucket| !failures.absent.contains(&bucket));
-        if may_exist || failures.blocks(question) {
+        if may_exist || failures.blocks(statement) {
             return late_or_paused(failures.is_late, PauseReason::QuorumLost);
         }
         no_such_shard()
     }
 
-    /// Groups misrouted questions by their correct shard, fetching layouts if the cache has no
-    /// better route. Also returns the replies for failed lookups. Questions with no other route are
-    /// omitted.
+    /// Groups misrouted statements by their correct shard, fetching layouts if the cache has no
+    /// better route. Also returns the replies for failed lookups. Statements with no other route
+    /// are omitted.
     pub(crate) async fn regroup(
         &self,
         misrouted: Positioned,
         deadline: Instant,
     ) -> (ShardGroups, Vec<(usize, Reply)>) {
         let instead = |asked: &Addressed| {
-            self.shard_for(&asked.question).filter(|shard| *shard != asked.shard)
+            self.shard_for(&asked.statement).filter(|shard| *shard != asked.shard)
         };
         let stale = misrouted.iter().filter(|(_, asked)| instead(asked).is_none());
-        let stale = stale.filter_map(|(_, asked)| item_routed_by_buyer(&asked.question));
+        let stale = stale.filter_map(|(_, asked)| item_routed_by_buyer(&asked.statement));
         let stale: BTreeSet<ItemName> = stale.map(|name| name.owned()).collect_tree();
         let learned =
             join_all(stale.iter().map(|name| self.learn(name.borrowed(), deadline))).await;
@@ -166,10 +167,10 @@ impl Router {
         let mut groups = ShardGroups::default();
         let mut unknown = Vec::new();
         for (at, asked) in misrouted {
-            let Some(name) = item_routed_by_buyer(&asked.question) else {
+            let Some(name) = item_routed_by_buyer(&asked.statement) else {
                 // Buckets never move, so a missing bucket means that the item and its holds were
-                // deleted. For other questions the first reply stands.
-                if is_of_a_hold(&asked.question) {
+                // deleted. For other statements the first reply stands.
+                if is_of_a_hold(&asked.statement) {
                     unknown.push((at, no_such_shard()));
                 }
                 continue;
@@ -187,8 +188,8 @@ impl Router {
     /// Fetches an item's layout from its home shard's leader. Returns whether the leader answered.
     pub(crate) async fn learn(&self, name: NameRef<'_>, deadline: Instant) -> bool {
         let home = home_shard(name, self.shard_count());
-        let question = Question::query(Query::Item(name.owned()), Some(home));
-        let outcome = self.ask_shard(home, question, deadline).await.outcome;
+        let statement = Statement::query(Query::Item(name.owned()), Some(home));
+        let outcome = self.ask_shard(home, statement, deadline).await.outcome;
         if let Outcome::Found(Found::Item(view)) = &outcome {
             self.directory.learn(view);
         } else if outcome == Outcome::Found(Found::NotFound) {
@@ -201,14 +202,14 @@ impl Router {
 
     /// Caches the layout of a batch's first item from the local replica. Batches usually name one
     /// item, and without the layout of a new item most of the batch would be misrouted.
-    fn learn_first(&self, question: &Question) {
-        let Some(name) = item_routed_by_buyer(question) else { return };
+    fn learn_first(&self, statement: &Statement) {
+        let Some(name) = item_routed_by_buyer(statement) else { return };
         if self.directory.named(name).is_some() {
             return;
         }
         let Some(handle) = self.shard(home_shard(name, self.shard_count())) else { return };
         let Some(state) = handle.replica.try_read() else { return };
-        let found = state.ledger.query(&Query::Item(name.owned()));
+        let found = state.ledger.run_query(&Query::Item(name.owned()));
         drop(state);
         if let Found::Item(view) = found
             && view.buckets.len() > 1
@@ -233,7 +234,7 @@ impl Router {
                 let known = self.directory.numbered(*item);
                 known.is_none_or(|layout| layout.view().revision < *revision)
             })
-            .filter_map(|(item, _)| state.ledger.item_numbered(item.home, item.item))
+            .filter_map(|(item, _)| state.ledger.item_by_number(item.home, item.item))
             .collect();
         drop(state);
         for view in views {
@@ -250,7 +251,7 @@ impl Router {
     }
 }
 
-/// Returns whether a question is a command on an existing hold.
-fn is_of_a_hold(question: &Question) -> bool {
-    matches!(question, Question::Command(command) if matches!(command.scope(), Scope::Hold { .. }))
+/// Returns whether a statement is a command on an existing hold.
+fn is_of_a_hold(statement: &Statement) -> bool {
+    matches!(statement, Statement::Command(it) if matches!(it.scope(), Scope::Hold { .. }))
 }

@@ -1,4 +1,4 @@
-//! Finds the shard and the node that a question belongs to, and sends it there.
+//! Finds the shard and the node that a statement belongs to, and sends it there.
 
 mod bucket_rpc;
 mod directory;

@@ -1,6 +1,6 @@
-//! Collects replies and identifies the questions that need a second attempt.
+//! Collects replies and identifies the statements that need a second attempt.
 //!
-//! A question is retried only if it certainly had no effect.
+//! A statement is retried only if it certainly had no effect.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(crate) fn is_misrouted(reply: &Reply) -> bool {
     )
 }
 
-/// The replies to a list of questions, filled in as they arrive.
+/// The replies to a list of statements, filled in as they arrive.
 #[derive(Debug)]
 pub(crate) struct PartialReplies(Vec<Option<Reply>>);
 
@@ -60,46 +60,49 @@ pub(crate) fn no_such_shard() -> Reply {
     Reply::bare(Outcome::Answered(Answer::Refused(Refusal::HoldNotFound)))
 }
 
-/// Questions, each with the position of its reply.
+/// Statements, each with the position of its reply.
 pub(crate) type Positioned = Vec<(usize, Addressed)>;
 
-/// The replies of one shard, and the questions that may succeed on a second attempt.
+/// The replies of one shard, and the statements that may succeed on a second attempt.
 #[derive(Debug, Default)]
 pub(crate) struct Routed {
     pub(crate) replies: Vec<Reply>,
     /// Placements that found too little stock in a bucket that this node leads.
     pub(crate) dry: Positioned,
-    /// Questions that this node rejected because its leadership is moving.
+    /// Statements that this node rejected because its leadership is moving.
     pub(super) moved: Positioned,
-    /// Questions that may belong to another shard.
+    /// Statements that may belong to another shard.
     pub(crate) misrouted: Positioned,
 }
 
 impl Routed {
-    /// Gives all `count` questions the same final outcome.
+    /// Gives all `count` statements the same final outcome.
     pub(super) fn all(outcome: Outcome, count: usize) -> Routed {
         Routed { replies: vec![Reply::bare(outcome); count], ..Routed::default() }
     }
 }
 
-/// Returns the questions whose replies match.
+/// Returns the statements whose replies match.
 pub(super) fn select(
     replies: &[Reply],
     matches: fn(&Reply) -> bool,
-    question_at: impl Fn(usize) -> Addressed,
+    statement_at: impl Fn(usize) -> Addressed,
 ) -> Positioned {
-    (0..replies.len()).filter(|at| matches(&replies[*at])).map(|at| (at, question_at(at))).collect()
+    (0..replies.len())
+        .filter(|at| matches(&replies[*at]))
+        .map(|at| (at, statement_at(at)))
+        .collect()
 }
 
-/// Questions grouped by shard, with the positions of their replies.
+/// Statements grouped by shard, with the positions of their replies.
 #[derive(Debug, Default)]
 pub(crate) struct ShardGroups(pub(crate) BTreeMap<ShardId, (Vec<usize>, Vec<Addressed>)>);
 
 impl ShardGroups {
     #[inline]
     pub(super) fn push(&mut self, at: usize, asked: Addressed) {
-        let (positions, questions) = self.0.entry(asked.shard).or_default();
+        let (positions, statements) = self.0.entry(asked.shard).or_default();
         positions.push(at);
-        questions.push(asked);
+        statements.push(asked);
     }
 }

@@ -15,7 +15,7 @@ use crate::server::collect::CollectTree;
 use crate::server::ledger::{NodeId, ShardId};
 use crate::server::peer::{Address, Lane, Link, Network};
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Addressed, PendingCalls, Question, Reply, ShardHandle};
+use crate::server::shard::{Addressed, PendingCalls, Reply, ShardHandle, Statement};
 
 /// The router of one node. Shared by all threads, each of which has its own [`PendingCalls`].
 pub(crate) struct Router {
@@ -165,9 +165,9 @@ impl Router {
         link
     }
 
-    /// Returns a question's shard, or `None` if that is unknown or does not exist.
-    pub(crate) fn shard_for(&self, question: &Question) -> Option<ShardId> {
-        let shard = shard_of(question, self.shard_count(), &self.directory)?;
+    /// Returns a statement's shard, or `None` if that is unknown or does not exist.
+    pub(crate) fn shard_for(&self, statement: &Statement) -> Option<ShardId> {
+        let shard = shard_of(statement, self.shard_count(), &self.directory)?;
         self.shard(shard).map(|_| shard)
     }
 
@@ -194,7 +194,7 @@ impl Router {
     /// Answers from the local replica's memory, if that is safe.
     #[inline]
     pub(crate) fn answer_from_memory(&self, asked: &Addressed) -> Option<Reply> {
-        self.shard(asked.shard)?.answer_from_memory(&asked.question, asked.consistency)
+        self.shard(asked.shard)?.answer_from_memory(&asked.statement, asked.consistency)
     }
 }
 

@@ -1,16 +1,16 @@
-//! Maps a question to its shard.
+//! Maps a statement to its shard.
 
 use super::directory::Directory;
 use crate::server::ledger::{
-    BucketRef, Destination, NameRef, Placement, Query, ROSTER_SHARD, ShardId, home_shard,
+    BucketRef, Destination, NameRef, Query, ROSTER_SHARD, ShardId, home_shard,
 };
 use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::shard::Question;
+use crate::server::shard::Statement;
 
-fn named(question: &Question) -> Destination<'_> {
-    match question {
-        Question::Query { shard: Some(shard), .. } => Destination::Shard(*shard),
-        Question::Query { query, shard: None } => match &**query {
+fn named(statement: &Statement) -> Destination<'_> {
+    match statement {
+        Statement::Query { shard: Some(shard), .. } => Destination::Shard(*shard),
+        Statement::Query { query, shard: None } => match &**query {
             Query::Hold { id, .. } => Destination::of_hold(id),
             Query::Receipt(scope) => Destination::Owner(scope.borrowed()),
             Query::Item(name)
@@ -25,17 +25,21 @@ fn named(question: &Question) -> Destination<'_> {
             }
             Query::Roster => Destination::Shard(ROSTER_SHARD),
         },
-        Question::Command(PackedCommand::Place(place)) => {
-            Destination::Owner(place.asked().key_scope())
+        Statement::Command(PackedCommand::Place(place)) => {
+            Destination::Owner(place.borrowed().key_scope())
         }
-        Question::Command(PackedCommand::Other(command)) => command.destination(),
+        Statement::Command(PackedCommand::Other(command)) => command.destination(),
     }
 }
 
-/// Returns a question's shard. Returns `None` if the question has no target, or targets a bucket
+/// Returns a statement's shard. Returns `None` if the statement has no target, or targets a bucket
 /// whose layout is not cached.
-pub(crate) fn shard_of(question: &Question, shards: u16, directory: &Directory) -> Option<ShardId> {
-    match named(question) {
+pub(crate) fn shard_of(
+    statement: &Statement,
+    shards: u16,
+    directory: &Directory,
+) -> Option<ShardId> {
+    match named(statement) {
         Destination::Shard(shard) => Some(shard),
         Destination::Home(name) => Some(home_shard(name, shards)),
         Destination::Owner(scope) => {
@@ -58,45 +62,45 @@ impl LastRoute {
     /// Calls [`shard_of`] unless the cached shard applies.
     pub(crate) fn shard_of(
         &mut self,
-        question: &Question,
+        statement: &Statement,
         shards: u16,
         directory: &Directory,
     ) -> Option<ShardId> {
-        let Question::Command(PackedCommand::Place(place)) = question else {
-            return shard_of(question, shards, directory);
+        let Statement::Command(PackedCommand::Place(place)) = statement else {
+            return shard_of(statement, shards, directory);
         };
         if let Some((last, home)) = &self.0
             && place.is_beside(last)
         {
             return Some(*home);
         }
-        let shard = shard_of(question, shards, directory)?;
+        let shard = shard_of(statement, shards, directory)?;
         // For a spread item, the shard depends on the buyer.
-        let is_spread = directory.named(place.asked().name).is_some();
+        let is_spread = directory.named(place.borrowed().name).is_some();
         self.0 = (!is_spread).then(|| (place.clone(), shard));
         Some(shard)
     }
 }
 
-/// Returns the bucket that a question targets, if its shard is not cached.
-pub(crate) fn unlocated_bucket(question: &Question, directory: &Directory) -> Option<BucketRef> {
-    if is_place(question) {
+/// Returns the bucket that a statement targets, if its shard is not cached.
+pub(crate) fn unlocated_bucket(statement: &Statement, directory: &Directory) -> Option<BucketRef> {
+    if is_place(statement) {
         return None;
     }
-    let Destination::Bucket(bucket) = named(question) else { return None };
+    let Destination::Bucket(bucket) = named(statement) else { return None };
     directory.shard_of_bucket(bucket).is_none().then_some(bucket)
 }
 
-fn is_place(question: &Question) -> bool {
-    matches!(question, Question::Command(command) if command.is_place())
+fn is_place(statement: &Statement) -> bool {
+    matches!(statement, Statement::Command(command) if command.is_place())
 }
 
 /// Returns the item of a void or a receipt query.
-pub(crate) fn item_of_key_lookup(question: &Question) -> Option<NameRef<'_>> {
-    if is_place(question) { None } else { item_routed_by_buyer(question) }
+pub(crate) fn item_of_key_lookup(statement: &Statement) -> Option<NameRef<'_>> {
+    if is_place(statement) { None } else { item_routed_by_buyer(statement) }
 }
 
-/// Returns the item of a question that is routed by its buyer or key.
-pub(crate) fn item_routed_by_buyer(question: &Question) -> Option<NameRef<'_>> {
-    if let Destination::Owner(scope) = named(question) { Some(scope.name) } else { None }
+/// Returns the item of a statement that is routed by its buyer or key.
+pub(crate) fn item_routed_by_buyer(statement: &Statement) -> Option<NameRef<'_>> {
+    if let Destination::Owner(scope) = named(statement) { Some(scope.name) } else { None }
 }

@@ -22,7 +22,7 @@ use crate::server::routing::{
     MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, no_such_shard,
 };
 use crate::server::runtime::Instant;
-use crate::server::shard::{Addressed, Consistency, Hop, Question, Reply, Request, ShardHandle};
+use crate::server::shard::{Addressed, Consistency, Hop, Reply, Request, ShardHandle, Statement};
 use crate::server::transfer::{Balancer, Delivery, StockExchange, StockPolicy, TransferLimits};
 
 /// The entrance for all requests to a running node. Shared by all threads.
@@ -80,27 +80,27 @@ impl Service {
     }
 
     /// Answers one request by its deadline.
-    pub async fn answer(self: Arc<Self>, request: Request) -> Reply {
-        let Request { question, deadline, consistency, hop } = request;
+    pub async fn serve(self: Arc<Self>, request: Request) -> Reply {
+        let Request { statement, deadline, consistency, hop } = request;
         let router = &self.router;
         // Most requests for a sold-out item end here, without leaving this thread.
-        if let Some(shard) = router.shard_for(&question)
+        if let Some(shard) = router.shard_for(&statement)
             && let Some(handle) = router.shard(shard)
-            && let Some(mut reply) = handle.answer_from_memory(&question, consistency)
+            && let Some(mut reply) = handle.answer_from_memory(&statement, consistency)
             && !is_misrouted(&reply)
         {
             if !planted(Fault::LocalRefusalIsFree) {
-                handle.count_refusal(&question, &mut reply);
+                handle.count_refusal(&statement, &mut reply);
             }
-            let asked = Addressed { shard, question, consistency };
+            let asked = Addressed { shard, statement, consistency };
             return self.exchange.wait_if_dry(asked, reply, deadline).await;
         }
-        let failures = router.learn_missing([&question], deadline).await;
-        let Some(shard) = router.shard_for(&question).filter(|_| !failures.blocks(&question))
+        let failures = router.learn_missing([&statement], deadline).await;
+        let Some(shard) = router.shard_for(&statement).filter(|_| !failures.blocks(&statement))
         else {
-            return router.unroutable(&question, &failures);
+            return router.unroutable(&statement, &failures);
         };
-        let asked = Addressed { shard, question, consistency };
+        let asked = Addressed { shard, statement, consistency };
         if consistency == Consistency::Local
             && let Some(reply) = router.answer_from_memory(&asked)
         {
@@ -113,15 +113,15 @@ impl Service {
     }
 
     /// Answers each request, in order. The deadline and hop of the first apply to all.
-    pub async fn answer_all(self: Arc<Self>, requests: Vec<Request>) -> Vec<Reply> {
+    pub async fn serve_all(self: Arc<Self>, requests: Vec<Request>) -> Vec<Reply> {
         let Some(&Request { deadline, hop, .. }) = requests.first() else { return Vec::new() };
         let (mut groups, mut replies) = self.router.group(requests, deadline).await;
         // If one shard gets all requests, its replies are already in order.
         if groups.0.len() == 1
             && replies.is_empty()
-            && let Some((shard, (_, questions))) = groups.0.pop_first()
+            && let Some((shard, (_, statements))) = groups.0.pop_first()
         {
-            return self.answer_shard(shard, questions, deadline, hop).await;
+            return self.answer_shard(shard, statements, deadline, hop).await;
         }
         let mut misrouted = Vec::new();
         for (positions, routed) in self.attempt_all(groups, deadline, hop).await {
@@ -134,65 +134,65 @@ impl Service {
         replies.finish()
     }
 
-    /// Answers questions that another node forwarded. They are never forwarded again.
+    /// Answers statements that another node forwarded. They are never forwarded again.
     pub(super) async fn answer_forwarded(
         &self,
         shard: ShardId,
-        questions: Vec<(Question, Consistency)>,
+        statements: Vec<(Statement, Consistency)>,
         deadline: Instant,
     ) -> Vec<Reply> {
         let Some(handle) = self.router.shard(shard) else {
-            return vec![no_such_shard(); questions.len()];
+            return vec![no_such_shard(); statements.len()];
         };
         // The sender of a conditional deletion has checked that the cluster writes its version.
         // This node may lag, and under the older rules a successor would reuse the revision.
-        for (question, _) in &questions {
-            if let Question::Command(PackedCommand::Other(command)) = question
-                && matches!(**command, Command::DeleteBegin(_))
+        for (statement, _) in &statements {
+            if let Statement::Command(PackedCommand::Other(command)) = statement
+                && matches!(**command, Command::DeleteAtRevision(_))
                 && !planted(Fault::UpgradeMissed)
             {
                 handle.write_as(command.since());
             }
         }
-        let address = |(question, consistency)| Addressed { shard, question, consistency };
-        let mut questions: Vec<_> = questions.into_iter().map(address).collect();
-        if questions.len() == 1
-            && let Some(mut reply) = self.router.answer_from_memory(&questions[0])
+        let address = |(statement, consistency)| Addressed { shard, statement, consistency };
+        let mut statements: Vec<_> = statements.into_iter().map(address).collect();
+        if statements.len() == 1
+            && let Some(mut reply) = self.router.answer_from_memory(&statements[0])
         {
             if !planted(Fault::ForwardedRefusalIsFree) {
-                handle.count_refusal(&questions[0].question, &mut reply);
+                handle.count_refusal(&statements[0].statement, &mut reply);
             }
-            return vec![self.exchange.wait_if_dry(questions.remove(0), reply, deadline).await];
+            return vec![self.exchange.wait_if_dry(statements.remove(0), reply, deadline).await];
         }
-        let mut routed = self.router.ask_local(questions, deadline).await;
+        let mut routed = self.router.ask_local(statements, deadline).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
         routed.replies
     }
 
-    /// Answers questions that all appear to belong to one shard.
+    /// Answers statements that all appear to belong to one shard.
     async fn answer_shard(
         &self,
         shard: ShardId,
-        questions: Vec<Addressed>,
+        statements: Vec<Addressed>,
         deadline: Instant,
         hop: Hop,
     ) -> Vec<Reply> {
-        let mut routed = self.attempt(shard, questions, deadline, hop).await;
+        let mut routed = self.attempt(shard, statements, deadline, hop).await;
         for (at, reply) in self.reroute(routed.misrouted, deadline, hop).await {
             routed.replies[at] = reply;
         }
         routed.replies
     }
 
-    /// Routes questions to one shard, waits for stock if needed, and follows a moving leader.
+    /// Routes statements to one shard, waits for stock if needed, and follows a moving leader.
     async fn attempt(
         &self,
         shard: ShardId,
-        questions: Vec<Addressed>,
+        statements: Vec<Addressed>,
         deadline: Instant,
         hop: Hop,
     ) -> Routed {
-        let mut routed = self.router.route(shard, questions, deadline, hop).await;
+        let mut routed = self.router.route(shard, statements, deadline, hop).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
         self.router.forward_moved(&mut routed, deadline, hop).await;
         routed
@@ -205,13 +205,13 @@ impl Service {
         deadline: Instant,
         hop: Hop,
     ) -> Vec<(Vec<usize>, Routed)> {
-        let attempts = groups.0.into_iter().map(|(shard, (positions, questions))| async move {
-            (positions, self.attempt(shard, questions, deadline, hop).await)
+        let attempts = groups.0.into_iter().map(|(shard, (positions, statements))| async move {
+            (positions, self.attempt(shard, statements, deadline, hop).await)
         });
         join_all(attempts).await
     }
 
-    /// Retries misrouted questions once, with fresh layouts. Returns only the changed replies.
+    /// Retries misrouted statements once, with fresh layouts. Returns only the changed replies.
     pub(super) async fn reroute(
         &self,
         misrouted: Positioned,

@@ -13,5 +13,6 @@ pub(crate) use access::SURVEY_TIMEOUT;
 pub use entrance::Service;
 pub use lobby::Lobby;
 pub use node_api::{Adopt, Adopted, JoinGrant, NodeApi};
+pub(crate) use node_api::{CANNOT_JOIN, NO_NODES};
 pub use peers::ForwardConversation;
 pub use status::{Abstention, ClockStatus, LogStatus, NodeStatus, SchemaStatus, Timers};

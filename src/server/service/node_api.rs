@@ -126,10 +126,10 @@ pub trait NodeApi: Send + Sync + 'static {
     }
 }
 
-const CANNOT_JOIN: &str = "this node cannot join a cluster";
+pub(crate) const CANNOT_JOIN: &str = "this node cannot join a cluster";
 
 /// The error of membership calls on a node without a cluster.
-const NO_NODES: &str = "this node belongs to no cluster";
+pub(crate) const NO_NODES: &str = "this node belongs to no cluster";
 
 /// Everything that an admitted machine needs to start.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Serves other members: forwarded questions, bucket RPCs and member RPCs.
+//! Serves other members: forwarded statements, bucket RPCs and member RPCs.
 
 use std::sync::Arc;
 
@@ -16,11 +16,11 @@ use crate::server::routing::{
     TRACED_FORWARD_FRAME,
 };
 use crate::server::runtime;
-use crate::server::shard::{Consistency, Question};
+use crate::server::shard::{Consistency, Statement};
 use crate::server::trace::Recorder;
 
-/// The maximum number of questions in one frame.
-const QUESTIONS_MAX: usize = 1024;
+/// The maximum number of statements in one frame.
+const STATEMENTS_MAX: usize = 1024;
 
 /// The serving side of a forwarding connection.
 pub struct ForwardConversation {
@@ -49,12 +49,12 @@ impl Conversation for ForwardConversation {
 }
 
 fn serve_forwarded(service: Arc<Service>, kind: u16, body: &Bytes, reply_to: ReplyTo) {
-    let call: ShardEnvelope<Vec<(Question, Consistency)>> = match codec::decode(body) {
+    let call: ShardEnvelope<Vec<(Statement, Consistency)>> = match codec::decode(body) {
         Ok(call) => call,
         Err(error) => return reply_to.refuse(error.to_string()),
     };
-    if call.request.len() > QUESTIONS_MAX {
-        return reply_to.refuse(format!("more than {QUESTIONS_MAX} questions in a frame"));
+    if call.request.len() > STATEMENTS_MAX {
+        return reply_to.refuse(format!("more than {STATEMENTS_MAX} questions in a frame"));
     }
     runtime::spawn(async move {
         let deadline = call.deadline();

@@ -10,15 +10,15 @@ use super::entrance::Service;
 use super::peers::ForwardConversation;
 use crate::server::ledger::draw::DrawRules;
 use crate::server::ledger::{
-    Answer, Command, Confirm, Found, HoldId, ItemSettings, KeyScope, PauseReason, Place, Placement,
-    Query, Receipt, Refusal, ShardId, UnixMs,
+    Answer, Command, Confirm, Found, HoldId, KeyScope, PauseReason, Place, Query, Receipt, Refusal,
+    ShardId, UnixMs,
 };
 use crate::server::raft::fixtures::{Three, apply_on, define, item, run, until, uuid};
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::runtime;
 use crate::server::shard::{
-    Addressed, Consistency, Hop, NotAdmitted, Outcome, Question, Reply, Request, ShardHandle,
-    ShardLimits, open_shard,
+    Addressed, Consistency, Hop, Outcome, Reply, Request, ShardHandle, ShardLimits, Statement,
+    open_shard,
 };
 use crate::server::transfer::{NoTransfers, TransferLimits};
 
@@ -91,38 +91,37 @@ impl Cluster {
         place().expect("just seen")
     }
 
-    async fn ask(&self, at: usize, question: Question, time: Duration) -> Reply {
-        self.ask_as(at, question, time, Consistency::Leader).await
+    async fn ask(&self, at: usize, statement: Statement, time: Duration) -> Reply {
+        self.ask_as(at, statement, time, Consistency::Leader).await
     }
 
     async fn ask_as(
         &self,
         at: usize,
-        question: Question,
+        statement: Statement,
         time: Duration,
         consistency: Consistency,
     ) -> Reply {
         let deadline = runtime::now() + time;
-        let request = Request { question, deadline, consistency, hop: Hop::Forward };
-        let answer = Arc::clone(&self.services[at]).answer(request);
+        let request = Request { statement, deadline, consistency, hop: Hop::Forward };
+        let answer = Arc::clone(&self.services[at]).serve(request);
         runtime::timeout(time + LONG, answer).await.expect("an answer by its deadline")
     }
 }
 
-fn place(key: &str) -> Question {
-    Question::from(Command::Place(Place {
+fn place(key: &str) -> Statement {
+    Statement::from(Command::Place(Place {
         name: item(1),
         region: None,
         buyer: None,
         key: key.to_owned(),
         quantity: 1,
-        ttl_ms: None,
-        reference: None,
+        ..Place::default()
     }))
 }
 
-fn availability() -> Question {
-    Question::query(Query::Availability(item(1)), None)
+fn availability() -> Statement {
+    Statement::query(Query::Availability(item(1)), None)
 }
 
 fn held(reply: Reply) -> HoldId {
@@ -141,7 +140,7 @@ fn available(reply: Reply) -> u64 {
 }
 
 #[test]
-fn a_question_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() {
+fn a_statement_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() {
     run(async {
         let cluster = Cluster::open(5).await;
         let leader = cluster.leader().await;
@@ -168,9 +167,9 @@ fn short_deadline_in_a_healthy_shard_is_late_and_no_lost_quorum() {
             loop {
                 let at = (cluster.leader().await + offset) % 3;
                 let deadline = runtime::now() - Duration::from_millis(5);
-                let (question, consistency) = (availability(), Consistency::Linearizable);
-                let request = Request { question, deadline, consistency, hop: Hop::Forward };
-                let reply = Arc::clone(&cluster.services[at]).answer(request).await;
+                let (statement, consistency) = (availability(), Consistency::Linearizable);
+                let request = Request { statement, deadline, consistency, hop: Hop::Forward };
+                let reply = Arc::clone(&cluster.services[at]).serve(request).await;
                 if reply.outcome == Outcome::Late {
                     break;
                 }
@@ -182,7 +181,7 @@ fn short_deadline_in_a_healthy_shard_is_late_and_no_lost_quorum() {
 }
 
 #[test]
-fn a_transferred_leadership_answers_nothing_and_its_questions_move_on() {
+fn a_transferred_leadership_answers_nothing_and_its_statements_move_on() {
     run(async {
         let cluster = Cluster::open(1).await;
         let old = cluster.leader().await;
@@ -212,7 +211,7 @@ fn a_transferred_leadership_answers_nothing_and_its_questions_move_on() {
 }
 
 #[test]
-fn many_questions_of_a_leadership_that_is_moving_go_to_the_next_leader() {
+fn many_statements_of_a_leadership_that_is_moving_go_to_the_next_leader() {
     run(async {
         let cluster = Cluster::open(5).await;
         let old = cluster.leader().await;
@@ -221,14 +220,14 @@ fn many_questions_of_a_leadership_that_is_moving_go_to_the_next_leader() {
         let requests = || {
             let deadline = runtime::now() + LONG;
             let request = |key: &&str| Request {
-                question: place(key),
+                statement: place(key),
                 deadline,
                 consistency: Consistency::Leader,
                 hop: Hop::Forward,
             };
             keys.iter().map(request).collect::<Vec<_>>()
         };
-        let first = Arc::clone(&cluster.services[old]).answer_all(requests()).await;
+        let first = Arc::clone(&cluster.services[old]).serve_all(requests()).await;
         cluster.shards[old].hand_over(own, None).await.expect("somebody has caught up");
         let new = cluster.leader().await;
         assert_ne!(new, old);
@@ -238,7 +237,7 @@ fn many_questions_of_a_leadership_that_is_moving_go_to_the_next_leader() {
             leader && !place.fence.leader_is_silent()
         })
         .await;
-        let second = Arc::clone(&cluster.services[old]).answer_all(requests()).await;
+        let second = Arc::clone(&cluster.services[old]).serve_all(requests()).await;
         let holds = |replies: Vec<Reply>| replies.into_iter().map(held).collect::<Vec<_>>();
         assert_eq!(holds(first), holds(second));
     });
@@ -268,9 +267,9 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
         assert!(known, "{proposed:?}");
         until("a stale quorum", || shard.fence.leadership().is_none() || shard.fence.is_stale())
             .await;
-        for question in [place("before"), place("new"), availability()] {
+        for statement in [place("before"), place("new"), availability()] {
             let asked_at = runtime::now();
-            let reply = cluster.ask(leader, question, LONG).await;
+            let reply = cluster.ask(leader, statement, LONG).await;
             let paused = matches!(reply.outcome, Outcome::Paused(_));
             assert!(paused, "{reply:?}");
             assert!(runtime::now() - asked_at < LONG / 2, "at once");
@@ -283,7 +282,7 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
         let stale = cluster.ask_as(leader, availability(), LONG, Consistency::Local).await;
         assert_eq!(available(stale), 4);
         let query = Query::Hold { id: hold, tenant: "t".to_owned() };
-        let query = Question::query(query, None);
+        let query = Statement::query(query, None);
         let stale = cluster.ask_as(leader, query, LONG, Consistency::Local).await;
         assert!(matches!(stale.outcome, Outcome::Found(Found::Hold(_))));
     });
@@ -299,8 +298,8 @@ fn failed_layout_lookup_does_not_report_a_missing_receipt() {
         let receipt = || {
             let key = "k".to_owned();
             let scope = KeyScope { name: item(1), region: None, buyer: None, key };
-            let question = Question::query(Query::Receipt(scope), None);
-            vec![(7, Addressed { shard: ShardId(0), question, consistency: Consistency::Leader })]
+            let statement = Statement::query(Query::Receipt(scope), None);
+            vec![(7, Addressed { shard: ShardId(0), statement, consistency: Consistency::Leader })]
         };
         let service = Arc::clone(&cluster.services[leader]);
         let reroute = async |time| {
@@ -371,9 +370,9 @@ fn thread_with_a_new_runtime_gets_new_pending_calls() {
     });
     assert!(alone.router.calls_are_closed());
     run(async {
-        let command = Question::from(Command::Advance);
+        let command = Statement::from(Command::Advance);
         let consistency = Consistency::Leader;
-        let asked = Addressed { shard: ShardId(0), question: command, consistency };
+        let asked = Addressed { shard: ShardId(0), statement: command, consistency };
         let sent =
             alone.router.pending_calls().send(vec![asked], runtime::now() + LONG).expect("a slot");
         // The shard's runtime has ended too, so the call is rejected.
@@ -405,18 +404,18 @@ fn buyer_whom_a_draw_has_not_admitted_cannot_reacquire() {
         let group = &cluster.three.seats[leader].group;
         let Command::Define(mut drawn) = define(item(2), 5) else { panic!("a definition") };
         let draw = Some(DrawRules { source: "dice".to_owned() });
-        drawn.definition = drawn.definition.with_settings(&ItemSettings { draw, waiting: None });
+        drawn.definition.settings.draw = draw;
         for opens_at in [Some(UnixMs(1 << 45)), None] {
             drawn.definition.opens_at = opens_at;
             apply_on(group, &Command::Define(drawn.clone())).await;
         }
         let (buyer, key) = (Some("ann".to_owned()), "k".to_owned());
         let (name, ttl_ms) = (item(2), Some(1));
-        let brief = Place { name, region: None, buyer, key, quantity: 1, ttl_ms, reference: None };
+        let brief = Place { name, buyer, key, quantity: 1, ttl_ms, ..Place::default() };
         apply_on(group, &Command::Place(brief.clone())).await;
         apply_on(group, &Command::Advance).await;
-        let receipt = Query::Receipt(brief.asked().key_scope().owned());
-        let found = group.replica().read().ledger.query(&receipt);
+        let receipt = Query::Receipt(brief.borrowed().key_scope().owned());
+        let found = group.replica().read().ledger.run_query(&receipt);
         let Found::Receipt(Receipt::Committed(hold)) = found else { panic!("{found:?}") };
         let (hold, tenant, key) = (hold.id, hold.name.tenant, "pay".to_owned());
         let again = Confirm { hold, tenant, key, quantity: None, reacquire: true, reference: None };
@@ -425,7 +424,7 @@ fn buyer_whom_a_draw_has_not_admitted_cannot_reacquire() {
             let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else {
                 panic!("{reply:?}")
             };
-            assert!(NotAdmitted::within(why).is_some(), "{why:?}");
+            assert!(matches!(why, Refusal::NotAdmitted(_)), "{why:?}");
         }
     });
 }

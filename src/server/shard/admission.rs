@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::not_admitted::NotAdmitted;
 use super::quotas::refuses_new_attempt;
 use crate::server::ledger::draw::{DrawRef, DrawStock, RAISE_EVERY_MS};
 use crate::server::ledger::{
-    Answer, Confirm, Found, HoldState, HoldView, ItemRef, NameRef, Precheck, Query, Refusal,
-    ShardId,
+    Answer, Confirm, Found, HoldState, HoldView, ItemRef, NameRef, NotAdmitted, Precheck, Query,
+    Refusal, ShardId,
 };
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::{AppliedState, PackedCommand, Replica};
@@ -52,37 +51,36 @@ impl DrawAdmission {
         self.replicas.get_or_init(|| replicas.to_vec());
     }
 
-    /// Returns the answer that replaces `foreseen` if a draw excludes the command's buyer.
+    /// Returns the answer that replaces `precheck` if a draw excludes the command's buyer.
     #[inline]
     pub(super) fn exclude(
         &self,
         command: &PackedCommand,
-        foreseen: &Precheck,
+        precheck: &Precheck,
         state: &AppliedState,
     ) -> Option<Exclusion> {
         if !state.ledger.has_draws() {
             return None;
         }
         if let Some(place) = command.placing() {
-            let may_wait = || place.detach_options().is_some_and(|it| it.1.wait_ms.is_some());
-            if planted(Fault::WaitSkipsDraw) && may_wait() {
+            if planted(Fault::WaitSkipsDraw) && place.options.wait_ms.is_some() {
                 return None;
             }
-            return self.exclude_buyer(place.name, place.buyer, foreseen, state);
+            return self.exclude_buyer(place.name, place.buyer, precheck, state);
         }
         let hold = lapsed_hold(reacquisition(command)?, state)?;
-        self.exclude_buyer(hold.name.borrowed(), hold.buyer.as_deref(), foreseen, state)
+        self.exclude_buyer(hold.name.borrowed(), hold.buyer.as_deref(), precheck, state)
     }
 
     fn exclude_buyer(
         &self,
         name: NameRef<'_>,
         buyer: Option<&str>,
-        foreseen: &Precheck,
+        precheck: &Precheck,
         state: &AppliedState,
     ) -> Option<Exclusion> {
         let draw = state.ledger.draw_named(name)?;
-        let refused = match foreseen {
+        let refused = match precheck {
             Precheck::Admit(_) => None,
             Precheck::Answer(answer) if shows_hold(answer) => return None,
             Precheck::Answer(_) if planted(Fault::OpeningSkipsDraw) => return None,
@@ -117,7 +115,10 @@ impl DrawAdmission {
         let refusal = NotAdmitted { number, mark: mark.level, available, retry_after_ms };
         // A replica without a time base may still be replaying its log.
         let is_far = now.is_some() && number.is_some_and(|number| number >= mark.ceiling());
-        Some(Exclusion { answer: Answer::Refused(refusal.into()), far_on: is_far.then_some(home) })
+        Some(Exclusion {
+            answer: Answer::Refused(Refusal::NotAdmitted(refusal)),
+            far_on: is_far.then_some(home),
+        })
     }
 
     /// Returns whether a node that does not lead may refuse a buyer far above the mark. A replica
@@ -165,9 +166,10 @@ fn reacquisition(command: &PackedCommand) -> Option<&Confirm> {
 /// Returns the confirm's hold if the next entry would find it expired.
 fn lapsed_hold(confirm: &Confirm, state: &AppliedState) -> Option<Box<HoldView>> {
     let query = Query::Hold { id: confirm.hold, tenant: confirm.tenant.clone() };
-    let Found::Hold(hold) = state.ledger.query(&query) else { return None };
+    let Found::Hold(hold) = state.ledger.run_query(&query) else { return None };
     let is_due = hold.expires_at <= state.time().unwrap_or(hold.now);
-    (hold.state == HoldState::Expired || (hold.state == HoldState::Held && is_due)).then_some(hold)
+    let is_live = matches!(hold.state, HoldState::Held | HoldState::Waiting);
+    (hold.state == HoldState::Expired || (is_live && is_due)).then_some(hold)
 }
 
 /// Returns whether the answer comes from the key's own hold. Receipts come before admission.

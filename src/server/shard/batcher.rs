@@ -14,14 +14,14 @@ use tokio::sync::mpsc;
 
 use self::linger::Linger;
 use self::load::SustainedLoad;
-use super::call::{CallBatch, GateLane, QueuedQuestion};
+use super::call::{CallBatch, GateLane, QueuedStatement};
 use super::deadline::time_between;
 use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
 use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
-use super::question::{Outcome, Reply};
-use crate::server::ledger::{Answer, Demand, LeaderId, PauseReason, UnixMs};
+use super::request::{Outcome, Reply};
+use crate::server::ledger::{Answer, Demand, HoldState, LeaderId, PauseReason, UnixMs};
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::server::runtime::{self, Instant, suspend};
@@ -65,7 +65,7 @@ type Decision = futures_util::future::BoxFuture<'static, (u64, Result<Applied, P
 
 /// The maximum number of call batches received between two proposals.
 const BATCHES_PER_LOOP: usize = 1024;
-/// The interval between fence checks while questions wait.
+/// The interval between fence checks while statements wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Batcher {
@@ -116,7 +116,7 @@ impl Batcher {
         }
     }
 
-    /// Processes results, sheds old questions, retries parked ones and proposes new entries.
+    /// Processes results, sheds old statements, retries parked ones and proposes new entries.
     async fn work(&mut self, proposals: &mut FuturesUnordered<Decision>) {
         // Take ready results first, so that they are not mistaken for lost ones.
         while let Some(Some((ticket, result))) = proposals.next().now_or_never() {
@@ -133,7 +133,7 @@ impl Batcher {
             self.gate.unpark();
             match self.propose().await {
                 Some(decision) => proposals.push(decision),
-                // A dropped command may have released units that a parked question needs.
+                // A dropped command may have released units that a parked statement needs.
                 None if self.gate.has_released => {}
                 None => break,
             }
@@ -156,7 +156,7 @@ impl Batcher {
         self.gate.take_all(delivery.asks);
     }
 
-    /// Rejects all queued questions if this node may not propose.
+    /// Rejects all queued statements if this node may not propose.
     fn reject_if_paused(&mut self) {
         let has_waiters = self.queued() > 0 || !self.gate.parked.is_empty();
         if has_waiters && let Err(reason) = self.gate.fence.may_propose() {
@@ -179,7 +179,7 @@ impl Batcher {
     async fn propose(&mut self) -> Option<Decision> {
         let PreparedEntry { ticket, leader, payload } = self.gather()?;
         runtime::work(self.proposed.back().map_or(0, |entry| entry.commands.len())).await;
-        let proposal = self.group.propose(payload, leader).await;
+        let proposal = self.group.submit(payload, leader).await;
         Some(Box::pin(async move { proposal?.await }.map(move |result| (ticket, result))))
     }
 
@@ -268,7 +268,7 @@ impl Batcher {
                 self.linger.answered(callers, runtime::now());
                 self.load.answered(callers, runtime::now());
                 self.gate.meter.committed(runtime::now() - entry.proposed_at);
-                self.answer_all(entry, applied);
+                self.serve_all(entry, applied);
             }
             Err(ProposeError::NotAppended { .. }) => {
                 let Some(entry) = self.proposed.remove(at) else { return };
@@ -287,7 +287,7 @@ impl Batcher {
         }
     }
 
-    fn answer_all(&mut self, entry: ProposedEntry, applied: Applied) {
+    fn serve_all(&mut self, entry: ProposedEntry, applied: Applied) {
         let mut answers = applied.answers.into_iter();
         self.gate.out.expect(entry.commands.len());
         // All replies share one commit point.
@@ -300,7 +300,7 @@ impl Batcher {
                     self.gate.meter.answered(&answer, false);
                     if let Answer::Hold { hold, replayed: false } = &answer
                         && ask.command().is_place()
-                        && !hold.is_waiting()
+                        && hold.state != HoldState::Waiting
                     {
                         self.gate.meter.granted_with_facts();
                     }
@@ -342,7 +342,7 @@ impl Batcher {
         }
     }
 
-    fn answer_from_receipt(&mut self, ask: &QueuedQuestion) {
+    fn answer_from_receipt(&mut self, ask: &QueuedStatement) {
         let command = ask.command();
         match receipt_of(self.group.replica(), command) {
             Some((answer, position)) => {

@@ -1,54 +1,59 @@
-//! A call's questions and replies as they cross between the caller's thread and the shard's.
+//! A call's statements and replies as they cross between the caller's thread and the shard's.
 //!
-//! A question is *queued* until the batcher proposes it. After that, a failure leaves its outcome
+//! A statement is *queued* until the batcher proposes it. After that, a failure leaves its outcome
 //! unknown. Both threads change the stage by compare-and-swap, so a caller that abandons a queued
-//! question knows that it will never be proposed.
+//! statement knows that it will never be proposed.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc;
 
-use super::question::{Consistency, Question, Reply};
+use super::request::{Consistency, Reply, Statement};
 use crate::server::ledger::{PlaceRef, Query, ShardId};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
 use crate::server::trace::{Recorder, SpanStage};
 
-/// The progress of a question.
+/// The progress of a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum QuestionStage {
+pub(crate) enum StatementStage {
     /// Nothing was proposed.
     Queued = 0,
-    /// The question waits for another in-flight question with the same key.
+    /// The statement waits for another in-flight statement with the same key.
     Joined = 1,
-    /// The question is in an entry that was handed to Raft.
+    /// The statement is in an entry that was handed to Raft.
     Proposed = 2,
     /// The caller's thread has stopped waiting and has replied.
     Abandoned = 3,
 }
 
-/// The stage of each question of a call.
+/// The stage of each statement of a call.
 #[derive(Debug)]
-pub(crate) struct QuestionStages(Box<[AtomicU8]>);
+pub(crate) struct StatementStages(Box<[AtomicU8]>);
 
-impl QuestionStages {
-    pub(crate) fn new(count: usize) -> QuestionStages {
-        QuestionStages((0..count).map(|_| AtomicU8::new(QuestionStage::Queued as u8)).collect())
+impl StatementStages {
+    pub(crate) fn new(count: usize) -> StatementStages {
+        StatementStages((0..count).map(|_| AtomicU8::new(StatementStage::Queued as u8)).collect())
     }
 
-    pub(crate) fn at(&self, position: usize) -> QuestionStage {
+    pub(crate) fn at(&self, position: usize) -> StatementStage {
         match self.0[position].load(Ordering::Acquire) {
-            0 => QuestionStage::Queued,
-            1 => QuestionStage::Joined,
-            2 => QuestionStage::Proposed,
-            _ => QuestionStage::Abandoned,
+            0 => StatementStage::Queued,
+            1 => StatementStage::Joined,
+            2 => StatementStage::Proposed,
+            _ => StatementStage::Abandoned,
         }
     }
 
     /// Changes a stage. Returns `false` if the other thread changed it first.
-    pub(crate) fn advance(&self, position: usize, from: QuestionStage, to: QuestionStage) -> bool {
+    pub(crate) fn advance(
+        &self,
+        position: usize,
+        from: StatementStage,
+        to: StatementStage,
+    ) -> bool {
         let cell = &self.0[position];
         cell.compare_exchange(from as u8, to as u8, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
@@ -61,34 +66,34 @@ pub(crate) struct ReplyAddress {
     pub(crate) slot: u32,
     /// The slot's generation. A late reply to a reused slot is dropped.
     pub(crate) generation: u32,
-    /// The question's index in the call.
+    /// The statement's index in the call.
     pub(crate) position: u32,
 }
 
-/// A question and the shard it goes to.
+/// A statement and the shard it goes to.
 #[derive(Debug, Clone)]
 pub(crate) struct Addressed {
     pub(crate) shard: ShardId,
-    pub(crate) question: Question,
+    pub(crate) statement: Statement,
     pub(crate) consistency: Consistency,
 }
 
 impl Addressed {
-    /// Returns whether the question can go straight to the shard's thread and must be answered
+    /// Returns whether the statement can go straight to the shard's thread and must be answered
     /// there.
     pub(crate) fn needs_shard_thread(&self) -> bool {
-        let by_state = matches!(self.question, Question::Query { ref query, .. }
+        let by_state = matches!(self.statement, Statement::Query { ref query, .. }
             if !matches!(**query, Query::Receipt(_)));
         self.consistency != Consistency::Linearizable && !by_state
     }
 }
 
-/// The questions that one caller sent together. They stay here, so that the caller can retry
+/// The statements that one caller sent together. They stay here, so that the caller can retry
 /// rejected ones elsewhere.
 #[derive(Debug)]
 pub(crate) struct ShardCall {
-    pub(crate) questions: Vec<Addressed>,
-    pub(crate) stages: QuestionStages,
+    pub(crate) statements: Vec<Addressed>,
+    pub(crate) stages: StatementStages,
     pub(crate) inbox: Inbox,
     /// The call's slot and its generation.
     pub(crate) slot: (u32, u32),
@@ -100,7 +105,7 @@ pub(crate) struct ShardCall {
 #[derive(Debug)]
 pub(super) struct CallTrace {
     recorder: Arc<Recorder>,
-    /// The position of the first proposed question, and the time of its proposal.
+    /// The position of the first proposed statement, and the time of its proposal.
     proposed: OnceLock<(usize, Instant)>,
 }
 
@@ -117,7 +122,7 @@ impl ShardCall {
         let Some(CallTrace { recorder, proposed }) = self.trace.as_deref() else { return };
         let (proposed, now) = (proposed.get().copied(), runtime::now());
         let (position, waited_until) = proposed.unwrap_or((0, now));
-        let shard = self.questions[position].shard;
+        let shard = self.statements[position].shard;
         recorder.span(SpanStage::Waiting, shard, self.sent_at, waited_until);
         if proposed.is_some() {
             let entry = replies.get(position).and_then(|reply| reply.commit.as_deref().copied());
@@ -126,33 +131,33 @@ impl ShardCall {
     }
 }
 
-/// A reference to one question of a call.
+/// A reference to one statement of a call.
 #[derive(Debug)]
-pub(crate) struct QueuedQuestion {
+pub(crate) struct QueuedStatement {
     pub(crate) call: Arc<ShardCall>,
-    /// The question's index in the call.
+    /// The statement's index in the call.
     pub(crate) position: u32,
 }
 
-impl QueuedQuestion {
+impl QueuedStatement {
     fn at(&self) -> usize {
         self.position as usize
     }
 
-    pub(crate) fn question(&self) -> &Question {
-        &self.call.questions[self.at()].question
+    pub(crate) fn statement(&self) -> &Statement {
+        &self.call.statements[self.at()].statement
     }
 
-    /// Returns the placement, if the question is one.
+    /// Returns the placement, if the statement is one.
     pub(crate) fn placing(&self) -> Option<PlaceRef<'_>> {
-        match self.question() {
-            Question::Command(command) => command.placing(),
-            Question::Query { .. } => None,
+        match self.statement() {
+            Statement::Command(command) => command.placing(),
+            Statement::Query { .. } => None,
         }
     }
 
     pub(crate) fn consistency(&self) -> Consistency {
-        self.call.questions[self.at()].consistency
+        self.call.statements[self.at()].consistency
     }
 
     /// Returns the admitted command.
@@ -161,14 +166,14 @@ impl QueuedQuestion {
     ///
     /// Panics on a query. Queries are never admitted.
     pub(crate) fn command(&self) -> &PackedCommand {
-        match self.question() {
-            Question::Command(command) => command,
-            Question::Query { .. } => unreachable!("only commands are admitted"),
+        match self.statement() {
+            Statement::Command(command) => command,
+            Statement::Query { .. } => unreachable!("only commands are admitted"),
         }
     }
 
     pub(crate) fn lane(&self) -> GateLane {
-        GateLane::of(self.question())
+        GateLane::of(self.statement())
     }
 
     pub(crate) fn sent_at(&self) -> Instant {
@@ -182,17 +187,17 @@ impl QueuedQuestion {
 
     /// Returns whether the caller's thread still waits for the reply.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.call.stages.at(self.at()) != QuestionStage::Abandoned
+        self.call.stages.at(self.at()) != StatementStage::Abandoned
     }
 
-    fn advance(&self, from: QuestionStage, to: QuestionStage) -> bool {
+    fn advance(&self, from: StatementStage, to: StatementStage) -> bool {
         self.call.stages.advance(self.at(), from, to)
     }
 
-    /// Marks the question as proposed. Returns `false` if it was abandoned and must not be
+    /// Marks the statement as proposed. Returns `false` if it was abandoned and must not be
     /// proposed.
     pub(crate) fn propose(&self) -> bool {
-        let is_proposed = self.advance(QuestionStage::Queued, QuestionStage::Proposed);
+        let is_proposed = self.advance(StatementStage::Queued, StatementStage::Proposed);
         if let Some(trace) = &self.call.trace
             && is_proposed
         {
@@ -201,23 +206,23 @@ impl QueuedQuestion {
         is_proposed
     }
 
-    /// Marks the question as joined. Returns `false` if it was abandoned.
+    /// Marks the statement as joined. Returns `false` if it was abandoned.
     pub(crate) fn join(&self) -> bool {
-        self.advance(QuestionStage::Queued, QuestionStage::Joined)
+        self.advance(StatementStage::Queued, StatementStage::Joined)
     }
 
-    /// Marks the question as queued again. Returns `false` if it was abandoned.
+    /// Marks the statement as queued again. Returns `false` if it was abandoned.
     pub(crate) fn requeue(&self) -> bool {
-        self.call.stages.at(self.at()) == QuestionStage::Queued
-            || self.advance(QuestionStage::Joined, QuestionStage::Queued)
-            || self.advance(QuestionStage::Proposed, QuestionStage::Queued)
+        self.call.stages.at(self.at()) == StatementStage::Queued
+            || self.advance(StatementStage::Joined, StatementStage::Queued)
+            || self.advance(StatementStage::Proposed, StatementStage::Queued)
     }
 }
 
-/// The questions that one turn of a thread's event loop produced for one shard.
+/// The statements that one turn of a thread's event loop produced for one shard.
 #[derive(Debug)]
 pub(crate) struct CallBatch {
-    pub(crate) asks: Vec<QueuedQuestion>,
+    pub(crate) asks: Vec<QueuedStatement>,
 }
 
 /// Collects replies so that each calling thread receives them in one message.
@@ -234,7 +239,7 @@ impl ReplyBuffer {
         self.expected = answers;
     }
 
-    pub(crate) fn push(&mut self, ask: &QueuedQuestion, reply: Reply) {
+    pub(crate) fn push(&mut self, ask: &QueuedStatement, reply: Reply) {
         let (reply_address, inbox) = (ask.reply_address(), &ask.call.inbox);
         match self.answers.iter_mut().find(|(known, _)| known.is_same(inbox)) {
             Some((_, answers)) => answers.push((reply_address, reply)),
@@ -255,7 +260,7 @@ impl ReplyBuffer {
     }
 }
 
-/// A queue of the gate. All other questions use the finish lane, which placements cannot fill.
+/// A queue of the gate. All other statements use the finish lane, which placements cannot fill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GateLane {
     Place,
@@ -279,10 +284,10 @@ impl<T> Lanes<T> {
 }
 
 impl GateLane {
-    pub(crate) fn of(question: &Question) -> GateLane {
-        match question {
-            Question::Command(command) if command.is_place() => GateLane::Place,
-            Question::Command(_) | Question::Query { .. } => GateLane::Finish,
+    pub(crate) fn of(statement: &Statement) -> GateLane {
+        match statement {
+            Statement::Command(command) if command.is_place() => GateLane::Place,
+            Statement::Command(_) | Statement::Query { .. } => GateLane::Finish,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::question::{Outcome, Reply};
+use super::request::{Outcome, Reply};
 use crate::server::ledger::PauseReason;
 use crate::server::runtime::{self, Instant};
 

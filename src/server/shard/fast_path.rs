@@ -1,12 +1,12 @@
-//! Answers questions from a replica's memory on the caller's thread, without a thread hop.
+//! Answers statements from a replica's memory on the caller's thread, without a thread hop.
 
 use super::admission::Exclusion;
 use super::call::Addressed;
 use super::deadline::{is_expired, late_or_paused};
 use super::gate::{fenced_reply, flight_key, reply_at};
 use super::handle::ShardHandle;
-use super::question::{Consistency, Outcome, Question, Reply};
 use super::quotas::{is_new_attempt, refuses_new_attempt};
+use super::request::{Consistency, Outcome, Reply, Statement};
 use crate::server::ledger::{PauseReason, Precheck, Query};
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime::Instant;
@@ -16,29 +16,29 @@ impl ShardHandle {
     /// hold, and returns `None` in any doubt.
     pub(crate) fn answer_from_memory(
         &self,
-        question: &Question,
+        statement: &Statement,
         consistency: Consistency,
     ) -> Option<Reply> {
-        let command = match question {
-            Question::Query { query, .. } if consistency == Consistency::Local => {
+        let command = match statement {
+            Statement::Query { query, .. } if consistency == Consistency::Local => {
                 return Some(self.read(query, consistency));
             }
             // Looking up named units costs too much to do it here and in the gate for every grant.
-            Question::Command(command)
+            Statement::Command(command)
                 if command.has_options() && self.meter.expects_grant() && self.leads() =>
             {
                 return None;
             }
-            Question::Command(command) if command.is_place() => command,
-            Question::Query { .. } | Question::Command(_) => return None,
+            Statement::Command(command) if command.is_place() => command,
+            Statement::Query { .. } | Statement::Command(_) => return None,
         };
         let state = self.replica.try_read()?;
         let key = flight_key(&state.ledger, command.scope())?;
         if self.filter.may_hold(key) {
             return None;
         }
-        let foreseen = command.foreseen_by(&state.ledger);
-        let (answer, far_on) = match (self.admission.exclude(command, &foreseen, &state), foreseen)
+        let precheck = command.precheck(&state.ledger);
+        let (answer, far_on) = match (self.admission.exclude(command, &precheck, &state), precheck)
         {
             (Some(Exclusion { answer, far_on }), _) => (answer, far_on),
             (None, Precheck::Answer(answer)) if !self.replica.is_outdated(&state) => (answer, None),
@@ -58,8 +58,9 @@ impl ShardHandle {
 
     /// Counts a refusal from memory against the buyer's rate, and replaces it above the limit.
     #[inline]
-    pub(crate) fn count_refusal(&self, question: &Question, reply: &mut Reply) {
-        if let (Question::Command(command), Outcome::Answered(answer)) = (question, &reply.outcome)
+    pub(crate) fn count_refusal(&self, statement: &Statement, reply: &mut Reply) {
+        if let (Statement::Command(command), Outcome::Answered(answer)) =
+            (statement, &reply.outcome)
             && let Some(over) =
                 self.quotas.throttle_buyer(command, &self.fence, || refuses_new_attempt(answer))
         {
@@ -69,23 +70,23 @@ impl ShardHandle {
 
     /// Counts a placement against the buyer's rate before it enters the gate, which may see it
     /// several times. Returns the refusal above the limit.
-    fn count_attempt(&self, question: &Question) -> Option<Reply> {
-        let Question::Command(command) = question else { return None };
+    fn count_attempt(&self, statement: &Statement) -> Option<Reply> {
+        let Statement::Command(command) = statement else { return None };
         self.quotas.throttle_buyer(command, &self.fence, || {
             let state = self.replica.read();
             let key = flight_key(&state.ledger, command.scope());
-            let foreseen = command.foreseen_by(&state.ledger);
-            let excluded = self.admission.exclude(command, &foreseen, &state);
+            let precheck = command.precheck(&state.ledger);
+            let excluded = self.admission.exclude(command, &precheck, &state);
             key.is_some_and(|key| !self.filter.may_hold(key))
-                && is_new_attempt(&excluded.map_or(foreseen, |it| Precheck::Answer(it.answer)))
+                && is_new_attempt(&excluded.map_or(precheck, |it| Precheck::Answer(it.answer)))
                 && self.fence.may_answer(state.applied).is_ok()
         })
     }
 
-    /// Answers any query except a receipt, which needs the in-flight table. A linearizable question
-    /// first waits for a read index. Also refuses a placement above its buyer's rate.
+    /// Answers any query except a receipt, which needs the in-flight table. A linearizable
+    /// statement first waits for a read index. Also refuses a placement above its buyer's rate.
     pub(crate) async fn answer_now(&self, asked: &Addressed, deadline: Instant) -> Option<Reply> {
-        let (question, consistency) = (&asked.question, asked.consistency);
+        let (statement, consistency) = (&asked.statement, asked.consistency);
         if consistency == Consistency::Linearizable
             && !planted(Fault::NoReadIndex)
             && let Err(why) = self.group.read_index(deadline).await
@@ -94,17 +95,17 @@ impl ShardHandle {
             let is_late = is_expired(deadline) && self.fence.may_propose().is_ok();
             return Some(late_or_paused(is_late, PauseReason::QuorumLost));
         }
-        match question {
-            Question::Command(_) => self.count_attempt(question),
-            Question::Query { query, .. } if matches!(**query, Query::Receipt(_)) => None,
-            Question::Query { query, .. } => Some(self.read(query, consistency)),
+        match statement {
+            Statement::Command(_) => self.count_attempt(statement),
+            Statement::Query { query, .. } if matches!(**query, Query::Receipt(_)) => None,
+            Statement::Query { query, .. } => Some(self.read(query, consistency)),
         }
     }
 
     /// Reads memory first and checks the fence afterwards. The order matters.
     fn read(&self, query: &Query, consistency: Consistency) -> Reply {
         let state = self.replica.read();
-        let (found, applied) = (state.ledger.query(query), state.applied);
+        let (found, applied) = (state.ledger.run_query(query), state.applied);
         drop(state);
         fenced_reply(found, applied, &self.fence, self.shard(), consistency)
     }

@@ -1,8 +1,8 @@
-//! Decides whether a question is answered from memory, waits, or enters the log.
+//! Decides whether a statement is answered from memory, waits, or enters the log.
 //!
-//! Receipts always come before stock. A question whose key is in flight joins that key. Otherwise
+//! Receipts always come before stock. A statement whose key is in flight joins that key. Otherwise
 //! applied state may replay or refuse it, if the fence allows that and the state has missed no
-//! deadline. A question that is blocked only by in-flight units is parked until their entries are
+//! deadline. A statement that is blocked only by in-flight units is parked until their entries are
 //! decided: refusing it would not be linearizable, as they may never commit. All others are
 //! admitted.
 //!
@@ -15,13 +15,13 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::admission::{DrawAdmission, may_gain_draw};
-use super::call::{GateLane, Lanes, QueuedQuestion, ReplyBuffer};
+use super::call::{GateLane, Lanes, QueuedStatement, ReplyBuffer};
 use super::fence::Fence;
 use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
 use super::limits::ShardLimits;
 use super::meter::Meter;
-use super::question::{Consistency, Outcome, Question, Reply};
 use super::quotas::{HoldEstimates, Quotas};
+use super::request::{Consistency, Outcome, Reply, Statement};
 use super::unit_claims::{NamedUnits, UnitClaims};
 use crate::server::ledger::{
     Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
@@ -31,30 +31,30 @@ use crate::server::planted::{Fault, planted};
 use crate::server::raft::{AppliedState, Group, PackedCommand, Replica};
 use crate::server::storage::LogPosition;
 
-/// A question that was admitted and waits for its entry.
+/// A statement that was admitted and waits for its entry.
 #[derive(Debug)]
 pub(crate) struct AdmittedCommand {
-    pub(crate) ask: QueuedQuestion,
+    pub(crate) ask: QueuedStatement,
     pub(crate) claim: InFlightClaim,
 }
 
-/// A chunk of questions, and the lookups for its placements, made under one read lock.
+/// A chunk of statements, and the lookups for its placements, made under one read lock.
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
-    asks: Vec<QueuedQuestion>,
+    asks: Vec<QueuedStatement>,
     seen: Vec<Prefetched>,
     keys: Vec<Option<FlightKey>>,
-    foreseen: Vec<Option<Precheck>>,
+    precheck: Vec<Option<Precheck>>,
 }
 
 impl Intake {
     /// Looks up all placements of the chunk in the ledger.
     fn prefetch(&mut self, ledger: &Ledger) {
-        let Intake { asks, seen, keys, foreseen } = self;
+        let Intake { asks, seen, keys, precheck } = self;
         let places: SmallVec<[_; PREFETCH_MAX]> =
-            asks.iter().map(QueuedQuestion::placing).collect();
+            asks.iter().map(QueuedStatement::placing).collect();
         let places = || places.iter().copied();
-        ledger.look_at(places(), seen);
+        ledger.prefetch_places(places(), seen);
         let mut names = ledger.key_names();
         keys.clear();
         keys.extend(
@@ -62,7 +62,7 @@ impl Intake {
                 .zip(&*seen)
                 .map(|(place, seen)| Some(FlightKey::placing(names.of(place?.key_scope(), *seen)))),
         );
-        ledger.foresee_all(places(), seen, foreseen);
+        ledger.precheck_all(places(), seen, precheck);
     }
 }
 
@@ -81,20 +81,20 @@ pub(crate) struct Gate {
     named: UnitClaims,
     pub(crate) places: VecDeque<AdmittedCommand>,
     pub(crate) finishes: VecDeque<AdmittedCommand>,
-    pub(crate) parked: VecDeque<QueuedQuestion>,
-    /// The number of parked placements. They have a limit separate from other questions.
+    pub(crate) parked: VecDeque<QueuedStatement>,
+    /// The number of parked placements. They have a limit separate from other statements.
     pub(crate) parked_places: usize,
     pub(crate) park_max: usize,
-    /// Whether a claim was released since the parked questions were last retried.
+    /// Whether a claim was released since the parked statements were last retried.
     pub(crate) has_released: bool,
     pub(crate) out: ReplyBuffer,
     /// A reusable buffer.
     pub(crate) intake: Intake,
-    /// The number of questions that left each lane since the last meter update.
+    /// The number of statements that left each lane since the last meter update.
     pub(crate) left: Lanes<u64>,
 }
 
-/// The gate's decision on a question.
+/// The gate's decision on a statement.
 enum GateDecision {
     Reply(Reply),
     Join(FlightKey),
@@ -127,8 +127,8 @@ impl Gate {
         }
     }
 
-    /// Answers, joins, parks or admits each question. Works in chunks to keep the read lock short.
-    pub(crate) fn take_all(&mut self, asks: impl IntoIterator<Item = QueuedQuestion>) {
+    /// Answers, joins, parks or admits each statement. Works in chunks to keep the read lock short.
+    pub(crate) fn take_all(&mut self, asks: impl IntoIterator<Item = QueuedStatement>) {
         let replica = Arc::clone(&self.replica);
         let mut asks = asks.into_iter();
         let mut intake = std::mem::take(&mut self.intake);
@@ -139,9 +139,9 @@ impl Gate {
             }
             let (state, may_propose) = (replica.read(), self.fence.may_propose());
             intake.prefetch(&state.ledger);
-            let known = intake.keys.drain(..).zip(intake.foreseen.drain(..));
-            for (ask, (key, foreseen)) in intake.asks.drain(..).zip(known) {
-                self.dispatch(ask, key.zip(foreseen), &state, may_propose);
+            let known = intake.keys.drain(..).zip(intake.precheck.drain(..));
+            for (ask, (key, precheck)) in intake.asks.drain(..).zip(known) {
+                self.dispatch(ask, key.zip(precheck), &state, may_propose);
             }
         }
         self.intake = intake;
@@ -149,7 +149,7 @@ impl Gate {
 
     fn dispatch(
         &mut self,
-        ask: QueuedQuestion,
+        ask: QueuedStatement,
         placing: Option<(FlightKey, Precheck)>,
         state: &AppliedState,
         may_propose: Result<LeaderId, PauseReason>,
@@ -158,11 +158,11 @@ impl Gate {
             self.leave(ask.lane());
             return;
         }
-        let decision = match ask.question() {
-            Question::Query { query, .. } => {
+        let decision = match ask.statement() {
+            Statement::Query { query, .. } => {
                 GateDecision::Reply(self.query(query, ask.consistency(), state))
             }
-            Question::Command(command) => self.judge_command(command, placing, state, may_propose),
+            Statement::Command(command) => self.judge_command(command, placing, state, may_propose),
         };
         match decision {
             GateDecision::Reply(reply) => self.answer(&ask, reply),
@@ -195,30 +195,27 @@ impl Gate {
     /// Every command passes here on its way to the log.
     #[inline]
     fn veto(&mut self, command: &PackedCommand, state: &AppliedState) -> Option<Reply> {
-        if command.has_options()
-            && let Some(reply) = self.veto_schema(SchemaVersion::ENVELOPES)
-        {
-            return Some(reply);
+        let too_new = self.veto_schema(command.since());
+        if too_new.is_some() || !command.is_place() {
+            return too_new;
         }
-        let PackedCommand::Other(other) = command else {
-            let leader = state.applied.map(|at| at.leader);
-            return self.holds.throttle(self.quotas.active()?, command, &state.ledger, leader);
-        };
-        self.veto_schema(other.since())
+        let leader = state.applied.map(|at| at.leader);
+        self.holds.throttle(self.quotas.active()?, command, &state.ledger, leader)
     }
 
-    /// An older replica would refuse an envelope or a placement with options as invalid, and
-    /// diverge instead of stopping.
+    /// An older replica would refuse a command of version 5 as invalid and diverge, and would stop
+    /// at a later one.
+    #[inline]
     fn veto_schema(&self, needs: SchemaVersion) -> Option<Reply> {
-        let active = self.replica.schema.version();
-        (needs >= SchemaVersion::ENVELOPES && needs > active).then(|| {
+        let active = (needs >= SchemaVersion::FIFTH).then(|| self.replica.schema.version())?;
+        (needs > active).then(|| {
             let why = active.lacks("this change", needs, "an older node could not apply it");
             Reply::bare(Outcome::NotServing(why))
         })
     }
 
-    /// Parks a question until the entries that block it are decided.
-    fn park(&mut self, ask: QueuedQuestion) {
+    /// Parks a statement until the entries that block it are decided.
+    fn park(&mut self, ask: QueuedStatement) {
         let is_place = ask.lane() == GateLane::Place;
         let lane =
             if is_place { self.parked_places } else { self.parked.len() - self.parked_places };
@@ -229,12 +226,12 @@ impl Gate {
         self.parked.push_back(ask);
     }
 
-    fn take_parked(&mut self) -> VecDeque<QueuedQuestion> {
+    fn take_parked(&mut self) -> VecDeque<QueuedStatement> {
         self.parked_places = 0;
         std::mem::take(&mut self.parked)
     }
 
-    /// Notes that a question has left its lane.
+    /// Notes that a statement has left its lane.
     pub(crate) fn leave(&mut self, lane: GateLane) {
         *self.left.of_mut(lane) += 1;
     }
@@ -248,10 +245,10 @@ impl Gate {
     }
 
     /// Buffers a reply.
-    pub(crate) fn answer(&mut self, ask: &QueuedQuestion, reply: Reply) {
+    pub(crate) fn answer(&mut self, ask: &QueuedStatement, reply: Reply) {
         self.leave(ask.lane());
         if ask.is_wanted() {
-            // The caller's thread has already counted an abandoned question.
+            // The caller's thread has already counted an abandoned statement.
             self.meter.count_failure(&reply.outcome);
         }
         self.out.push(ask, reply);
@@ -264,8 +261,8 @@ impl Gate {
         state: &AppliedState,
         may_propose: Result<LeaderId, PauseReason>,
     ) -> GateDecision {
-        let (key, foreseen) = match placing {
-            Some((key, foreseen)) => (Some(key), Some(foreseen)),
+        let (key, precheck) = match placing {
+            Some((key, precheck)) => (Some(key), Some(precheck)),
             None => (flight_key(&state.ledger, command.scope()), None),
         };
         if let Some(key) = key
@@ -279,13 +276,13 @@ impl Gate {
             Ok(_) => GateDecision::Admit(InFlightClaim::new(key, demand)),
             Err(reason) => GateDecision::Reply(Reply::paused(reason)),
         };
-        let foreseen = foreseen.unwrap_or_else(|| command.foreseen_by(&state.ledger));
-        if let Some(exclusion) = self.admission.exclude(command, &foreseen, state)
+        let precheck = precheck.unwrap_or_else(|| command.precheck(&state.ledger));
+        if let Some(exclusion) = self.admission.exclude(command, &precheck, state)
             && !(planted(Fault::NewLeaderSkipsDraw) && self.fence.may_answer(applied).is_err())
         {
             return self.reply_from_memory(exclusion.answer, applied);
         }
-        match foreseen {
+        match precheck {
             // The next entry applies the current time or rules, and answers the command.
             Precheck::Answer(answer)
                 if self.replica.is_outdated(state)
@@ -323,10 +320,16 @@ impl Gate {
         {
             return Reply::bare(Outcome::InFlight);
         }
-        fenced_reply(state.ledger.query(query), state.applied, &self.fence, self.shard, consistency)
+        fenced_reply(
+            state.ledger.run_query(query),
+            state.applied,
+            &self.fence,
+            self.shard,
+            consistency,
+        )
     }
 
-    /// Retries all parked questions in order of arrival if a claim was released. Otherwise they
+    /// Retries all parked statements in order of arrival if a claim was released. Otherwise they
     /// could wait for entries that no longer exist.
     pub(crate) fn unpark(&mut self) {
         if std::mem::take(&mut self.has_released) {
@@ -335,8 +338,8 @@ impl Gate {
         }
     }
 
-    /// Sheds queued and parked questions that have waited too long.
-    pub(crate) fn shed_old(&mut self, is_old: impl Fn(&QueuedQuestion) -> bool) {
+    /// Sheds queued and parked statements that have waited too long.
+    pub(crate) fn shed_old(&mut self, is_old: impl Fn(&QueuedStatement) -> bool) {
         for lane in [GateLane::Place, GateLane::Finish] {
             while let Some(old) = self.queue(lane).pop_front_if(|next| is_old(&next.ask)) {
                 self.settle(&old.claim);
@@ -357,7 +360,7 @@ impl Gate {
         }
     }
 
-    /// Releases a claim and retries the questions that joined its key.
+    /// Releases a claim and retries the statements that joined its key.
     pub(crate) fn settle(&mut self, claim: &InFlightClaim) {
         self.has_released = true;
         self.named.release(claim);
@@ -370,7 +373,7 @@ impl Gate {
         }
     }
 
-    /// Rejects every question that has not been proposed.
+    /// Rejects every statement that has not been proposed.
     pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
         let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
         for AdmittedCommand { ask, claim } in queued {
@@ -389,7 +392,7 @@ impl Gate {
     }
 }
 
-/// Returns whether a planted fault refuses a question that should be parked.
+/// Returns whether a planted fault refuses a statement that should be parked.
 fn refuses_in_flight(own_key_is_in_flight: bool) -> bool {
     planted(Fault::RefusesInFlight) || own_key_is_in_flight && planted(Fault::KeyNotJoined)
 }
@@ -433,16 +436,16 @@ pub(crate) fn receipt_of(
 ) -> Option<(Answer, LogPosition)> {
     let state = replica.read();
     let applied = state.applied?;
-    let Precheck::Answer(foreseen) = command.foreseen_by(&state.ledger) else { return None };
-    if shows_receipt(&foreseen) {
-        return Some((foreseen, applied));
+    let Precheck::Answer(precheck) = command.precheck(&state.ledger) else { return None };
+    if shows_receipt(&precheck) {
+        return Some((precheck, applied));
     }
     // A replay is refused if the hold has ended since, but this placement did succeed.
     let Scope::Placing(scope) = command.scope() else { return None };
     if !command.is_place() {
         return None;
     }
-    let found = state.ledger.query(&Query::Receipt(scope.owned()));
+    let found = state.ledger.run_query(&Query::Receipt(scope.owned()));
     let Found::Receipt(Receipt::Committed(hold)) = found else { return None };
     Some((Answer::Hold { hold, replayed: true }, applied))
 }
@@ -462,6 +465,11 @@ fn shows_receipt(answer: &Answer) -> bool {
         | Answer::Accepted { .. }
         | Answer::Settled
         | Answer::Copy(_)
+        | Answer::Access(_)
+        | Answer::Webhook(_)
+        | Answer::Section(_)
+        | Answer::Draw(_)
+        | Answer::Undecoded(_)
         | Answer::Noted => false,
     }
 }

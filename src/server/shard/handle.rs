@@ -76,8 +76,8 @@ pub(super) fn assemble(
     abstaining: Abstaining,
 ) -> (ShardHandle, Batcher, mpsc::Receiver<CallBatch>) {
     let gate = Gate::new(&group, limits);
-    // Every batch carries at least one question that occupies a lane. The channel is as large as
-    // both lanes together, so placements cannot block other questions here either.
+    // Every batch carries at least one statement that occupies a lane. The channel is as large as
+    // both lanes together, so placements cannot block other statements here either.
     let (deliveries, receiver) = mpsc::channel(limits.queue_max.saturating_mul(2).max(1));
     let lanes = LaneLimits { all_max: limits.queue_max, kept_for_finishes: limits.finish_lane };
     let meter = Arc::clone(&gate.meter);

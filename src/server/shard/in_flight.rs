@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::call::QueuedQuestion;
+use super::call::QueuedStatement;
 use crate::server::ledger::{
     BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyHasher, NameRef, Prefetched, Scope, ShardId,
 };
@@ -200,8 +200,8 @@ impl UnitsByBucket {
 #[derive(Debug, Default)]
 pub(crate) struct InFlightTable {
     keys: HashSet<FlightKey, PassThrough>,
-    /// The questions that wait for each key's outcome.
-    joined: HashMap<FlightKey, Vec<QueuedQuestion>, PassThrough>,
+    /// The statements that wait for each key's outcome.
+    joined: HashMap<FlightKey, Vec<QueuedStatement>, PassThrough>,
     units: UnitsByBucket,
     buyers: HashMap<BuyerHash, u64, PassThrough>,
 }
@@ -218,8 +218,8 @@ impl InFlightTable {
         self.keys.len()
     }
 
-    /// Lets a question wait for the outcome of the key that is in flight.
-    pub(crate) fn join(&mut self, key: FlightKey, ask: QueuedQuestion) {
+    /// Lets a statement wait for the outcome of the key that is in flight.
+    pub(crate) fn join(&mut self, key: FlightKey, ask: QueuedStatement) {
         self.joined.entry(key).or_default().push(ask);
     }
 
@@ -245,12 +245,12 @@ impl InFlightTable {
         }
     }
 
-    /// Releases the claim of a decided command, and returns the questions that joined its key.
+    /// Releases the claim of a decided command, and returns the statements that joined its key.
     pub(crate) fn give_back(
         &mut self,
         claim: &InFlightClaim,
         filter: &InFlightFilter,
-    ) -> Vec<QueuedQuestion> {
+    ) -> Vec<QueuedStatement> {
         if let Some(bucket) = claim.bucket() {
             self.units.change(bucket, |units| units.saturating_sub(claim.quantity));
         }

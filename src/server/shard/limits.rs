@@ -11,13 +11,13 @@ pub struct ShardLimits {
     pub entry_bytes_max: usize,
     /// The maximum number of entries in flight.
     pub entries_in_flight_max: usize,
-    /// The maximum number of waiting questions in both lanes together.
+    /// The maximum number of waiting statements in both lanes together.
     pub queue_max: usize,
     /// The part of `queue_max` that placements cannot use.
     pub finish_lane: usize,
-    /// The maximum time that a question waits to be proposed.
+    /// The maximum time that a statement waits to be proposed.
     pub queue_age_max: Duration,
-    /// The maximum number of parked questions per lane.
+    /// The maximum number of parked statements per lane.
     pub park_max: usize,
     /// The time for which a follower trusts a silent leader.
     pub lease: Duration,

@@ -4,10 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::call::GateLane;
-use super::not_admitted::NotAdmitted;
-use super::question::Outcome;
+use super::request::Outcome;
 use super::status::{Histogram, Traffic};
-use crate::server::ledger::{Answer, HoldRefusal, Refusal};
+use crate::server::ledger::{Answer, Refusal};
 
 /// Histogram bounds for durations, in seconds.
 const SECONDS: [f64; 14] = [
@@ -19,21 +18,20 @@ const COMMANDS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0,
 
 /// Defines the metric labels `REFUSALS`, and `refusal_kind`, which finds a refusal's index there.
 macro_rules! refusal_labels {
-    ($($variant:ident => $label:literal,)*) => {
-        const REFUSALS: &[&str] = &[$($label,)* "not-admitted"];
+    ($($variant:ident $(| $alike:ident)* => $label:literal,)*) => {
+        const REFUSALS: &[&str] = &[$($label,)*];
 
         fn refusal_kind(refusal: &Refusal) -> usize {
-            enum Kind { $($variant,)* NotAdmitted }
-            if NotAdmitted::within(refusal).is_some() {
-                return Kind::NotAdmitted as usize;
+            enum Kind { $($variant,)* }
+            match refusal {
+                $(Refusal::$variant { .. } $(| Refusal::$alike { .. })* => Kind::$variant as _,)*
             }
-            match refusal { $(Refusal::$variant { .. } => Kind::$variant as usize),* }
         }
     };
 }
 
 refusal_labels! {
-    SoldOut => "sold-out",
+    SoldOut | SoldOutWithList | WaitingListFull | UnitsTaken | NotAdjacent => "sold-out",
     InsufficientStock => "insufficient-stock",
     BuyerLimit => "buyer-limit",
     ItemPaused => "item-paused",
@@ -46,7 +44,8 @@ refusal_labels! {
     HoldReleased => "hold-released",
     NotSold => "not-sold",
     ExtendBudgetSpent => "extend-budget-spent",
-    Invalid => "validation",
+    Invalid | UnitsAreNamed | Gathering | PartOfCart | Waiting | OpenWaits | Throttled
+        => "validation",
     ItemNotFound => "item-not-found",
     RegionNotFound => "region-not-found",
     HoldNotFound => "hold-not-found",
@@ -61,6 +60,7 @@ refusal_labels! {
     NotAnswered => "not-answered",
     LowerInSteps => "lower-in-steps",
     RegionClosed => "region-closed",
+    NotAdmitted => "not-admitted",
 }
 
 #[derive(Debug)]
@@ -125,7 +125,7 @@ pub(crate) struct Meter {
     forwarded: AtomicU64,
     commands: AtomicU64,
     entries: AtomicU64,
-    /// The number of submitted, unanswered questions in each lane.
+    /// The number of submitted, unanswered statements in each lane.
     queued_places: AtomicU64,
     queued_finishes: AtomicU64,
     in_flight: AtomicU64,
@@ -143,8 +143,8 @@ impl Meter {
         }
     }
 
-    /// Reserves room in a lane for up to `count` questions and returns how many fit. Placements may
-    /// fill only their share; other questions may use all remaining room.
+    /// Reserves room in a lane for up to `count` statements and returns how many fit. Placements
+    /// may fill only their share; other statements may use all remaining room.
     pub(crate) fn enter(&self, lane: GateLane, count: u64, limits: LaneLimits) -> u64 {
         let (all, kept) = (limits.all_max as u64, limits.kept_for_finishes as u64);
         let (max, is_open) = match lane {
@@ -178,7 +178,7 @@ impl Meter {
         self.queued(lane).fetch_sub(count, Ordering::AcqRel);
     }
 
-    /// Counts a question that was not answered.
+    /// Counts a statement that was not answered.
     pub(crate) fn count_failure(&self, outcome: &Outcome) {
         match outcome {
             Outcome::Unknown => self.unknown.fetch_add(1, Ordering::Relaxed),
@@ -188,7 +188,8 @@ impl Meter {
             | Outcome::Found(_)
             | Outcome::InFlight
             | Outcome::Elsewhere { .. }
-            | Outcome::NotServing(_) => 0,
+            | Outcome::NotServing(_)
+            | Outcome::Unsupported => 0,
         };
     }
 
@@ -203,8 +204,6 @@ impl Meter {
         if let Answer::Placed(_) = answer {
             self.granted.fetch_add(1, Ordering::Relaxed);
         } else if let Answer::Refused(refusal) = answer {
-            let sold_out = &Refusal::SoldOut { may_return: true };
-            let refusal = if HoldRefusal::is_shortage(refusal) { sold_out } else { refusal };
             self.refused.0[refusal_kind(refusal)].fetch_add(1, Ordering::Relaxed);
         } else if let Answer::Hold { replayed, .. }
         | Answer::Item { replayed, .. }
@@ -226,8 +225,8 @@ impl Meter {
         self.grants_in_row.load(Ordering::Relaxed) >= GRANTS_IN_ROW_MIN
     }
 
-    pub(crate) fn forwarded(&self, questions: usize) {
-        self.forwarded.fetch_add(questions as u64, Ordering::Relaxed);
+    pub(crate) fn forwarded(&self, statements: usize) {
+        self.forwarded.fetch_add(statements as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn proposed(&self, commands: u64) {

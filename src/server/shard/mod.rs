@@ -1,6 +1,6 @@
 //! One Raft group as its leader sees it.
 //!
-//! A question waits in the `pending_calls` of its caller's thread and crosses to the shard's
+//! A statement waits in the `pending_calls` of its caller's thread and crosses to the shard's
 //! thread. There the `gate` answers it from memory or admits it, and the `batcher` proposes it.
 //! The `fence` decides whether this leader may answer at all.
 
@@ -18,10 +18,9 @@ mod in_flight;
 mod ledger_time;
 mod limits;
 mod meter;
-mod not_admitted;
 mod pending_calls;
-mod question;
 mod quotas;
+mod request;
 mod status;
 mod unit_claims;
 
@@ -33,7 +32,6 @@ pub use fence::FenceCause;
 pub(crate) use first_leadership::FirstLeadership;
 pub use handle::{Abstaining, ShardHandle, open_shard};
 pub use limits::ShardLimits;
-pub(crate) use not_admitted::NotAdmitted;
 pub(crate) use pending_calls::PendingCalls;
-pub use question::{Consistency, Hop, Outcome, Question, Reply, Request};
+pub use request::{Consistency, Hop, Outcome, Reply, Request, Statement};
 pub use status::{DigestStatus, Histogram, Role, ShardStatus, Traffic};

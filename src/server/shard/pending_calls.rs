@@ -1,8 +1,8 @@
 //! The calls that wait for a shard, kept separately by each thread that serves requests.
 //!
-//! All questions from one turn of the event loop go to a shard as *one* message, and a commit's
+//! All statements from one turn of the event loop go to a shard as *one* message, and a commit's
 //! replies return as one message. Deadlines and the quorum watchdog run on the caller's thread, so
-//! they work when the shard's thread is stuck. An abandoned question is reported as rejected if it
+//! they work when the shard's thread is stuck. An abandoned statement is reported as rejected if it
 //! was still queued, and as unknown once it was proposed.
 
 use std::collections::BTreeMap;
@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::call::{
-    Addressed, CallBatch, CallTrace, GateLane, Inbox, QuestionStage, QuestionStages,
-    QueuedQuestion, ReplyAddress, ShardCall,
+    Addressed, CallBatch, CallTrace, GateLane, Inbox, QueuedStatement, ReplyAddress, ShardCall,
+    StatementStage, StatementStages,
 };
 use super::deadline::time_between;
 use super::meter::{LaneLimits, Meter};
-use super::question::{Outcome, Reply};
+use super::request::{Outcome, Reply};
 use crate::server::ledger::{NodeId, PauseReason, ShardId};
 use crate::server::peer::Link;
 use crate::server::planted::{Fault, planted};
@@ -77,8 +77,8 @@ pub(crate) struct SentCall {
 }
 
 #[derive(Debug, Default)]
-struct UnsentQuestions {
-    asks: BTreeMap<ShardId, Vec<QueuedQuestion>>,
+struct UnsentStatements {
+    asks: BTreeMap<ShardId, Vec<QueuedStatement>>,
     flush_scheduled: bool,
 }
 
@@ -87,7 +87,7 @@ struct UnsentQuestions {
 pub(crate) struct PendingCalls {
     inbox: Inbox,
     slots: Mutex<CallSlots>,
-    outbox: Mutex<UnsentQuestions>,
+    outbox: Mutex<UnsentStatements>,
     senders: Vec<ShardSender>,
     /// This thread's forwarding connections to other nodes.
     pub(crate) links: Mutex<BTreeMap<NodeId, Link>>,
@@ -116,21 +116,21 @@ impl PendingCalls {
         self.inbox.sender.is_closed()
     }
 
-    /// Submits questions. Returns `None`, without submitting any, if too many calls are pending.
+    /// Submits statements. Returns `None`, without submitting any, if too many calls are pending.
     pub(crate) fn send(
         self: &Arc<Self>,
-        questions: Vec<Addressed>,
+        statements: Vec<Addressed>,
         deadline: Instant,
     ) -> Option<SentCall> {
-        let count = questions.len();
+        let count = statements.len();
         let (stages, inbox, sent_at) =
-            (QuestionStages::new(count), self.inbox.clone(), runtime::now());
+            (StatementStages::new(count), self.inbox.clone(), runtime::now());
         let until = timeout_instant(sent_at, deadline);
         let (answer, answers) = oneshot::channel();
         let mut slots = self.slots.lock();
         let slot = slots.reserve()?;
         let trace = CallTrace::begin();
-        let call = Arc::new(ShardCall { questions, stages, inbox, slot, sent_at, trace });
+        let call = Arc::new(ShardCall { statements, stages, inbox, slot, sent_at, trace });
         let replies = std::iter::repeat_with(|| None).take(count).collect();
         let waiting =
             PendingCall { until, call: Arc::clone(&call), replies, missing: count, answer };
@@ -142,12 +142,12 @@ impl PendingCalls {
         let mut refused = Vec::new();
         let mut outbox = self.outbox.lock();
         let asks = |positions: std::ops::Range<u32>| {
-            positions.map(|position| QueuedQuestion { call: Arc::clone(&call), position })
+            positions.map(|position| QueuedStatement { call: Arc::clone(&call), position })
         };
-        // Neighbouring questions usually share a shard and lane, so reserve room for whole runs.
+        // Neighbouring statements usually share a shard and lane, so reserve room for whole runs.
         let mut position = 0;
-        let kind = |asked: &Addressed| (asked.shard, GateLane::of(&asked.question));
-        for run in call.questions.chunk_by(|one, next| kind(one) == kind(next)) {
+        let kind = |asked: &Addressed| (asked.shard, GateLane::of(&asked.statement));
+        for run in call.statements.chunk_by(|one, next| kind(one) == kind(next)) {
             let (shard, lane) = kind(&run[0]);
             let end = position + u32::try_from(run.len()).unwrap_or(u32::MAX);
             let (entered, outcome) = match self.senders.get(usize::from(shard.0)) {
@@ -175,7 +175,7 @@ impl PendingCalls {
         Some(SentCall { call, answers })
     }
 
-    /// Yields so that other tasks can add questions, then sends one message per shard.
+    /// Yields so that other tasks can add statements, then sends one message per shard.
     async fn flush(self: Arc<Self>) {
         runtime::yield_now().await;
         let asks = {
@@ -319,7 +319,7 @@ impl CallSlots {
         }
     }
 
-    /// Fails a call's late or paused questions. Returns the next check time if the call is still
+    /// Fails a call's late or paused statements. Returns the next check time if the call is still
     /// pending.
     fn time_out_slot(
         &mut self,
@@ -334,7 +334,7 @@ impl CallSlots {
             if waiting.replies[position].is_some() {
                 continue;
             }
-            let shard = usize::from(waiting.call.questions[position].shard.0);
+            let shard = usize::from(waiting.call.statements[position].shard.0);
             let stale = paused.get(shard).copied().unwrap_or(false);
             let outcome = abandon(&waiting.call.stages, position, late, stale);
             let Some(outcome) = outcome else { continue };
@@ -354,28 +354,29 @@ impl CallSlots {
     }
 }
 
-/// Abandons a question if its stage allows that, and returns the outcome to report.
-fn abandon(stages: &QuestionStages, position: usize, late: bool, stale: bool) -> Option<Outcome> {
+/// Abandons a statement if its stage allows that, and returns the outcome to report.
+fn abandon(stages: &StatementStages, position: usize, late: bool, stale: bool) -> Option<Outcome> {
     match stages.at(position) {
-        QuestionStage::Queued if late || stale => {
-            let mine = stages.advance(position, QuestionStage::Queued, QuestionStage::Abandoned);
+        StatementStage::Queued if late || stale => {
+            let mine = stages.advance(position, StatementStage::Queued, StatementStage::Abandoned);
             let outcome =
                 if stale { Outcome::Paused(PauseReason::QuorumLost) } else { Outcome::Late };
             mine.then_some(outcome)
         }
-        QuestionStage::Joined if late => {
-            let mine = stages.advance(position, QuestionStage::Joined, QuestionStage::Abandoned);
+        StatementStage::Joined if late => {
+            let mine = stages.advance(position, StatementStage::Joined, StatementStage::Abandoned);
             mine.then_some(Outcome::Unknown)
         }
-        QuestionStage::Proposed if late => {
-            let mine = stages.advance(position, QuestionStage::Proposed, QuestionStage::Abandoned);
+        StatementStage::Proposed if late => {
+            let mine =
+                stages.advance(position, StatementStage::Proposed, StatementStage::Abandoned);
             let no = planted(Fault::UnknownIsNo);
             mine.then_some(if no { Outcome::Late } else { Outcome::Unknown })
         }
-        QuestionStage::Queued
-        | QuestionStage::Joined
-        | QuestionStage::Proposed
-        | QuestionStage::Abandoned => None,
+        StatementStage::Queued
+        | StatementStage::Joined
+        | StatementStage::Proposed
+        | StatementStage::Abandoned => None,
     }
 }
 
@@ -383,35 +384,35 @@ fn abandon(stages: &QuestionStages, position: usize, late: bool, stale: bool) ->
 mod tests {
     use super::*;
     use crate::server::ledger::Command;
-    use crate::server::shard::question::{Consistency, Question};
+    use crate::server::shard::request::{Consistency, Statement};
 
     #[test]
-    fn a_queued_question_that_is_given_up_can_never_be_proposed() {
-        let stages = QuestionStages::new(1);
+    fn a_queued_statement_that_is_given_up_can_never_be_proposed() {
+        let stages = StatementStages::new(1);
         let outcome = abandon(&stages, 0, false, true);
         assert_eq!(outcome, Some(Outcome::Paused(PauseReason::QuorumLost)));
-        assert!(!stages.advance(0, QuestionStage::Queued, QuestionStage::Proposed));
+        assert!(!stages.advance(0, StatementStage::Queued, StatementStage::Proposed));
     }
 
     #[test]
-    fn a_proposed_question_is_unknown_at_its_deadline_and_not_before() {
-        let stages = QuestionStages::new(1);
-        assert!(stages.advance(0, QuestionStage::Queued, QuestionStage::Proposed));
+    fn a_proposed_statement_is_unknown_at_its_deadline_and_not_before() {
+        let stages = StatementStages::new(1);
+        assert!(stages.advance(0, StatementStage::Queued, StatementStage::Proposed));
         assert_eq!(abandon(&stages, 0, false, true), None);
         assert_eq!(abandon(&stages, 0, true, true), Some(Outcome::Unknown));
     }
 
     #[test]
-    fn a_question_that_joined_another_is_unknown_at_its_deadline() {
-        let stages = QuestionStages::new(1);
-        assert!(stages.advance(0, QuestionStage::Queued, QuestionStage::Joined));
+    fn a_statement_that_joined_another_is_unknown_at_its_deadline() {
+        let stages = StatementStages::new(1);
+        assert!(stages.advance(0, StatementStage::Queued, StatementStage::Joined));
         assert_eq!(abandon(&stages, 0, false, true), None);
         assert_eq!(abandon(&stages, 0, true, false), Some(Outcome::Unknown));
     }
 
     /// A placement may have only a few milliseconds left after waiting for stock.
     #[test]
-    fn a_question_is_given_up_before_its_deadline_however_little_time_it_has() {
+    fn a_statement_is_given_up_before_its_deadline_however_little_time_it_has() {
         let now = runtime::now();
         for ms in 0..200 {
             let deadline = now + Duration::from_millis(ms);
@@ -432,12 +433,12 @@ mod tests {
             assert!(!slots.needs_scan(now, &[true]), "nobody waits");
             for after in [50, 30, 40] {
                 let (answer, _) = oneshot::channel();
-                let question = Question::from(Command::Advance);
+                let statement = Statement::from(Command::Advance);
                 let consistency = Consistency::Leader;
                 let slot = slots.reserve().expect("a slot");
                 let call = Arc::new(ShardCall {
-                    questions: vec![Addressed { shard: ShardId(0), question, consistency }],
-                    stages: QuestionStages::new(1),
+                    statements: vec![Addressed { shard: ShardId(0), statement, consistency }],
+                    stages: StatementStages::new(1),
                     inbox: Inbox { sender: mpsc::channel(1).0 },
                     slot,
                     sent_at: now,

@@ -7,11 +7,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::fence::Fence;
-use super::not_admitted::NotAdmitted;
-use super::question::{Outcome, Reply};
+use super::request::{Outcome, Reply};
 use crate::server::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
 use crate::server::ledger::cart::{CartRole, LinePart, is_line_key};
-use crate::server::ledger::{Answer, HoldRefusal, LeaderId, Ledger, PlaceRef, Precheck, Refusal};
+use crate::server::ledger::{Answer, LeaderId, Ledger, PlaceRef, Precheck, Refusal};
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
@@ -64,7 +63,7 @@ impl Quotas {
 
 /// Returns how a placement counts, so that a cart is one attempt on each of its items.
 fn attempt_of(place: PlaceRef<'_>) -> Option<AttemptKind> {
-    match place.detach_options().and_then(|(_, options)| options.cart).as_deref() {
+    match place.options.cart.as_deref() {
         Some(CartRole::Probe { .. }) if is_line_key(place.key) => Some(AttemptKind::Probe),
         Some(CartRole::Line { part: LinePart { cart, .. }, bucket, .. }) => {
             let is_carts_item = (cart.home, cart.item) == (bucket.home, bucket.item);
@@ -81,20 +80,20 @@ pub(super) fn refuses_new_attempt(answer: &Answer) -> bool {
     matches!(
         refusal,
         SoldOut { .. } | InsufficientStock { .. } | BuyerLimit { .. } | SaleNotOpen { .. }
-    ) || HoldRefusal::is_shortage(refusal)
-        || NotAdmitted::within(refusal).is_some()
+    ) || refusal.is_shortage()
+        || matches!(refusal, Refusal::NotAdmitted(_))
 }
 
 /// Returns whether a placement competes for stock, unlike a replay or an invalid request.
-pub(super) fn is_new_attempt(foreseen: &Precheck) -> bool {
-    match foreseen {
+pub(super) fn is_new_attempt(precheck: &Precheck) -> bool {
+    match precheck {
         Precheck::Admit(_) => true,
         Precheck::Answer(answer) => refuses_new_attempt(answer),
     }
 }
 
 fn refusal(throttled: Throttled) -> Reply {
-    Reply::bare(Outcome::Answered(Answer::Refused(throttled.into_refusal())))
+    Reply::bare(Outcome::Answered(Answer::Refused(Refusal::Throttled(throttled))))
 }
 
 /// Estimates each limited tenant's holds as its last count plus the placements admitted since.
@@ -136,6 +135,6 @@ impl HoldEstimates {
             return None;
         }
         let throttled = Throttled::new(LimitPolicy::Holds, quota, HOLDS_WAIT);
-        is_new_attempt(&command.foreseen_by(ledger)).then(|| refusal(throttled))
+        is_new_attempt(&command.precheck(ledger)).then(|| refusal(throttled))
     }
 }

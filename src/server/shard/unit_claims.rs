@@ -10,7 +10,6 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::in_flight::{FlightKey, InFlightClaim, PassThrough};
-use crate::server::ledger::Placement;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::raft::PackedCommand;
 
@@ -24,8 +23,8 @@ impl NamedUnits {
     #[inline]
     pub(super) fn of(command: &PackedCommand, claim: &InFlightClaim) -> Option<NamedUnits> {
         let PackedCommand::Place(place) = command else { return None };
-        let (_, options) = place.has_options().then(|| place.asked().detach_options())??;
-        let UnitChoice::Named(ids) = options.choice? else { return None };
+        let choice = place.has_options().then(|| place.borrowed().options.choice.as_ref())??;
+        let UnitChoice::Named(ids) = choice else { return None };
         let item = claim.bucket()?.item;
         let hashes = ids.iter().map(|id| xxh3_64_with_seed(id.as_bytes(), item.0));
         Some(NamedUnits(claim.key?, hashes.collect()))

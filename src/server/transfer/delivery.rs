@@ -130,7 +130,7 @@ impl Delivery {
 
     async fn poll(&mut self) {
         let (duties, next) =
-            self.shard.replica().read().ledger.duties_from(self.at, DUTIES_PER_POLL);
+            self.shard.replica().read().ledger.next_duties(self.at, DUTIES_PER_POLL);
         self.at = next;
         let now = runtime::now();
         let mut attempts = Vec::new();

@@ -13,7 +13,7 @@ use crate::server::ledger::{Answer, BucketRef, NameRef, Refusal, ShardId, home_s
 use crate::server::planted::{Fault, planted};
 use crate::server::routing::{Routed, is_dry};
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Addressed, Outcome, Question, Reply, time_between};
+use crate::server::shard::{Addressed, Outcome, Reply, Statement, time_between};
 use crate::server::trace::{Recorder, SpanStage};
 
 impl StockExchange {
@@ -52,7 +52,7 @@ impl StockExchange {
         mut last: Reply,
         deadline: Instant,
     ) -> Reply {
-        let Question::Command(command) = &asked.question else { return last };
+        let Statement::Command(command) = &asked.statement else { return last };
         let Some(place) = command.placing() else { return last };
         let (arrived, shard) = (runtime::now(), asked.shard);
         let (name, quantity, scope) = (place.name, place.quantity, place.key_scope());
@@ -139,7 +139,7 @@ impl StockExchange {
 
     /// Returns whether a placement's item is known to have several buckets.
     fn is_spread(&self, asked: &Addressed) -> bool {
-        let Question::Command(command) = &asked.question else { return false };
+        let Statement::Command(command) = &asked.statement else { return false };
         command.placing().is_some_and(|place| {
             home_shard(place.name, self.router.shard_count()) != asked.shard
                 || self.router.directory.named(place.name).is_some()

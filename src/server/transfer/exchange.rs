@@ -65,7 +65,7 @@ impl StockExchange {
         for handle in self.router.shards().iter().filter(|handle| handle.is_leader()) {
             let state = handle.replica.read();
             let query = Query::Duties { after: None, limit: DUTIES_MAX };
-            let Found::Duties(duties) = state.ledger.query(&query) else { continue };
+            let Found::Duties(duties) = state.ledger.run_query(&query) else { continue };
             let mut owing = BTreeSet::new();
             for duty in duties.iter() {
                 if let Duty::Deliver { accept, .. } = duty {
@@ -73,7 +73,7 @@ impl StockExchange {
                 }
             }
             for item in owing {
-                if let Found::Levels(levels) = state.ledger.query(&Query::Levels(item)) {
+                if let Found::Levels(levels) = state.ledger.run_query(&Query::Levels(item)) {
                     let under_way = levels.buckets.iter().map(|level| level.in_transit);
                     units = units.saturating_add(under_way.sum());
                 }

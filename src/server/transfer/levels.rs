@@ -18,7 +18,7 @@ impl StockExchange {
         if state.is_behind() {
             return None;
         }
-        let (found, applied) = (state.ledger.query(&Query::Levels(item)), state.applied);
+        let (found, applied) = (state.ledger.run_query(&Query::Levels(item)), state.applied);
         drop(state);
         handle.fence.may_answer(applied).ok()?;
         if let Found::Levels(levels) = found { Some(*levels) } else { None }

@@ -34,7 +34,7 @@ impl StockExchange {
             return Some(verdict.response(now));
         }
         let home = self.router.shard(item.home)?;
-        let view = home.replica.read().ledger.item_numbered(item.home, item.item)?;
+        let view = home.replica.read().ledger.item_by_number(item.home, item.item)?;
         let verdict = self.collect(&view, region, deadline).await;
         self.meter.collected(matches!(verdict.finding, StockFinding::SoldOut { .. }));
         let response = verdict.response(runtime::now());

@@ -118,7 +118,7 @@ impl StockExchange {
     fn fresh_layout(&self, shard: ShardId, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
         let known = self.layout_of(bucket)?;
         let state = self.router.shard(shard)?.replica.read();
-        let view = state.ledger.item_numbered(bucket.home, bucket.item)?;
+        let view = state.ledger.item_by_number(bucket.home, bucket.item)?;
         drop(state);
         if view.revision > known.view().revision {
             self.router.directory.learn(&view);

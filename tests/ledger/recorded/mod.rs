@@ -10,6 +10,7 @@
 //! `replay.rs`. Never update them from a later build: a build that computes others diverges from
 //! running replicas.
 
+mod conversions;
 mod replay;
 
 use std::collections::BTreeSet;

@@ -13,8 +13,7 @@ use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::access::{AccessPages, TENANTS_MAX, TOKENS_MAX};
-use crate::server::ledger::envelope::Enveloped;
-use crate::server::ledger::{AccessReply, ROSTER_SHARD, SetAccess};
+use crate::server::ledger::{AccessReply, Answer, Command, ROSTER_SHARD, SetAccess};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::SURVEY_TIMEOUT;
 
@@ -39,8 +38,8 @@ impl HttpState {
         call: &HttpCall,
         change: SetAccess,
     ) -> Result<(AccessChange, bool), HttpError> {
-        let (answer, _) = self.change(&call.without_redirect(), change.wrap()?).await?;
-        let reply = SetAccess::reply(&answer).ok_or_else(|| HttpError::unexpected(&answer))?;
+        let (answer, _) = self.change(&call.without_redirect(), Command::SetAccess(change)).await?;
+        let Answer::Access(reply) = answer else { return Err(HttpError::unexpected(&answer)) };
         let (revision, deadline, begun) = (revision_of(reply)?, call.deadline()?, runtime::now());
         loop {
             let survey = self.survey(false, deadline).await;

@@ -122,6 +122,7 @@ fn text(value: &str, out: &mut Vec<u8>) {
 mod tests {
     use super::*;
     use crate::server::http::holds::bodies::HoldBody;
+    use crate::server::ledger::PlaceOptions;
     use crate::server::ledger::{HoldId, LeaderId, LogIndex, NameRef, NodeId, ShardId, UnixMs};
 
     #[test]
@@ -135,6 +136,7 @@ mod tests {
             quantity: 1,
             ttl_ms: None,
             reference: None,
+            options: PlaceOptions::none(),
         };
         let escaped = PlaceRef {
             quantity: (1 << 53) - 1,
@@ -161,7 +163,7 @@ mod tests {
                 (escaped, &later, None),
                 (escaped, &placed, Some(commit)),
             ] {
-                let hold = HoldBody::new(placed.view(place), positions);
+                let hold = HoldBody::new(placed.expand(place), positions);
                 let hold = serde_json::to_string(&hold).expect("our own types serialise");
                 let end = positions.commit(commit).map(|at| format!(r#","commit":"{at}""#));
                 let mut written = Vec::new();

@@ -31,7 +31,7 @@ use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::server::runtime::Instant;
-use crate::server::shard::{Consistency, Hop, Outcome, Question, Reply, Request};
+use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// `POST /v1/holds:batch`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -136,9 +136,9 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
                 continue;
             }
         };
-        let question = Question::Command(command);
+        let statement = Statement::Command(command);
         let consistency = Consistency::Leader;
-        requests.push(Request { question, deadline, consistency, hop: Hop::Forward });
+        requests.push(Request { statement, deadline, consistency, hop: Hop::Forward });
         pending.push(result);
     }
     let mut failed = if is_plain { Failed::new() } else { prepare(state, &mut requests).await };
@@ -177,8 +177,8 @@ type Failed = BTreeMap<usize, HttpError>;
 /// Runs [`HttpState::prepare`] for the requests that need it, and removes the ones that fail.
 async fn prepare(state: &HttpState, requests: &mut Vec<Request>) -> Failed {
     let mut work = Vec::new();
-    for (at, Request { question, deadline, .. }) in requests.iter_mut().enumerate() {
-        if let Question::Command(command) = question
+    for (at, Request { statement, deadline, .. }) in requests.iter_mut().enumerate() {
+        if let Statement::Command(command) = statement
             && !state.is_prepared(command)
             && !(planted(Fault::BatchSkipsSchema) && keys::is_ready(state, command))
         {
@@ -250,20 +250,19 @@ async fn results(
     let mut out = Vec::with_capacity(pending.len().saturating_mul(GRANT_BYTES).saturating_add(32));
     let positions = call.positions();
     let (mut grants, mut replies) = (GrantWriter::new(positions), replies.into_iter());
-    let mut places = places.asked();
+    let mut places = places.borrowed();
     let mut sent = explain::BatchExplainer::of(&call.body);
     out.extend_from_slice(b"{\"results\":[");
     for (at, pending) in pending.into_iter().enumerate() {
         if at > 0 {
             out.push(b',');
         }
-        let mut reply = || replies.next().expect("one reply for each question, counted");
+        let mut reply = || replies.next().expect("one reply for each request, counted");
         let result = match pending {
             PendingResult::Place => {
                 let reply = reply();
                 let place = places.next().expect("one was packed for each place");
                 if let Outcome::Answered(Answer::Placed(placed)) = &reply.outcome {
-                    let place = place.detach_options().map_or(place, |(plain, _)| plain);
                     grants.write(place, placed, reply.commit.as_deref(), &mut out);
                     continue;
                 }
@@ -322,7 +321,7 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         let placement = PlaceFields::read(&mut fields);
         let placement = finish(fields, has_key, placement)?;
         let place = placement.of(NameRef { tenant, item: &item }, &key);
-        packer.add(placement.options.attach(place, &mut String::new()));
+        packer.add(place);
         return Ok(ParsedOperation::Place);
     }
     let (tenant, key) = (tenant.to_owned(), key.into_owned());
@@ -364,8 +363,7 @@ async fn placement_result(
 ) -> Result<(HoldResult, Origin), HttpError> {
     let mut decided = map_answer(reply);
     if let Err(failure) = &mut decided {
-        let (place, options) = place.detach_options().unwrap_or((place, Default::default()));
-        let request = StockRequest::Place(place, &options);
+        let request = StockRequest::Place(place);
         if shortage::needs_review(state, request, failure) {
             shortage::review(state, request, failure, deadline).await;
         }

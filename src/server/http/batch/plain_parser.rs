@@ -6,7 +6,7 @@
 use crate::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
 use crate::server::http::holds::NOTE_BYTES_MAX;
 use crate::server::http::request::fields::is_text;
-use crate::server::ledger::{NameRef, PlaceRef};
+use crate::server::ledger::{NameRef, PlaceOptions, PlaceRef};
 use crate::server::planted::{Fault, planted};
 use crate::server::printable::{below, equal};
 use crate::server::raft::Packer;
@@ -190,7 +190,8 @@ impl<'a> PlainParser<'a> {
         is_place?;
         let name = NameRef { tenant, item: item? };
         let (key, quantity) = (key?, quantity?);
-        let place = PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference };
+        let options = PlaceOptions::none();
+        let place = PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options };
         let template = buyer.map(|buyer| {
             let (key, buyer) = (key_end - key.len()..key_end, buyer_end - buyer.len()..buyer_end);
             let is_key_first = key.end < buyer.end;
@@ -257,8 +258,8 @@ mod tests {
         let plain = String::from_utf8_lossy(body).replace("\\u00fc", "ü");
         let packed = read(plain.as_bytes(), "shop").expect("usual").finish();
         let general = parse_generally(body).expect("right").finish();
-        assert!(packed.asked().eq(general.asked()));
-        assert_eq!(packed.asked().count(), 3);
+        assert!(packed.borrowed().eq(general.borrowed()));
+        assert_eq!(packed.borrowed().count(), 3);
     }
 
     /// A template applies until the first placement that does not match it.
@@ -287,8 +288,8 @@ mod tests {
         let whole = body(&operations);
         let packed = read(whole.as_bytes(), "shop").expect("usual").finish();
         let general = parse_generally(whole.as_bytes()).expect("right").finish();
-        assert!(packed.asked().eq(general.asked()), "{packed:?}");
-        assert_eq!(packed.asked().count(), operations.len());
+        assert!(packed.borrowed().eq(general.borrowed()), "{packed:?}");
+        assert_eq!(packed.borrowed().count(), operations.len());
         for wrong in
             [one("k/2", "b", ""), one("k", "", ""), one("k", "b\\n", ""), one(" k", "b", "")]
         {
@@ -375,7 +376,7 @@ mod tests {
             if let Some(fast) = read(body.as_bytes(), "shop") {
                 let general = parse_generally(body.as_bytes()).map(Packer::finish);
                 let fast = fast.finish();
-                let is_same = general.is_some_and(|all| all.asked().eq(fast.asked()));
+                let is_same = general.is_some_and(|all| all.borrowed().eq(fast.borrowed()));
                 prop_assert!(is_same, "{}", body);
             }
         }

@@ -14,7 +14,7 @@ use crate::server::ledger::{
 };
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Hop, Question, Request, time_between};
+use crate::server::shard::{Consistency, Hop, Request, Statement, time_between};
 
 /// Returns the command if it extends a hold, unless a local replica shows that it is no cart.
 pub(crate) fn of_possible_cart<'a>(
@@ -26,7 +26,7 @@ pub(crate) fn of_possible_cart<'a>(
     let on = |shard| state.read_local(shard, |it| it.is_cart(&extend.hold, &extend.tenant));
     let known =
         on(extend.hold.home)?.or_else(|| state.node.shards().into_iter().find_map(|it| on(it)?));
-    (known != Some(false) && state.node.schema() >= SchemaVersion::ENVELOPES).then_some(extend)
+    (known != Some(false) && state.node.schema() >= SchemaVersion::FIFTH).then_some(extend)
 }
 
 /// Fails with `item-paused` if the extension would change a cart that has a paused line.
@@ -37,8 +37,8 @@ pub(crate) async fn check(
 ) -> Result<(), HttpError> {
     // The extension itself gets the other half of the time.
     let until = halfway_to(deadline);
-    let question = Question::query(hold_query(extend), None);
-    let reply = state.forward(question, Consistency::Leader, until).await;
+    let statement = Statement::query(hold_query(extend), None);
+    let reply = state.forward(statement, Consistency::Leader, until).await;
     let Ok((Found::Hold(cart), origin)) = map_found(reply) else { return Ok(()) };
     let sites = cart.lines().into_iter().map(|line| line.site).collect::<Vec<_>>();
     let item_of = |at: usize| {
@@ -70,12 +70,12 @@ async fn first_paused(
     deadline: Instant,
 ) -> Option<((ShardId, ItemRef), PauseReason)> {
     let requests = items.iter().map(|(shard, item)| {
-        let question = Question::query(Query::Levels(*item), Some(*shard));
-        Request { question, deadline, consistency: Consistency::Leader, hop: Hop::Forward }
+        let statement = Statement::query(Query::Levels(*item), Some(*shard));
+        Request { statement, deadline, consistency: Consistency::Leader, hop: Hop::Forward }
     });
     let replies = state.node.ask_many(requests.collect()).await;
     items.into_iter().zip(replies).find_map(|((shard, item), reply)| {
-        let local = || state.read_local(shard, |ledger| ledger.query(&Query::Levels(item)));
+        let local = || state.read_local(shard, |ledger| ledger.run_query(&Query::Levels(item)));
         let found = map_found(reply).ok().map(|(found, _)| found).or_else(local)?;
         let Found::Levels(levels) = found else { return None };
         let reason = match levels.invariant_broken {
@@ -95,7 +95,7 @@ async fn is_decided_without_entry(
     deadline: Instant,
 ) -> bool {
     let command = Command::Extend(extend.clone());
-    let is_decided = |ledger: &Ledger| matches!(ledger.foresee(&command), Precheck::Answer(_));
+    let is_decided = |ledger: &Ledger| matches!(ledger.precheck(&command), Precheck::Answer(_));
     state.catch_up_with_leader(hold_query(extend), None, deadline).await.unwrap_or(false)
         && origin.commit.and_then(|at| state.read_local(at.shard, is_decided)) == Some(true)
 }

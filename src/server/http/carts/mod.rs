@@ -15,9 +15,7 @@ use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::state::HttpState;
 use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
-use crate::server::ledger::{
-    Answer, Command, HoldRefusal, HoldState, HoldView, Refusal, SchemaVersion,
-};
+use crate::server::ledger::{Answer, Command, HoldState, HoldView, Refusal, SchemaVersion};
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request};
 
@@ -33,7 +31,7 @@ type StepOrigins = Vec<(CartStep, Origin)>;
 /// `POST /v1/items/{item}/holds` with `lines`
 pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {
     let deadline = call.deadline()?;
-    state.require_schema("a hold with `lines`", SchemaVersion::ENVELOPES, deadline).await?;
+    state.require_schema("a hold with `lines`", SchemaVersion::FIFTH, deadline).await?;
     let (outcome, origins) = if !order.contested_items().is_empty() {
         Box::pin(seating::place(state, &order, deadline)).await?
     } else {
@@ -125,9 +123,9 @@ async fn drive(
 fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool {
     use Refusal::{InsufficientStock, SoldOut};
     let (CartStep::Line(at), Answer::Refused(why)) = (step, answer) else { return false };
-    let may_return = matches!(why, SoldOut { may_return: true } | InsufficientStock { .. })
-        || HoldRefusal::is_shortage(why);
-    may_return && order.cart.place.name < order.lines[at].place.name
+    let may_return =
+        matches!(why, SoldOut { may_return: true } | InsufficientStock { .. }) || why.is_shortage();
+    may_return && order.cart.name < order.lines[at].name
 }
 
 /// Sends commands to their leaders in parallel.
@@ -138,7 +136,7 @@ async fn send(
     deadline: Instant,
 ) -> Vec<Reply> {
     let request =
-        |it: Command| Request { question: it.into(), deadline, consistency, hop: Hop::Forward };
+        |it: Command| Request { statement: it.into(), deadline, consistency, hop: Hop::Forward };
     if commands.len() == 1 {
         // Only a single request can be refused on this thread.
         return vec![state.node.ask(request(commands.remove(0))).await];

@@ -9,14 +9,13 @@ use crate::server::http::problem::{HttpError, Success, map_reply};
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::Json;
 use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::{CartOrder, CartSurvey, LINES_MAX, LineSite, OrderedHold};
+use crate::server::ledger::cart::{CartOrder, CartSurvey, LINES_MAX, LineSite};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Answer, BucketRef, Found, HoldRefusal, Ledger, NameRef, Place, Precheck, Query, Refusal,
-    ShardId,
+    Answer, BucketRef, Found, Ledger, NameRef, Place, Precheck, Query, Refusal, ShardId,
 };
 use crate::server::runtime::Instant;
-use crate::server::shard::{Consistency, Question};
+use crate::server::shard::{Consistency, Statement};
 
 /// Reads a placement with the given, non-empty `lines`.
 pub(crate) fn read<'a>(
@@ -32,15 +31,15 @@ pub(crate) fn read<'a>(
         fields.reject("buyer", "is required for a hold with `lines`");
     }
     let cart = read_hold(&mut fields, name, key);
-    let buyer = cart.as_ref().and_then(|cart| cart.place.buyer.as_ref());
+    let buyer = cart.as_ref().and_then(|cart| cart.buyer.as_ref());
     let read_line = |line: &mut Fields<'a>| {
         let item = line.required().id_text("item").unwrap_or_default();
         let mut ordered = read_hold(line, NameRef { tenant: name.tenant, item: &item }, key)?;
-        if ordered.place.ttl_ms.is_some() {
+        if ordered.ttl_ms.is_some() {
             line.reject("ttl_ms", "must be omitted: a line ends with its cart");
         }
         let buyer = buyer?;
-        if ordered.place.buyer.replace(buyer.clone()).is_some_and(|own| own != *buyer) {
+        if ordered.buyer.replace(buyer.clone()).is_some_and(|own| own != *buyer) {
             line.reject("buyer", "must be omitted, or the buyer of the cart");
         }
         Some(ordered)
@@ -57,8 +56,8 @@ pub(crate) fn read<'a>(
 /// Refuses a line that names a unit of an earlier part. The ledger checks within one part.
 fn refuse_repeated_units(order: &CartOrder) -> Result<(), HttpError> {
     let mut owners = BTreeMap::new();
-    for (line, OrderedHold { place, options }) in order.parts() {
-        let Some(UnitChoice::Named(ids)) = &options.choice else { continue };
+    for (line, place) in order.parts() {
+        let Some(UnitChoice::Named(ids)) = &place.options.choice else { continue };
         for id in ids.iter() {
             if *owners.entry((&place.name.item, id)).or_insert(line) != line {
                 let field = format!("lines.{}.units", line.unwrap_or_default());
@@ -70,12 +69,12 @@ fn refuse_repeated_units(order: &CartOrder) -> Result<(), HttpError> {
     Ok(())
 }
 
-fn read_hold(fields: &mut Fields<'_>, name: NameRef<'_>, key: &str) -> Option<OrderedHold> {
+fn read_hold(fields: &mut Fields<'_>, name: NameRef<'_>, key: &str) -> Option<Place> {
     let placement = PlaceFields::read(fields)?;
     if placement.options.wait_ms.is_some() {
         fields.reject("wait_ms", "must be omitted: a cart and its lines cannot wait");
     }
-    Some(OrderedHold { place: placement.of(name, key).owned(), options: placement.options })
+    Some(placement.of(name, key).owned())
 }
 
 /// Surveys the lines in this node's replicas, and asks a leader about any item that they lack.
@@ -84,7 +83,7 @@ pub(super) async fn survey(
     order: &CartOrder,
     deadline: Instant,
 ) -> Result<CartSurvey, HttpError> {
-    let (shards, name) = (state.all_shards()?, order.cart.place.name.borrowed());
+    let (shards, name) = (state.all_shards()?, order.cart.name.borrowed());
     let own = |ledger: &Ledger| (ledger.opening_of(name), is_sold_out(ledger, &order.cart));
     let home = home_among(name, &shards);
     let (opens_at, is_hopeless) = state.read_local(home, own).unwrap_or_default();
@@ -100,7 +99,7 @@ pub(super) async fn survey(
     for (at, line) in order.lines.iter().enumerate() {
         let found = match local_site(state, &shards, line) {
             Some(found) => Ok(found),
-            None => remote_site(state, &line.place, deadline).await?,
+            None => remote_site(state, &line, deadline).await?,
         };
         let (site, life_ms) = match found {
             Ok(found) => found,
@@ -117,26 +116,26 @@ pub(super) async fn survey(
     Ok(survey)
 }
 
-fn is_sold_out(ledger: &Ledger, cart: &OrderedHold) -> bool {
-    let Precheck::Answer(Answer::Refused(why)) = ledger.foresee(&cart.probe()) else {
+fn is_sold_out(ledger: &Ledger, cart: &Place) -> bool {
+    let Precheck::Answer(Answer::Refused(why)) = ledger.precheck(&cart.probe()) else {
         return false;
     };
-    matches!(why, Refusal::SoldOut { .. }) || HoldRefusal::is_shortage(&why)
+    matches!(why, Refusal::SoldOut { .. }) || why.is_shortage()
 }
 
-fn would_grant(ledger: &Ledger, line: &OrderedHold) -> bool {
+fn would_grant(ledger: &Ledger, line: &Place) -> bool {
     // Only the gate knows whether a draw admits the buyer.
-    ledger.draw_named(line.place.name.borrowed()).is_none()
-        && ledger.foresee(&line.probe()) == Precheck::Answer(Answer::Noted)
+    ledger.draw_named(line.name.borrowed()).is_none()
+        && ledger.precheck(&line.probe()) == Precheck::Answer(Answer::Noted)
 }
 
 /// Returns a line's site and the longest life that it allows, if this node's replicas know them.
 pub(super) fn local_site(
     state: &HttpState,
     shards: &[ShardId],
-    line: &OrderedHold,
+    line: &Place,
 ) -> Option<(LineSite, u64)> {
-    let name = line.place.name.borrowed();
+    let name = line.name.borrowed();
     let home = home_among(name, shards);
     let site_on = |shard| state.read_local(shard, |ledger| ledger.site_of(line)).flatten();
     // Another shard may still have a copy of a deleted item of this name.
@@ -151,8 +150,8 @@ async fn remote_site(
     line: &Place,
     deadline: Instant,
 ) -> Result<Result<(LineSite, u64), Refusal>, HttpError> {
-    let question = Question::query(Query::Item(line.name.clone()), None);
-    let reply = state.forward(question, Consistency::Leader, deadline).await;
+    let statement = Statement::query(Query::Item(line.name.clone()), None);
+    let reply = state.forward(statement, Consistency::Leader, deadline).await;
     let (Success::Found(Found::Item(item)), _) = map_reply(unknown_as_late(reply))? else {
         return Ok(Err(Refusal::ItemNotFound));
     };

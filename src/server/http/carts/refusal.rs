@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::{StepOrigins, order, send};
-use crate::server::access::Throttled;
 use crate::server::collect::CollectTree;
 use crate::server::http::backend::home_among;
 use crate::server::http::holds::shortage::{self, StockEstimate, StockOutlook, StockRequest};
 use crate::server::http::problem::refusals::without_retry_advice;
 use crate::server::http::problem::{HttpError, Origin, map_answer, validation};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::{CartOrder, CartStep, LineRefusal, OrderedHold};
-use crate::server::ledger::{Answer, ItemName, PlaceRef, Placement, Query, Refusal};
+use crate::server::ledger::cart::{CartOrder, CartStep, LineRefusal};
+use crate::server::ledger::{Answer, ItemName, Place, PlaceRef, Query, Refusal};
 use crate::server::runtime::Instant;
 use crate::server::shard::{Consistency, Outcome, Reply};
 
@@ -37,7 +36,7 @@ pub(super) async fn of_refused_line(
 ) -> HttpError {
     let line = &order.lines[at];
     let (failure, outlook) = of_hold(state, line, refusal, origin_of(at, origins), deadline).await;
-    let failure = of_line(failure, at, &line.place.name.item);
+    let failure = of_line(failure, at, &line.name.item);
     reviewed(state, order, failure, (line, outlook), deadline).await
 }
 
@@ -62,7 +61,7 @@ pub(super) async fn of_released_cart(
     if let Some(cause) = cause {
         failure.problem.detail = cause;
     }
-    let mut failure = of_line(failure, at, &line.place.name.item);
+    let mut failure = of_line(failure, at, &line.name.item);
     let problem = &mut *failure.problem;
     let advice = "The cart was released; a new attempt needs a fresh key.";
     problem.detail = format!("{} {advice}", problem.detail).into();
@@ -73,7 +72,7 @@ pub(super) async fn of_released_cart(
 /// Returns the failure that a single placement would get for this refusal.
 async fn of_hold(
     state: &HttpState,
-    hold: &OrderedHold,
+    hold: &Place,
     refusal: Refusal,
     origin: Origin,
     deadline: Instant,
@@ -82,7 +81,7 @@ async fn of_hold(
         Ok(answer) => HttpError::unexpected(&answer),
         Err(failure) => failure.with_origin(origin),
     };
-    let request = StockRequest::Place(hold.place.asked(), &hold.options);
+    let request = StockRequest::Place(hold.borrowed());
     if !shortage::needs_review(state, request, &failure) {
         return (failure, StockOutlook::Unknown);
     }
@@ -120,11 +119,11 @@ pub(super) async fn counted(
     (at, refusal): LineRefusal,
     deadline: Instant,
 ) -> LineRefusal {
-    let is_limited = state.access.limits_attempts(&order.cart.place.name.tenant);
-    if is_limited && Throttled::in_refusal(&refusal).is_none() {
+    let is_limited = state.access.limits_attempts(&order.cart.name.tenant);
+    if is_limited && !matches!(refusal, Refusal::Throttled(_)) {
         let reply = send(state, vec![order.attempt(at)], Consistency::Leader, deadline).await.pop();
         if let Some(Outcome::Answered(Answer::Refused(over))) = reply.map(|reply| reply.outcome)
-            && Throttled::in_refusal(&over).is_some()
+            && matches!(over, Refusal::Throttled(_))
         {
             return (at, over);
         }
@@ -137,7 +136,7 @@ async fn reviewed(
     state: &HttpState,
     order: &CartOrder,
     mut failure: HttpError,
-    (refused, outlook): (&OrderedHold, StockOutlook),
+    (refused, outlook): (&Place, StockOutlook),
     deadline: Instant,
 ) -> HttpError {
     if !shortage::invites_retry(&failure.problem) {
@@ -145,9 +144,9 @@ async fn reviewed(
     }
     let deadline = shortage::review_deadline(deadline);
     let estimated = (outlook != StockOutlook::Unknown).then_some(refused);
-    let names: BTreeSet<_> = order.parts().map(|(_, part)| &part.place.name).collect_tree();
+    let names: BTreeSet<_> = order.parts().map(|(_, part)| &part.name).collect_tree();
     for name in names {
-        let parts = order.parts().map(|(_, part)| part).filter(|part| part.place.name == *name);
+        let parts = order.parts().map(|(_, part)| part).filter(|part| part.name == *name);
         let parts: Vec<_> = parts.collect();
         // A stale replica must not make a caller give up.
         if obstacle(state, name, &parts, estimated).is_some()
@@ -168,8 +167,8 @@ async fn reviewed(
 fn obstacle(
     state: &HttpState,
     name: &ItemName,
-    parts: &[&OrderedHold],
-    estimated: Option<&OrderedHold>,
+    parts: &[&Place],
+    estimated: Option<&Place>,
 ) -> Option<String> {
     let (name, shards) = (name.borrowed(), state.node.shards());
     let home = home_among(name, &shards);
@@ -177,10 +176,10 @@ fn obstacle(
         return Some("There is no such item.".to_owned());
     }
     for part in parts {
-        let own = part.place.asked();
+        let own = part.borrowed();
         let shard = order::local_site(state, &shards, part).map_or(home, |(site, _)| site.shard);
-        let alike = parts.iter().filter(|it| it.place.region == part.place.region);
-        let quantity = alike.map(|it| it.place.quantity).fold(0, u64::saturating_add);
+        let alike = parts.iter().filter(|it| it.region == part.region);
+        let quantity = alike.map(|it| it.quantity).fold(0, u64::saturating_add);
         let sum = (quantity > own.quantity).then_some((PlaceRef { quantity, ..own }, None));
         let is_estimated = estimated.is_some_and(|it| std::ptr::eq(it, *part));
         let alone = (!is_estimated).then_some((own, part.options.choice.as_ref()));

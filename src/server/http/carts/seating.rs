@@ -12,9 +12,7 @@ use crate::server::http::problem::{HttpError, Origin, Success, map_reply};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
 use crate::server::ledger::seats::UnitIds;
-use crate::server::ledger::{
-    Answer, Found, HoldRefusal, ItemName, Ledger, Placement, Query, Receipt, Refusal,
-};
+use crate::server::ledger::{Answer, Found, ItemName, Ledger, Query, Receipt, Refusal};
 use crate::server::runtime::Instant;
 use crate::server::shard::Consistency;
 
@@ -54,8 +52,7 @@ pub(super) async fn place(
         let CartOutcome::Refused(why) = &outcome else { return Ok((outcome, origins)) };
         // A copy of this request, or another buyer, has come between the choice and the placement.
         let is_overtaken = (is_new && matches!(why, Refusal::KeyReused { .. }))
-            || (is_seated
-                && matches!(HoldRefusal::within(why), Some(HoldRefusal::UnitsTaken { .. })));
+            || (is_seated && matches!(why, Refusal::UnitsTaken { .. }));
         if !is_overtaken {
             return Ok((outcome, origins));
         }
@@ -70,7 +67,7 @@ async fn receipt(
     deadline: Instant,
 ) -> Result<(Option<Receipt>, Origin), HttpError> {
     loop {
-        let scope = order.cart.place.asked().key_scope().owned();
+        let scope = order.cart.borrowed().key_scope().owned();
         let reply = keys::look_up(state, scope, Consistency::Leader, deadline).await;
         match map_reply(unknown_as_late(reply))? {
             (Success::Found(Found::Receipt(receipt)), origin) => {
@@ -93,14 +90,14 @@ async fn serving_order(
 ) -> Option<Vec<(Option<usize>, UnitIds)>> {
     // An outdated choice is only refused, so a replica that still lags may make it.
     state.catch_up_with_leader(Query::Item(hall.clone()), None, deadline).await.ok()?;
-    let key = Query::Receipt(order.cart.place.asked().key_scope().owned());
+    let key = Query::Receipt(order.cart.borrowed().key_scope().owned());
     let read = |ledger: &Ledger| {
-        let is_placed = matches!(ledger.query(&key), Found::Receipt(Receipt::Committed(_)));
+        let is_placed = matches!(ledger.run_query(&key), Found::Receipt(Receipt::Committed(_)));
         Some((ledger.hall_now(hall.borrowed())?, is_placed))
     };
     let home = home_among(hall.borrowed(), &state.node.shards());
     let (copy, is_placed) = state.read_local(home, read)??;
-    let parts = order.parts().skip(is_placed.into()).filter(|(_, it)| it.place.name == *hall);
+    let parts = order.parts().skip(is_placed.into()).filter(|(_, it)| it.name == *hall);
     let (lines, wishes): (Vec<_>, Vec<_>) = parts.map(|(line, it)| (line, it.wish())).unzip();
     let turns = copy.serving_order(&wishes)?;
     Some(turns.into_iter().map(|(at, units)| (lines[at], units)).collect())

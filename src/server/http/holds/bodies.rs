@@ -107,8 +107,8 @@ pub(crate) struct HoldBody {
 }
 
 impl HoldBody {
-    pub(crate) fn new(view: HoldView, positions: Positions) -> HoldBody {
-        let (note, facts) = (view.note().map(str::to_owned), view.facts());
+    pub(crate) fn new(mut view: HoldView, positions: Positions) -> HoldBody {
+        let (note, facts) = (view.note.clone(), view.facts.take());
         let mut body = HoldBody::basic(view, positions);
         if body.state == HoldStateName::Released {
             body.release_reason = note;
@@ -153,15 +153,15 @@ impl HoldBody {
     fn basic(view: HoldView, positions: Positions) -> HoldBody {
         let left_ms = view.expires_at.0.saturating_sub(view.now.0);
         let (state, expires_in_ms) = match view.state {
-            HoldState::Held if view.is_waiting() => (HoldStateName::Waiting, left_ms),
+            HoldState::Waiting => (HoldStateName::Waiting, left_ms),
             HoldState::Held => (HoldStateName::Held, left_ms),
             HoldState::Sold => (HoldStateName::Sold, 0),
             HoldState::Released => (HoldStateName::Released, 0),
             HoldState::Expired => (HoldStateName::Expired, 0),
             HoldState::Returned => (HoldStateName::Returned, 0),
         };
-        let of_confirm = view.note().filter(|_| view.state != HoldState::Released);
-        let reference = view.placement_reference().or(of_confirm).map(str::to_owned);
+        let of_confirm = view.note.filter(|_| view.state != HoldState::Released);
+        let reference = view.reference.or(of_confirm);
         HoldBody {
             id: view.id.to_string(),
             item: view.name.item,

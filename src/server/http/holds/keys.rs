@@ -14,12 +14,12 @@ use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::{HttpError, Origin, map_reply};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt,
-    SchemaVersion, Scope, Void, respelled, unquoted,
+    Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt, Scope,
+    Void, respelled, unquoted,
 };
 use crate::server::raft::{PackedCommand, PackedPlace};
 use crate::server::runtime::Instant;
-use crate::server::shard::{Consistency, Outcome, Question, Reply};
+use crate::server::shard::{Consistency, Outcome, Reply, Statement};
 
 /// The result of a receipt lookup. Of two results for one key, the greater counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ fn names(scope: Scope<'_>) -> [&str; 3] {
 
 /// Returns whether a command needs no [`prepare`]. True for nearly all of them.
 pub(crate) fn is_ready(state: &HttpState, command: &PackedCommand) -> bool {
-    if command.has_options() && state.node.schema() < SchemaVersion::ENVELOPES {
+    if command.has_options() && state.node.schema() < command.since() {
         return false;
     }
     let scope = command.scope();
@@ -95,7 +95,7 @@ pub(crate) async fn prepare(
     state.require_storable(&names(command.scope()), deadline).await?;
     if command.has_options() {
         let feature = "a hold with named units, lines or a wait";
-        state.require_schema(feature, SchemaVersion::ENVELOPES, deadline).await?;
+        state.require_schema(feature, command.since(), deadline).await?;
     }
     let Some(place) = command.placing() else { return Ok(()) };
     let Some(key) = unquoted(place.key) else { return Ok(()) };
@@ -119,7 +119,7 @@ pub(crate) async fn look_up(
     consistency: Consistency,
     deadline: Instant,
 ) -> Reply {
-    state.forward(Question::query(Query::Receipt(scope), None), consistency, deadline).await
+    state.forward(Statement::query(Query::Receipt(scope), None), consistency, deadline).await
 }
 
 /// Returns the same scope with the key's other spelling.
@@ -148,7 +148,7 @@ pub(crate) async fn complete_void(
             && KeyStatus::of(&look_up(state, other.clone(), Consistency::Leader, deadline).await)
                 <= KeyStatus::Voided;
         if !is_covered {
-            let void = Question::from(Command::Void(Void { scope: other }));
+            let void = Statement::from(Command::Void(Void { scope: other }));
             let reply = state.forward(void, Consistency::Leader, deadline).await;
             if matches!(reply.outcome, Outcome::Answered(Answer::Hold { .. })) {
                 return Ok(Some(reply));

@@ -28,7 +28,7 @@ use crate::server::ledger::{
     PlaceOptions, PlaceRef, Query, Release, Return,
 };
 use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::shard::{Consistency, Question};
+use crate::server::shard::{Consistency, Statement};
 
 /// The longest `reference` and `reason` of a hold, in bytes.
 pub(super) const NOTE_BYTES_MAX: usize = 128;
@@ -67,13 +67,15 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
     let hold = match (action, hold.state) {
         (HoldAction::Confirm, HoldState::Sold) => hold,
         (HoldAction::Confirm, HoldState::Returned) if hold.is_returned_cart() => hold,
-        (HoldAction::Confirm, HoldState::Held) => return Err(HttpError::unexpected(&hold)),
+        (HoldAction::Confirm, HoldState::Held | HoldState::Waiting) => {
+            return Err(HttpError::unexpected(&hold));
+        }
         (HoldAction::Place | HoldAction::Extend | HoldAction::Confirm, _) => require_held(hold)?,
         (HoldAction::Release | HoldAction::Return | HoldAction::Void, _) => hold,
     };
     let status = match action == HoldAction::Place {
         // Also for a replay: callers take 200 and 201 to mean that units are set aside.
-        true if hold.is_waiting() => StatusCode::ACCEPTED,
+        true if hold.state == HoldState::Waiting => StatusCode::ACCEPTED,
         true if !replayed => StatusCode::CREATED,
         true | false => StatusCode::OK,
     };
@@ -106,7 +108,7 @@ impl<'a> PlaceFields<'a> {
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
     }
 
-    /// Combines the fields, except the options, with an item and a key.
+    /// Combines the fields with an item and a key.
     pub(crate) fn of<'b>(&'b self, name: NameRef<'b>, key: &'b str) -> PlaceRef<'b> {
         PlaceRef {
             name,
@@ -116,6 +118,7 @@ impl<'a> PlaceFields<'a> {
             quantity: self.quantity,
             ttl_ms: self.ttl_ms,
             reference: self.reference.as_deref(),
+            options: &self.options,
         }
     }
 }
@@ -171,12 +174,12 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let placement = PlaceFields::read(&mut fields);
     let placement = fields.finish_with(placement)?;
     let place = placement.of(NameRef { tenant, item: &item }, &key);
-    let packed = PackedPlace::of(placement.options.attach(place, &mut String::new()));
-    let question = Question::Command(PackedCommand::Place(packed));
-    let decided = map_answer(state.propose(call, question).await?);
-    let request = StockRequest::Place(place, &placement.options);
+    let packed = PackedPlace::of(place);
+    let statement = Statement::Command(PackedCommand::Place(packed));
+    let decided = map_answer(state.propose(call, statement).await?);
+    let request = StockRequest::Place(place);
     let (answer, origin) = shortage::reviewed(state, call, request, decided).await?;
-    respond(call, HoldAction::Place, answer.shown(place), None, &origin)
+    respond(call, HoldAction::Place, answer.expanded(place), None, &origin)
 }
 
 /// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`
@@ -266,8 +269,7 @@ async fn page(
     let name =
         ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? };
     let limit = parameters.limit()?;
-    let only_waiting = parameters.text("state") == Some("waiting");
-    let wanted = parameters.text("state").filter(|_| !only_waiting).map(state_of).transpose()?;
+    let wanted = parameters.text("state").map(state_of).transpose()?;
     let bad_cursor = |_| parameters.wrong("cursor", "the `next_cursor` of the previous page");
     let after = parameters.text("cursor").map(str::parse).transpose().map_err(bad_cursor)?;
     let consistency = parameters.consistency(Consistency::Leader)?;
@@ -275,17 +277,13 @@ async fn page(
     if parameters.text("unit").is_some() {
         let is_wanted = |hold: &HoldView| {
             wanted.is_none_or(|wanted| wanted == hold.state)
-                && !only_waiting
                 && (buyer.is_none() || buyer == hold.buyer)
                 && after < Some(hold.id)
         };
         return seats::holder(state, call, parameters, &name, is_wanted).await;
     }
     let shards = spread::find_shards(state, call, &name, consistency).await?;
-    let mut query = Query::Holds { name, buyer, state: wanted, after, limit };
-    if only_waiting {
-        query.only_waiting();
-    }
+    let query = Query::Holds { name, buyer, state: wanted, after, limit };
     let mut all: Vec<HoldView> = Vec::new();
     let mut any_more = false;
     let mut last_origin = Origin::default();
@@ -310,8 +308,8 @@ async fn page(
 }
 
 fn state_of(word: &str) -> Result<HoldState, HttpError> {
-    use HoldState::{Expired, Held, Released, Returned, Sold};
-    let states = [Held, Sold, Released, Expired, Returned];
+    use HoldState::{Expired, Held, Released, Returned, Sold, Waiting};
+    let states = [Waiting, Held, Sold, Released, Expired, Returned];
     let rule = "waiting, held, sold, released, expired or returned";
     let state = states.into_iter().find(|state| state.word() == word);
     state.ok_or_else(|| explain::wrong("state", rule, word.as_bytes()))

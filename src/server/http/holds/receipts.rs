@@ -17,7 +17,7 @@ use crate::server::ledger::{
     Answer, Command, Found, HoldView, ItemName, KeyScope, Query, Receipt, Void, unquoted,
 };
 use crate::server::runtime::Instant;
-use crate::server::shard::{Consistency, Hop, Question, Reply, Request};
+use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
 
 fn respond(
     call: &HttpCall,
@@ -44,8 +44,8 @@ async fn look_up(state: &HttpState, scope: KeyScope, hop: Hop, deadline: Instant
     let (other, consistency) = (keys::other_spelling(&scope), Consistency::Linearizable);
     // Before schema version 4, a void of the quoted key alone does not stop the bare one.
     let least = if unquoted(&scope.key).is_some() { KeyStatus::Unused } else { KeyStatus::Voided };
-    let question = Question::query(Query::Receipt(scope), None);
-    let first = state.node.ask(Request { question, deadline, consistency, hop }).await;
+    let statement = Statement::query(Query::Receipt(scope), None);
+    let first = state.node.ask(Request { statement, deadline, consistency, hop }).await;
     let found = KeyStatus::of(&first);
     let Some(other) = other.filter(|_| matches!(found, KeyStatus::Unused | KeyStatus::Voided))
     else {

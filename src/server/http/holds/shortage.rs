@@ -29,8 +29,7 @@ pub(crate) const RETURNING: &str =
 /// A request that takes stock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum StockRequest<'a> {
-    /// The placement's fields, and its options apart from them.
-    Place(PlaceRef<'a>, &'a PlaceOptions),
+    Place(PlaceRef<'a>),
     Reacquire(&'a Confirm),
 }
 
@@ -68,7 +67,7 @@ pub(crate) fn needs_review(
     let Some(commit) = failure.origin.commit.filter(|_| invites_retry(&failure.problem)) else {
         return false;
     };
-    let StockRequest::Place(place, options) = request else { return true };
+    let StockRequest::Place(place @ PlaceRef { options, .. }) = request else { return true };
     // Any hold that ends frees one unit, so the most frequent refusal needs no estimate.
     let is_plain = place.quantity == 1
         && failure.problem.may_return == Some(true)
@@ -134,7 +133,7 @@ pub(crate) struct StockEstimate {
 impl StockEstimate {
     fn of(state: &HttpState, shard: ShardId, request: StockRequest<'_>) -> Option<StockEstimate> {
         let confirm = match request {
-            StockRequest::Place(place, options) => {
+            StockRequest::Place(place @ PlaceRef { options, .. }) => {
                 return StockEstimate::read(state, shard, place, options.choice.as_ref());
             }
             StockRequest::Reacquire(confirm) => confirm,
@@ -149,6 +148,7 @@ impl StockEstimate {
             quantity: confirm.quantity.unwrap_or(hold.quantity),
             ttl_ms: None,
             reference: None,
+            options: PlaceOptions::none(),
         };
         StockEstimate::read(state, shard, place, None)
     }
@@ -194,7 +194,7 @@ impl StockEstimate {
 }
 
 fn find(state: &HttpState, shard: ShardId, query: &Query) -> Option<Found> {
-    state.read_local(shard, |ledger| ledger.query(query))
+    state.read_local(shard, |ledger| ledger.run_query(query))
 }
 
 /// Returns the total of a spread item less its sales and the floors of other regions.

@@ -117,7 +117,7 @@ impl From<ItemView> for ItemBody {
             (false, Mode::Closed) => (ItemState::Closed, None),
         };
         let definition = view.definition;
-        let ItemSettings { draw, waiting } = definition.settings();
+        let ItemSettings { draw, waiting } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
                 (name, RegionSpec { quota, floor, buckets })
@@ -144,12 +144,12 @@ impl From<ItemView> for ItemBody {
                 max_extends: Some(definition.rules.extends_max),
                 max_lifetime_ms: Some(definition.rules.lifetime_ms_max),
             },
-            limit_per_buyer: definition.buyer_limit(),
+            limit_per_buyer: definition.limit_per_buyer,
             sale,
-            buyer_required: definition.buyer_required(),
+            buyer_required: definition.buyer_required,
             draw: draw.map(|draw| DrawSource { source: draw.source }),
             waiting: waiting.map(WaitingList::from),
-            metadata: definition.into_metadata(),
+            metadata: definition.metadata,
             layout: Layout { home_shard: view.home.0, buckets: buckets.collect() },
             created_at: time(view.created_at),
         }

@@ -15,8 +15,9 @@ use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRef, DrawRules, ItemUse};
-use crate::server::ledger::envelope::Enveloped;
-use crate::server::ledger::{DrawReply, DrawValue, ItemName, ItemRef, ItemView, Query};
+use crate::server::ledger::{
+    Answer, Command, DrawReply, DrawValue, ItemName, ItemRef, ItemView, Query,
+};
 use crate::server::shard::Consistency;
 
 /// Admits buyers in a random order that anyone can check. Every placement then needs a `buyer`.
@@ -103,7 +104,7 @@ pub(super) async fn check_addition(
     call: &HttpCall,
     name: &ItemName,
 ) -> Result<(), HttpError> {
-    let lacks_draw = |it: &ItemView| !it.deleting && it.definition.settings().draw.is_none();
+    let lacks_draw = |it: &ItemView| !it.deleting && it.definition.settings.draw.is_none();
     let Some(item) = spread::read(state, call, name).await?.filter(|it| lacks_draw(it)) else {
         return Ok(());
     };
@@ -155,19 +156,21 @@ pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResu
     call.query(&[])?;
     let (name, mut fields) = (call.item()?, call.fields()?);
     let value = fields.required().text("value", DRAW_TEXT_BYTES_MAX);
-    let command = DrawValue { name, value: fields.finish_with(value)?.into_owned() };
-    let (answer, origin) = state.change(call, command.wrap()?).await?;
-    let failure = match DrawValue::reply(&answer) {
-        Some(DrawReply::Drawn) => {
+    let set = DrawValue { name: name.clone(), value: fields.finish_with(value)?.into_owned() };
+    let (answer, origin) = state.change(call, Command::DrawValue(set)).await?;
+    let Answer::Draw(reply) = answer else {
+        return Err(HttpError::unexpected(&answer).with_origin(origin));
+    };
+    let failure = match reply {
+        DrawReply::Drawn => {
             // The value is set, so a failure must not claim that nothing was done.
-            let shown = show(state, call, &command.name, origin, DrawDetail::default()).await;
+            let shown = show(state, call, &name, origin, DrawDetail::default()).await;
             return shown.map_err(|_| HttpError::unknown());
         }
-        Some(DrawReply::OtherValue) => {
+        DrawReply::OtherValue => {
             HttpError::new(ALREADY_DRAWN, "The draw has another value, which cannot be changed.")
         }
-        Some(DrawReply::NoDraw) => no_draw(),
-        None => HttpError::unexpected(&answer),
+        DrawReply::NoDraw => no_draw(),
     };
     Err(failure.with_origin(origin))
 }

@@ -76,20 +76,20 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         regions.insert(spread::DEFAULT_REGION.to_owned(), plan);
     }
     let definition = read_definition(&mut fields);
-    let definition = settings::read(&mut fields, definition);
     fields.finish()?;
-    if definition.buyer_required() {
+    if definition.buyer_required {
         let since = SchemaVersion::BUYER_REQUIRED;
         state.require_schema("`buyer_required`", since, call.deadline()?).await?;
     }
     state.require_storable(&[&name.item], call.deadline()?).await?;
-    if definition.settings().draw.is_some() {
+    if definition.settings.draw.is_some() {
         Box::pin(draw::check_addition(state, call, &name)).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
-    if planted(Fault::LimitFollowsStock) && total.is_some() && !define.definition.has_settings() {
+    if planted(Fault::LimitFollowsStock) && total.is_some() && define.definition.settings.is_empty()
+    {
         let mut bare = define.clone();
-        bare.definition.limit_per_buyer = None;
+        (bare.definition.limit_per_buyer, bare.definition.buyer_required) = (None, false);
         state.change(call, spread::define(state, bare)?).await?;
     }
     let (item, created, origin) = loop {
@@ -133,8 +133,20 @@ fn read_definition(fields: &mut Fields<'_>) -> Definition {
         fields.reject("sale.closes_at", "must be after `opens_at`");
     }
     let metadata = fields.texts("metadata", METADATA_BYTES_MAX);
-    let definition = Definition { rules, limit_per_buyer, opens_at, closes_at, metadata };
-    if buyer_required { definition.requiring_buyer() } else { definition }
+    let settings = settings::read(fields);
+    let definition = Definition {
+        rules,
+        limit_per_buyer,
+        buyer_required,
+        opens_at,
+        closes_at,
+        settings,
+        metadata,
+    };
+    if let Some(key) = definition.unstorable_key() {
+        fields.reject("metadata", format!("must not have the key {key:?}"));
+    }
+    definition
 }
 
 /// Reads the rules for holds. Defaults adapt so that they never conflict with given values.

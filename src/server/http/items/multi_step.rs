@@ -9,11 +9,11 @@ use crate::server::http::problem::{HttpError, Origin, map_answer, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    Adjust, Answer, Change, Command, Delete, Found, ItemName, ItemNumber, ItemRef, ItemView,
-    LowerBegin, Query, Refusal, Retire, SchemaVersion, UnixMs,
+    Adjust, Answer, Change, Command, Delete, DeleteAtRevision, Found, ItemName, ItemNumber,
+    ItemRef, ItemView, LowerBegin, Query, Refusal, Retire, SchemaVersion, UnixMs,
 };
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Outcome, Question};
+use crate::server::shard::{Consistency, Outcome, Statement};
 
 /// Proposes a command. Returns a refusal as an answer, because it determines the next step.
 async fn ask(
@@ -21,7 +21,7 @@ async fn ask(
     call: &HttpCall,
     command: Command,
 ) -> Result<(Answer, Origin), HttpError> {
-    let reply = state.ask(call, Question::from(command), Consistency::Leader).await?;
+    let reply = state.ask(call, Statement::from(command), Consistency::Leader).await?;
     let origin = Origin::of(&reply);
     if let Outcome::Answered(answer) = reply.outcome {
         return Ok((answer, origin));
@@ -143,7 +143,8 @@ pub(crate) async fn delete(
 ) -> Result<(ItemNumber, Origin), HttpError> {
     if let Some(revision) = if_revision {
         if state.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await? {
-            return run_deletion(state, call, Delete::at_revision(name, revision)).await;
+            let delete = Command::DeleteAtRevision(DeleteAtRevision { name, revision });
+            return run_deletion(state, call, delete).await;
         }
         // An older schema cannot carry the condition in the entry, so it is checked just before.
         let item = spread::read(state, call, &name).await?.ok_or_else(|| not_found("item"))?;
@@ -158,16 +159,16 @@ pub(crate) async fn delete(
         other => return Err(failure(other)),
     }
     let item = spread::read(state, call, &name).await?.ok_or_else(|| not_found("item"))?;
-    run_deletion(state, call, Delete { name, item: item.number }).await
+    run_deletion(state, call, Command::DeleteBegin(Delete { name, item: item.number })).await
 }
 
-/// Proposes `DeleteBegin` and waits for the end of the deletion.
+/// Begins a deletion and waits for its end.
 async fn run_deletion(
     state: &HttpState,
     call: &HttpCall,
-    delete: Delete,
+    delete: Command,
 ) -> Result<(ItemNumber, Origin), HttpError> {
-    let (item, origin) = match ask(state, call, Command::DeleteBegin(delete)).await? {
+    let (item, origin) = match ask(state, call, delete).await? {
         (Answer::Retired { item }, origin) => return Ok((item, origin)),
         (Answer::Item { item, .. }, origin) => (item, origin),
         other => return Err(failure(other)),

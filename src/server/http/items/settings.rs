@@ -5,18 +5,13 @@ use utoipa::ToSchema;
 
 use super::draw;
 use crate::server::http::request::fields::Fields;
-use crate::server::ledger::{Definition, ItemSettings, WaitingRules};
+use crate::server::ledger::{ItemSettings, WaitingRules};
 
-/// Reads the settings and adds them to `definition`.
-pub(super) fn read(fields: &mut Fields<'_>, definition: Definition) -> Definition {
-    let settings = ItemSettings {
+pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
+    ItemSettings {
         draw: fields.object("draw", draw::read_rules),
         waiting: fields.object("waiting", read_waiting),
-    };
-    if !settings.is_empty() && definition.metadata.contains_key(ItemSettings::KEY) {
-        fields.reject("metadata", format!("must not have the key {:?}", ItemSettings::KEY));
     }
-    definition.with_settings(&settings)
 }
 
 fn read_waiting(waiting: &mut Fields<'_>) -> WaitingRules {

@@ -48,7 +48,7 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
     let local = || state.read_local(home, |ledger| ledger.waiting_for(name.borrowed())).flatten();
     let mut list = local();
     if consistency != Consistency::Local
-        && (list.is_some() || item.definition.settings().waiting.is_some())
+        && (list.is_some() || item.definition.settings.waiting.is_some())
     {
         let lags = state.still_lags(&home_origin, call.deadline()?).await;
         list = local().filter(|_| !lags);

@@ -3,7 +3,7 @@
 use super::HttpError;
 use super::body::ProblemBody;
 use super::catalog::ProblemType;
-use crate::server::shard::NotAdmitted;
+use crate::server::ledger::NotAdmitted;
 
 pub(crate) const NOT_ADMITTED: ProblemType = ProblemType {
     uri: "/problems/not-admitted",

@@ -1,10 +1,9 @@
-//! The problems for each [`HoldRefusal`].
+//! The problems of carts.
 
+use super::HttpError;
 use super::body::ProblemBody;
 use super::catalog::ProblemType;
-use super::{HttpError, waiting};
-use crate::server::http::seats::problems as seats;
-use crate::server::ledger::HoldRefusal;
+use crate::server::ledger::HoldId;
 
 pub(crate) const HOLD_GATHERING: ProblemType = ProblemType {
     uri: "/problems/hold-gathering",
@@ -27,27 +26,12 @@ pub(crate) const PART_OF_CART: ProblemType = ProblemType {
                   hold that `cart` names. Only a return acts on a line. Nothing was changed.",
 };
 
-impl From<HoldRefusal> for HttpError {
-    fn from(refusal: HoldRefusal) -> HttpError {
-        match refusal {
-            HoldRefusal::UnitsTaken { units, may_return } => seats::units_taken(units, may_return),
-            HoldRefusal::NotAdjacent => seats::not_adjacent(),
-            HoldRefusal::UnitsAreNamed => seats::units_are_named(),
-            HoldRefusal::Waiting { ahead } => waiting::hold_waiting(ahead),
-            HoldRefusal::WaitingListFull { max } => waiting::list_full(max),
-            HoldRefusal::SoldOutWithList { may_return, waiting } => {
-                waiting::sold_out(may_return, waiting)
-            }
-            HoldRefusal::OpenWaits { waiting } => waiting::open_waits(waiting),
-            HoldRefusal::Gathering => HttpError::new(
-                HOLD_GATHERING,
-                "The cart is still gathering its lines. Repeat the placing call with its key.",
-            ),
-            HoldRefusal::PartOfCart { cart } => {
-                let detail = format!("The hold is a line of the cart {cart}. Send the call there.");
-                let cart = Some(cart.to_string());
-                ProblemBody { cart, ..ProblemBody::new(PART_OF_CART, detail) }.into()
-            }
-        }
-    }
+pub(super) fn gathering() -> HttpError {
+    let detail = "The cart is still gathering its lines. Repeat the placing call with its key.";
+    HttpError::new(HOLD_GATHERING, detail)
+}
+
+pub(super) fn part_of_cart(cart: HoldId) -> HttpError {
+    let detail = format!("The hold is a line of the cart {cart}. Send the call there.");
+    ProblemBody { cart: Some(cart.to_string()), ..ProblemBody::new(PART_OF_CART, detail) }.into()
 }

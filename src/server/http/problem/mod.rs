@@ -22,15 +22,15 @@ use axum::response::Response;
 
 use self::body::ProblemBody;
 use self::catalog::ProblemType;
-use self::refusals::{paused, refusal, why_paused};
+use self::refusals::{paused, why_paused};
 pub(crate) use self::violations::{BrokenRule, Violations, validation};
 use super::access;
 use super::response;
 use super::response::memo::Memo;
 use crate::api::{self, ProblemKind};
 use crate::server::access::Throttled;
-use crate::server::ledger::{Answer, CommitPoint, Found, HoldRefusal, NodeId, Refusal};
-use crate::server::shard::{NotAdmitted, Outcome, Reply};
+use crate::server::ledger::{Answer, CommitPoint, Found, NodeId, Refusal};
+use crate::server::shard::{Outcome, Reply};
 
 pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
 pub(crate) const LEADER: HeaderName = HeaderName::from_static(api::HEADER_LEADER);
@@ -197,15 +197,6 @@ impl HttpError {
     }
 }
 
-impl From<Refusal> for HttpError {
-    fn from(refused: Refusal) -> HttpError {
-        if let Some(refusal) = NotAdmitted::within(&refused) {
-            return refusal.into();
-        }
-        HoldRefusal::within(&refused).map_or_else(|| refusal(refused).into(), HttpError::from)
-    }
-}
-
 impl From<ProblemBody> for HttpError {
     fn from(problem: ProblemBody) -> HttpError {
         let problem = Box::new(problem);
@@ -283,10 +274,11 @@ pub(crate) fn map_found(reply: Reply) -> Result<(Found, Origin), HttpError> {
 pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
     let origin = Origin::of(&reply);
     let problem = match reply.outcome {
-        Outcome::Answered(Answer::Refused(refused)) => match Throttled::in_refusal(&refused) {
-            Some(throttled) => return Err(throttled.into()),
-            None => return Err(HttpError::from(refused).with_origin(origin)),
-        },
+        // A limit of the tenant does not depend on any position in the log.
+        Outcome::Answered(Answer::Refused(Refusal::Throttled(over))) => return Err(over.into()),
+        Outcome::Answered(Answer::Refused(refused)) => {
+            return Err(HttpError::from(refused).with_origin(origin));
+        }
         Outcome::Answered(answer) => return Ok((Success::Answer(answer), origin)),
         Outcome::Found(found) => return Ok((Success::Found(found), origin)),
         Outcome::InFlight => return Ok((Success::InFlight, origin)),
@@ -302,6 +294,11 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
         ),
         Outcome::Unknown => ProblemBody::new(ProblemKind::OutcomeUnknown, advice::REPEAT),
         Outcome::NotServing(why) => ProblemBody::new(ProblemKind::NotServing, why),
+        Outcome::Unsupported => ProblemBody::new(
+            ProblemKind::NotImplemented,
+            "This node is embedded through an interface that lacks the feature; nothing was done. \
+             Ask a node that `holdfast serve` runs.",
+        ),
         Outcome::Elsewhere { node, http } => {
             let detail = format!("Node {node} leads; ask it at {http}.");
             let mut failure = HttpError::new(ProblemKind::NotServing, detail).with_origin(origin);

@@ -3,18 +3,40 @@
 use std::borrow::Cow;
 
 use super::body::ProblemBody;
-use super::{HttpError, draws, not_found, validation};
+use super::{HttpError, draws, holds, not_found, validation, waiting};
 use crate::api::{self, ProblemKind as K};
-use crate::server::access::Throttled;
+use crate::server::http::seats::problems as seats;
 use crate::server::http::{access, response};
-use crate::server::ledger::{HoldRefusal, HoldState, HoldView, Refusal, UnixMs};
-use crate::server::shard::NotAdmitted;
+use crate::server::ledger::{HoldState, HoldView, Refusal, UnixMs};
 
 const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
 
+impl From<Refusal> for HttpError {
+    fn from(refused: Refusal) -> HttpError {
+        failure_of(refused)
+    }
+}
+
 /// Returns the problem for a refusal.
 pub(crate) fn refusal(refused: Refusal) -> ProblemBody {
-    match refused {
+    *failure_of(refused).problem
+}
+
+fn failure_of(refused: Refusal) -> HttpError {
+    HttpError::from(match refused {
+        Refusal::NotAdmitted(excluded) => return excluded.into(),
+        Refusal::Throttled(throttled) => return throttled.into(),
+        Refusal::UnitsTaken { units, may_return } => return seats::units_taken(units, may_return),
+        Refusal::NotAdjacent => return seats::not_adjacent(),
+        Refusal::UnitsAreNamed => return seats::units_are_named(),
+        Refusal::Waiting { ahead } => return waiting::hold_waiting(ahead),
+        Refusal::WaitingListFull { max } => return waiting::list_full(max),
+        Refusal::SoldOutWithList { may_return, waiting } => {
+            return waiting::sold_out(may_return, waiting);
+        }
+        Refusal::OpenWaits { waiting } => return waiting::open_waits(waiting),
+        Refusal::Gathering => return holds::gathering(),
+        Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
         Refusal::SoldOut { may_return } => sold_out(may_return),
         Refusal::InsufficientStock { available } => insufficient_stock(available),
         Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),
@@ -94,24 +116,24 @@ pub(crate) fn refusal(refused: Refusal) -> ProblemBody {
         Refusal::NotUnderWay | Refusal::LowerInSteps => {
             ProblemBody::new(K::Internal, "The steps of an operation ran out of order.")
         }
-    }
+    })
 }
 
 /// Returns the detail of a refused placement without its advice to retry with the same key, or
 /// `None` if it has no such advice.
 pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str>> {
-    if let Some(throttled) = Throttled::in_refusal(refused) {
+    if let Refusal::Throttled(throttled) = *refused {
         Some(access::problems::limit_reached(throttled).into())
-    } else if let Some(excluded) = NotAdmitted::within(refused) {
+    } else if let Refusal::NotAdmitted(excluded) = *refused {
         Some(draws::why_not_admitted(excluded).into())
     } else if let Refusal::InsufficientStock { available } = refused {
         Some(why_insufficient(*available).into())
     } else if let Refusal::ItemPaused { reason } = refused {
         Some(why_paused(reason.word()).into())
     } else {
-        let with_empty_list = HoldRefusal::SoldOutWithList { may_return: true, waiting: 0 };
-        let may_return = *refused == Refusal::SoldOut { may_return: true }
-            || HoldRefusal::within(refused) == Some(with_empty_list);
+        let with_empty_list = Refusal::SoldOutWithList { may_return: true, waiting: 0 };
+        let may_return =
+            *refused == Refusal::SoldOut { may_return: true } || *refused == with_empty_list;
         may_return.then_some(MAY_RETURN.into())
     }
 }
@@ -203,7 +225,7 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
         HoldState::Released | HoldState::Returned => {
             "The hold's units were given back. Place a new hold with a fresh key.".to_owned()
         }
-        HoldState::Held => {
+        HoldState::Held | HoldState::Waiting => {
             "The hold is held, not sold: there is nothing to return. POST to …/release.".to_owned()
         }
     };
@@ -214,7 +236,7 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
 /// Returns the hold if it is still held, and otherwise the problem for its state.
 pub(crate) fn require_held(hold: Box<HoldView>) -> Result<Box<HoldView>, HttpError> {
     let kind = match hold.state {
-        HoldState::Held => return Ok(hold),
+        HoldState::Held | HoldState::Waiting => return Ok(hold),
         HoldState::Sold => K::HoldConfirmed,
         HoldState::Expired => K::HoldExpired,
         HoldState::Released | HoldState::Returned => K::HoldReleased,

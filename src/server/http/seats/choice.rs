@@ -6,7 +6,6 @@ use crate::server::http::problem::BrokenRule;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::Json;
 use crate::server::http::request::names::NameRule;
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::seats::plan::NAME_BYTES_MAX;
 use crate::server::ledger::seats::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
 use crate::server::ledger::{Command, Confirm, FinishUnits, Return};
@@ -35,7 +34,7 @@ pub(crate) fn read(fields: &mut Fields<'_>, quantity: &mut Option<u64>) -> Optio
 /// Returns the command for a confirm, which may name `units`.
 pub(crate) fn confirm(mut confirm: Confirm, fields: &mut Fields<'_>) -> Command {
     match units(fields, &mut confirm.quantity) {
-        Some(ids) => wrap(&FinishUnits::Confirm(confirm, ids)),
+        Some(ids) => Command::FinishUnits(FinishUnits::Confirm(confirm, ids)),
         None => Command::Confirm(confirm),
     }
 }
@@ -43,13 +42,9 @@ pub(crate) fn confirm(mut confirm: Confirm, fields: &mut Fields<'_>) -> Command 
 /// Returns the command for a return, which may name `units`.
 pub(crate) fn give_back(mut returned: Return, fields: &mut Fields<'_>) -> Command {
     match units(fields, &mut returned.quantity) {
-        Some(ids) => wrap(&FinishUnits::Return(returned, ids)),
+        Some(ids) => Command::FinishUnits(FinishUnits::Return(returned, ids)),
         None => Command::Return(returned),
     }
-}
-
-fn wrap(finish: &FinishUnits) -> Command {
-    finish.wrap().expect("64 ids of at most 128 bytes fit an envelope")
 }
 
 fn units(fields: &mut Fields<'_>, quantity: &mut Option<u64>) -> Option<UnitIds> {

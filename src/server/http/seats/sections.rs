@@ -16,10 +16,9 @@ use crate::server::http::request::names::NameRule;
 use crate::server::http::request::{HttpCall, percent_encode};
 use crate::server::http::response::{self, HandlerResult, tagged, to_json};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::seats::Section;
 use crate::server::ledger::seats::plan::*;
-use crate::server::ledger::{Ledger, SectionReply, SetSection};
+use crate::server::ledger::{Answer, Command, Ledger, SectionReply, SetSection};
 
 /// `PUT /v1/items/{item}/sections/{section}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -37,16 +36,16 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let record = read_section(section, fields)?.record;
     // Sending the original plan again must not put returned units back on sale.
     let keeps_blocked = !has_blocked && !record.resale;
-    let command = SetSection { name, record, keeps_blocked, if_revision }.wrap()?;
+    let command = Command::SetSection(SetSection { name, record, keeps_blocked, if_revision });
     let (answer, origin) = state.change(call, command).await.map_err(about_the_section)?;
-    let (record, created) = match SetSection::reply(&answer) {
-        Some(SectionReply::Stored { record, created }) => (record, created),
-        Some(SectionReply::NeedsRevision) => {
+    let Answer::Section(reply) = answer else { return Err(HttpError::unexpected(&answer)) };
+    let (record, created) = match *reply {
+        SectionReply::Stored { record, created } => (record, created),
+        SectionReply::NeedsRevision => {
             let detail = "The section exists with another plan. To change it, send If-Match with \
                           the section's ETag. `*` is not enough.";
             return Err(HttpError::new(ProblemKind::PreconditionRequired, detail));
         }
-        None => return Err(HttpError::unexpected(&answer)),
     };
     let etag = response::etag(record.revision);
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };

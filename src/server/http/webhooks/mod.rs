@@ -15,10 +15,11 @@ use super::response::{self, HandlerResult};
 use super::state::HttpState;
 use crate::api::ProblemKind;
 use crate::server::feed::{FeedQuery, FeedStart};
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::events::{EventCursor, EventKinds};
 use crate::server::ledger::webhooks::*;
-use crate::server::ledger::{Ledger, ROSTER_SHARD, RemoveWebhook, SetWebhook, WebhookReply};
+use crate::server::ledger::{
+    Answer, Command, Ledger, ROSTER_SHARD, RemoveWebhook, SetWebhook, WebhookReply,
+};
 use crate::server::runtime;
 use crate::server::webhook::WebhookSecret;
 
@@ -39,8 +40,9 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let cluster_key = state.read_local(ROSTER_SHARD, Ledger::cluster_key).ok_or_else(not_ready)?;
     let generation = u128::from_le_bytes((state.access.random)()) as u64;
     let set = SetWebhook { generation, spec, secret_version, start, moves_cursor: after.is_some() };
-    let (answer, origin) = state.change(&call.without_redirect(), set.wrap()?).await?;
-    let hook = match SetWebhook::reply(&answer).ok_or_else(|| HttpError::unexpected(&answer))? {
+    let (answer, origin) = state.change(&call.without_redirect(), Command::SetWebhook(set)).await?;
+    let Answer::Webhook(reply) = answer else { return Err(HttpError::unexpected(&answer)) };
+    let hook = match reply {
         WebhookReply::Stored(hook) => *hook,
         WebhookReply::TooMany => return Err(too_many()),
     };
@@ -104,7 +106,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
 /// `DELETE /v1/webhooks/{name}`
 pub(crate) async fn remove(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let hook = named(state, call).await?;
-    state.change(&call.without_redirect(), RemoveWebhook(hook.id).wrap()?).await?;
+    state.change(&call.without_redirect(), Command::RemoveWebhook(RemoveWebhook(hook.id))).await?;
     response::ok(&RemovedWebhook { name: hook.spec.name })
 }
 

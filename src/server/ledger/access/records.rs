@@ -45,7 +45,7 @@ pub(crate) struct AccessHeader {
 
 /// A set of scopes, one bit each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Scopes(u32);
+pub struct Scopes(u32);
 
 impl Scopes {
     pub(crate) const READ: Scopes = Scopes(1);
@@ -81,7 +81,7 @@ impl Scopes {
 
 /// A token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TokenRecord {
+pub struct TokenRecord {
     pub id: String,
     /// The SHA-256 of the secret's text.
     pub hash: [u8; 32],
@@ -103,7 +103,7 @@ impl TokenRecord {
 
 /// The state of a token, apart from its expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum TokenState {
+pub enum TokenState {
     Active,
     /// The token comes from recovered data, which may lack its revocation.
     Suspended,
@@ -113,7 +113,7 @@ pub(crate) enum TokenState {
 
 /// A tenant's limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TenantLimits {
+pub struct TenantLimits {
     /// Per node.
     pub calls_per_second: Option<NonZeroU32>,
     /// Per buyer and item.
@@ -125,7 +125,7 @@ pub(crate) struct TenantLimits {
 
 /// A tenant and its limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TenantRecord {
+pub struct TenantRecord {
     pub name: String,
     pub limits: TenantLimits,
 }
@@ -138,7 +138,7 @@ impl TenantRecord {
 
 /// An administrative call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ActionRecord {
+pub struct ActionRecord {
     pub at: UnixMs,
     pub node: NodeId,
     /// Distinguishes equal calls that a node receives at the same time.

@@ -76,7 +76,7 @@ pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
 /// Compares a cart with its lines. The cart or one of its lines must be sold.
 fn inspect(ledgers: &[Ledger], cart: &HoldView) -> Option<BrokenCart> {
     let latest = UnixMs(cart.placed_at.0.saturating_add(cart.cart()?.terms.life_ms));
-    let reference = cart.placement_reference().map(str::to_owned);
+    let reference = cart.reference.clone();
     let mut found = BrokenCart { reference, ..BrokenCart::of(cart.id, cart) };
     found.add(None, cart);
     for (number, line) in cart.lines().iter().enumerate() {

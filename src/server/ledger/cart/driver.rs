@@ -7,29 +7,22 @@ use std::collections::BTreeSet;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{CartRole, CartTerms, LinePart, LineSite, line_key, wrapped};
+use super::{CartRole, CartTerms, LinePart, LineSite, line_key};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::page::value;
 use crate::server::ledger::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::server::ledger::{
-    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Place, PlaceOptions,
-    PlaceRef, Placement, Refusal, UnixMs,
+    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Place, PlaceRef, Refusal,
+    UnixMs,
 };
 use crate::server::planted::{Fault, planted};
 
-/// A placement as the caller wrote it: the cart's own, or a line.
-#[derive(Debug, Clone)]
-pub(crate) struct OrderedHold {
-    pub(crate) place: Place,
-    pub(crate) options: PlaceOptions,
-}
-
-impl OrderedHold {
+impl Place {
+    /// Returns this placement as a step of a cart.
     fn command(&self, key: &str, role: CartRole) -> Command {
-        let mut options = self.options.clone();
-        options.cart = Some(Box::new(role));
-        let place = PlaceRef { key, ..self.place.asked() };
-        Command::Place(options.attach(place, &mut String::new()).owned())
+        let mut place = PlaceRef { key, ..self.borrowed() }.owned();
+        place.options.cart = Some(Box::new(role));
+        Command::Place(place)
     }
 
     /// Returns a command that takes nothing, and is refused if this line would be.
@@ -38,21 +31,22 @@ impl OrderedHold {
     }
 
     pub(crate) fn wish(&self) -> UnitWish<'_> {
-        UnitWish { choice: self.options.choice.as_ref(), quantity: self.place.quantity }
+        UnitWish { choice: self.options.choice.as_ref(), quantity: self.quantity }
     }
 
     fn hash(&self, seed: u64) -> u64 {
-        let OrderedHold { place, options } = self;
-        let line = (&place.name.item, &place.region, place.quantity, &place.reference, options);
-        xxh3_64_with_seed(&value::to_bytes(&line).unwrap_or_default(), seed)
+        let line = (&self.name.item, &self.region, self.quantity, &self.reference);
+        let mut bytes = value::to_bytes(&line).unwrap_or_default();
+        self.options.write_identity(&mut bytes);
+        xxh3_64_with_seed(&bytes, seed)
     }
 }
 
 /// A request for a cart. The lines have the cart's buyer, and their keys are ignored.
 #[derive(Debug, Clone)]
 pub(crate) struct CartOrder {
-    pub(crate) cart: OrderedHold,
-    pub(crate) lines: Vec<OrderedHold>,
+    pub(crate) cart: Place,
+    pub(crate) lines: Vec<Place>,
 }
 
 impl CartOrder {
@@ -66,16 +60,16 @@ impl CartOrder {
     }
 
     /// Returns the cart's own placement and its lines, each with its number if it is a line.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = (Option<usize>, &OrderedHold)> {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = (Option<usize>, &Place)> {
         let lines = self.lines.iter().enumerate().map(|(at, line)| (Some(at), line));
         std::iter::once((None, &self.cart)).chain(lines)
     }
 
     /// Returns the items of which one part could take the units that another needs.
     pub(crate) fn contested_items(&self) -> BTreeSet<&ItemName> {
-        let count = |name: &ItemName| self.parts().filter(|(_, it)| it.place.name == *name).count();
+        let count = |name: &ItemName| self.parts().filter(|(_, it)| it.name == *name).count();
         let choosing = self.parts().filter(|(_, part)| part.options.choice.is_some());
-        choosing.map(|(_, part)| &part.place.name).filter(|name| count(name) > 1).collect_tree()
+        choosing.map(|(_, part)| &part.name).filter(|name| count(name) > 1).collect_tree()
     }
 
     /// Returns whether [`CartDriver::seat`] placed `cart` for this order.
@@ -83,12 +77,12 @@ impl CartOrder {
         cart.cart().is_some_and(|part| part.terms.request == self.seated_hash())
     }
 
-    /// Returns a probe of a line that, unlike [`OrderedHold::probe`], is the buyer's attempt on the
+    /// Returns a probe of a line that, unlike [`Place::probe`], is the buyer's attempt on the
     /// line's item if it is refused. It avoids the caller's key, which may have a receipt there.
     pub(crate) fn attempt(&self, line: usize) -> Command {
         let request = self.hash();
         let own = format!("attempt-{request:016x}");
-        let key = if planted(Fault::KnownKeyPolls) { &self.cart.place.key } else { &own };
+        let key = if planted(Fault::KnownKeyPolls) { &self.cart.key } else { &own };
         self.lines[line].command(key, CartRole::Probe { request })
     }
 }
@@ -138,7 +132,7 @@ pub(crate) struct CartDriver<'a> {
     order: &'a CartOrder,
     survey: CartSurvey,
     /// The cart's own placement with the units that were chosen for it, if any were.
-    seated: Option<OrderedHold>,
+    seated: Option<Place>,
     /// The lines' numbers in the order of sending, in which a shard serves them.
     turns: Vec<usize>,
     /// The gathering cart, once it is placed.
@@ -185,17 +179,18 @@ impl<'a> CartDriver<'a> {
             let probe = |at: &usize| (CartStep::Probe(*at), order.lines[*at].probe());
             return survey.doubtful.iter().map(probe).collect();
         };
-        vec![(CartStep::Cart, own.command(&own.place.key, role))]
+        vec![(CartStep::Cart, own.command(&own.key, role))]
     }
 
     fn pending_for(&self, cart: &HoldView) -> Vec<(CartStep, Command)> {
         let has_all = self.lines.iter().all(Option::is_some);
         if has_all || self.survey.refused.is_some() {
             let decision = Gathered { cart: cart.id, tenant: cart.name.tenant.clone(), has_all };
-            return vec![(CartStep::Decision, wrapped(&decision))];
+            return vec![(CartStep::Decision, Command::Gathered(decision))];
         }
         // The stored terms count: step 5 goes to their buckets.
-        let CartTerms { life_ms, sites, .. } = cart.cart().map(|it| it.terms).unwrap_or_default();
+        let CartTerms { life_ms, sites, .. } =
+            cart.cart().map(|it| it.terms.clone()).unwrap_or_default();
         let latest = UnixMs(cart.placed_at.0.saturating_add(life_ms));
         let part = LinePart { cart: cart.id, latest };
         let missing = self.turns.iter().filter(|at| self.lines[**at].is_none());

@@ -20,14 +20,13 @@ mod rules;
 
 pub(crate) use self::broken::{BrokenCart, CartHold};
 pub(crate) use self::driver::{
-    CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal, OrderedHold,
+    CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal,
 };
 pub(crate) use self::index::RecordAddress;
 pub(crate) use self::recovery::reconcile_carts;
 
 use serde::{Deserialize, Serialize};
 
-use super::envelope::Enveloped;
 use super::record::parts::{PartTag, RecordPart};
 use super::record::{HoldRecord, RecordStatus};
 use super::{
@@ -51,7 +50,7 @@ pub(crate) struct LineSite {
 
 /// The terms that a cart is placed with.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CartTerms {
+pub struct CartTerms {
     /// A hash of the lines as requested, to compare retries.
     request: u64,
     /// The longest life that the cart's item and all its lines' items allow, in ms.
@@ -61,7 +60,7 @@ pub(crate) struct CartTerms {
 
 /// The role of a placement in a cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum CartRole {
+pub enum CartRole {
     /// Takes nothing. Replays or refuses like a cart, and otherwise answers `Answer::Noted`.
     Probe {
         request: u64,
@@ -90,7 +89,7 @@ impl RecordPart for CartPart {
 
 /// The record part of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LinePart {
+pub struct LinePart {
     pub(crate) cart: HoldId,
     /// The latest deadline that the cart can get. Shown as the line's deadline.
     pub(crate) latest: UnixMs,
@@ -119,11 +118,6 @@ pub(crate) fn is_line_key(key: &str) -> bool {
     })
 }
 
-/// Wraps a command of the protocol. All of them are far below the envelope's limit.
-fn wrapped(command: &impl Enveloped) -> Command {
-    command.wrap().expect("ids, a buyer and a key fit an envelope")
-}
-
 impl HoldRecord<'_> {
     /// Returns whether the record is a live cart that does not have all its lines yet.
     pub(super) fn is_gathering(&self, now: u64) -> bool {
@@ -135,13 +129,13 @@ impl HoldRecord<'_> {
 impl HoldView {
     /// Returns the cart's part, if the hold is a cart.
     #[inline]
-    pub(crate) fn cart(&self) -> Option<CartPart> {
-        self.facts()?.cart
+    pub(crate) fn cart(&self) -> Option<&CartPart> {
+        self.facts.as_ref()?.cart.as_ref()
     }
 
     /// Returns whether the hold is a live cart that does not have all its lines yet.
     pub(crate) fn is_gathering(&self) -> bool {
-        self.facts().is_some_and(|facts| facts.is_gathering)
+        self.facts.as_ref().is_some_and(|facts| facts.is_gathering)
     }
 
     /// Returns whether the hold is a cart whose own units were all returned. Its lines stay sold.
@@ -151,13 +145,13 @@ impl HoldView {
 
     /// Returns a cart's lines, in the order of the request.
     pub(crate) fn lines(&self) -> Vec<LineRef> {
-        let sites = self.cart().map(|cart| cart.terms.sites).unwrap_or_default();
+        let sites = self.cart().into_iter().flat_map(|cart| cart.terms.sites.iter().copied());
         let line = |(number, site)| LineRef {
             site,
             buyer: self.buyer.clone().unwrap_or_default(),
             key: line_key(&self.id, number),
         };
-        sites.into_iter().enumerate().map(line).collect()
+        sites.enumerate().map(line).collect()
     }
 
     /// Returns whether a cart's lines are to be sold, or `None` until that is decided. A view shows
@@ -166,7 +160,7 @@ impl HoldView {
         let is_nearly_due = self.expires_at.0.saturating_sub(self.now.0) <= 100;
         match self.state {
             HoldState::Held if planted(Fault::ClockEndsLines) && is_nearly_due => Some(false),
-            HoldState::Held => None,
+            HoldState::Held | HoldState::Waiting => None,
             HoldState::Sold => Some(true),
             HoldState::Returned => Some(!planted(Fault::ReturnReleasesLines)),
             HoldState::Released | HoldState::Expired => Some(false),
@@ -175,18 +169,18 @@ impl HoldView {
 
     /// Returns the command of step 6 for a cart on `shard`.
     pub(crate) fn lines_ended(&self, shard: ShardId) -> Command {
-        wrapped(&LinesEnded { shard, cart: self.id, tenant: self.name.tenant.clone() })
+        Command::LinesEnded(LinesEnded { shard, cart: self.id, tenant: self.name.tenant.clone() })
     }
 }
 
 impl LineRef {
     /// Returns the command that reads the line.
     pub(crate) fn read(self) -> Command {
-        wrapped(&ReadLine(self))
+        Command::ReadLine(ReadLine(self))
     }
 
     /// Returns the command of step 5.
     pub(crate) fn end(self, is_sold: bool) -> Command {
-        wrapped(&EndLine { line: self, is_sold })
+        Command::EndLine(EndLine { line: self, is_sold })
     }
 }

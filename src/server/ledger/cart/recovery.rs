@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::broken::{BrokenCart, broken_carts};
 use super::index::CartShare;
-use super::{LinePart, LineRef, LineSite, RecordAddress, wrapped};
+use super::{LinePart, LineRef, LineSite, RecordAddress};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{
     Batch, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger, LogIndex, Release,
@@ -55,7 +55,8 @@ fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Ve
     let (hold, tenant, key) = (cart.id, cart.name.tenant.clone(), RECOVERY.to_owned());
     let note = Some(key.clone());
     Some(if lines.iter().any(|line| is_sold(line)) {
-        let gathered = wrapped(&Gathered { cart: hold, tenant: tenant.clone(), has_all: true });
+        let gathered =
+            Command::Gathered(Gathered { cart: hold, tenant: tenant.clone(), has_all: true });
         let confirm =
             Confirm { hold, tenant, key, quantity: None, reacquire: false, reference: note };
         vec![gathered, Command::Confirm(confirm)]
@@ -95,6 +96,6 @@ impl Ledger {
 
     fn apply_now(&mut self, commands: Vec<Command>) {
         let next = LogIndex(self.applied().0.saturating_add(1));
-        self.apply(next, &Batch { stamp: self.now(), commands });
+        self.apply_entry(next, &Batch { stamp: self.now(), commands });
     }
 }

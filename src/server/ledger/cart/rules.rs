@@ -2,7 +2,7 @@
 
 use super::{
     CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LINES_MAX, LinePart, LineRef, LineSite,
-    OrderedHold, RecordAddress, is_line_key,
+    RecordAddress, is_line_key,
 };
 use crate::server::ledger::hold::grant::KeyLocation;
 use crate::server::ledger::hold::transitions::HoldRef;
@@ -11,8 +11,7 @@ use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
 use crate::server::ledger::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
 use crate::server::ledger::{
-    Answer, HoldId, HoldRefusal, Ledger, NameRef, PlaceOptions, PlacePlan, PlaceRef, Placement,
-    Refusal, UnixMs,
+    Answer, HoldId, Ledger, NameRef, Place, PlacePlan, PlaceRef, Refusal, UnixMs,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -20,9 +19,9 @@ impl HoldRecord<'_> {
     /// Refuses a retry whose lines differ from those of the first request.
     pub(in crate::server::ledger) fn check_same_lines(
         &self,
-        options: &PlaceOptions,
+        role: Option<&CartRole>,
     ) -> Checked<()> {
-        let asked = options.cart.as_deref().and_then(|role| match role {
+        let asked = role.and_then(|role| match role {
             CartRole::Probe { request } | CartRole::Cart(CartTerms { request, .. }) => {
                 Some(*request)
             }
@@ -39,13 +38,12 @@ impl Ledger {
     pub(in crate::server::ledger) fn check_cart_role(
         &self,
         place: PlaceRef<'_>,
-        options: &PlaceOptions,
         location: KeyLocation,
         item: &StoredItem,
     ) -> Checked<()> {
-        let Some(role) = options.cart.as_deref() else { return Ok(()) };
+        let Some(role) = place.options.cart.as_deref() else { return Ok(()) };
         require(place.buyer.is_some(), "buyer", "must be given for a cart")?;
-        require(options.wait_ms.is_none(), "wait_ms", "cannot be used in a cart")?;
+        require(place.options.wait_ms.is_none(), "wait_ms", "cannot be used in a cart")?;
         let CartRole::Line { part, bucket, life_ms } = role else { return Ok(()) };
         require(is_line_key(place.key), "key", "must be the key of a line")?;
         if location.bucket != *bucket && !planted(Fault::LineOfSuccessor) {
@@ -111,13 +109,13 @@ impl Ledger {
             return Ok(());
         }
         if let Some(LinePart { cart, .. }) = record.parts.get() {
-            return refuse(HoldRefusal::PartOfCart { cart }.into());
+            return refuse(Refusal::PartOfCart { cart });
         }
         if !record.parts.has::<CartPart>() || matches!(asked, HoldOperation::Release { .. }) {
             return Ok(());
         }
         if record.is_gathering(now) && !planted(Fault::ConfirmsGathering) {
-            return refuse(HoldRefusal::Gathering.into());
+            return refuse(Refusal::Gathering);
         }
         if record.status_at(now) == RecordStatus::Expired && !planted(Fault::CartReacquired) {
             return self.ended(hold);
@@ -172,8 +170,8 @@ impl Ledger {
 
     /// Returns a line's site and the longest life that its item allows, in ms, if this shard has
     /// the buyer's bucket.
-    pub(crate) fn site_of(&self, line: &OrderedHold) -> Option<(LineSite, u64)> {
-        let scope = line.place.asked().key_scope();
+    pub(crate) fn site_of(&self, line: &Place) -> Option<(LineSite, u64)> {
+        let scope = line.borrowed().key_scope();
         let (location, item, _) = self.locate(self.hashes(scope.buyer, scope.key), scope).ok()?;
         let site = LineSite { shard: self.context.shard, bucket: location.bucket };
         Some((site, item.rules.hold.lifetime_ms_max))

@@ -1,36 +1,18 @@
 //! The commands of one log entry.
 
-use serde::{Deserialize, Serialize};
+use crate::server::ledger::{Answer, Command, EntryBudget, PlaceRef, UnixMs};
 
-use crate::server::ledger::{Answer, CommandOf, EntryBudget, Place, PlaceRef, Placement, UnixMs};
-
-/// One log entry: the leader's timestamp and the commands, in order. `P` is the representation of a
-/// placement ([`Placement`]).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BatchOf<P> {
+/// One log entry: the leader's timestamp and the commands, in order.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Batch {
     /// The proposed ledger time. Ignored if it is earlier than the current ledger time.
     pub stamp: UnixMs,
     /// The commands. Each gets one answer.
-    pub commands: Vec<CommandOf<P>>,
-}
-
-/// A batch that owns its strings.
-pub type Batch = BatchOf<Place>;
-
-/// A batch that borrows from the bytes of its entry.
-pub type BatchRef<'a> = BatchOf<PlaceRef<'a>>;
-
-impl<P> Default for BatchOf<P> {
-    fn default() -> BatchOf<P> {
-        BatchOf { stamp: UnixMs(0), commands: Vec::new() }
-    }
+    pub commands: Vec<Command>,
 }
 
 /// The commands of a log entry, in any representation.
 pub trait Commands {
-    /// The type of placement in the commands that [`Commands::other`] returns.
-    type Place: Placement;
-
     /// Returns the ledger time that the leader proposes.
     fn stamp(&self) -> UnixMs;
 
@@ -47,12 +29,10 @@ pub trait Commands {
     fn placing(&self, at: usize) -> Option<PlaceRef<'_>>;
 
     /// Returns the command at index `at` unless it is a placement.
-    fn other(&self, at: usize) -> Option<&CommandOf<Self::Place>>;
+    fn other(&self, at: usize) -> Option<&Command>;
 }
 
-impl<P: Placement> Commands for BatchOf<P> {
-    type Place = P;
-
+impl Commands for Batch {
     fn stamp(&self) -> UnixMs {
         self.stamp
     }
@@ -65,14 +45,14 @@ impl<P: Placement> Commands for BatchOf<P> {
         self.commands.get(at)?.placing()
     }
 
-    fn other(&self, at: usize) -> Option<&CommandOf<P>> {
+    fn other(&self, at: usize) -> Option<&Command> {
         self.commands.get(at).filter(|command| !command.is_place())
     }
 }
 
-impl<P: Placement> BatchOf<P> {
-    /// Applies [`Answer::shown_to`] to the answer of each command.
-    pub fn shown(&self, answers: Vec<Answer>) -> Vec<Answer> {
-        self.commands.iter().zip(answers).map(|(asked, answer)| answer.shown_to(asked)).collect()
+impl Batch {
+    /// Applies [`Answer::expanded_for`] to the answer of each command.
+    pub fn expand(&self, answers: Vec<Answer>) -> Vec<Answer> {
+        self.commands.iter().zip(answers).map(|(it, answer)| answer.expanded_for(it)).collect()
     }
 }

@@ -8,7 +8,7 @@ use crate::server::ledger::entry::finish::is_conserved;
 use crate::server::ledger::item::layout::{BUCKETS_MAX, REGIONS_MAX};
 
 /// Sets a copy's definition, mode, regions and layout, and opens its missing buckets.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configure {
     /// The item.
     pub item: ItemRef,

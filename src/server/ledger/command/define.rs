@@ -8,7 +8,7 @@ use crate::server::ledger::item::layout::{NewRegion, check_floor, extended, requ
 use crate::server::ledger::item::lookup::first_bucket;
 
 /// Creates an item, or configures the one that has this name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Define {
     /// The item.
     pub name: ItemName,
@@ -35,13 +35,7 @@ impl Handler for Define {
     type Plan = DefinePlan;
 
     fn since(define: &Self) -> SchemaVersion {
-        if define.definition.has_settings() {
-            SchemaVersion::ITEM_SETTINGS
-        } else if define.definition.buyer_required() {
-            SchemaVersion::BUYER_REQUIRED
-        } else {
-            SchemaVersion::FIRST
-        }
+        define.definition.since()
     }
 
     fn destination(define: &Self) -> Destination<'_> {

@@ -8,7 +8,7 @@ use crate::server::ledger::item::definition::DEFAULT_REGION;
 use crate::server::ledger::item::layout::{NewRegion, check_layout_size, sum_of_quotas};
 
 /// Creates an item over several buckets, or configures the one that has this name (home shard).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefineSpread {
     /// The definition, with the number of buckets of each region.
     pub define: Define,

@@ -1,30 +1,23 @@
 //! Gives a draw its public random value, which fixes every buyer's number.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::draw::is_draw_text;
 
 /// Sets the value of an item's draw, once. A repeat with the same value succeeds.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct DrawValue {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrawValue {
     pub(crate) name: ItemName,
     pub(crate) value: String,
 }
 
 /// The outcome of [`DrawValue`].
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum DrawReply {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DrawReply {
     /// The draw has the requested value.
     Drawn,
     /// The draw already has another value.
     OtherValue,
     NoDraw,
-}
-
-impl Enveloped for DrawValue {
-    const KIND: u16 = 60;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = DrawReply;
 }
 
 impl Handler for DrawValue {
@@ -45,11 +38,11 @@ impl Handler for DrawValue {
             Some(Some(_)) => DrawReply::OtherValue,
             None => DrawReply::NoDraw,
         };
-        answer_now(Self::answer(&reply))
+        answer_now(Answer::Draw(reply))
     }
 
     fn apply(set: &Self, item: ItemRef, ledger: &mut Ledger) -> Answer {
         ledger.store_draw(item, &set.value);
-        Self::answer(&DrawReply::Drawn)
+        Answer::Draw(DrawReply::Drawn)
     }
 }

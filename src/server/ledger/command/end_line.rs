@@ -1,6 +1,5 @@
 //! Ends a line as its cart has ended.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::cart::{LineRef, is_line_key};
 use crate::server::ledger::hold::grant::KeyLocation;
@@ -8,16 +7,10 @@ use crate::server::ledger::record::RecordStatus;
 
 /// Sells or releases a held line. Voids the key of a line that was not placed, because its
 /// placement may still arrive. Answers like [`ReadLine`].
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct EndLine {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndLine {
     pub(crate) line: LineRef,
     pub(crate) is_sold: bool,
-}
-
-impl Enveloped for EndLine {
-    const KIND: u16 = 41;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
 }
 
 impl Handler for EndLine {

@@ -1,21 +1,14 @@
 //! Confirms or returns the named units of a hold.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::hold::transitions::Transition;
 use crate::server::ledger::seats::UnitIds;
 
 /// A confirm or return, and its units. Its `quantity` must be their number.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum FinishUnits {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FinishUnits {
     Confirm(Confirm, UnitIds),
     Return(Return, UnitIds),
-}
-
-impl Enveloped for FinishUnits {
-    const KIND: u16 = 31;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
 }
 
 impl Handler for FinishUnits {

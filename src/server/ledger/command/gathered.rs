@@ -1,6 +1,5 @@
 //! Ends a cart's gathering. Only the first decision counts: two attempts may disagree.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::cart::{CartPart, RecordAddress};
 use crate::server::ledger::record::RecordStatus;
@@ -8,17 +7,11 @@ use crate::server::ledger::record::parts::OwnedParts;
 
 /// Gives a gathering cart its full lifetime if it `has_all` its lines, and releases it otherwise.
 /// Answers with the cart.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Gathered {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gathered {
     pub(crate) cart: HoldId,
     pub(crate) tenant: String,
     pub(crate) has_all: bool,
-}
-
-impl Enveloped for Gathered {
-    const KIND: u16 = 40;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
 }
 
 impl Handler for Gathered {

@@ -1,23 +1,16 @@
 //! Records that every line of an ended cart has acknowledged the end.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::cart::{CartPart, RecordAddress};
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
 
 /// Lets a cart be forgotten and its item be deleted. Callers see no change in the cart.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LinesEnded {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinesEnded {
     pub(crate) shard: ShardId,
     pub(crate) cart: HoldId,
     pub(crate) tenant: String,
-}
-
-impl Enveloped for LinesEnded {
-    const KIND: u16 = 42;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
 }
 
 impl Handler for LinesEnded {

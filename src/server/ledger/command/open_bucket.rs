@@ -5,7 +5,7 @@ use crate::server::ledger::bucket::StockCounters;
 use crate::server::ledger::bucket::escrow::refuse_transfer_if;
 
 /// Opens an empty bucket. Its definition is a copy of the home shard's.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenBucket {
     /// The bucket.
     pub bucket: BucketRef,

@@ -15,7 +15,7 @@ use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::seats::UnitPlan;
 
 /// Places a hold. The hold is its own receipt under (tenant, item number, region, buyer, key).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     /// The item.
     pub name: ItemName,
@@ -31,26 +31,37 @@ pub struct Place {
     pub ttl_ms: Option<u64>,
     /// The caller's reference, ≤ 128 bytes.
     pub reference: Option<String>,
+    pub options: PlaceOptions,
 }
 
-/// A [`Place`] that borrows its strings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+impl Place {
+    /// Borrows the fields.
+    #[inline]
+    pub fn borrowed(&self) -> PlaceRef<'_> {
+        PlaceRef {
+            name: self.name.borrowed(),
+            region: self.region.as_deref(),
+            buyer: self.buyer.as_deref(),
+            key: &self.key,
+            quantity: self.quantity,
+            ttl_ms: self.ttl_ms,
+            reference: self.reference.as_deref(),
+            options: &self.options,
+        }
+    }
+}
+
+/// A [`Place`] that borrows its fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PlaceRef<'a> {
-    /// The item.
-    #[serde(borrow)]
     pub name: NameRef<'a>,
-    /// See [`Place::region`].
     pub region: Option<&'a str>,
-    /// See [`Place::buyer`].
     pub buyer: Option<&'a str>,
-    /// The idempotency key.
     pub key: &'a str,
-    /// Units, from 1 to [`QUANTITY_MAX`].
     pub quantity: u64,
-    /// Lifetime in ms; the item's default when absent.
     pub ttl_ms: Option<u64>,
-    /// The caller's reference, ≤ 128 bytes.
     pub reference: Option<&'a str>,
+    pub options: &'a PlaceOptions,
 }
 
 impl<'a> PlaceRef<'a> {
@@ -61,40 +72,15 @@ impl<'a> PlaceRef<'a> {
 
     pub(crate) fn owned(&self) -> Place {
         let KeyScope { name, region, buyer, key } = self.key_scope().owned();
-        let reference = self.reference.map(str::to_owned);
-        Place { name, region, buyer, key, quantity: self.quantity, ttl_ms: self.ttl_ms, reference }
+        let PlaceRef { quantity, ttl_ms, .. } = *self;
+        let (reference, options) = (self.reference.map(str::to_owned), self.options.clone());
+        Place { name, region, buyer, key, quantity, ttl_ms, reference, options }
     }
 
     /// Returns the key with its item, region and buyer.
     pub fn key_scope(&self) -> ScopeRef<'a> {
         let PlaceRef { name, region, buyer, key, .. } = *self;
         ScopeRef { name, region, buyer, key }
-    }
-}
-
-/// A representation of a placement: owned, borrowed or packed.
-pub trait Placement {
-    /// Borrows the placement's fields.
-    fn asked(&self) -> PlaceRef<'_>;
-}
-
-impl Placement for Place {
-    fn asked(&self) -> PlaceRef<'_> {
-        PlaceRef {
-            name: self.name.borrowed(),
-            region: self.region.as_deref(),
-            buyer: self.buyer.as_deref(),
-            key: &self.key,
-            quantity: self.quantity,
-            ttl_ms: self.ttl_ms,
-            reference: self.reference.as_deref(),
-        }
-    }
-}
-
-impl Placement for PlaceRef<'_> {
-    fn asked(&self) -> PlaceRef<'_> {
-        *self
     }
 }
 
@@ -122,15 +108,19 @@ impl PlacePlan {
     }
 }
 
-impl<P: Placement> Handler<P> for Place {
+impl Handler for Place {
     type Plan = PlacePlan;
 
-    fn destination(place: &P) -> Destination<'_> {
-        Destination::Owner(place.asked().key_scope())
+    fn since(place: &Self) -> SchemaVersion {
+        place.options.since()
     }
 
-    fn check(place: &P, ledger: &Ledger) -> Checked<Self::Plan> {
-        let place = place.asked();
+    fn destination(place: &Self) -> Destination<'_> {
+        Destination::Owner(place.borrowed().key_scope())
+    }
+
+    fn check(place: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let place = place.borrowed();
         ledger.check_place(place, ledger.hashes(place.buyer, place.key))
     }
 
@@ -138,32 +128,21 @@ impl<P: Placement> Handler<P> for Place {
         plan.demand
     }
 
-    fn apply(place: &P, _: Self::Plan, ledger: &mut Ledger) -> Answer {
-        let place = place.asked();
+    fn apply(place: &Self, _: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let place = place.borrowed();
         ledger.place(place, ledger.hashes(place.buyer, place.key))
     }
 }
 
 impl Ledger {
-    /// Like [`Ledger::foresee`] for a placement, reusing hashes from [`Ledger::look_at`].
-    pub fn foresee_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
+    /// Like [`Ledger::precheck`] for a placement, reusing hashes from [`Ledger::prefetch_places`].
+    pub fn precheck_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
         let hashes = prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
         self.check_place(place, hashes).map(|plan| plan.demand).into()
     }
 
     fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
-        match place.detach_options() {
-            None => self.plan_place(place, &PlaceOptions::default(), hashes),
-            Some((place, options)) => self.plan_place(place, &options, hashes),
-        }
-    }
-
-    fn plan_place(
-        &self,
-        place: PlaceRef<'_>,
-        options: &PlaceOptions,
-        hashes: KeyHashes,
-    ) -> Checked<PlacePlan> {
+        let PlaceOptions { choice, wait_ms, cart } = place.options;
         validate::quantity("quantity", place.quantity)?;
         validate::reference("reference", place.reference)?;
         if place.ttl_ms == Some(0) {
@@ -175,32 +154,28 @@ impl Ledger {
             self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         }
         if planted(Fault::SeatsBeforeKey) {
-            bucket.plan_units(options.choice.as_ref(), place.quantity, &self.context)?;
+            bucket.plan_units(choice.as_ref(), place.quantity, &self.context)?;
         }
         if let Some(sequence) = location.sequence
             && let Some(record) = bucket.record(location.slot, sequence)
         {
-            return self.replay(
-                place,
-                options,
-                &HoldRef { location, sequence, item, bucket, record },
-            );
+            return self.replay(place, &HoldRef { location, sequence, item, bucket, record });
         }
-        self.check_cart_role(place, options, location, item)?;
+        self.check_cart_role(place, location, item)?;
         let ttl_ms_max = item.rules.hold.ttl_ms_max;
         if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
         }
         check_buyer(item, buyer)?;
         self.check_on_sale(item, location.region)?;
-        if !(planted(Fault::CartSkipsWindow) && options.cart.is_some() && !is_line_key(place.key)) {
+        if !(planted(Fault::CartSkipsWindow) && cart.is_some() && !is_line_key(place.key)) {
             self.check_sale_window(item)?;
         }
-        if options.wait_ms.is_some() {
+        if wait_ms.is_some() {
             self.check_counted(location.item)?;
         }
-        let units = bucket.plan_units(options.choice.as_ref(), place.quantity, &self.context)?;
-        if let Some(wait_ms) = options.wait_ms {
+        let units = bucket.plan_units(choice.as_ref(), place.quantity, &self.context)?;
+        if let Some(wait_ms) = *wait_ms {
             return self.plan_wait(place, wait_ms, (location, item, bucket));
         }
         let skips_limit = planted(Fault::LineSkipsLimit) && is_line_key(place.key);
@@ -212,31 +187,27 @@ impl Ledger {
             UnitPlan::Chosen(units) => plan.parts.set(&units),
             UnitPlan::SweepFirst => plan.sweeps_first = true,
         }
-        if let Some(role) = &options.cart {
+        if let Some(role) = cart {
             self.plan_cart_role(place, role, item, &mut plan)?;
         }
         Ok(plan)
     }
 
     /// Answers a known key with the current state of its hold.
-    fn replay<T>(
-        &self,
-        place: PlaceRef<'_>,
-        options: &PlaceOptions,
-        hold: &HoldRef<'_>,
-    ) -> Checked<T> {
+    fn replay<T>(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<T> {
+        let PlaceOptions { choice, wait_ms, cart } = place.options;
         let record = &hold.record;
         let status = record.status_at(self.context.now.0);
         if status == RecordStatus::Voided {
             return refuse(Refusal::KeyVoided);
         }
-        hold.check_same_choice(options.choice.as_ref())?;
+        hold.check_same_choice(choice.as_ref())?;
         check_retry((place.quantity != record.quantity).then_some("quantity"))?;
-        record.check_same_lines(options)?;
+        record.check_same_lines(cart.as_deref())?;
         check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
         check_retry((place.reference != record.reference).then_some("reference"))?;
-        let wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
-        check_retry((options.wait_ms != wait_ms).then_some("wait_ms"))?;
+        let known_wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
+        check_retry((*wait_ms != known_wait_ms).then_some("wait_ms"))?;
         if status.is_live() { self.already_done(hold) } else { self.ended(hold) }
     }
 
@@ -245,13 +216,12 @@ impl Ledger {
         place: PlaceRef<'_>,
         hashes: KeyHashes,
     ) -> Answer {
-        let (place, options) = place.detach_options().unwrap_or((place, PlaceOptions::default()));
-        let mut plan = self.plan_place(place, &options, hashes);
+        let mut plan = self.check_place(place, hashes);
         if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan
             && let Some(bucket) = self.buckets.get_mut(&location.bucket)
         {
             bucket.reclaim(u64::MAX, &mut self.context);
-            plan = self.plan_place(place, &options, hashes);
+            plan = self.check_place(place, hashes);
         }
         match plan {
             Ok(plan) => self.insert_hold(place, hashes, &plan),

@@ -2,19 +2,12 @@
 
 use std::convert::Infallible;
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::cart::LineRef;
 
 /// Answers with the line's hold, or with `Answer::Noted` if it has none.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ReadLine(pub(crate) LineRef);
-
-impl Enveloped for ReadLine {
-    const KIND: u16 = 43;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
-}
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadLine(pub(crate) LineRef);
 
 impl Handler for ReadLine {
     type Plan = Infallible;

@@ -1,18 +1,11 @@
 //! Appends to the audit log. The access revision does not change.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::access::*;
 
 /// Appends actions (shard 0). A retry must carry the same actions: the first identifies them.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct RecordActions(pub Vec<ActionRecord>);
-
-impl Enveloped for RecordActions {
-    const KIND: u16 = 2;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
-}
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordActions(pub Vec<ActionRecord>);
 
 impl Handler for RecordActions {
     type Plan = ();

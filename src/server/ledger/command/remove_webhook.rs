@@ -1,18 +1,11 @@
 //! Removes a webhook.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::webhooks::WebhookId;
 
 /// Removes a webhook (shard 0) by its id, so that a late copy spares a successor of the same name.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct RemoveWebhook(pub WebhookId);
-
-impl Enveloped for RemoveWebhook {
-    const KIND: u16 = 21;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
-}
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveWebhook(pub WebhookId);
 
 impl Handler for RemoveWebhook {
     type Plan = usize;

@@ -67,6 +67,17 @@ pub enum Scope<'a> {
     State,
 }
 
+impl Scope<'_> {
+    /// Returns whether the scope is an idempotency key, so a retry is answered from its receipt.
+    /// The retry of any other command may be refused because the first attempt succeeded.
+    pub(crate) fn is_keyed(self) -> bool {
+        match self {
+            Scope::Placing(_) | Scope::Hold { .. } | Scope::Adjustment { .. } => true,
+            Scope::Item(_) | Scope::State => false,
+        }
+    }
+}
+
 /// A placement key with the item, region and buyer within which it is unique.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyScope {

@@ -1,12 +1,11 @@
 //! Changes the access mode, a token or a tenant. Repeating a change has no effect.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::access::*;
 
 /// A change of the access state (shard 0). The order of the variants is part of the format.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum SetAccess {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SetAccess {
     /// Requires tokens, unless a mode has been chosen already.
     Found,
     Mode {
@@ -23,7 +22,7 @@ pub(crate) enum SetAccess {
 
 /// The outcome of a [`SetAccess`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum AccessReply {
+pub enum AccessReply {
     /// The change holds as of this revision.
     Done(u64),
     NoSuchToken,
@@ -37,12 +36,6 @@ pub(crate) enum AccessWrite {
     Mode(bool),
     Token(usize, TokenRecord),
     Tenant(usize, TenantRecord),
-}
-
-impl Enveloped for SetAccess {
-    const KIND: u16 = 1;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = AccessReply;
 }
 
 impl Handler for SetAccess {
@@ -75,7 +68,7 @@ impl Handler for SetAccess {
             AccessWrite::Token(position, token) => access.tokens.put(context, position, token),
             AccessWrite::Tenant(position, tenant) => access.tenants.put(context, position, tenant),
         }
-        Self::answer(&AccessReply::Done(access.revise(context)))
+        Answer::Access(AccessReply::Done(access.revise(context)))
     }
 }
 
@@ -132,5 +125,5 @@ fn unchanged(access: &AccessPages) -> Checked<AccessWrite> {
 }
 
 fn reply(reply: AccessReply) -> Checked<AccessWrite> {
-    answer_now(SetAccess::answer(&reply))
+    answer_now(Answer::Access(reply))
 }

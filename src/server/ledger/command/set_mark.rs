@@ -1,24 +1,17 @@
 //! Raises the mark of a draw. The leader of the home shard proposes it.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::draw::DrawMark;
 
 /// Raises the mark to at most its double. A command that is late or repeated changes nothing.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct SetMark {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetMark {
     pub(crate) item: ItemRef,
     /// The level that the leader read.
     pub(crate) from: u64,
     pub(crate) to: u64,
     /// The units that are held or sold on all shards.
     pub(crate) taken: u64,
-}
-
-impl Enveloped for SetMark {
-    const KIND: u16 = 61;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
 }
 
 impl Handler for SetMark {

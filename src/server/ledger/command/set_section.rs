@@ -1,6 +1,5 @@
 //! Adds a section to an item, or changes one. The first section makes the item distinct.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::lookup::first_bucket;
@@ -8,8 +7,8 @@ use crate::server::ledger::seats::plan::SectionRecord;
 use crate::server::ledger::seats::{Section, check_item_rows, check_room_for_section};
 
 /// Sets a section's plan (home shard). Its units and their order never change.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct SetSection {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetSection {
     pub(crate) name: ItemName,
     /// The ledger assigns the revision.
     pub(crate) record: SectionRecord,
@@ -19,8 +18,8 @@ pub(crate) struct SetSection {
     pub(crate) if_revision: Option<Vec<u64>>,
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum SectionReply {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SectionReply {
     Stored {
         record: SectionRecord,
         created: bool,
@@ -34,12 +33,6 @@ pub(crate) struct SectionChange {
     number: usize,
     section: Section,
     is_new: bool,
-}
-
-impl Enveloped for SetSection {
-    const KIND: u16 = 30;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = SectionReply;
 }
 
 impl Handler for SetSection {
@@ -95,7 +88,7 @@ impl Handler for SetSection {
             raise(&mut bucket.stock.available);
             raise(&mut bucket.stock.credits);
         }
-        Self::answer(&SectionReply::Stored { record, created: is_new })
+        Answer::Section(Box::new(SectionReply::Stored { record, created: is_new }))
     }
 }
 
@@ -112,10 +105,10 @@ impl SetSection {
         }
         if new.record == old.record {
             let reply = SectionReply::Stored { record: old.record.clone(), created: false };
-            return answer_now(Self::answer(&reply));
+            return answer_now(Answer::Section(Box::new(reply)));
         }
         match &self.if_revision {
-            None => answer_now(Self::answer(&SectionReply::NeedsRevision)),
+            None => answer_now(Answer::Section(Box::new(SectionReply::NeedsRevision))),
             Some(read) if read.contains(&revision) || planted(Fault::LateBlock) => Ok(()),
             Some(_) => refuse(Refusal::RevisionMismatch { revision }),
         }

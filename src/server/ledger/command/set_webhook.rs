@@ -1,13 +1,12 @@
 //! Creates a webhook or replaces its settings.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::events::EventCursor;
 use crate::server::ledger::webhooks::*;
 
 /// Sets a webhook (shard 0). The node checks the URL's origin, which is not replicated state.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct SetWebhook {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetWebhook {
     /// A random number, by which the command also recognises its own effect.
     pub generation: u64,
     pub spec: WebhookSpec,
@@ -21,15 +20,9 @@ pub(crate) struct SetWebhook {
 
 /// The outcome of a [`SetWebhook`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum WebhookReply {
+pub enum WebhookReply {
     Stored(Box<WebhookRecord>),
     TooMany,
-}
-
-impl Enveloped for SetWebhook {
-    const KIND: u16 = 20;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = WebhookReply;
 }
 
 impl Handler for SetWebhook {
@@ -93,11 +86,11 @@ fn free_position(tenant: &str, ledger: &Ledger) -> Checked<usize> {
     let position = ledger.webhooks.iter().take_while(|hook| hook.is_some()).count();
     let of_tenant = ledger.webhooks().filter(|hook| hook.spec.tenant == tenant).count();
     if position >= WEBHOOKS_MAX || of_tenant >= TENANT_WEBHOOKS_MAX {
-        return answer_now(SetWebhook::answer(&WebhookReply::TooMany));
+        return answer_now(Answer::Webhook(WebhookReply::TooMany));
     }
     Ok(position)
 }
 
 fn stored(hook: WebhookRecord) -> Answer {
-    SetWebhook::answer(&WebhookReply::Stored(Box::new(hook)))
+    Answer::Webhook(WebhookReply::Stored(Box::new(hook)))
 }

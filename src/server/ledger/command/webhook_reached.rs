@@ -1,21 +1,14 @@
 //! Records a webhook's progress.
 
-use super::envelope::Enveloped;
 use super::prelude::*;
 use crate::server::ledger::webhooks::{WebhookProgress, WebhookRecord};
 
 /// The sender's report (shard 0). It is ignored if the webhook has changed since the sender read
 /// it, or if its cursor is behind the stored one on any shard.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct WebhookReached {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WebhookReached {
     pub generation: u64,
     pub progress: WebhookProgress,
-}
-
-impl Enveloped for WebhookReached {
-    const KIND: u16 = 22;
-    const SINCE: SchemaVersion = SchemaVersion::ENVELOPES;
-    type Reply = ();
 }
 
 impl Handler for WebhookReached {

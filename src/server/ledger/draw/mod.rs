@@ -24,7 +24,7 @@ pub(crate) const DRAW_TEXT_BYTES_MAX: usize = 256;
 
 /// The setting that gives an item a draw.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DrawRules {
+pub struct DrawRules {
     /// Names the public random value in advance.
     pub(crate) source: String,
 }
@@ -162,7 +162,7 @@ impl Bucket {
 
 impl StoredItem {
     pub(super) fn draw_rules(&self) -> Option<&DrawRules> {
-        self.settings.as_ref()?.draw.as_ref().filter(|_| !self.record.retired)
+        self.settings().draw.as_ref().filter(|_| !self.record.retired)
     }
 }
 

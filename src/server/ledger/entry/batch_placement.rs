@@ -229,19 +229,20 @@ impl Ledger {
         count
     }
 
-    /// Like [`Ledger::foresee`] for many placements, with the results of [`Ledger::look_at`]. Fills
-    /// `foreseen` with one element per input; `None` stays `None`.
-    pub fn foresee_all<'a>(
+    /// Like [`Ledger::precheck`] for many placements, with the results of
+    /// [`Ledger::prefetch_places`]. Fills `precheck` with one element per input; `None` stays
+    /// `None`.
+    pub fn precheck_all<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
         prefetched: &[Prefetched],
-        foreseen: &mut Vec<Option<Precheck>>,
+        precheck: &mut Vec<Option<Precheck>>,
     ) {
-        foreseen.clear();
+        precheck.clear();
         let mut run: Option<(PlacementRun<'a>, &Bucket)> = None;
         let mut places = places.zip(prefetched).peekable();
         while let Some((place, prefetched)) = places.next() {
-            foreseen.push(place.map(|place| {
+            precheck.push(place.map(|place| {
                 if !run.as_ref().is_some_and(|(run, _)| run.accepts(&place)) {
                     let second = places.peek().and_then(|(second, _)| *second);
                     let opened = if is_run(&place, second) { self.start_run(place) } else { None };
@@ -253,7 +254,7 @@ impl Ledger {
                     .as_ref()
                     .zip(member.as_ref())
                     .and_then(|((run, bucket), member)| self.demand_at(run, bucket, member));
-                demand.map_or_else(|| self.foresee_place(place, *prefetched), Precheck::Admit)
+                demand.map_or_else(|| self.precheck_place(place, *prefetched), Precheck::Admit)
             }));
         }
     }
@@ -303,7 +304,7 @@ impl Ledger {
             first,
             bucket: bucket.key,
             limit: item.rules.limit,
-            buyer_required: item.record.definition.buyer_required()
+            buyer_required: item.record.definition.terms.buyer_required
                 || (item.draw_rules().is_some() && !planted(Fault::RunNeedsNoBuyer)),
             template: RecordTemplate::of(&hold),
             id,
@@ -318,15 +319,16 @@ impl Ledger {
 
 /// Returns whether a run is worth its setup: a lone placement is faster on the general path.
 fn is_run(first: &PlaceRef<'_>, second: Option<PlaceRef<'_>>) -> bool {
-    second.is_some_and(|second| second.name.is(&first.name))
+    first.options.is_empty() && second.is_some_and(|second| second.name.is(&first.name))
 }
 
 impl PlacementRun<'_> {
     /// Returns whether a placement is valid and has the run's terms.
     #[inline]
     fn accepts(&self, place: &PlaceRef<'_>) -> bool {
-        let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = *place;
+        let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options } = *place;
         name.is(&self.first.name)
+            && options.is_empty()
             && (region, ttl_ms) == (self.first.region, self.first.ttl_ms)
             && buyer.is_none_or(validate::is_wide_name)
             && validate::is_key(key)

@@ -14,15 +14,15 @@ use crate::server::planted::{Fault, planted};
 
 impl Ledger {
     /// Applies one entry and returns one answer per command, in order.
-    pub fn apply(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
+    pub fn apply_entry(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
         let mut answers = AnswerSink::kept(batch.count());
         self.entry(index, batch, &mut answers);
         answers.take()
     }
 
-    /// Like [`Ledger::apply`], but skips building the answers. For replicas on which no caller
-    /// waits.
-    pub fn apply_unanswered(&mut self, index: LogIndex, batch: &impl Commands) {
+    /// Like [`Ledger::apply_entry`], but skips building the answers. For replicas on which no
+    /// caller waits.
+    pub fn apply_without_answers(&mut self, index: LogIndex, batch: &impl Commands) {
         self.context.unanswered = true;
         self.entry(index, batch, &mut AnswerSink::dropped());
         self.context.unanswered = false;

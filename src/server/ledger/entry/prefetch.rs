@@ -16,7 +16,7 @@ use crate::server::ledger::{Ledger, NameRef, PlaceRef, ScopeRef};
 /// The number of placements prefetched at once: few enough to stay in the cache until used.
 pub const PREFETCH_MAX: usize = 64;
 
-/// The hashes computed for a command by [`Ledger::look_at`].
+/// The hashes computed for a command by [`Ledger::prefetch_places`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Prefetched(pub(in crate::server::ledger) Option<KeyHashes>);
 
@@ -55,7 +55,7 @@ impl Ledger {
 
     /// Hashes placements and prefetches their memory. Fills `prefetched` with one element per
     /// input. Pass `None` for a command that is not a placement.
-    pub fn look_at<'a>(
+    pub fn prefetch_places<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
         prefetched: &mut Vec<Prefetched>,
@@ -109,7 +109,7 @@ impl Ledger {
         prefetch_slots(found.iter().map(|(_, bucket, hashes)| (*bucket, *hashes)));
     }
 
-    /// Like [`Ledger::look_at`], but only hashes.
+    /// Like [`Ledger::prefetch_places`], but only hashes.
     pub(in crate::server::ledger) fn hash_all<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,

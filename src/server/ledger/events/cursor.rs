@@ -43,7 +43,7 @@ impl EventPosition {
 
 /// A position in every shard of one cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct EventCursor {
+pub struct EventCursor {
     /// The first four bytes of the cluster's id.
     pub(crate) cluster: u32,
     pub(crate) shards: Vec<EventPosition>,

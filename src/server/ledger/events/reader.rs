@@ -11,7 +11,7 @@ use crate::server::ledger::page::varint::VarintReader;
 use crate::server::ledger::record::{HoldOperation, HoldRecord};
 use crate::server::ledger::{
     BucketId, BucketRef, HoldId, HoldView, ItemName, ItemNumber, ItemView, RegionOrdinal, ShardId,
-    UnixMs,
+    UnixMs, frozen,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -122,7 +122,7 @@ impl<'a> EntryEvents<'a> {
                 tag::DELETED => EventKind::ItemDeleted,
                 _ => return None,
             };
-            self.items.push((kind, value::decode(notes.bytes()?)?));
+            self.items.push((kind, value::decode::<frozen::ItemView>(notes.bytes()?)?.into()));
         }
         self.buckets.sort_by_key(|bucket| bucket.key);
         self.items.sort_by_key(|(_, item)| item.number);
@@ -217,7 +217,7 @@ impl<'a> EntryEvents<'a> {
         let name = ItemName { tenant: note.tenant.to_owned(), item: note.item.to_owned() };
         let mut view = hold_view(id, name, note.region, &record, self.time);
         if let Some(facts) = hold.facts {
-            view.set_facts(&value::decode(facts)?);
+            view.set_facts(value::decode::<frozen::HoldFacts>(facts)?.into());
         }
         let returned = record.operations.iter().find_map(|receipt| {
             let HoldOperation::Return { quantity } = receipt.asked else { return None };

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use super::{EventKind, tag};
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::frozen::Freeze;
 use crate::server::ledger::item::{ItemKey, ItemRecord};
 use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::{put_bytes, put_u64};
@@ -206,7 +207,7 @@ impl Ledger {
         for range in events.with_parts.remove(&key).unwrap_or_default() {
             let record = events.holds.get(range.clone()).and_then(HoldRecord::decode);
             let Some((bucket, record)) = self.buckets.get(&key).zip(record) else { continue };
-            let facts = self.facts_of(bucket, &record);
+            let facts = self.facts_of(bucket, &record).roughly();
             events.holds.push(tag::FACTS);
             put_u64(&mut events.holds, range.end as u64);
             value::encode_with_length(&facts, &mut events.holds);
@@ -248,7 +249,9 @@ impl Ledger {
         if before.is_some_and(|before| before == now || before.retired) {
             return;
         }
-        let Some(view) = item.view(key).and_then(|view| value::to_bytes(&view)) else { return };
+        let Some(view) = item.view(key).and_then(|view| value::to_bytes(&view.roughly())) else {
+            return;
+        };
         events.summaries.push(if now.retired { tag::DELETED } else { tag::ITEM });
         put_bytes(&mut events.summaries, &view);
         events.has_events = true;

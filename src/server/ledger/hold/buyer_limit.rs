@@ -22,7 +22,7 @@ pub(crate) fn check_limit(limit: u64, (held, sold): (u64, u64), quantity: u64) -
 
 /// Refuses to take stock without a buyer if the item requires one.
 pub(crate) fn check_buyer(item: &StoredItem, buyer: Option<&str>) -> Checked<()> {
-    if buyer.is_none() && item.record.definition.buyer_required() {
+    if buyer.is_none() && item.record.definition.terms.buyer_required {
         return invalid("buyer", "must be given at placement: the item has `buyer_required`");
     }
     if buyer.is_none() && item.draw_rules().is_some() {

@@ -6,6 +6,5 @@ pub(super) mod grant;
 pub(super) mod id;
 pub(super) mod options;
 pub(super) mod recoveries;
-pub(super) mod refusal;
 pub(super) mod transitions;
 pub(super) mod view;

@@ -20,7 +20,7 @@ impl Ledger {
         self.recoveries.update(&mut self.context, |moments| moments.push(moment));
         let stamp = UnixMs(moment.0.saturating_add(1));
         let next = LogIndex(self.applied().0.saturating_add(1));
-        self.apply(next, &Batch { stamp, commands: Vec::new() });
+        self.apply_entry(next, &Batch { stamp, commands: Vec::new() });
     }
 
     /// Returns the id of a hold in a bucket.

@@ -16,7 +16,7 @@ use crate::server::ledger::record::{
 };
 use crate::server::ledger::validate::{Checked, answer_now, check_retry, refuse};
 use crate::server::ledger::{
-    Answer, BucketRef, Demand, HoldId, HoldRefusal, HoldView, Ledger, Refusal, validate,
+    Answer, BucketRef, Demand, HoldId, HoldView, Ledger, Refusal, validate,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -183,8 +183,8 @@ impl Ledger {
             RecordStatus::Released | RecordStatus::Returned => Refusal::HoldReleased { hold },
             RecordStatus::Voided => Refusal::HoldNotFound,
             RecordStatus::Waiting => {
-                let ahead = hold.facts().and_then(|facts| facts.ahead).unwrap_or(0);
-                HoldRefusal::Waiting { ahead }.into()
+                let ahead = hold.facts.and_then(|facts| facts.ahead).unwrap_or(0);
+                Refusal::Waiting { ahead }
             }
         })
     }

@@ -1,10 +1,117 @@
-//! Builds the view of a hold that callers see.
+//! The view of a hold that callers see.
+
+use serde::{Deserialize, Serialize};
 
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::record::HoldRecord;
-use crate::server::ledger::v4_fields::join_texts;
-use crate::server::ledger::{HoldId, HoldState, HoldView, ItemName, Ledger, UnixMs};
+use crate::server::ledger::{HoldFacts, HoldId, ItemName, Ledger, SchemaVersion, UnixMs};
+
+/// The state of a hold.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HoldState {
+    /// Units are set aside until the deadline.
+    #[default]
+    Held,
+    /// Units are sold.
+    Sold,
+    /// Units were given back.
+    Released,
+    /// The deadline passed.
+    Expired,
+    /// All sold units came back.
+    Returned,
+    /// In the item's waiting list, without units.
+    Waiting,
+}
+
+impl HoldState {
+    /// Returns the name used in the API and in metrics.
+    pub fn word(self) -> &'static str {
+        match self {
+            HoldState::Held => "held",
+            HoldState::Sold => "sold",
+            HoldState::Released => "released",
+            HoldState::Expired => "expired",
+            HoldState::Returned => "returned",
+            HoldState::Waiting => "waiting",
+        }
+    }
+}
+
+/// A hold as its callers see it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HoldView {
+    pub id: HoldId,
+    /// The item's name.
+    pub name: ItemName,
+    /// The region's name.
+    pub region: String,
+    /// The buyer, when one was named.
+    pub buyer: Option<String>,
+    /// The state at ledger time. A hold is expired from its deadline on, swept or not.
+    pub state: HoldState,
+    /// Units requested at placement.
+    pub quantity: u64,
+    /// Units that are sold now (confirmed and not returned).
+    pub sold: u64,
+    /// Ledger time of the placement.
+    pub placed_at: UnixMs,
+    /// The deadline.
+    pub expires_at: UnixMs,
+    /// Ledger time of this answer.
+    pub now: UnixMs,
+    /// How many extensions are left.
+    pub extends_left: u32,
+    /// The log index of the last change.
+    pub revision: u64,
+    /// The placement's reference.
+    pub reference: Option<String>,
+    /// The `reference` of the confirm that sold the hold, or the `reason` of the release that ended
+    /// it. Stored from schema version 4 on.
+    pub note: Option<String>,
+    /// `None` for an ordinary hold.
+    pub facts: Option<Box<HoldFacts>>,
+}
+
+impl HoldView {
+    /// Returns the first schema version whose nodes can read the view. See `frozen/codec.rs`.
+    pub(in crate::server::ledger) fn since(&self) -> SchemaVersion {
+        // Exhaustive, so that a new field must state its version here.
+        let HoldView {
+            id: _,
+            name: _,
+            region: _,
+            buyer: _,
+            state: _,
+            quantity: _,
+            sold: _,
+            placed_at: _,
+            expires_at: _,
+            now: _,
+            extends_left: _,
+            revision: _,
+            reference: _,
+            note: _,
+            facts,
+        } = self;
+        facts.as_ref().map_or(SchemaVersion::FIRST, |facts| facts.since())
+    }
+
+    /// Returns whether the hold joined a waiting list, and has got no units from it.
+    pub(crate) fn lacks_offer(&self) -> bool {
+        let wait = self.facts.as_ref().and_then(|facts| facts.wait);
+        wait.is_some_and(|wait| wait.offered_at.is_none())
+    }
+
+    /// Adds the facts. A line shows its cart's latest deadline as its own.
+    pub(in crate::server::ledger) fn set_facts(&mut self, facts: HoldFacts) {
+        if let Some(line) = facts.line {
+            (self.expires_at, self.extends_left) = (line.latest, 0);
+        }
+        self.facts = Some(Box::new(facts));
+    }
+}
 
 impl Ledger {
     pub(in crate::server::ledger) fn view(
@@ -16,13 +123,13 @@ impl Ledger {
         record: &HoldRecord<'_>,
     ) -> Box<HoldView> {
         if self.context.unanswered {
-            return Box::new(placeholder_view());
+            return Box::default();
         }
         let id = self.id_of(bucket, slot, sequence, record.placed_at);
         let region = item.region_name(bucket.stock.region);
         let mut view = hold_view(id, item.record.name.clone(), &region, record, self.context.now);
         if !record.parts.is_empty() {
-            view.set_facts(&self.facts_of(bucket, record));
+            view.set_facts(self.facts_of(bucket, record));
         }
         view
     }
@@ -50,25 +157,8 @@ pub(in crate::server::ledger) fn hold_view(
         now,
         extends_left: record.rules.hold.extends_max.saturating_sub(extends_used),
         revision: record.revision,
-        reference: join_texts(record.reference, record.note),
+        reference: record.reference.map(str::to_owned),
+        note: record.note.map(str::to_owned),
+        facts: None,
     })
-}
-
-/// Returns an empty view, without allocating.
-pub(crate) fn placeholder_view() -> HoldView {
-    HoldView {
-        id: HoldId::default(),
-        name: ItemName { tenant: String::new(), item: String::new() },
-        region: String::new(),
-        buyer: None,
-        state: HoldState::Held,
-        quantity: 0,
-        sold: 0,
-        placed_at: UnixMs(0),
-        expires_at: UnixMs(0),
-        now: UnixMs(0),
-        extends_left: 0,
-        revision: 0,
-        reference: None,
-    }
 }

@@ -9,7 +9,7 @@ use super::{ItemKey, ItemRecord, StoredItem};
 use crate::server::ledger::bucket::{Bucket, StockCounters};
 use crate::server::ledger::compact::SmallMap;
 use crate::server::ledger::page::{PageId, PageKind};
-use crate::server::ledger::{BucketRef, ItemNumber, Ledger, UnixMs};
+use crate::server::ledger::{BucketRef, ItemNumber, ItemSettings, Ledger, SchemaVersion, UnixMs};
 
 /// The region of an item that names none.
 pub(crate) const DEFAULT_REGION: &str = "default";
@@ -69,64 +69,72 @@ pub struct RegionPlan {
 }
 
 /// The settings of an item, apart from its total and regions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Definition {
     /// The rules for holds placed from now on.
     pub rules: HoldRules,
     /// How many units a buyer may have held and sold at once within a region; none when absent.
-    /// After [`Definition::requiring_buyer`], read it with [`Definition::buyer_limit`].
     pub limit_per_buyer: Option<u64>,
+    /// Whether a placement without a buyer is refused.
+    pub buyer_required: bool,
     /// No hold is placed before this moment.
     pub opens_at: Option<UnixMs>,
     /// No hold is placed from this moment on.
     pub closes_at: Option<UnixMs>,
+    pub settings: ItemSettings,
     /// The caller's metadata, at most 4 KiB in total, stored unchanged.
     pub metadata: BTreeMap<String, String>,
 }
 
-/// A [`Definition`] with the same encoding, in less memory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+impl Definition {
+    /// Returns the first schema version that has this definition. Pages and the notes of events
+    /// store only definitions of version 5 or earlier.
+    pub(crate) fn since(&self) -> SchemaVersion {
+        // Exhaustive, so that a new field must state its version here.
+        let Definition {
+            rules: _,
+            limit_per_buyer: _,
+            buyer_required,
+            opens_at: _,
+            closes_at: _,
+            settings: ItemSettings { draw, waiting },
+            metadata: _,
+        } = self;
+        if draw.is_some() || waiting.is_some() {
+            SchemaVersion::FIFTH
+        } else if *buyer_required {
+            SchemaVersion::BUYER_REQUIRED
+        } else {
+            SchemaVersion::FIRST
+        }
+    }
+}
+
+/// A [`Definition`] in less memory. `frozen/item.rs` has its encoding.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredDefinition {
-    pub(crate) terms: Arc<SaleTerms>,
+    /// The definition without its metadata, which most items of a shop have in common.
+    pub(crate) terms: Arc<Definition>,
     pub(in crate::server::ledger) metadata: SmallMap<String, String>,
 }
 
-/// The part of a definition that most items of a shop have in common.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SaleTerms {
-    rules: HoldRules,
-    limit_per_buyer: Option<u64>,
-    pub(crate) opens_at: Option<UnixMs>,
-    pub(crate) closes_at: Option<UnixMs>,
-}
-
 impl StoredDefinition {
-    pub(crate) fn new(definition: Definition) -> StoredDefinition {
-        let Definition { rules, limit_per_buyer, opens_at, closes_at, metadata } = definition;
-        let metadata = metadata.into_iter().collect();
-        let terms = Arc::new(SaleTerms { rules, limit_per_buyer, opens_at, closes_at });
-        StoredDefinition { terms, metadata }
+    pub(crate) fn new(mut definition: Definition) -> StoredDefinition {
+        let metadata = std::mem::take(&mut definition.metadata).into_iter().collect();
+        StoredDefinition { terms: Arc::new(definition), metadata }
     }
 
     pub(crate) fn to_definition(&self) -> Definition {
-        self.with_metadata(self.metadata.to_tree())
-    }
-
-    /// See [`Definition::buyer_required`].
-    pub(crate) fn buyer_required(&self) -> bool {
-        self.with_metadata(BTreeMap::new()).buyer_required()
-    }
-
-    fn with_metadata(&self, metadata: BTreeMap<String, String>) -> Definition {
-        let SaleTerms { rules, limit_per_buyer, opens_at, closes_at } = *self.terms;
-        Definition { rules, limit_per_buyer, opens_at, closes_at, metadata }
+        Definition { metadata: self.metadata.to_tree(), ..Definition::clone(&self.terms) }
     }
 }
 
 /// Determines which operations an item allows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Mode {
     /// Holds are placed, extended, confirmed and released.
+    #[default]
     Open,
     /// Place, extend and reacquire are refused. Release, return, void and expiry continue. So does
     /// confirm, which takes no stock and whose buyer has paid.

@@ -8,7 +8,7 @@
 use super::ItemKey;
 use super::lookup::first_bucket;
 use crate::server::ledger::validate::{Checked, refuse};
-use crate::server::ledger::{BucketRef, Delete, HoldRefusal, Ledger, Mode, Refusal, UnixMs};
+use crate::server::ledger::{BucketRef, Delete, Ledger, Mode, Refusal, UnixMs};
 use crate::server::planted::{Fault, planted};
 
 impl Ledger {
@@ -36,7 +36,7 @@ impl Ledger {
         }
         let waiting = self.context.waiting.totals(first_bucket(key)).units;
         if waiting > 0 {
-            return refuse(HoldRefusal::OpenWaits { waiting }.into());
+            return refuse(Refusal::OpenWaits { waiting });
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ pub struct ItemSummary {
 
 impl Ledger {
     /// Finds an item on its home shard by number, including a deleted one that is not yet erased.
-    pub fn item_numbered(&self, home: ShardId, item: ItemNumber) -> Option<ItemView> {
+    pub fn item_by_number(&self, home: ShardId, item: ItemNumber) -> Option<ItemView> {
         self.items.get(&(home, item))?.view((home, item))
     }
 
@@ -60,7 +60,7 @@ impl Ledger {
 
     /// Returns the command that pauses this shard's copy of an item, or `None` if there is no copy.
     /// Recovery uses it when the home shard has lost the item.
-    pub fn pause_of_copy(&self, item: ItemRef) -> Option<Configure> {
+    pub fn copy_pause(&self, item: ItemRef) -> Option<Configure> {
         let record = &self.items.get(&(item.home, item.item))?.record;
         (record.home.is_none() && !record.retired).then(|| Configure {
             mode: Mode::Paused,

@@ -16,6 +16,7 @@ pub(super) mod names;
 pub(super) mod revisions;
 pub(super) mod sale_window;
 pub(super) mod settings;
+pub(super) mod view;
 
 use std::sync::Arc;
 
@@ -139,8 +140,6 @@ pub(crate) struct StoredItem {
     pub(super) record: ItemRecord,
     /// The rules of holds placed from now on.
     pub(super) rules: Arc<RuleSet>,
-    /// The decoded settings of the definition, if it has any.
-    pub(super) settings: Option<Box<settings::ItemSettings>>,
     /// Receipts of adjustments by number.
     pub(super) adjustments: LazyBox<SmallMap<u64, AdjustmentRecord>>,
     /// Receipts of adjustments by key.
@@ -155,10 +154,8 @@ pub(crate) struct StoredItem {
 
 impl StoredItem {
     pub(super) fn new(record: ItemRecord) -> StoredItem {
-        let definition = record.definition.to_definition();
-        let rules = rules_of(&definition);
+        let rules = rules_of(&record.definition.terms);
         StoredItem {
-            settings: settings::cached(&definition),
             record,
             rules,
             adjustments: LazyBox::default(),
@@ -185,7 +182,6 @@ impl StoredItem {
     /// Replaces the definition.
     pub(super) fn define(&mut self, definition: Definition) {
         self.rules = rules_of(&definition);
-        self.settings = settings::cached(&definition);
         self.record.lifetime_ms_ever =
             self.record.lifetime_ms_ever.max(definition.longest_life_ms());
         self.record.definition = StoredDefinition::new(definition);
@@ -270,7 +266,7 @@ impl StoredItem {
 }
 
 fn rules_of(definition: &Definition) -> Arc<RuleSet> {
-    Arc::new(RuleSet { hold: definition.rules, limit: definition.buyer_limit() })
+    Arc::new(RuleSet { hold: definition.rules, limit: definition.limit_per_buyer })
 }
 
 impl ItemRecord {

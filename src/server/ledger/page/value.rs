@@ -38,6 +38,11 @@ pub(crate) fn decode_head<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> 
     options().allow_trailing_bytes().deserialize(bytes).ok()
 }
 
+/// Returns the size of a value's encoding, or `None` if it exceeds 64 KiB.
+pub(crate) fn size_of<T: Serialize>(value: &T) -> Option<usize> {
+    usize::try_from(options().serialized_size(value).ok()?).ok()
+}
+
 /// Encodes a page that consists of one value.
 pub(crate) fn encode_value_page<T: Serialize>(value: &T) -> Vec<u8> {
     let mut page = vec![PAGE_VERSION];

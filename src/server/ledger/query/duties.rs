@@ -88,12 +88,12 @@ impl Ledger {
     ) -> Found {
         let limit = usize::try_from(limit).unwrap_or(DUTIES_MAX).min(DUTIES_MAX);
         let item = after.map(|after| (after.home, after.item));
-        Found::Duties(self.duties_from(DutyCursor { bucket: after, item }, limit).0)
+        Found::Duties(self.next_duties(DutyCursor { bucket: after, item }, limit).0)
     }
 
     /// Returns the duties of up to `limit` buckets and `limit` items, and the next cursor. The
     /// cursor keeps blocked duties from starving later ones.
-    pub fn duties_from(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
+    pub fn next_duties(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
         let mut duties = Vec::new();
         let unsettled = next_of(&self.context.unsettled, from.bucket, limit);
         for bucket in unsettled.iter().filter_map(|key| self.buckets.get(key)) {

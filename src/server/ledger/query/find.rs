@@ -11,7 +11,7 @@ use crate::server::ledger::bucket::{Bucket, TransferCounters};
 use crate::server::ledger::entry::finish::is_conserved;
 use crate::server::ledger::item::{ItemKey, StoredItem};
 use crate::server::ledger::key::hashes::slot_of;
-use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::{
     Audit, Availability, BucketAudit, BucketId, BucketStock, CountMismatch, Found, HoldId,
     HoldState, ItemName, KeyScope, Ledger, Mode, NameRef, PauseReason, Query, Receipt, Recount,
@@ -35,7 +35,7 @@ const ANSWERS_MAX: usize = 10_001;
 
 impl Ledger {
     /// Answers a query from applied state, at applied ledger time.
-    pub fn query(&self, query: &Query) -> Found {
+    pub fn run_query(&self, query: &Query) -> Found {
         self.find(query).unwrap_or(Found::NotFound)
     }
 
@@ -60,7 +60,7 @@ impl Ledger {
             Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
             Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
             Query::Holds { name, buyer, state, after, limit } => {
-                let wanted = HoldFilter::new(buyer.as_deref(), *state);
+                let wanted = HoldFilter { buyer: buyer.as_deref(), state: *state };
                 self.find_holds(named(name)?, &wanted, after.as_ref(), bounded(*limit))
             }
             Query::SoldOut { tenant, after, limit } => {
@@ -292,34 +292,12 @@ impl Ledger {
     }
 }
 
-/// Precedes the buyer in a query for waiting holds, which `HoldState` cannot name. No buyer has
-/// this character, so an older node finds no hold, as it should.
-const ONLY_WAITING: char = '\0';
-
-impl Query {
-    /// Narrows a [`Query::Holds`] to waiting holds.
-    pub(crate) fn only_waiting(&mut self) {
-        if let Query::Holds { buyer, state, .. } = self {
-            buyer.get_or_insert_default().insert(0, ONLY_WAITING);
-            *state = Some(HoldState::Held);
-        }
-    }
-}
-
 struct HoldFilter<'a> {
     buyer: Option<&'a str>,
     state: Option<HoldState>,
-    /// Whether `HoldState::Held` stands for waiting holds instead of held ones.
-    waiting: bool,
 }
 
-impl<'a> HoldFilter<'a> {
-    fn new(buyer: Option<&'a str>, state: Option<HoldState>) -> Self {
-        let marked = buyer.and_then(|buyer| buyer.strip_prefix(ONLY_WAITING));
-        let buyer = marked.or(buyer).filter(|_| marked != Some(""));
-        HoldFilter { buyer, state, waiting: marked.is_some() }
-    }
-
+impl HoldFilter<'_> {
     /// Iterates over matching records from a slot and sequence on. A buyer's records share one
     /// slot.
     fn records<'b>(
@@ -342,10 +320,8 @@ impl<'a> HoldFilter<'a> {
     }
 
     fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {
-        let status = record.status_at(now);
-        let Some(state) = status.hold_state() else { return false };
-        let is_waiting = status == RecordStatus::Waiting;
-        self.state.is_none_or(|wanted| wanted == state && self.waiting == is_waiting)
+        let Some(state) = record.status_at(now).hold_state() else { return false };
+        self.state.is_none_or(|wanted| wanted == state)
             && self.buyer.is_none_or(|buyer| record.buyer == Some(buyer))
     }
 }

@@ -14,6 +14,7 @@ use super::{
 
 /// A read-only request to the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Query {
     /// One hold.
     Hold {
@@ -92,6 +93,7 @@ pub enum Query {
 
 /// The answer to a [`Query`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Found {
     /// The hold.
     Hold(Box<HoldView>),

@@ -213,7 +213,8 @@ impl RecordStatus {
     /// Returns the state that callers see. A voided key has none.
     pub(super) fn hold_state(self) -> Option<HoldState> {
         match self {
-            RecordStatus::Held | RecordStatus::Waiting => Some(HoldState::Held),
+            RecordStatus::Held => Some(HoldState::Held),
+            RecordStatus::Waiting => Some(HoldState::Waiting),
             RecordStatus::Sold => Some(HoldState::Sold),
             RecordStatus::Released => Some(HoldState::Released),
             RecordStatus::Expired => Some(HoldState::Expired),

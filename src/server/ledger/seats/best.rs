@@ -15,8 +15,8 @@ use std::ops::Range;
 use super::ranking::{GroupSizes, RankedRow};
 use super::section::NameTag;
 use super::{Hall, Section, UnitFilter, UnitNumber};
+use crate::server::ledger::Refusal;
 use crate::server::ledger::validate::{Checked, invalid, refuse};
-use crate::server::ledger::{HoldRefusal, Refusal};
 use crate::server::planted::{Fault, planted};
 
 /// A search among the rows that match a filter.
@@ -44,11 +44,7 @@ impl Hall {
         }
         let units = search.first_free();
         if units.len() == quantity {
-            return if filter.adjacent {
-                refuse(HoldRefusal::NotAdjacent.into())
-            } else {
-                Ok(units)
-            };
+            return if filter.adjacent { refuse(Refusal::NotAdjacent) } else { Ok(units) };
         }
         if !self.ranking.all().iter().any(|row| search.matches(row)) {
             let field = if filter.category.is_some() { "category" } else { "row" };

@@ -22,7 +22,7 @@ pub(crate) const LABEL_BYTES_MAX: usize = 128;
 
 /// The stored state of a section.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SectionRecord {
+pub struct SectionRecord {
     pub(crate) name: String,
     /// Increases with every change of this record.
     pub(crate) revision: u64,

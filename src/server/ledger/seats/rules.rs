@@ -13,7 +13,7 @@ use crate::server::ledger::page::value;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::record::{OPERATIONS_MAX, RecordStatus};
 use crate::server::ledger::validate::{Checked, check_retry, invalid, refuse, require};
-use crate::server::ledger::{HoldRefusal, Ledger, Refusal};
+use crate::server::ledger::{Ledger, Refusal};
 use crate::server::planted::{Fault, planted};
 
 /// The maximum number of units in one hold of a distinct item.
@@ -23,14 +23,14 @@ const NOT_DISTINCT: &str = "must be left out: the item has no sections, so its u
 
 /// The units that a placement asks for. Without a choice it gets the best of the whole item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum UnitChoice {
+pub enum UnitChoice {
     Named(UnitIds),
     Best(Box<UnitFilter>),
 }
 
 /// Ids of units, one per line, so that a list takes one allocation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UnitIds(pub(crate) String);
+pub struct UnitIds(pub(crate) String);
 
 impl UnitIds {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
@@ -40,7 +40,7 @@ impl UnitIds {
 
 /// Restricts the search for the best units.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UnitFilter {
+pub struct UnitFilter {
     pub(crate) category: Option<String>,
     pub(crate) section: Option<String>,
     pub(crate) row: Option<String>,
@@ -149,7 +149,7 @@ impl Bucket {
         if taken.is_empty() {
             return Ok(());
         }
-        refuse(HoldRefusal::UnitsTaken { units: taken, may_return }.into())
+        refuse(Refusal::UnitsTaken { units: taken, may_return })
     }
 }
 
@@ -262,6 +262,6 @@ impl Ledger {
 
     /// Refuses to add, remove or move units of a distinct item by number.
     pub(in crate::server::ledger) fn check_counted(&self, item: ItemKey) -> Checked<()> {
-        self.hall(item).map_or(Ok(()), |_| refuse(HoldRefusal::UnitsAreNamed.into()))
+        self.hall(item).map_or(Ok(()), |_| refuse(Refusal::UnitsAreNamed))
     }
 }

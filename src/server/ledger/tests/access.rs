@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::server::ledger::access::*;
-use crate::server::ledger::envelope::Enveloped;
 
 fn set(shard: &mut Shard, change: SetAccess) -> AccessReply {
-    SetAccess::reply(&shard.one(1, change.wrap().expect("small"))).expect("a reply")
+    let Answer::Access(reply) = shard.one(1, change.into()) else { panic!("no reply") };
+    reply
 }
 
 fn largest_token(number: usize) -> SetAccess {
@@ -79,7 +79,7 @@ fn audit_log_keeps_the_newest_actions_and_ignores_a_retry() {
     };
     for batch in (0..130).chain([129, 100]) {
         let actions = RecordActions((1..=32).map(|n| largest(batch * 32 + n)).collect());
-        assert_eq!(shard.one(1, actions.wrap().expect("small")), Answer::Noted);
+        assert_eq!(shard.one(1, actions.into()), Answer::Noted);
     }
     reload(&mut shard);
     let kept = shard.ledger.access().actions().map(|(number, action)| (number, action.serial));

@@ -37,6 +37,7 @@ pub(super) fn command(random: &mut Random, holds: &[HoldId], limited: bool) -> C
         quantity: if some(random, 15) { random.below(6) } else { 1 },
         ttl_ms: some(random, 25).then(|| random.below(2_400)),
         reference: some(random, 9).then(|| "row 7".to_owned()),
+        ..Place::default()
     })
 }
 

@@ -187,7 +187,7 @@ impl<'a> CartModel<'a> {
         }
         assert_eq!(ledger.figures().invariant_broken, 0);
         let see = |hold: HoldView| {
-            let facts = hold.facts()?;
+            let facts = hold.facts?;
             Some(SeenHold {
                 id: hold.id,
                 cart: facts.line.map_or(hold.id, |line| line.cart),

@@ -1,7 +1,7 @@
 //! Two shards and three items, for the tests of carts.
 
 use super::*;
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartSurvey, OrderedHold};
+use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartSurvey};
 
 /// Items. An item's number modulo 2 is its shard.
 pub(super) const TICKET: usize = 0;
@@ -41,7 +41,7 @@ pub(super) fn give_back(hold: HoldId) -> Command {
 }
 
 pub(super) fn void(order: &CartOrder) -> Command {
-    Command::Void(Void { scope: order.cart.place.asked().key_scope().owned() })
+    Command::Void(Void { scope: order.cart.borrowed().key_scope().owned() })
 }
 
 pub(super) fn one_of(number: usize, buyer: &str) -> Place {
@@ -51,7 +51,7 @@ pub(super) fn one_of(number: usize, buyer: &str) -> Place {
 
 /// Orders one unit of each item. The first is the cart's own.
 pub(super) fn order(buyer: &str, items: &[usize]) -> CartOrder {
-    let hold = |it: &usize| OrderedHold { place: one_of(*it, buyer), options: Default::default() };
+    let hold = |it: &usize| one_of(*it, buyer);
     CartOrder { cart: hold(&items[0]), lines: items[1..].iter().map(hold).collect() }
 }
 
@@ -68,7 +68,7 @@ pub(super) fn shard_of(command: &Command) -> usize {
 /// Applies an entry. All entries have one index, so that equal states have equal digests.
 pub(super) fn enter(ledger: &mut Ledger, stamp: u64, command: Command) -> Answer {
     let batch = Batch { stamp: UnixMs(stamp), commands: vec![command] };
-    batch.shown(ledger.apply(LogIndex(1), &batch)).remove(0)
+    batch.expand(ledger.apply_entry(LogIndex(1), &batch)).remove(0)
 }
 
 pub(super) fn load(shard: ShardId, pages: &Database) -> Ledger {
@@ -88,7 +88,8 @@ pub(super) fn restarted(ledger: &mut Ledger) -> Ledger {
 
 pub(super) fn holds_of(ledger: &Ledger, number: usize) -> Vec<HoldView> {
     let name = item(number);
-    match ledger.query(&Query::Holds { name, buyer: None, state: None, after: None, limit: 99 }) {
+    match ledger.run_query(&Query::Holds { name, buyer: None, state: None, after: None, limit: 99 })
+    {
         Found::Holds { holds, .. } => holds,
         _ => Vec::new(),
     }
@@ -132,7 +133,7 @@ impl TestShop {
     pub(super) fn begin<'a>(&self, order: &'a CartOrder, doubtful: &[usize]) -> CartDriver<'a> {
         let find = |line| self.0.iter().find_map(|ledger| ledger.site_of(line)).expect("an item");
         let (sites, lives): (Vec<_>, Vec<_>) = order.lines.iter().map(find).unzip();
-        let opening = self.0.iter().find_map(|it| it.opening_of(order.cart.place.name.borrowed()));
+        let opening = self.0.iter().find_map(|it| it.opening_of(order.cart.name.borrowed()));
         let survey = CartSurvey {
             sites,
             life_ms: lives.into_iter().min().expect("a line"),

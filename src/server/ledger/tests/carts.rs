@@ -76,7 +76,7 @@ fn line_refuses_all_but_return() {
     let line = shop.holds().remove(1);
     assert_eq!((line.expires_at, line.extends_left), (UnixMs(START + 3_000), 0));
     for command in [extend(line.id, 900), sell(line.id), release(line.id, "r")] {
-        assert_eq!(refusal(shop.send(command)), HoldRefusal::PartOfCart { cart }.into());
+        assert_eq!(refusal(shop.send(command)), Refusal::PartOfCart { cart });
     }
     shop.send(sell(cart));
     shop.settle();
@@ -99,7 +99,7 @@ fn buyers_limit_counts_lines() {
 #[test]
 fn cart_is_not_confirmed_in_part() {
     let (mut shop, mut order) = (TestShop::new(2, &definition()), empty().1);
-    order.cart.place.quantity = 2;
+    order.cart.quantity = 2;
     shop.attempt(&order, &[]);
     let answer = shop.send(confirm(shop.holds()[0].id, "c", Some(1), false));
     assert!(matches!(refusal(answer), Refusal::Invalid { field, .. } if field == "quantity"));
@@ -109,7 +109,7 @@ fn cart_is_not_confirmed_in_part() {
 fn gathering_cart_is_neither_extended_nor_confirmed() {
     let (mut shop, _, cart) = after_step(2);
     for command in [extend(cart, 900), sell(cart)] {
-        assert_eq!(refusal(shop.send(command)), HoldRefusal::Gathering.into());
+        assert_eq!(refusal(shop.send(command)), Refusal::Gathering);
     }
 }
 
@@ -147,8 +147,8 @@ fn cart_lives_no_longer_than_its_lines_allow() {
 fn key_with_other_lines_is_refused() {
     let (mut shop, mut order, _) = after_step(3);
     let reused = Refusal::KeyReused { field: "lines".into() };
-    assert_eq!(refusal(shop.send(Command::Place(order.cart.place.clone()))), reused);
-    order.lines[1].place.quantity = 2;
+    assert_eq!(refusal(shop.send(Command::Place(order.cart.clone()))), reused);
+    order.lines[1].quantity = 2;
     assert!(matches!(shop.attempt(&order, &[]), CartOutcome::Refused(why) if why == reused));
 }
 
@@ -256,14 +256,14 @@ fn largest_cart_keeps_its_texts_and_its_share_of_a_page() {
     let mut shop = TestShop::new(99, &Definition { limit_per_buyer: None, ..definition() });
     let text = "Ā".repeat(64);
     let mut order = order(&text, &[TICKET; LINES_MAX + 1]);
-    (order.cart.place.key, order.cart.place.reference) = ("k".repeat(128), Some(text.clone()));
+    (order.cart.key, order.cart.reference) = ("k".repeat(128), Some(text.clone()));
     shop.attempt(&order, &[]);
     let Command::Confirm(sale) = sell(shop.holds()[0].id) else { unreachable!() };
     for key in (0..50).map(|n| format!("c{n}")) {
         shop.send(Command::Confirm(Confirm { key, reference: Some(text.clone()), ..sale.clone() }));
     }
     let cart = shop.holds().remove(0);
-    assert_eq!([cart.placement_reference(), cart.note()], [Some(text.as_str()); 2]);
+    assert_eq!([cart.reference.as_deref(), cart.note.as_deref()], [Some(text.as_str()); 2]);
     assert_eq!(cart.lines().len(), LINES_MAX);
     let mut bytes = Vec::new();
     shop.0[0].hold(&cart.id, "t").expect("the cart").record.encode(&mut bytes);

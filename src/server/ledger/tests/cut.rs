@@ -50,12 +50,12 @@ fn a_cut_taken_while_writes_go_on_is_the_state_at_its_beginning() {
                 (0..count).map(|_| command_for_two(&mut random, &holds)).collect();
             let batch = Batch { stamp: UnixMs(now), commands };
             shard.index += 1;
-            let answers = shard.ledger.apply(LogIndex(shard.index), &batch);
+            let answers = shard.ledger.apply_entry(LogIndex(shard.index), &batch);
             if let Some(twin) = &mut twin {
-                assert_eq!(twin.apply(LogIndex(shard.index), &batch), answers, "seed {seed}");
+                assert_eq!(twin.apply_entry(LogIndex(shard.index), &batch), answers, "seed {seed}");
                 assert_eq!(twin.digest(), shard.ledger.digest(), "seed {seed} step {step}");
             }
-            for answer in batch.shown(answers) {
+            for answer in batch.expand(answers) {
                 if let Answer::Hold { hold, .. } = answer {
                     holds.push(hold.id);
                 }
@@ -63,7 +63,7 @@ fn a_cut_taken_while_writes_go_on_is_the_state_at_its_beginning() {
             if holds.len() > 60 {
                 holds.drain(..30);
             }
-            if let Found::Audit(audit) = shard.ledger.query(&Query::Audit(name())) {
+            if let Found::Audit(audit) = shard.ledger.run_query(&Query::Audit(name())) {
                 assert!(audit.buckets.iter().all(|bucket| bucket.holds), "seed {seed}: {audit:?}");
             }
             match cut {

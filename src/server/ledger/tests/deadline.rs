@@ -9,7 +9,7 @@ fn a_hold_reads_expired_exactly_when_its_units_read_available() {
     let hold = shard.hold(1_000, place("a", "k1", 1));
     for now in 1_001..1_600 {
         shard.apply(now, vec![]);
-        let view = match shard.ledger.query(&Query::Hold { id: hold.id, tenant: "t".into() }) {
+        let view = match shard.ledger.run_query(&Query::Hold { id: hold.id, tenant: "t".into() }) {
             Found::Hold(view) => view,
             other => panic!("{other:?}"),
         };
@@ -63,8 +63,8 @@ fn the_commands_of_one_entry_sweep_a_bounded_number_of_due_holds() {
         |answer: &Answer| matches!(answer, Answer::Hold { replayed: false, .. }),
     );
     // The request exceeds one entry's sweep budget, and the gate agrees.
-    let foreseen = shard.ledger.foresee(&place("x", "1", bound + 1));
-    assert_eq!(foreseen, Precheck::Answer(Answer::Refused(little(bound))));
+    let precheck = shard.ledger.precheck(&place("x", "1", bound + 1));
+    assert_eq!(precheck, Precheck::Answer(Answer::Refused(little(bound))));
     assert_eq!(shard.one(5_000, place("x", "1", bound + 1)), Answer::Refused(little(bound)));
     // The first request uses up the budget. The second is refused, but not as sold out.
     let answers = shard.apply(5_000, vec![place("x", "2", bound), place("x", "3", 1)]);
@@ -83,12 +83,12 @@ fn few_due_holds_of_many_units_are_within_reach() {
     let bound = u64::from(bucket::expiry::SWEPT_FOR_COMMANDS_MAX);
     let mut shard = all_due(bound, 3);
     let command = place("x", "1", bound * 3);
-    assert!(matches!(shard.ledger.foresee(&command), Precheck::Admit(_)));
+    assert!(matches!(shard.ledger.precheck(&command), Precheck::Admit(_)));
     assert_eq!(shard.hold(5_000, command).quantity, bound * 3);
     let mut shard = all_due(bound + 1, 3);
     let command = place("x", "1", bound * 3 + 1);
     let little = Answer::Refused(Refusal::InsufficientStock { available: bound * 3 });
-    assert_eq!(shard.ledger.foresee(&command), Precheck::Answer(little.clone()));
+    assert_eq!(shard.ledger.precheck(&command), Precheck::Answer(little.clone()));
     assert_eq!(shard.one(5_000, command), little);
 }
 

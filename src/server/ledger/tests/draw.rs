@@ -2,19 +2,17 @@
 
 use super::*;
 use crate::server::ledger::draw::{DrawRules, ItemUse, NUMBER_RANGE};
-use crate::server::ledger::envelope::Enveloped;
 
 fn with_draw(source: &str, opens_at: Option<u64>) -> Command {
     let Command::Define(mut define) = define(100) else { panic!("a definition") };
     let draw = Some(DrawRules { source: source.into() });
     define.definition.opens_at = opens_at.map(UnixMs);
-    define.definition =
-        define.definition.with_settings(&ItemSettings { draw, ..ItemSettings::default() });
+    define.definition.settings.draw = draw;
     Command::Define(define)
 }
 
 fn draw(shard: &mut Shard, value: &str) -> Answer {
-    shard.one(1, DrawValue { name: name(), value: value.into() }.wrap().expect("small"))
+    shard.one(1, DrawValue { name: name(), value: value.into() }.into())
 }
 
 fn drawn() -> Shard {
@@ -32,7 +30,7 @@ fn seen(ledger: &Ledger) -> (u64, Option<u64>, String) {
 
 fn set_mark(from: u64, to: u64) -> Command {
     let item = ItemRef { home: ShardId(0), item: ItemNumber(1) };
-    SetMark { item, from, to, taken: 0 }.wrap().expect("small")
+    SetMark { item, from, to, taken: 0 }.into()
 }
 
 fn invalid_field(answer: Answer) -> String {
@@ -43,7 +41,7 @@ fn invalid_field(answer: Answer) -> String {
 #[test]
 fn draw_is_added_before_the_sale_and_never_changes() {
     let mut shard = Shard::new(settings());
-    assert_eq!(with_draw("beacon", Some(9)).since(), SchemaVersion::ENVELOPES);
+    assert_eq!(with_draw("beacon", Some(9)).since(), SchemaVersion::FIFTH);
     for opens_at in [None, Some(5)] {
         assert_eq!(invalid_field(shard.one(5, with_draw("beacon", opens_at))), "sale.opens_at");
     }
@@ -82,8 +80,8 @@ fn value_is_drawn_once() {
     let mut shard = drawn();
     let before = seen(&shard.ledger);
     assert_eq!(before.0, NUMBER_RANGE / 100_000);
-    assert_eq!(DrawValue::reply(&draw(&mut shard, "5f0c")), Some(DrawReply::Drawn));
-    assert_eq!(DrawValue::reply(&draw(&mut shard, "5F0C")), Some(DrawReply::OtherValue));
+    assert_eq!(draw(&mut shard, "5f0c"), Answer::Draw(DrawReply::Drawn));
+    assert_eq!(draw(&mut shard, "5F0C"), Answer::Draw(DrawReply::OtherValue));
     for value in ["", "a\0b", "5f0c\n", "é", &"0".repeat(257)] {
         assert_eq!(invalid_field(draw(&mut shard, value)), "value");
     }
@@ -108,7 +106,7 @@ fn checkpoint_has_the_draws_as_they_were_when_it_began() {
     {
         let mut shard = drawn();
         let other = DrawValue { name: ItemName { item: "y".into(), ..name() }, value: "1".into() };
-        shard.apply(1, vec![of_other(with_draw("dice", Some(9))), other.wrap().expect("small")]);
+        shard.apply(1, vec![of_other(with_draw("dice", Some(9))), other.into()]);
         let before = (shard.ledger.digest(), seen(&shard.ledger));
         shard.ledger.begin_cut(Turn::A, true);
         shard.one(10, change);

@@ -26,11 +26,11 @@ fn every_duty_has_its_turn_however_many_stand_before_it() {
         let sent = shard.one(1_000, Command::SendStock(send));
         assert!(matches!(sent, Answer::Sent { .. }), "{sent:?}");
     }
-    let (all, _) = shard.ledger.duties_from(DutyCursor::default(), 100);
+    let (all, _) = shard.ledger.next_duties(DutyCursor::default(), 100);
     assert_eq!(all.len(), 10, "of each item its stock and its copy: {all:?}");
     let (mut at, mut met) = (DutyCursor::default(), Vec::new());
     for _ in 0..3 {
-        let (duties, next) = shard.ledger.duties_from(at, 2);
+        let (duties, next) = shard.ledger.next_duties(at, 2);
         assert!(duties.len() <= 4, "two buckets and two items: {duties:?}");
         met.extend(duties);
         at = next;

@@ -67,7 +67,7 @@ impl Fold {
     fn assert_equals(&self, ledger: &Ledger) {
         let live = self.holds.values().filter(|hold| hold.state == HoldState::Held);
         assert_eq!(live.count() as u64, ledger.figures().holds_held);
-        let Found::Item(item) = ledger.query(&Query::Item(name())) else {
+        let Found::Item(item) = ledger.run_query(&Query::Item(name())) else {
             return assert!(self.items.is_empty());
         };
         assert_eq!(self.items[&name()], (item.revision, item.total, item.mode));
@@ -77,7 +77,7 @@ impl Fold {
         }
         let all =
             Query::Holds { name: name(), buyer: None, state: None, after: None, limit: 9_999 };
-        let Found::Holds { holds, .. } = ledger.query(&all) else { panic!("no holds") };
+        let Found::Holds { holds, .. } = ledger.run_query(&all) else { panic!("no holds") };
         for hold in holds {
             let mut folded = self.holds[&hold.id].clone();
             // A read shows the expiry before the sweep does.

@@ -13,10 +13,10 @@ fn what_the_gate_foresees_is_what_the_ledger_answers() {
             now += random.below(120);
             shard.apply(now, vec![]);
             let command = random_command(&mut random, &holds);
-            let foreseen = shard.ledger.foresee(&command);
+            let precheck = shard.ledger.precheck(&command);
             let free = shard.stock_if_any().map(|stock| stock.0);
             let answer = shard.one(now, command.clone());
-            match foreseen {
+            match precheck {
                 Precheck::Answer(said) => assert_eq!(said, answer, "seed {seed} step {step}"),
                 Precheck::Admit(demand) => {
                     assert!(
@@ -40,7 +40,7 @@ fn what_the_gate_foresees_is_what_the_ledger_answers() {
 
 impl Shard {
     fn stock_if_any(&self) -> Option<(u64, u64, u64)> {
-        let found = self.ledger.query(&Query::Availability(name()));
+        let found = self.ledger.run_query(&Query::Availability(name()));
         matches!(found, Found::Availability(_)).then(|| self.stock())
     }
 }
@@ -57,8 +57,8 @@ fn an_entry_that_nobody_waits_for_changes_the_ledger_all_the_same() {
             _ => (0..5).map(|_| random_command(&mut random, &holds)).collect(),
         };
         let batch = Batch { stamp: UnixMs(1_000 + index * 37), commands };
-        let answers = batch.shown(told.apply(LogIndex(index), &batch));
-        silent.apply_unanswered(LogIndex(index), &batch);
+        let answers = batch.expand(told.apply_entry(LogIndex(index), &batch));
+        silent.apply_without_answers(LogIndex(index), &batch);
         holds.extend(answers.into_iter().filter_map(|answer| match answer {
             Answer::Hold { hold, .. } => Some(hold.id),
             _ => None,

@@ -13,13 +13,13 @@ fn receipts_are_forgotten_after_their_retention_and_sales_after_theirs() {
     let over = 3_600_000 + 3_000 + 3_600_000;
     shard.apply(over - 1, vec![]);
     let query = |id| Query::Hold { id, tenant: "t".into() };
-    assert!(matches!(shard.ledger.query(&query(lapsed.id)), Found::Hold(_)));
+    assert!(matches!(shard.ledger.run_query(&query(lapsed.id)), Found::Hold(_)));
     shard.apply(over, vec![]);
-    assert_eq!(shard.ledger.query(&query(lapsed.id)), Found::NotFound);
-    assert!(matches!(shard.ledger.query(&query(sold.id)), Found::Hold(_)));
+    assert_eq!(shard.ledger.run_query(&query(lapsed.id)), Found::NotFound);
+    assert!(matches!(shard.ledger.run_query(&query(sold.id)), Found::Hold(_)));
     let over = 3_600_000 + 3_000 + 10_800_000;
     shard.apply(over, vec![]);
-    assert_eq!(shard.ledger.query(&query(sold.id)), Found::NotFound);
+    assert_eq!(shard.ledger.run_query(&query(sold.id)), Found::NotFound);
     assert_eq!(shard.stock(), (99, 0, 1), "what was sold stays sold");
     let audit = shard.audit();
     assert!(audit.buckets[0].holds && audit.buckets[0].sold_forgotten == 1);
@@ -70,7 +70,7 @@ fn restarted_replica_forgets_the_same_receipts_after_a_lifetime_was_raised() {
         shard.index += 1;
         let batch = Batch { stamp: UnixMs(stamp), commands: vec![] };
         for ledger in [&mut restarted, &mut shard.ledger] {
-            ledger.apply(LogIndex(shard.index), &batch);
+            ledger.apply_entry(LogIndex(shard.index), &batch);
         }
         assert_eq!(restarted.digest(), shard.ledger.digest(), "at {stamp}");
     }
@@ -92,10 +92,10 @@ fn receipts_placed_beside_kept_sales_are_forgotten_at_their_own_time() {
     let over = 3 * 3_600_000 + 3_000 + 3_600_000;
     let query = |id| Query::Hold { id, tenant: "t".into() };
     shard.apply(over - 1, vec![]);
-    assert!(matches!(shard.ledger.query(&query(lapsed.id)), Found::Hold(_)));
+    assert!(matches!(shard.ledger.run_query(&query(lapsed.id)), Found::Hold(_)));
     shard.apply(over, vec![]);
-    assert_eq!(shard.ledger.query(&query(lapsed.id)), Found::NotFound);
-    assert!(matches!(shard.ledger.query(&query(sold.id)), Found::Hold(_)));
+    assert_eq!(shard.ledger.run_query(&query(lapsed.id)), Found::NotFound);
+    assert!(matches!(shard.ledger.run_query(&query(sold.id)), Found::Hold(_)));
 }
 
 /// The first clean-up after a restart must not rescan the kept sales.

@@ -6,7 +6,6 @@ mod model;
 mod rules;
 
 use super::*;
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::reads::{MapRevision, UnitMap};
 use crate::server::ledger::seats::{Section, UnitChoice, UnitFilter, UnitIds};
@@ -62,10 +61,10 @@ impl Theatre {
     /// Applies a command, and checks the gate's forecast and the invariants.
     fn apply(&mut self, command: Command) -> Answer {
         self.shard.one(self.now, Command::Advance);
-        let foreseen = self.shard.ledger.foresee(&command);
+        let precheck = self.shard.ledger.precheck(&command);
         let answer = self.shard.one(self.now, command);
-        if let Precheck::Answer(foreseen) = foreseen {
-            assert_eq!(foreseen, answer);
+        if let Precheck::Answer(precheck) = precheck {
+            assert_eq!(precheck, answer);
         }
         assert_eq!(self.shard.ledger.figures().invariant_broken, 0);
         answer
@@ -78,7 +77,7 @@ impl Theatre {
     fn put(&mut self, record: SectionRecord, if_revision: Option<u64>) -> String {
         let if_revision = if_revision.map(|revision| vec![revision]);
         let set = SetSection { name: name(), record, keeps_blocked: false, if_revision };
-        self.run(set.wrap().expect("it fits"))
+        self.run(set.into())
     }
 
     fn records(&self) -> Vec<SectionRecord> {
@@ -101,10 +100,8 @@ impl Theatre {
 
     fn place(&mut self, key: &str, quantity: u64, choice: Option<UnitChoice>) -> String {
         let Command::Place(plain) = place(key, key, quantity) else { unreachable!() };
-        let mut buffer = String::new();
-        let with = PlaceOptions { choice, ..Default::default() }.attach(plain.asked(), &mut buffer);
-        let (ttl_ms, reference) = (with.ttl_ms, with.reference.map(str::to_owned));
-        let answer = self.apply(Command::Place(Place { ttl_ms, reference, ..plain }));
+        let options = PlaceOptions { choice, ..Default::default() };
+        let answer = self.apply(Command::Place(Place { options, ..plain }));
         if let Answer::Hold { hold, .. } = &answer {
             self.holds.insert(key.to_owned(), hold.id);
         }
@@ -126,13 +123,13 @@ impl Theatre {
         let Command::Confirm(confirm) = confirm(self.holds[hold], key, Some(count), true) else {
             unreachable!()
         };
-        self.run(FinishUnits::Confirm(confirm, ids).wrap().expect("it fits"))
+        self.run(FinishUnits::Confirm(confirm, ids).into())
     }
 
     fn give_back(&mut self, hold: &str, key: &str, units: &str) -> String {
         let ((ids, count), hold) = (ids(units), self.holds[hold]);
         let returned = Return { hold, tenant: "t".into(), key: key.into(), quantity: Some(count) };
-        self.run(FinishUnits::Return(returned, ids).wrap().expect("it fits"))
+        self.run(FinishUnits::Return(returned, ids).into())
     }
 
     fn holder(&self, unit: &str) -> Option<String> {
@@ -162,25 +159,21 @@ impl Theatre {
 }
 
 fn words(answer: Answer) -> String {
-    match SetSection::reply(&answer) {
-        Some(SectionReply::Stored { created: true, .. }) => return "created".into(),
-        Some(SectionReply::Stored { .. }) => return "stored".into(),
-        Some(SectionReply::NeedsRevision) => return "needs a revision".into(),
-        None => {}
-    }
     match answer {
+        Answer::Section(reply) => match *reply {
+            SectionReply::Stored { created: true, .. } => "created".into(),
+            SectionReply::Stored { .. } => "stored".into(),
+            SectionReply::NeedsRevision => "needs a revision".into(),
+        },
         Answer::Hold { hold, replayed } => {
-            let units = hold.facts().and_then(|facts| facts.units).unwrap_or_default().join(" ");
+            let units = hold.facts.and_then(|facts| facts.units).unwrap_or_default().join(" ");
             format!("{} {units}{}", hold.state.word(), if replayed { " again" } else { "" })
         }
-        Answer::Refused(refusal) => match (HoldRefusal::within(&refusal), refusal) {
-            (Some(HoldRefusal::UnitsTaken { units, .. }), _) => {
-                format!("taken {}", units.join(" "))
-            }
-            (Some(other), _) => format!("{other:?}"),
-            (None, Refusal::Invalid { field, .. }) => format!("invalid {field}"),
-            (None, Refusal::KeyReused { field }) => format!("reused {field}"),
-            (None, other) => format!("{other:?}").split(' ').take(1).collect(),
+        Answer::Refused(refusal) => match refusal {
+            Refusal::UnitsTaken { units, .. } => format!("taken {}", units.join(" ")),
+            Refusal::Invalid { field, .. } => format!("invalid {field}"),
+            Refusal::KeyReused { field } => format!("reused {field}"),
+            other => format!("{other:?}").split(' ').take(1).collect(),
         },
         _ => "done".into(),
     }

@@ -30,7 +30,7 @@ fn a_broken_law_pauses_the_item_in_that_entry_and_nothing_stops() {
     let mut back = back;
     shard.index += 1;
     for ledger in [&mut back, &mut shard.ledger] {
-        let answers = ledger.apply(LogIndex(shard.index), &batch);
+        let answers = ledger.apply_entry(LogIndex(shard.index), &batch);
         let Answer::Item { item, replayed: true, .. } = &answers[0] else { panic!("{answers:?}") };
         assert!(item.invariant_broken);
         assert_eq!(answers[1], paused);
@@ -46,7 +46,9 @@ fn stock_travels_between_ledgers_and_nothing_is_lost() {
     let mut receiver = Ledger::new(ShardId(1 - home.0), settings);
     let one = |ledger: &mut Ledger, command: Command| {
         let index = LogIndex(ledger.applied().0 + 1);
-        ledger.apply(index, &Batch { stamp: UnixMs(1_000), commands: vec![command] }).remove(0)
+        ledger
+            .apply_entry(index, &Batch { stamp: UnixMs(1_000), commands: vec![command] })
+            .remove(0)
     };
     one(&mut donor, define(10));
     let from = BucketRef { home, item: ItemNumber(1), bucket: BucketId(0) };
@@ -85,7 +87,7 @@ fn stock_travels_between_ledgers_and_nothing_is_lost() {
     let answer = one(&mut receiver, place("b", "k", 4));
     assert!(matches!(answer, Answer::Placed(_)), "{answer:?}");
     for ledger in [&mut donor, &mut receiver] {
-        let Found::Audit(audit) = ledger.query(&Query::Audit(name())) else { panic!("audit") };
+        let Found::Audit(audit) = ledger.run_query(&Query::Audit(name())) else { panic!("audit") };
         assert!(audit.buckets[0].holds, "{audit:?}");
         let pages = whole(ledger).into_iter();
         let settings = ledger.context.settings.clone();
@@ -102,10 +104,11 @@ fn a_recount_goes_on_where_it_stopped_and_tells_which_bucket_is_astray() {
         let places = (0..1_000).map(|n| place(&format!("b{entry}-{n}"), "k", 1)).collect();
         shard.apply(2_000 + entry, places);
     }
-    let count = |ledger: &Ledger, from| match ledger.query(&Query::Recount { name: name(), from }) {
-        Found::Recount(recount) => recount,
-        other => panic!("expected a recount, got {other:?}"),
-    };
+    let count =
+        |ledger: &Ledger, from| match ledger.run_query(&Query::Recount { name: name(), from }) {
+            Found::Recount(recount) => recount,
+            other => panic!("expected a recount, got {other:?}"),
+        };
     let first = count(&shard.ledger, None);
     assert!(first.next.is_some(), "20,000 holds are more than one step");
     assert_eq!(count(&shard.ledger, first.next).next, None);

@@ -21,6 +21,7 @@ mod reads;
 
 use self::history::{Goods, Market};
 use super::*;
+use crate::server::ledger::frozen::tests::assert_both_forms_keep;
 
 const SHARDS: u16 = 3;
 /// The histories of one run, unless `LAWS_CASES` is set.
@@ -35,8 +36,6 @@ fn several_shards() -> Settings {
 struct BudgetedBatch(Batch);
 
 impl Commands for BudgetedBatch {
-    type Place = Place;
-
     fn stamp(&self) -> UnixMs {
         self.0.stamp
     }
@@ -108,17 +107,18 @@ impl Twins {
     /// Applies an entry to both ledgers, and compares prechecks, answers, events and digests.
     fn apply(&mut self, now: u64, commands: Vec<Command>) -> Vec<Answer> {
         for command in &commands {
-            self.agree(command, |it| it.foresee(command));
+            self.agree(command, |it| it.precheck(command));
         }
         let index = LogIndex(self.running.applied().0 + 1);
         let entry = BudgetedBatch(Batch { stamp: UnixMs(now), commands });
         let [loaded, running] = [&mut self.loaded, &mut self.running].map(|ledger| {
-            let (answers, mut events) = (ledger.apply(index, &entry), Vec::new());
+            let (answers, mut events) = (ledger.apply_entry(index, &entry), Vec::new());
             ledger.take_events(&mut events);
-            (entry.0.shown(answers), events, ledger.digest())
+            (entry.0.expand(answers), events, ledger.digest())
         });
         assert_eq!(loaded, running, "loaded and running, entry {index}: {:?}", entry.0);
         self.agree("timers", |it| (it.next_due(), it.next_turn()));
+        entry.0.commands.iter().zip(&running.0).for_each(assert_both_forms_keep);
         self.past.extend(entry.0.commands);
         running.0
     }

@@ -10,9 +10,9 @@ fn define_as(total: Option<u64>, definition: Definition) -> Command {
     Command::Define(Define { name: name(), total, regions, definition, if_revision })
 }
 
-#[allow(clippy::needless_update, reason = "the other settings stay off")]
-fn with_list(definition: Definition, rules: WaitingRules) -> Definition {
-    definition.with_settings(&ItemSettings { waiting: Some(rules), ..ItemSettings::default() })
+fn with_list(mut definition: Definition, rules: WaitingRules) -> Definition {
+    definition.settings.waiting = Some(rules);
+    definition
 }
 
 pub(super) fn define_list(total: u64, max: u32) -> Command {
@@ -29,9 +29,7 @@ fn shard_of(total: u64) -> Shard {
 pub(super) fn waiting(command: Command, wait_ms: u64) -> Command {
     let Command::Place(plain) = command else { panic!("{command:?} is no placement") };
     let options = PlaceOptions { wait_ms: Some(wait_ms), ..PlaceOptions::default() };
-    let mut buffer = String::new();
-    let ttl_ms = options.attach(plain.asked(), &mut buffer).ttl_ms;
-    Command::Place(Place { ttl_ms, reference: Some(buffer), ..plain })
+    Command::Place(Place { options, ..plain })
 }
 
 fn wait(buyer: &str, quantity: u64) -> Command {
@@ -60,7 +58,7 @@ fn extend(hold: HoldId, ttl_ms: u64) -> Command {
 }
 
 pub(super) fn state_of(hold: &HoldView) -> &'static str {
-    if hold.is_waiting() { "waiting" } else { hold.state.word() }
+    hold.state.word()
 }
 
 fn states<const N: usize>(shard: &Shard, holds: [HoldId; N]) -> [&'static str; N] {
@@ -82,7 +80,7 @@ fn released_offer_passes_to_the_next_before_the_next_command() {
     let [ann, bob, cat] = ["ann", "bob", "cat"].map(|buyer| shard.hold(1, wait(buyer, 1)).id);
     assert_eq!(states(&shard, [ann, bob, cat]), ["held", "waiting", "waiting"]);
     let answers = shard.apply(2, vec![release(ann, "r"), place("eve", "k", 1), release(bob, "r")]);
-    assert_eq!(answers[1], refused(HoldRefusal::SoldOutWithList { may_return: true, waiting: 1 }));
+    assert_eq!(answers[1], refused(Refusal::SoldOutWithList { may_return: true, waiting: 1 }));
     assert_eq!(states(&shard, [ann, bob, cat]), ["released", "released", "held"]);
 }
 
@@ -106,7 +104,7 @@ fn wait_counts_for_its_buyer_and_not_for_the_bucket() {
     assert_eq!(shard.one(2, wait("ann", 2)), refused(limit));
     assert_eq!((shard.stock(), shard.ledger.next_due()), ((0, 0, 0), Some(UnixMs(101))));
     assert_eq!(shard.ledger.remembered_holds("t"), 1);
-    assert!(shard.hold(101, wait("ann", 4)).is_waiting());
+    assert_eq!(shard.hold(101, wait("ann", 4)).state, HoldState::Waiting);
     assert_eq!(shard.stock(), (0, 0, 0), "an ended wait frees nothing");
     assert!(shard.audit().buckets[0].holds);
 }
@@ -134,10 +132,10 @@ fn due_units_are_promised_against_placements_and_reacquires() {
     assert_eq!((bucket.available, bucket.due), (0, 57), "the entry's budget is spent");
     let promised = refused(Refusal::InsufficientStock { available: 0 });
     for sniper in [place("eve", "k", 1), confirm(held[59], "c", None, true)] {
-        assert_eq!(shard.ledger.foresee(&sniper), Precheck::Answer(promised.clone()));
+        assert_eq!(shard.ledger.precheck(&sniper), Precheck::Answer(promised.clone()));
         assert_eq!(shard.one(501, sniper), promised);
     }
-    assert!(shard.hold(501, wait("eve", 1)).is_waiting());
+    assert_eq!(shard.hold(501, wait("eve", 1)).state, HoldState::Waiting);
 }
 
 #[test]
@@ -147,10 +145,10 @@ fn run_of_placements_takes_no_promised_units() {
     shard.one(2, raise(60));
     let snipers: Vec<Command> = (0..9).map(|n| place(&format!("s{n}"), "k", 1)).collect();
     let promised = refused(Refusal::InsufficientStock { available: 0 });
-    let (mut prefetched, mut foreseen) = (Vec::new(), Vec::new());
-    shard.ledger.look_at(snipers.iter().map(Command::placing), &mut prefetched);
-    shard.ledger.foresee_all(snipers.iter().map(Command::placing), &prefetched, &mut foreseen);
-    assert_eq!(foreseen, vec![Some(Precheck::Answer(promised.clone())); 9]);
+    let (mut prefetched, mut precheck) = (Vec::new(), Vec::new());
+    shard.ledger.prefetch_places(snipers.iter().map(Command::placing), &mut prefetched);
+    shard.ledger.precheck_all(snipers.iter().map(Command::placing), &prefetched, &mut precheck);
+    assert_eq!(precheck, vec![Some(Precheck::Answer(promised.clone())); 9]);
     assert_eq!(shard.apply(2, snipers), vec![promised; 9]);
 }
 
@@ -158,9 +156,9 @@ fn run_of_placements_takes_no_promised_units() {
 fn sold_out_item_admits_waits_until_its_list_is_full() {
     let mut shard = Shard::new(settings());
     shard.one(0, define_list(0, 1));
-    assert!(matches!(shard.ledger.foresee(&wait("ann", 1)), Precheck::Admit(_)));
+    assert!(matches!(shard.ledger.precheck(&wait("ann", 1)), Precheck::Admit(_)));
     let first = shard.hold(1, wait("ann", 1));
-    assert_eq!(shard.one(1, wait("bob", 1)), refused(HoldRefusal::WaitingListFull { max: 1 }));
+    assert_eq!(shard.one(1, wait("bob", 1)), refused(Refusal::WaitingListFull { max: 1 }));
     assert_eq!(shard.hold(1, wait("ann", 1)), first, "a retry needs no room");
     let reused = Refusal::KeyReused { field: "wait_ms".into() };
     assert_eq!(shard.one(1, place("ann", "wait", 1)), refused(reused));
@@ -224,7 +222,7 @@ fn closing_ends_the_waits_and_only_then_the_item_can_be_deleted() {
     let mut shard = shard_of(0);
     let hold = shard.hold(1, wait("ann", 2)).id;
     let retire = || Command::Retire(Retire { name: name() });
-    assert_eq!(shard.one(2, retire()), refused(HoldRefusal::OpenWaits { waiting: 2 }));
+    assert_eq!(shard.one(2, retire()), refused(Refusal::OpenWaits { waiting: 2 }));
     shard.one(3, set_mode(Mode::Closed));
     assert_eq!((states(&shard, [hold]), shard.ledger.next_due()), (["expired"], None));
     assert!(matches!(shard.one(4, retire()), Answer::Retired { .. }));
@@ -261,14 +259,9 @@ fn removed_setting_keeps_the_places_and_the_single_bucket() {
 }
 
 #[test]
-fn settings_need_version_5_and_leave_other_definitions_as_they_are() {
-    assert_eq!(define_list(1, 1).since(), SchemaVersion(5));
-    assert_eq!(definition().with_settings(&ItemSettings::default()), definition());
-    let listed = with_list(definition(), RULES).requiring_buyer();
-    assert_eq!(listed, with_list(definition().requiring_buyer(), RULES));
-    assert_eq!((listed.buyer_limit(), listed.buyer_required()), (Some(4), true));
-    let forged = Definition { metadata: listed.metadata.clone(), ..definition() };
-    assert!(forged.settings().is_empty());
-    assert_eq!(forged.into_metadata(), listed.metadata);
-    assert!(listed.into_metadata().is_empty());
+fn settings_need_version_5() {
+    assert_eq!(
+        (define(1).since(), define_list(1, 1).since()),
+        (SchemaVersion(1), SchemaVersion(5))
+    );
 }

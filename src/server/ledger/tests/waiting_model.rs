@@ -18,7 +18,7 @@ struct ModelHold {
     until: u64,
 }
 
-/// All holds in the order of their placement. Every question walks them.
+/// All holds in the order of their placement. Every statement walks them.
 #[derive(Default)]
 struct NaiveList {
     now: u64,
@@ -140,7 +140,7 @@ impl ReplicaPair {
                 self.ids.extend((hold.name == name()).then_some(hold.id));
             }
         }
-        self.follower.apply_unanswered(LogIndex(self.leader.index), &batch);
+        self.follower.apply_without_answers(LogIndex(self.leader.index), &batch);
         if self.random.below(12) == 0 {
             let pages = whole(&mut self.follower);
             self.follower = loaded(&pages, self.settings.clone()).expect("its own pages");
@@ -164,7 +164,7 @@ impl ReplicaPair {
         assert_eq!((self.ids.len(), self.leader.stock().0), (model.holds.len(), model.free()));
         for (at, (id, hold)) in self.ids.iter().zip(&model.holds).enumerate() {
             let view = self.follower.hold_view(id, "t").expect("remembered");
-            let ahead = view.facts().and_then(|facts| facts.ahead);
+            let ahead = view.facts.as_ref().and_then(|facts| facts.ahead);
             let expected = (hold.state == "waiting").then(|| model.waiting_before(at) as u64);
             assert_eq!(
                 (state_of(&view), view.sold, view.expires_at.0, ahead),

@@ -1,7 +1,6 @@
 //! The webhook commands, and their pages at the limits.
 
 use super::*;
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::events::EventCursor;
 use crate::server::ledger::webhooks::*;
 
@@ -18,8 +17,8 @@ pub(crate) fn new_webhook(generation: u64) -> SetWebhook {
 }
 
 /// Applies a command and returns the first webhook.
-fn apply(shard: &mut Shard, command: impl Enveloped) -> Option<WebhookRecord> {
-    shard.one(1, command.wrap().expect("small"));
+fn apply(shard: &mut Shard, command: impl Into<Command>) -> Option<WebhookRecord> {
+    shard.one(1, command.into());
     shard.ledger.webhooks().next().cloned()
 }
 
@@ -68,8 +67,8 @@ fn largest_webhooks_fit_their_pages_and_more_are_refused() {
         let spec =
             WebhookSpec { tenant, name, url: text(), item: Some(text()), types: Some(text()) };
         let set = SetWebhook { spec, start: cursor(&[1 << 50; 64]), ..new_webhook(number as u64) };
-        let answer = shard.one(1, set.wrap().expect("small"));
-        SetWebhook::reply(&answer).expect("a reply") != WebhookReply::TooMany
+        let answer = shard.one(1, set.into());
+        matches!(answer, Answer::Webhook(WebhookReply::Stored(_)))
     };
     assert!((0..WEBHOOKS_MAX).all(|n| is_stored(shard, n / TENANT_WEBHOOKS_MAX, n)));
     assert!(!is_stored(shard, 999, 999));

@@ -6,9 +6,7 @@ use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::hold::grant::KeyLocation;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::validate::{Checked, invalid, refuse, require};
-use crate::server::ledger::{
-    Answer, Demand, HoldRefusal, Ledger, PlacePlan, PlaceRef, Refusal, WaitingRules,
-};
+use crate::server::ledger::{Answer, Demand, Ledger, PlacePlan, PlaceRef, Refusal, WaitingRules};
 use crate::server::planted::{Fault, planted};
 
 impl Ledger {
@@ -29,7 +27,7 @@ impl Ledger {
             Err(answer) if lacks_units(&answer) => {
                 let list = self.context.waiting.lists.get(&bucket.key);
                 if list.is_some_and(|list| list.totals.holds >= max.into()) {
-                    return refuse(HoldRefusal::WaitingListFull { max }.into());
+                    return refuse(Refusal::WaitingListFull { max });
                 }
                 wait.ticket = list.map_or(0, WaitList::next_ticket);
                 (plan.waits, plan.expires_at) = (true, Some(now.saturating_add(wait_ms)));
@@ -64,7 +62,7 @@ impl Ledger {
             return Refusal::SoldOut { may_return };
         }
         let waiting = self.context.waiting.totals(bucket.key).units;
-        HoldRefusal::SoldOutWithList { may_return, waiting }.into()
+        Refusal::SoldOutWithList { may_return, waiting }
     }
 }
 
@@ -93,5 +91,5 @@ fn check_wait(place: PlaceRef<'_>, wait_ms: u64, item: &StoredItem) -> Checked<W
 
 fn lacks_units(answer: &Answer) -> bool {
     let Answer::Refused(refusal) = answer else { return false };
-    matches!(refusal, Refusal::InsufficientStock { .. }) || HoldRefusal::is_shortage(refusal)
+    matches!(refusal, Refusal::InsufficientStock { .. }) || refusal.is_shortage()
 }

@@ -22,7 +22,7 @@ use super::context::reschedule;
 use super::item::lookup::first_bucket;
 use super::record::parts::{PartTag, RecordPart};
 use super::record::{HoldRecord, RecordStatus};
-use super::{BucketRef, HoldState, HoldView, Ledger, NameRef};
+use super::{BucketRef, Ledger, NameRef};
 
 /// The part of a record whose placement had `wait_ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,20 +155,5 @@ impl HoldRecord<'_> {
     /// Returns the time from which the hold's lifetime counts.
     pub(super) fn held_since(&self) -> u64 {
         self.parts.get::<HoldWait>().and_then(|wait| wait.offered_at).unwrap_or(self.placed_at)
-    }
-}
-
-impl HoldView {
-    /// Returns whether the hold waits for units. [`HoldState`] has no variant for that, so `state`
-    /// is `Held`.
-    #[inline]
-    pub fn is_waiting(&self) -> bool {
-        self.state == HoldState::Held && self.lacks_offer()
-    }
-
-    /// Returns whether the hold joined a list, and has got no units from it.
-    #[inline]
-    pub(crate) fn lacks_offer(&self) -> bool {
-        self.wait().is_some_and(|wait| wait.offered_at.is_none())
     }
 }

@@ -9,7 +9,7 @@ use crate::server::planted::{Fault, planted};
 
 /// The limits of an item's waiting list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WaitingRules {
+pub struct WaitingRules {
     /// The most holds that may wait at once.
     pub(crate) max: u32,
     /// The longest wait that a placement may ask for, in ms.
@@ -38,7 +38,7 @@ impl WaitingRules {
         let rule = "must be from 1 to 31622400000 (366 days)";
         require((1..=LIFETIME_MS_LIMIT).contains(&longest_ms), "waiting.longest_ms", rule)?;
         let rule = "needs `limit_per_buyer`, or one buyer could fill the list";
-        require(definition.buyer_limit().is_some(), "waiting", rule)?;
+        require(definition.limit_per_buyer.is_some(), "waiting", rule)?;
         require(buckets <= 1, "waiting", "needs an item of one bucket and one region")
     }
 }
@@ -47,7 +47,7 @@ impl Definition {
     /// Returns the longest time from a placement to its last deadline, in ms. Retention counts from
     /// the placement, so it must include the wait.
     pub(in crate::server::ledger) fn longest_life_ms(&self) -> u64 {
-        let waiting = self.settings().waiting.filter(|_| !planted(Fault::WaitNotRetained));
+        let waiting = self.settings.waiting.filter(|_| !planted(Fault::WaitNotRetained));
         self.rules.lifetime_ms_max.saturating_add(waiting.map_or(0, |rules| rules.longest_ms))
     }
 }
@@ -55,6 +55,6 @@ impl Definition {
 impl StoredItem {
     /// Returns the rules of the waiting list, if new holds may wait.
     pub(in crate::server::ledger) fn waiting_rules(&self) -> Option<WaitingRules> {
-        self.settings.as_ref()?.waiting
+        self.settings().waiting
     }
 }

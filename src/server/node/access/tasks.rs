@@ -6,9 +6,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::server::access::AccessControl;
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::{
-    Answer, ROSTER_SHARD, RecordActions, SchemaVersion, SetAccess, UnixMs,
+    Answer, Command, ROSTER_SHARD, RecordActions, SchemaVersion, SetAccess, UnixMs,
 };
 use crate::server::node::controller::NodeController;
 use crate::server::node::files;
@@ -93,16 +92,18 @@ async fn write_ledger(access: Arc<AccessControl>, running: Weak<RunningNode>) {
     let mut batch = RecordActions(Vec::new());
     while let Some(service) = service_of(&running) {
         let Some(shard) = service.router.shard(ROSTER_SHARD) else { return };
-        if shard.replica.schema.version() >= SchemaVersion::ENVELOPES {
+        if shard.replica.schema.version() >= SchemaVersion::FIFTH {
             let has_mode = shard.replica.read().ledger.access().mark().required.is_some();
             if access.is_required() && !has_mode {
-                propose(&service, &SetAccess::Found).await;
+                propose(&service, Command::SetAccess(SetAccess::Found)).await;
             }
             if batch.0.is_empty() {
                 batch.0 = access.audit.take_batch();
                 batch.0.iter_mut().for_each(|action| action.node = service.router.own());
             }
-            if !batch.0.is_empty() && propose(&service, &batch).await.is_some() {
+            if !batch.0.is_empty()
+                && propose(&service, Command::RecordActions(batch.clone())).await.is_some()
+            {
                 batch.0.clear();
                 continue;
             }
@@ -112,7 +113,7 @@ async fn write_ledger(access: Arc<AccessControl>, running: Weak<RunningNode>) {
     }
 }
 
-async fn propose(service: &Service, command: &impl Enveloped) -> Option<Answer> {
-    let (question, deadline) = (command.wrap().ok()?.into(), runtime::now() + PROPOSE_TIMEOUT);
-    service.router.ask_shard(ROSTER_SHARD, question, deadline).await.into_answer()
+async fn propose(service: &Service, command: Command) -> Option<Answer> {
+    let (statement, deadline) = (command.into(), runtime::now() + PROPOSE_TIMEOUT);
+    service.router.ask_shard(ROSTER_SHARD, statement, deadline).await.into_answer()
 }

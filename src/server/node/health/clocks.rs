@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_of_the_own_clock_shows_at_once_without_another_question() {
+    fn a_jump_of_the_own_clock_shows_at_once_without_another_statement() {
         let offset = Arc::new(AtomicI64::new(0));
         let wall = WallClock::with_offset(Arc::clone(&offset));
         let clocks =

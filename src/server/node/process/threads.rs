@@ -147,7 +147,7 @@ impl Node {
         let (controller, members) =
             NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
         controller.configure_access(members.is_some())?;
-        let state = http::HttpState::new(
+        let state = http::HttpState::of_node(
             Arc::new(NodeHandle(Arc::clone(&controller))),
             limits::http(&config),
         );

@@ -4,8 +4,7 @@ use std::path::Path;
 
 use super::pause::apply_command;
 use crate::server::ledger::access::{AccessMark, TokenState};
-use crate::server::ledger::envelope::Enveloped;
-use crate::server::ledger::{AccessReply, Ledger, ROSTER_SHARD, SetAccess};
+use crate::server::ledger::{AccessReply, Answer, Command, Ledger, ROSTER_SHARD, SetAccess};
 use crate::server::node::files;
 use crate::server::storage::RealDisk;
 
@@ -30,8 +29,8 @@ pub(super) fn secure<'a>(
         .chain(is_required.then_some(SetAccess::Mode { required: true }))
         .collect();
     for change in changes {
-        let answer = change.wrap().ok().and_then(|set| apply_command(ledgers, ROSTER_SHARD, set));
-        if !matches!(answer.as_ref().and_then(SetAccess::reply), Some(AccessReply::Done(_))) {
+        let answer = apply_command(ledgers, ROSTER_SHARD, Command::SetAccess(change));
+        if !matches!(answer, Some(Answer::Access(AccessReply::Done(_)))) {
             return Err(format!("the tokens cannot be suspended: {answer:?}"));
         }
     }

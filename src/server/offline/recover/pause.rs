@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use super::ItemWarning;
 use crate::server::ledger::{
-    Answer, Batch, Command, CopyAnswered, Define, Definition, Delete, Duty, Found, HoldRules,
-    ItemCursor, ItemName, ItemNumber, ItemRef, ItemSummary, Ledger, LogIndex, Mode, Precheck,
-    Query, Refusal, Retire, SetMode, ShardId, home_shard,
+    Answer, Batch, Command, CopyAnswered, Define, Definition, Delete, Duty, Found, ItemCursor,
+    ItemName, ItemNumber, ItemRef, ItemSummary, Ledger, LogIndex, Mode, Precheck, Query, Refusal,
+    Retire, SetMode, ShardId, home_shard,
 };
 
 /// The most duties fetched by one query.
@@ -66,7 +66,7 @@ fn restore_copies(ledgers: &mut [Ledger]) {
         ledgers.iter().flat_map(|home| home.spread_from(ItemCursor::default(), usize::MAX).0);
     for (item, _) in spread.collect::<Vec<_>>() {
         for shard in (0_u16..).map(ShardId).take(ledgers.len()) {
-            let found = ledgers[usize::from(item.home.0)].query(&Query::Copy { item, shard });
+            let found = ledgers[usize::from(item.home.0)].run_query(&Query::Copy { item, shard });
             if let Found::Copy(configure) = found {
                 apply_command(ledgers, shard, Command::Configure(configure));
             }
@@ -79,7 +79,7 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
     let mut progressed = false;
     for home in 0..ledgers.len() {
         let query = Query::Duties { after: None, limit: DUTIES_PER_QUERY };
-        let Found::Duties(duties) = ledgers[home].query(&query) else { continue };
+        let Found::Duties(duties) = ledgers[home].run_query(&query) else { continue };
         let home_shard = ShardId(u16::try_from(home).unwrap_or(u16::MAX));
         for duty in duties {
             let (shard, item, command) = match duty {
@@ -92,7 +92,7 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
             };
             if let Some(Answer::Copy(state)) = apply_command(ledgers, shard, command) {
                 let answered = Command::CopyAnswered(CopyAnswered { item, shard, state });
-                if matches!(ledgers[home].foresee(&answered), Precheck::Admit(_)) {
+                if matches!(ledgers[home].precheck(&answered), Precheck::Admit(_)) {
                     apply_command(ledgers, home_shard, answered);
                     progressed = true;
                 }
@@ -111,8 +111,8 @@ fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
     for entry in going {
         let delete = Delete { name: entry.name.clone(), item: entry.item.item };
         let Some(home) = ledgers.get(usize::from(entry.item.home.0)) else { continue };
-        let foreseen = home.foresee(&Command::DeleteCommit(delete.clone()));
-        if let Precheck::Answer(Answer::Refused(Refusal::OpenHolds { .. })) = foreseen {
+        let precheck = home.precheck(&Command::DeleteCommit(delete.clone()));
+        if let Precheck::Answer(Answer::Refused(Refusal::OpenHolds { .. })) = precheck {
             apply_command(ledgers, entry.item.home, Command::DeleteAbort(delete));
             set_mode(ledgers, &entry, Mode::Paused);
             were_any = true;
@@ -123,7 +123,7 @@ fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
 
 /// Returns the revision that the home shard requires of copies, or `None` if it lacks the item.
 fn home_revision(ledgers: &[Ledger], item: ItemRef) -> Option<u64> {
-    let found = ledgers.get(usize::from(item.home.0))?.query(&Query::Levels(item));
+    let found = ledgers.get(usize::from(item.home.0))?.run_query(&Query::Levels(item));
     let Found::Levels(levels) = found else { return None };
     levels.layout_version
 }
@@ -173,12 +173,12 @@ fn pause_directly(
     for (shard, copy) in divergent_copies {
         let (mut held, mut sold) = (0_u64, 0_u64);
         if let Some(ledger) = ledgers.get(usize::from(shard.0)) {
-            if let Found::Levels(levels) = ledger.query(&Query::Levels(copy.item)) {
+            if let Found::Levels(levels) = ledger.run_query(&Query::Levels(copy.item)) {
                 held = levels.buckets.iter().map(|bucket| bucket.held).sum();
                 sold = levels.buckets.iter().map(|bucket| bucket.sold).sum();
             }
             if copy.mode == Mode::Open
-                && let Some(configure) = ledger.pause_of_copy(copy.item)
+                && let Some(configure) = ledger.copy_pause(copy.item)
             {
                 apply_command(ledgers, shard, Command::Configure(Box::new(configure)));
             }
@@ -216,16 +216,10 @@ fn skip_item_numbers(ledgers: &mut [Ledger], home: ShardId, last: ItemNumber) {
     });
     let is_free = |name: &ItemName| {
         home_shard(name.borrowed(), shards) == home
-            && ledger.query(&Query::Item(name.clone())) == Found::NotFound
+            && ledger.run_query(&Query::Item(name.clone())) == Found::NotFound
     };
     let Some(name) = names.into_iter().find(is_free) else { return };
-    let definition = Definition {
-        rules: HoldRules::default(),
-        limit_per_buyer: None,
-        opens_at: None,
-        closes_at: None,
-        metadata: BTreeMap::new(),
-    };
+    let definition = Definition::default();
     let define = Define {
         name: name.clone(),
         total: Some(0),
@@ -252,5 +246,5 @@ pub(super) fn apply_command(
     let ledger = ledgers.get_mut(usize::from(shard.0))?;
     let next = LogIndex(ledger.applied().0 + 1);
     let batch = Batch { stamp: ledger.now(), commands: vec![command] };
-    ledger.apply(next, &batch).into_iter().next()
+    ledger.apply_entry(next, &batch).into_iter().next()
 }

@@ -36,7 +36,8 @@ pub(super) fn reconcile_shards(ledgers: &mut [Ledger]) -> Result<Reconciliation,
     let broken_carts = reconcile_carts(ledgers);
     let stamp = latest_time(ledgers);
     for ledger in &mut *ledgers {
-        ledger.apply(LogIndex(ledger.applied().0 + 1), &Batch { stamp, commands: Vec::new() });
+        ledger
+            .apply_entry(LogIndex(ledger.applied().0 + 1), &Batch { stamp, commands: Vec::new() });
     }
     let (paused, mut doubts) = pause::pause_all(ledgers)?;
     doubts.extend(transfers::reconcile(ledgers));

@@ -63,9 +63,7 @@ impl Scenario {
             definition: Definition {
                 rules: HoldRules::default(),
                 limit_per_buyer: None,
-                opens_at: None,
-                closes_at: None,
-                metadata: BTreeMap::new(),
+                ..Definition::default()
             },
             if_revision: None,
         };
@@ -81,7 +79,7 @@ impl Scenario {
     /// Updates the copy and reports that to the home shard.
     fn bring_copy(&mut self) {
         let query = Query::Copy { item: ITEM, shard: OTHER };
-        let Found::Copy(configure) = self.ledgers[0].query(&query) else { panic!("no image") };
+        let Found::Copy(configure) = self.ledgers[0].run_query(&query) else { panic!("no image") };
         let answer = self.apply(OTHER, Command::Configure(configure));
         let Answer::Copy(state) = answer else { panic!("{answer:?}") };
         let answered = CopyAnswered { item: ITEM, shard: OTHER, state };
@@ -116,8 +114,7 @@ impl Scenario {
                 buyer: Some(format!("b{number}")),
                 key: "k".to_owned(),
                 quantity,
-                ttl_ms: None,
-                reference: None,
+                ..Place::default()
             };
             if let Answer::Placed(placed) = self.apply(shard, Command::Place(place)) {
                 return placed.id;
@@ -161,7 +158,7 @@ fn bucket(number: u16) -> BucketRef {
 
 /// Both buckets, bucket 0 first.
 fn levels(ledgers: &[Ledger]) -> Vec<Level> {
-    let found = ledgers.iter().map(|ledger| ledger.query(&Query::Levels(ITEM)));
+    let found = ledgers.iter().map(|ledger| ledger.run_query(&Query::Levels(ITEM)));
     let levels = found.filter_map(|found| {
         let Found::Levels(levels) = found else { return None };
         Some(levels.buckets)

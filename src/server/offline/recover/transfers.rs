@@ -180,7 +180,7 @@ impl LocatedBucket {
 fn buckets_of(ledgers: &[Ledger], item: ItemRef) -> Vec<LocatedBucket> {
     let mut buckets = Vec::new();
     for (shard, ledger) in (0_u16..).map(ShardId).zip(ledgers) {
-        if let Found::Levels(levels) = ledger.query(&Query::Levels(item)) {
+        if let Found::Levels(levels) = ledger.run_query(&Query::Levels(item)) {
             buckets.extend(levels.buckets.into_iter().map(|level| LocatedBucket { shard, level }));
         }
     }

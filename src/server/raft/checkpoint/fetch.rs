@@ -167,7 +167,7 @@ impl LoadedState {
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(payload) => {
-                self.ledger.apply_unanswered(position.index, &payload.batch()?);
+                self.ledger.apply_without_answers(position.index, &payload.decode()?);
             }
             EntryPayload::Membership(membership) => {
                 let (id, membership) = (Some(entry.log_id), membership.clone());

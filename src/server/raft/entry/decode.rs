@@ -3,12 +3,15 @@
 //! An entry may hold thousands of placements. Each decodes to one cache line, borrows its strings
 //! from the entry and shares its terms with its neighbours.
 
+use std::num::NonZeroU32;
+
 use super::encode::{
     BUDGET_BYTES, BUYER, LONG, NUMBER_BYTES, PLACE, PLACE_NUMBER, QUANTITY, REFERENCE, REGION,
     TERMS, TTL, UNUSED,
 };
 use crate::server::codec::{self, CodecError};
-use crate::server::ledger::{Command, Commands, EntryBudget, NameRef, Place, PlaceRef, UnixMs};
+use crate::server::ledger::frozen::PlaceRef;
+use crate::server::ledger::{self, Command, Commands, EntryBudget, NameRef, PlaceOptions, UnixMs};
 
 /// The commands of an entry.
 #[derive(Debug)]
@@ -16,16 +19,19 @@ pub struct Unpacked<'a> {
     stamp: UnixMs,
     budget: Option<EntryBudget>,
     terms: Vec<Terms<'a>>,
+    /// The lifetime and the options of each placement that has options.
+    options: Vec<(Option<u64>, PlaceOptions)>,
     commands: Vec<DecodedCommand<'a>>,
 }
 
-/// The fields that consecutive placements share: item, region and lifetime.
+/// The fields that consecutive placements share: item, region and the old form of the lifetime.
 type Terms<'a> = (NameRef<'a>, Option<&'a str>, Option<u64>);
 
 /// One command.
 #[derive(Debug)]
 enum DecodedCommand<'a> {
     Place(DecodedPlacement<'a>),
+    /// Any other command, or a placement without an old form.
     Other(Box<Command>),
 }
 
@@ -38,11 +44,11 @@ struct DecodedPlacement<'a> {
     quantity: u64,
     /// The index of the placement's terms.
     terms: u32,
+    /// The index of its options, plus one.
+    options: Option<NonZeroU32>,
 }
 
 impl Commands for Unpacked<'_> {
-    type Place = Place;
-
     fn stamp(&self) -> UnixMs {
         self.stamp
     }
@@ -55,37 +61,45 @@ impl Commands for Unpacked<'_> {
         self.commands.len()
     }
 
-    fn placing(&self, at: usize) -> Option<PlaceRef<'_>> {
-        let Some(DecodedCommand::Place(row)) = self.commands.get(at) else { return None };
-        let DecodedPlacement { key, buyer, reference, quantity, terms } = *row;
-        let (name, region, ttl_ms) = *self.terms.get(terms as usize)?;
-        Some(PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference })
+    #[inline]
+    fn placing(&self, at: usize) -> Option<ledger::PlaceRef<'_>> {
+        let row = match self.commands.get(at)? {
+            DecodedCommand::Place(row) => row,
+            DecodedCommand::Other(command) => return command.placing(),
+        };
+        let DecodedPlacement { key, buyer, reference, quantity, terms, options } = *row;
+        let (name, region, mut ttl_ms) = *self.terms.get(terms as usize)?;
+        let options = match options {
+            None => PlaceOptions::none(),
+            Some(number) => {
+                let own = self.options.get(number.get() as usize - 1)?;
+                ttl_ms = own.0;
+                &own.1
+            }
+        };
+        Some(ledger::PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options })
     }
 
     fn other(&self, at: usize) -> Option<&Command> {
-        match self.commands.get(at)? {
-            DecodedCommand::Place(_) => None,
-            DecodedCommand::Other(command) => Some(command),
-        }
+        let DecodedCommand::Other(command) = self.commands.get(at)? else { return None };
+        (!command.is_place()).then_some(command)
     }
 }
 
 impl<'a> Unpacked<'a> {
-    /// Converts the batch to the ledger's types.
-    #[cfg(test)]
-    pub(crate) fn whole(&self) -> crate::server::ledger::BatchRef<'_> {
-        let other = |command: &Command| command.clone().map_place(|_| unreachable!("no placement"));
-        let command = |at| match self.placing(at) {
-            Some(place) => crate::server::ledger::CommandOf::Place(place),
-            None => other(self.other(at).expect("a command")),
-        };
-        let commands = (0..self.count()).map(command).collect();
-        crate::server::ledger::BatchRef { stamp: self.stamp, commands }
+    /// Copies the commands.
+    pub(crate) fn whole(&self) -> ledger::Batch {
+        let place = |at| Some(Command::Place(self.placing(at)?.owned()));
+        let command = |at| place(at).or_else(|| self.other(at).cloned());
+        ledger::Batch {
+            stamp: self.stamp,
+            commands: (0..self.count()).filter_map(command).collect(),
+        }
     }
 
     /// Adds a placement, reusing the previous terms if they are equal.
     fn add(&mut self, place: PlaceRef<'a>) {
-        let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
+        let PlaceRef { name, region, buyer, key, quantity, ttl_ms, mut reference } = place;
         let terms = (name, region, ttl_ms);
         let is_last =
             |(last, of, ttl): &Terms<'a>| last.is(&name) && (*of, *ttl) == (region, ttl_ms);
@@ -94,7 +108,12 @@ impl<'a> Unpacked<'a> {
         }
         // An entry is smaller than 4 GiB and has fewer terms than bytes.
         let terms = self.terms.len() as u32 - 1;
-        let placement = DecodedPlacement { key, buyer, reference, quantity, terms };
+        let options = place.split().and_then(|(plain, options)| {
+            reference = plain.reference;
+            self.options.push((plain.ttl_ms, options));
+            NonZeroU32::new(self.options.len() as u32)
+        });
+        let placement = DecodedPlacement { key, buyer, reference, quantity, terms, options };
         self.commands.push(DecodedCommand::Place(placement));
     }
 }
@@ -234,8 +253,8 @@ fn read_all<'a>(
     // The input's length bounds the allocation, even if the count is corrupt.
     let count = usize::try_from(count).ok().filter(|count| *count <= rest.len() / bytes_min);
     let count = count.ok_or_else(truncated)?;
-    let mut into =
-        Unpacked { stamp, budget: None, terms: Vec::new(), commands: Vec::with_capacity(count) };
+    let (terms, options, commands) = (Vec::new(), Vec::new(), Vec::with_capacity(count));
+    let mut into = Unpacked { stamp, budget: None, terms, options, commands };
     for _ in 0..count {
         read(&mut rest, &mut into)?;
     }

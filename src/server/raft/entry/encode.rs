@@ -5,14 +5,18 @@
 //! lifetime) if they equal the previous placement's. Both decode to the same commands. From schema
 //! version 4 on, the compact form has its own tag and ends with the [`EntryBudget`].
 //!
-//! [`BatchOf`]: crate::server::ledger::BatchOf
+//! A command without an old form is written in the long form too, as a tagged value
+//! (`ledger/frozen/codec.rs`).
+//!
+//! [`BatchOf`]: crate::server::ledger::frozen::BatchOf
 
 use bytes::Bytes;
 
 use super::packed::{PackedCommand, PackedPlace};
 use super::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS};
 use crate::server::codec;
-use crate::server::ledger::{EntryBudget, NameRef, PlaceRef, Placement, SchemaVersion, UnixMs};
+use crate::server::ledger::frozen::PlaceRef;
+use crate::server::ledger::{EntryBudget, NameRef, SchemaVersion, UnixMs};
 use crate::server::planted::{Fault, planted};
 
 /// Builds a [`Payload`] command by command, up to a bound in bytes.
@@ -31,14 +35,15 @@ pub struct EntryBuilder {
 
 /// Returns whether two placements have the same item, region and lifetime.
 fn share_terms(one: &PackedPlace, other: &PackedPlace) -> bool {
-    fn terms(place: &PackedPlace) -> (NameRef<'_>, Option<&str>, Option<u64>) {
-        let PlaceRef { name, region, ttl_ms, .. } = place.asked();
-        (name, region, ttl_ms)
+    fn terms(packed: &PackedPlace) -> (NameRef<'_>, Option<&str>, Option<u64>, bool) {
+        let place = packed.borrowed();
+        // The old form of the lifetime also announces options.
+        (place.name, place.region, place.ttl_ms, packed.has_options())
     }
     one.is_beside(other) || terms(one) == terms(other)
 }
 
-/// The bincode variant index of [`crate::server::ledger::CommandOf::Place`].
+/// The bincode variant index of [`crate::server::ledger::frozen::CommandOf::Place`].
 pub(crate) const PLACE_NUMBER: u32 = 4;
 pub(crate) const NUMBER_BYTES: usize = 4;
 /// Tag, stamp and number of commands come before the first command.
@@ -90,16 +95,8 @@ impl EntryBuilder {
     pub fn push(&mut self, command: &PackedCommand) -> bool {
         let before = self.bytes.len();
         let encoded = match command {
-            PackedCommand::Place(place) if self.is_compact => {
-                self.write_compact(place);
-                true
-            }
-            PackedCommand::Place(place) => {
-                self.bytes.extend_from_slice(&PLACE_NUMBER.to_le_bytes());
-                write_place(&place.asked(), &mut self.bytes);
-                true
-            }
-            PackedCommand::Other(command) => {
+            PackedCommand::Place(place) if self.write_old_place(place) => true,
+            PackedCommand::Place(_) | PackedCommand::Other(_) => {
                 if self.is_compact {
                     self.bytes.push(0);
                 }
@@ -152,9 +149,22 @@ impl EntryBuilder {
         Payload(Bytes::from(self.bytes))
     }
 
-    /// Writes a placement in the compact form.
-    fn write_compact(&mut self, packed: &PackedPlace) {
-        let place = packed.asked();
+    /// Writes a placement. Returns `false`, and writes nothing, if it has no old form.
+    #[inline]
+    fn write_old_place(&mut self, packed: &PackedPlace) -> bool {
+        let mut buffer = String::new();
+        let Some(place) = PlaceRef::of(packed.borrowed(), &mut buffer) else { return false };
+        if self.is_compact {
+            self.write_compact(packed, place);
+        } else {
+            self.bytes.extend_from_slice(&PLACE_NUMBER.to_le_bytes());
+            write_place(&place, &mut self.bytes);
+        }
+        true
+    }
+
+    /// Writes `place`, the old form of `packed`, in the compact form.
+    fn write_compact(&mut self, packed: &PackedPlace, place: PlaceRef<'_>) {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
         let is_new = !self.terms.as_ref().is_some_and(|terms| share_terms(packed, terms));
         let flag = |flag: u8, is: bool| if is { flag } else { 0 };
@@ -226,8 +236,9 @@ fn write_place(place: &PlaceRef<'_>, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::ledger::frozen::{self, Freeze};
     use crate::server::ledger::{
-        Batch, BatchRef, Command, CommandOf, Commands, ItemName, Place, Release,
+        Batch, Command, Commands, ItemName, Place, PlaceOptions, PlaceRef, Release,
     };
     use crate::server::raft::entry::decode::{Unpacked, read_batch, read_rows};
     use crate::server::raft::entry::packed::{Packer, packed};
@@ -242,7 +253,7 @@ mod tests {
             key: "k".to_owned(),
             quantity: 3,
             ttl_ms: Some(9),
-            reference: None,
+            ..Place::default()
         }
     }
 
@@ -256,12 +267,16 @@ mod tests {
         });
         let region = Some("r".to_owned());
         let reference = Some("für Ännchen".repeat(30));
+        let waiting = || PlaceOptions { wait_ms: Some(300), ..PlaceOptions::default() };
         let places = [
             placing(),
             Place { quantity: 1, buyer: None, ..placing() },
             Place { region: region.clone(), ..placing() },
             Place { region: region.clone(), reference, ..placing() },
             Place { region, ttl_ms: None, quantity: 1, ..placing() },
+            Place { options: waiting(), ..placing() },
+            Place { options: waiting(), reference: Some("r".to_owned()), ..placing() },
+            placing(),
             Place { ttl_ms: None, key: "k".repeat(255), ..placing() },
         ];
         let mut commands = vec![Command::Advance, release];
@@ -281,13 +296,16 @@ mod tests {
     #[test]
     fn an_entry_built_command_by_command_decodes_to_its_batch_in_both_forms() {
         let commands = some_commands();
-        let bytes = codec::encode(&Batch { stamp: UnixMs(5), commands: commands.clone() });
+        let bytes = codec::encode(&frozen::Batch {
+            stamp: UnixMs(5),
+            commands: commands.clone().roughly(),
+        });
         let long = entry(&commands, SchemaVersion::FIRST);
         assert_eq!(long.0[1..], bytes.expect("small"), "the long form is bincode's");
         let short = entry(&commands, SchemaVersion::NEWEST);
         assert!(short.0.len() < long.0.len());
         for payload in [long, short] {
-            let batch = payload.batch().expect("a batch");
+            let batch = payload.decode().expect("a batch");
             let batch = batch.whole();
             assert_eq!((batch.stamp, batch.commands.len()), (UnixMs(5), commands.len()));
             for (read, command) in batch.commands.iter().zip(&commands) {
@@ -302,7 +320,7 @@ mod tests {
         let mut packer = Packer::default();
         let place = placing();
         for _ in 0..2 {
-            packer.add(PlaceRef { quantity: 1, ..place.asked() });
+            packer.add(PlaceRef { quantity: 1, ..place.borrowed() });
         }
         let mut builder = EntryBuilder::new(64 << 10, SchemaVersion::PLACES_IN_ROWS);
         let places = packer.finish();
@@ -320,7 +338,7 @@ mod tests {
             let mut builder = EntryBuilder::new(200, writes);
             let other = Place { region: Some("r".to_owned()), ..placing() };
             let push = |builder: &mut EntryBuilder, place: &Place| {
-                builder.push(&PackedCommand::Place(PackedPlace::of(place.asked())))
+                builder.push(&PackedCommand::Place(PackedPlace::of(place.borrowed())))
             };
             assert!(push(&mut builder, &placing()) && push(&mut builder, &other));
             builder.pop();
@@ -328,10 +346,10 @@ mod tests {
             assert!(!push(&mut builder, &Place { key: "k".repeat(200), ..placing() }));
             assert_eq!(builder.count(), 2);
             let payload = builder.finish(UnixMs(5));
-            let batch = payload.batch().expect("a batch");
+            let batch = payload.decode().expect("a batch");
             let batch = batch.whole();
-            let asked: Vec<_> = batch.commands.iter().filter_map(CommandOf::placing).collect();
-            assert_eq!(asked, [placing().asked(), other.asked()]);
+            let asked: Vec<_> = batch.commands.iter().filter_map(Command::placing).collect();
+            assert_eq!(asked, [placing().borrowed(), other.borrowed()]);
         }
     }
 
@@ -340,7 +358,10 @@ mod tests {
         let whole = entry(&some_commands()[..4], SchemaVersion::FIRST).0;
         let same = |bytes: &[u8]| {
             let by_hand = read_batch(bytes).ok();
-            let by_bincode = codec::decode::<BatchRef<'_>>(bytes).ok();
+            let by_bincode = codec::decode::<frozen::Batch>(bytes).ok().map(|batch| Batch {
+                stamp: batch.stamp,
+                commands: batch.commands.into_iter().map(Command::from).collect(),
+            });
             assert_eq!(by_hand.as_ref().map(Unpacked::whole), by_bincode);
             by_hand.is_some()
         };
@@ -379,9 +400,9 @@ mod tests {
         assert!(read_rows(&bytes).is_err());
         // The first placement has no earlier terms to share.
         let mut orphan = EntryBuilder::new(200, SchemaVersion::PLACES_IN_ROWS);
-        orphan.terms = Some(PackedPlace::of(placing().asked()));
+        orphan.terms = Some(PackedPlace::of(placing().borrowed()));
         assert!(orphan.push(&packed(Command::Place(placing()))));
-        assert!(orphan.finish(UnixMs(1)).batch().is_err());
+        assert!(orphan.finish(UnixMs(1)).decode().is_err());
     }
 
     #[test]
@@ -401,7 +422,7 @@ mod tests {
             assert!(builder.push(&packed(Command::Advance)));
             assert!(!builder.push(&packed(Command::Advance)));
             let payload = builder.finish(UnixMs(1));
-            assert_eq!(payload.batch().expect("a batch").count(), 1);
+            assert_eq!(payload.decode().expect("a batch").count(), 1);
         }
     }
 }

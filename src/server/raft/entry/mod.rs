@@ -51,7 +51,7 @@ impl Payload {
     /// # Errors
     ///
     /// [`CodecError`] if this build cannot decode the bytes. The node must then stop.
-    pub fn batch(&self) -> Result<Unpacked<'_>, CodecError> {
+    pub fn decode(&self) -> Result<Unpacked<'_>, CodecError> {
         match self.0.split_first() {
             Some((&TAG_BATCH, bytes)) => decode::read_batch(bytes),
             Some((&TAG_ROWS, bytes)) => decode::read_rows(bytes),

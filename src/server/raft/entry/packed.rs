@@ -4,11 +4,12 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::server::ledger::frozen::{self, OldOrTagged};
 use crate::server::ledger::{
-    Command, CommandOf, Ledger, NameRef, PlaceOptions, PlaceRef, Placement, Precheck, Prefetched,
-    Scope,
+    Command, Ledger, NameRef, PlaceOptions, PlaceRef, Precheck, Prefetched, SchemaVersion, Scope,
 };
 
 /// One placement in a shared buffer.
@@ -23,6 +24,7 @@ pub struct PackedPlace {
 pub struct Packer {
     text: String,
     rows: Vec<PlacementSpan>,
+    options: Vec<PlaceOptions>,
 }
 
 /// The layout of one placement. Tenant, item and region are contiguous from offset `terms`, which
@@ -39,6 +41,8 @@ struct PlacementSpan {
     reference: Option<u32>,
     quantity: u64,
     ttl_ms: Option<u64>,
+    /// The position in `Packer::options`, if the placement has any.
+    options: Option<u32>,
 }
 
 /// Reads consecutive strings.
@@ -60,7 +64,11 @@ fn length(text: &str) -> u32 {
 impl Packer {
     /// Adds a placement. Panics if the buffer reaches 4 GiB, which no request does.
     pub fn add(&mut self, place: PlaceRef<'_>) {
-        let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference } = place;
+        let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options } = place;
+        let options = (!options.is_empty()).then(|| {
+            self.options.push(options.clone());
+            u32::try_from(self.options.len() - 1).expect("bounded by the request")
+        });
         let shared = self.rows.last().copied().filter(|last| self.terms(last) == (name, region));
         let terms =
             shared.map_or_else(|| self.write([name.tenant, name.item], region), |r| r.terms);
@@ -76,6 +84,7 @@ impl Packer {
             reference: reference.map(length),
             quantity,
             ttl_ms,
+            options,
         });
     }
 
@@ -129,26 +138,27 @@ impl Packer {
             quantity: row.quantity,
             ttl_ms: row.ttl_ms,
             reference: row.reference.map(|length| own.next(length)),
+            options: row.options.map_or(PlaceOptions::none(), |at| &self.options[at as usize]),
         }
     }
 }
 
 impl PackedPlace {
-    /// Returns whether both placements share a buffer, item, region and lifetime. Compares offsets
-    /// instead of strings, so it may return `false` for equal terms.
+    /// Returns whether both placements share a buffer, item, region, lifetime and options. Compares
+    /// offsets instead of strings, so it may return `false` for equal terms.
     pub fn is_beside(&self, other: &PackedPlace) -> bool {
         let terms = |place: &PackedPlace| {
-            let PlacementSpan { terms, tenant, item, region, ttl_ms, .. } =
+            let PlacementSpan { terms, tenant, item, region, ttl_ms, options, .. } =
                 place.all.rows[place.at as usize];
-            (terms, tenant, item, region, ttl_ms)
+            (terms, tenant, item, region, ttl_ms, options)
         };
         Arc::ptr_eq(&self.all, &other.all) && terms(self) == terms(other)
     }
 
-    /// Returns whether the placement has options, which need schema version 5.
+    /// Returns whether the placement has options.
     #[inline]
     pub(crate) fn has_options(&self) -> bool {
-        PlaceOptions::are_marked_by(self.all.rows[self.at as usize].ttl_ms)
+        self.all.rows[self.at as usize].options.is_some()
     }
 
     /// Packs one placement.
@@ -156,21 +166,21 @@ impl PackedPlace {
         /// Enough for the strings of most placements.
         const TEXT_BYTES: usize = 128;
         let text = String::with_capacity(TEXT_BYTES);
-        let mut rows = Packer { text, rows: Vec::with_capacity(1) };
+        let mut rows = Packer { text, rows: Vec::with_capacity(1), options: Vec::new() };
         rows.add(place);
         PackedPlace { all: Arc::new(rows), at: 0 }
     }
-}
 
-impl Placement for PackedPlace {
-    fn asked(&self) -> PlaceRef<'_> {
+    /// Borrows the placement's fields.
+    #[inline]
+    pub fn borrowed(&self) -> PlaceRef<'_> {
         self.all.read(&self.all.rows[self.at as usize])
     }
 }
 
 impl PartialEq for PackedPlace {
     fn eq(&self, other: &PackedPlace) -> bool {
-        self.asked() == other.asked()
+        self.borrowed() == other.borrowed()
     }
 }
 
@@ -178,19 +188,7 @@ impl Eq for PackedPlace {}
 
 impl fmt::Debug for PackedPlace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.asked().fmt(f)
-    }
-}
-
-impl Serialize for PackedPlace {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.asked().serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for PackedPlace {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<PackedPlace, D::Error> {
-        PlaceRef::deserialize(deserializer).map(PackedPlace::of)
+        self.borrowed().fmt(f)
     }
 }
 
@@ -206,7 +204,7 @@ impl PackedPlaces {
     }
 
     /// Returns a borrowed view of each placement.
-    pub fn asked(&self) -> impl Iterator<Item = PlaceRef<'_>> {
+    pub fn borrowed(&self) -> impl Iterator<Item = PlaceRef<'_>> {
         self.0.rows.iter().map(|row| self.0.read(row))
     }
 }
@@ -224,7 +222,7 @@ impl PackedCommand {
     /// Returns the placement, if the command is one.
     pub fn placing(&self) -> Option<PlaceRef<'_>> {
         match self {
-            PackedCommand::Place(place) => Some(place.asked()),
+            PackedCommand::Place(place) => Some(place.borrowed()),
             PackedCommand::Other(_) => None,
         }
     }
@@ -240,15 +238,25 @@ impl PackedCommand {
         matches!(self, PackedCommand::Place(place) if place.has_options())
     }
 
-    /// As [`CommandOf::scope`].
+    /// As [`Command::since`].
+    #[inline]
+    pub(crate) fn since(&self) -> SchemaVersion {
+        match self {
+            PackedCommand::Place(place) if place.has_options() => place.borrowed().options.since(),
+            PackedCommand::Place(_) => SchemaVersion::FIRST,
+            PackedCommand::Other(command) => command.since(),
+        }
+    }
+
+    /// As [`Command::scope`].
     pub fn scope(&self) -> Scope<'_> {
         match self {
-            PackedCommand::Place(place) => place.asked().scope(),
+            PackedCommand::Place(place) => place.borrowed().scope(),
             PackedCommand::Other(command) => command.scope(),
         }
     }
 
-    /// As [`CommandOf::is_keyed`].
+    /// As [`Command::is_keyed`].
     pub fn is_keyed(&self) -> bool {
         match self {
             PackedCommand::Place(_) => true,
@@ -256,54 +264,53 @@ impl PackedCommand {
         }
     }
 
-    /// As [`Ledger::foresee`].
-    pub fn foreseen_by(&self, ledger: &Ledger) -> Precheck {
+    /// As [`Ledger::precheck`].
+    pub fn precheck(&self, ledger: &Ledger) -> Precheck {
         match self {
             PackedCommand::Place(place) => {
-                ledger.foresee_place(place.asked(), Prefetched::default())
+                ledger.precheck_place(place.borrowed(), Prefetched::default())
             }
-            PackedCommand::Other(command) => ledger.foresee(command),
+            PackedCommand::Other(command) => ledger.precheck(command),
         }
     }
 }
 
-impl From<CommandOf<PackedPlace>> for PackedCommand {
-    fn from(command: CommandOf<PackedPlace>) -> PackedCommand {
-        if let CommandOf::Place(place) = command {
-            return PackedCommand::Place(place);
-        }
-        let other = command.map_place(|_| unreachable!("placements are handled above"));
-        PackedCommand::Other(Box::new(other))
-    }
-}
-
-impl From<PackedCommand> for CommandOf<PackedPlace> {
-    fn from(command: PackedCommand) -> CommandOf<PackedPlace> {
-        match command {
-            PackedCommand::Place(place) => CommandOf::Place(place),
-            PackedCommand::Other(other) => other.map_place(|place| PackedPlace::of(place.asked())),
-        }
-    }
-}
-
+/// The encoding is that of [`Command`], without a copy of a placement.
 impl Serialize for PackedCommand {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            PackedCommand::Place(place) => CommandOf::Place(place.asked()).serialize(serializer),
-            PackedCommand::Other(command) => command.serialize(serializer),
+            PackedCommand::Place(place) => {
+                match frozen::PlaceRef::of(place.borrowed(), &mut String::new()) {
+                    Some(old) => frozen::CommandOf::Place(old).serialize(serializer),
+                    None => {
+                        Serialize::serialize(&Command::Place(place.borrowed().owned()), serializer)
+                    }
+                }
+            }
+            PackedCommand::Other(command) => Serialize::serialize(command, serializer),
         }
     }
 }
 
 impl<'de> Deserialize<'de> for PackedCommand {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<PackedCommand, D::Error> {
-        CommandOf::<PackedPlace>::deserialize(deserializer).map(PackedCommand::from)
+        let command = match OldOrTagged::<frozen::CommandOf<_>>::deserialize(deserializer)? {
+            OldOrTagged::Old(frozen::CommandOf::Place(place)) => {
+                return Ok(PackedCommand::Place(frozen::PlaceRef::read(place, PackedPlace::of)));
+            }
+            OldOrTagged::Old(other) => other.map_place(|place| place.owned()).into(),
+            OldOrTagged::Tagged(bytes) => Command::from_tagged(&bytes).map_err(D::Error::custom)?,
+        };
+        Ok(packed(command))
     }
 }
 
 /// Packs a command.
 pub fn packed(command: Command) -> PackedCommand {
-    command.map_place(|place| PackedPlace::of(place.asked())).into()
+    match command.placing() {
+        Some(place) => PackedCommand::Place(PackedPlace::of(place)),
+        None => PackedCommand::Other(Box::new(command)),
+    }
 }
 
 #[cfg(test)]
@@ -322,6 +329,10 @@ mod tests {
             quantity: 1 + key.len() as u64,
             ttl_ms: buyer.map(|buyer| buyer.len() as u64),
             reference: region.map(|region| format!("für {region}{key}")),
+            options: PlaceOptions {
+                wait_ms: (key == "ey").then_some(5),
+                ..PlaceOptions::default()
+            },
         };
         let places = [
             place("x", None, Some("b"), "k"),
@@ -332,10 +343,10 @@ mod tests {
             place("x", Some("r"), Some("b"), "key"),
         ];
         let mut packer = Packer::default();
-        places.iter().for_each(|place| packer.add(place.asked()));
+        places.iter().for_each(|place| packer.add(place.borrowed()));
         assert_eq!(packer.len(), places.len());
         for (packed, place) in packer.finish().iter().zip(places) {
-            assert_eq!(packed.asked(), place.asked());
+            assert_eq!(packed.borrowed(), place.borrowed());
             let bytes = codec::encode(&Command::Place(place)).expect("small");
             let packed = PackedCommand::Place(packed);
             assert_eq!(codec::encode(&packed).expect("small"), bytes);

@@ -216,7 +216,7 @@ impl Group {
     /// # Errors
     ///
     /// [`ProposeError::Unknown`] if the Raft core has stopped.
-    pub async fn propose(
+    pub async fn submit(
         &self,
         payload: Payload,
         leader: LeaderId,

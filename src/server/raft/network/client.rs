@@ -196,10 +196,10 @@ fn transmission_time(bytes: usize) -> Duration {
 async fn call<Q: Serialize, A: DeserializeOwned>(
     link: &Link,
     kind: u16,
-    question: &Q,
+    statement: &Q,
     limit: Duration,
 ) -> RpcResult<A> {
-    let body = encode(question)?;
+    let body = encode(statement)?;
     let deadline = runtime::now() + limit + transmission_time(body.len());
     let answer = link.send(kind, body, deadline).await.map_err(rpc_error)?;
     decode(&answer)

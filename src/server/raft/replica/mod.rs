@@ -27,7 +27,7 @@ use self::leader_contact::LeaderContact;
 use super::checkpoint::CheckpointLock;
 use super::entry::{Applied, Member, TypeConfig};
 use crate::server::ledger::{
-    CommandOf, Commands, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings, ShardId,
+    Command, Commands, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings, ShardId,
     Turn, UnixMs,
 };
 use crate::server::planted::{Fault, planted};
@@ -65,7 +65,7 @@ impl DigestMarks {
     /// Records the digest if the entry contains an `Advance`.
     pub(super) fn note(&mut self, index: LogIndex, batch: &impl Commands, ledger: &Ledger) {
         let mut others = (0..batch.count()).filter_map(|at| batch.other(at));
-        if others.any(|command| matches!(command, CommandOf::Advance)) {
+        if others.any(|command| matches!(command, Command::Advance)) {
             if self.0.len() == DIGEST_MARKS_KEPT {
                 self.0.pop_front();
             }
@@ -357,9 +357,9 @@ impl Replica {
         let state = &mut *guard;
         let due = state.ledger.next_due();
         let answers = if answered {
-            state.ledger.apply(position.index, batch)
+            state.ledger.apply_entry(position.index, batch)
         } else {
-            state.ledger.apply_unanswered(position.index, batch);
+            state.ledger.apply_without_answers(position.index, batch);
             Vec::new()
         };
         if let Some(events) = self.events.get() {
@@ -367,7 +367,7 @@ impl Replica {
         }
         let now = state.ledger.now();
         state.applied = Some(position);
-        let is_advance = |at| matches!(batch.other(at), Some(CommandOf::Advance));
+        let is_advance = |at| matches!(batch.other(at), Some(Command::Advance));
         if !(0..batch.count()).all(is_advance) || due.is_some_and(|due| due <= now) {
             state.changed = Some(position);
         }

@@ -134,9 +134,9 @@ impl Group {
                 position = Some(entry.position);
                 let entry = from_log(entry).map_err(io::Error::other)?;
                 if let EntryPayload::Normal(payload) = &entry.payload {
-                    let batch = payload.batch().map_err(io::Error::other)?;
+                    let batch = payload.decode().map_err(io::Error::other)?;
                     let index = index(position);
-                    ledger.apply(index, &batch);
+                    ledger.apply_entry(index, &batch);
                     marks.note(index, &batch, &ledger);
                 }
                 if done % SLICE == SLICE - 1 {

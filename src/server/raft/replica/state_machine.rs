@@ -11,7 +11,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StoredMembership
 use parking_lot::Mutex;
 
 use super::Replica;
-use crate::server::ledger::{CommandOf, Commands, ROSTER_SHARD};
+use crate::server::ledger::{Command, Commands, ROSTER_SHARD};
 use crate::server::raft::checkpoint::snapshot::{Snapshot, SnapshotHandle};
 use crate::server::raft::checkpoint::{install, make_checkpoint, snapshot_of};
 use crate::server::raft::entry::{TypeConfig, log_id_of, position_of};
@@ -57,7 +57,7 @@ impl StateMachine {
             return Ok(());
         }
         for command in (0..batch.count()).filter_map(|at| batch.other(at)) {
-            if let CommandOf::SetSchema(set) = command {
+            if let Command::SetSchema(set) = command {
                 self.replica.require_schema(set.to)?;
             }
         }
@@ -97,7 +97,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let applied = match &entry.payload {
                 EntryPayload::Blank => self.replica.apply_control(position, None),
                 EntryPayload::Normal(payload) => {
-                    let batch = payload.batch().map_err(io::Error::other)?;
+                    let batch = payload.decode().map_err(io::Error::other)?;
                     self.require_schema(&batch)?;
                     let (bytes, answered) = (payload.0.len(), responder.is_some());
                     self.replica.apply_batch(position, &batch, bytes, answered)

@@ -19,7 +19,7 @@ use crate::server::raft::fixtures::{Alone, SHARD, define, item, run, until};
 use crate::server::shard::call::Addressed;
 use crate::server::shard::handle::{ShardHandle, assemble};
 use crate::server::shard::pending_calls::PendingCalls;
-use crate::server::shard::question::{Consistency, Question};
+use crate::server::shard::request::{Consistency, Statement};
 use crate::server::storage::LogPosition;
 
 const LONG: Duration = Duration::from_secs(60);
@@ -62,11 +62,11 @@ impl Harness {
         Harness { alone, handle, batcher, deliveries, proposals, calls }
     }
 
-    fn send(&self, questions: Vec<Question>, time: Duration) -> Answers {
+    fn send(&self, statements: Vec<Statement>, time: Duration) -> Answers {
         let addressed =
-            |question| Addressed { shard: SHARD, question, consistency: Consistency::Leader };
-        let questions = questions.into_iter().map(addressed).collect();
-        self.calls.send(questions, runtime::now() + time).expect("a slot").answers
+            |statement| Addressed { shard: SHARD, statement, consistency: Consistency::Leader };
+        let statements = statements.into_iter().map(addressed).collect();
+        self.calls.send(statements, runtime::now() + time).expect("a slot").answers
     }
 
     /// Passes a command through the gate.
@@ -75,7 +75,7 @@ impl Harness {
     }
 
     async fn take_for(&mut self, command: Command, time: Duration) -> Answers {
-        let answers = self.send(vec![Question::from(command)], time);
+        let answers = self.send(vec![Statement::from(command)], time);
         self.deliver().await;
         answers
     }
@@ -143,8 +143,7 @@ fn place_of(key: &str, quantity: u64) -> PlaceCommand {
         buyer: None,
         key: key.to_owned(),
         quantity,
-        ttl_ms: None,
-        reference: None,
+        ..PlaceCommand::default()
     }
 }
 

@@ -88,12 +88,11 @@ fn derived_of_item(item: &StoredItem) -> impl PartialEq + std::fmt::Debug {
         touched: _,
         // Derived.
         rules,
-        settings,
         keys,
         digest_share,
         window_event_at,
     } = item;
-    (rules, settings, Vec::from_iter(keys.iter()), digest_share, window_event_at)
+    (rules, Vec::from_iter(keys.iter()), digest_share, window_event_at)
 }
 
 fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
@@ -128,7 +127,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
 pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
     let Ledger { context, .. } = ledger;
     let (shard, now) = (context.shard, context.now.0);
-    let duties = ledger.duties_from(DutyCursor::default(), 100).0;
+    let duties = ledger.next_duties(DutyCursor::default(), 100).0;
     let duty = |is: fn(&Duty) -> bool| duties.iter().any(is);
     let bucket = |is: &dyn Fn(&Bucket) -> bool| ledger.buckets.values().any(is);
     let item = |is: fn(&StoredItem) -> bool| ledger.items.iter().any(|(_, it)| is(it));

@@ -2,9 +2,8 @@
 
 use super::*;
 use crate::server::ledger::access::*;
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey, OrderedHold};
+use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey};
 use crate::server::ledger::draw::DrawRules;
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitFilter, UnitIds};
 use crate::server::ledger::tests::webhooks::{cursor, new_webhook};
@@ -49,10 +48,6 @@ pub(super) fn operation_key(hold: &HoldView, number: u64) -> String {
     format!("{number}-{}", hold.id)
 }
 
-pub(super) fn wrapped(command: &impl Enveloped) -> Command {
-    command.wrap().expect("a small command")
-}
-
 pub(super) struct Market {
     pub(super) shards: Vec<Twins>,
     pub(super) now: u64,
@@ -90,7 +85,7 @@ impl Market {
     }
 
     pub(super) fn view(&self, goods: Goods) -> Option<Box<ItemView>> {
-        let found = self.ledger(goods.home()).query(&Query::Item(goods.name()));
+        let found = self.ledger(goods.home()).run_query(&Query::Item(goods.name()));
         if let Found::Item(item) = found { Some(item) } else { None }
     }
 
@@ -189,7 +184,7 @@ impl Market {
         match goods {
             Goods::Plain | Goods::Hall => new.limit_per_buyer = self.chance(2).then_some(8),
             Goods::Spread => {}
-            Goods::Regions => new = new.requiring_buyer(),
+            Goods::Regions => new.buyer_required = true,
             Goods::Window => {
                 (new.opens_at, new.closes_at) = (soon, Some(UnixMs(self.now + 15_000)))
             }
@@ -201,7 +196,7 @@ impl Market {
                 settings.waiting = Some(WaitingRules { max: 8, longest_ms: 9_000 });
             }
         }
-        new.with_settings(&settings)
+        Definition { settings, ..new }
     }
 
     fn seat(&mut self) -> String {
@@ -209,7 +204,7 @@ impl Market {
     }
 
     /// Draws from few buyers and keys, so that they recur before and after they are forgotten.
-    fn wish(&mut self, goods: Goods) -> OrderedHold {
+    fn wish(&mut self, goods: Goods) -> Place {
         let key = format!("k{}", self.below(30));
         let mut place = Place {
             name: goods.name(),
@@ -217,8 +212,7 @@ impl Market {
             buyer: (!self.chance(10)).then(|| format!("b{}", self.below(BUYERS))),
             key: if self.chance(10) { format!("\"{key}\"") } else { key },
             quantity: 1 + self.below(2),
-            ttl_ms: None,
-            reference: None,
+            ..Place::default()
         };
         let mut options = PlaceOptions::default();
         match (goods, self.below(3)) {
@@ -233,24 +227,21 @@ impl Market {
             (Goods::List, _) => options.wait_ms = Some(1_000 + self.below(8_000)),
             _ => {}
         }
-        OrderedHold { place, options }
+        Place { options, ..place }
     }
 
     /// Places a hold, a run of holds, or a void. Some go to a shard that does not own them.
     fn place(&mut self, goods: Goods, item: &ItemView) {
-        let OrderedHold { place, options } = self.wish(goods);
+        let place = self.wish(goods);
         let owner = item.owner(place.region.as_deref(), place.buyer.as_deref(), &place.key);
         let shard = owner.filter(|_| !self.chance(12)).map_or(self.any_shard(), |it| it.shard);
-        let one = |place: &Place| {
-            Command::Place(options.attach(place.asked(), &mut String::new()).owned())
-        };
         let commands = match self.below(8) {
-            0 => vec![Command::Void(Void { scope: place.asked().key_scope().owned() })],
+            0 => vec![Command::Void(Void { scope: place.borrowed().key_scope().owned() })],
             1 => {
                 let of = |buyer| Place { buyer: Some(format!("b{buyer}")), ..place.clone() };
-                (0..BUYERS).map(|buyer| one(&of(buyer))).collect()
+                (0..BUYERS).map(|buyer| Command::Place(of(buyer))).collect()
             }
-            _ => vec![one(&place)],
+            _ => vec![Command::Place(place)],
         };
         let answers = self.send_all(shard, commands);
         if let Some(Answer::Hold { hold, .. }) = answers.first().filter(|_| self.chance(4)) {
@@ -294,7 +285,7 @@ impl Market {
     fn order_cart(&mut self, goods: Goods) {
         let other = self.pick(&Goods::ALL);
         let (mut cart, mut line) = (self.wish(goods), self.wish(other));
-        line.place.buyer.clone_from(&cart.place.buyer);
+        line.buyer.clone_from(&cart.buyer);
         (cart.options.wait_ms, line.options.wait_ms) = (None, None);
         let site = |part| self.shards.iter().find_map(|it| it.running.site_of(part));
         let Some(((own, _), (site, life_ms))) = site(&cart).zip(site(&line)) else { return };
@@ -338,7 +329,7 @@ impl Market {
                 false => Command::Retire(Retire { name }),
             },
             (_, Goods::Hall) => return self.set_section(),
-            (2..6, Goods::Drawn) => wrapped(&DrawValue { name, value: "5f0c".into() }),
+            (2..6, Goods::Drawn) => Command::from(DrawValue { name, value: "5f0c".into() }),
             (2..6, Goods::Regions) => {
                 let mut regions = item.regions.clone();
                 let plan = RegionPlan { quota: self.pick(&[0, 5]), floor: 0, buckets: 1 };
@@ -377,7 +368,7 @@ impl Market {
         let if_revision =
             hall.records().find(|it| it.name == record.name).map(|it| vec![it.revision]);
         let set = SetSection { name, record, keeps_blocked: false, if_revision };
-        self.at_home(Goods::Hall, wrapped(&set));
+        self.at_home(Goods::Hall, Command::from(set));
     }
 
     /// Changes the cluster's own records on shard 0.
@@ -387,7 +378,7 @@ impl Market {
         let (roster, to) = (ledger.roster().clone(), ledger.schema().next());
         let generation = ledger.webhooks().map(|hook| hook.generation).next().unwrap_or(0);
         let command = match self.below(9) {
-            0 => wrapped(&SetAccess::CreateToken(TokenRecord {
+            0 => Command::from(SetAccess::CreateToken(TokenRecord {
                 id,
                 hash: [7; 32],
                 name: "till".into(),
@@ -398,27 +389,27 @@ impl Market {
                 expires_at: None,
                 state: TokenState::Active,
             })),
-            1 => wrapped(&SetAccess::TokenState { id, state: TokenState::Revoked }),
+            1 => Command::from(SetAccess::TokenState { id, state: TokenState::Revoked }),
             2 => {
                 let holds = self.below(9).try_into().ok();
                 let limits = TenantLimits { holds, ..TenantLimits::default() };
-                wrapped(&SetAccess::Tenant(TenantRecord { name: id, limits }))
+                Command::from(SetAccess::Tenant(TenantRecord { name: id, limits }))
             }
             3 => {
                 let (node, serial, actor) = (NodeId(1), self.now, id);
                 let (tenant, call, detail) = (None, "PUT /".into(), String::new());
                 let action =
                     ActionRecord { at, node, serial, actor, tenant, call, status: 200, detail };
-                wrapped(&RecordActions(vec![action]))
+                Command::from(RecordActions(vec![action]))
             }
-            4 => wrapped(&new_webhook(self.now)),
+            4 => Command::from(new_webhook(self.now)),
             5 => {
                 let progress = WebhookProgress::at(cursor(&[self.now, self.now]));
-                wrapped(&WebhookReached { generation, progress })
+                Command::from(WebhookReached { generation, progress })
             }
             6 => {
                 let first = self.ledger(ShardId(0)).webhooks().next().map(|hook| hook.id);
-                wrapped(&RemoveWebhook(first.unwrap_or(WebhookId(0))))
+                Command::from(RemoveWebhook(first.unwrap_or(WebhookId(0))))
             }
             roll => {
                 let if_revision = roster.revision;

@@ -1,14 +1,13 @@
 //! The work of the shards' leaders. Some of it waits and some answers are lost, so that loads meet
 //! every state between two steps.
 
-use super::history::wrapped;
 use super::*;
 
 impl Market {
     pub(super) fn do_duties(&mut self) {
         let shard = self.any_shard();
         self.send(shard, Command::Advance);
-        for duty in self.ledger(shard).duties_from(DutyCursor::default(), 100).0 {
+        for duty in self.ledger(shard).next_duties(DutyCursor::default(), 100).0 {
             if !self.chance(3) {
                 self.do_duty(shard, duty);
             }
@@ -25,7 +24,7 @@ impl Market {
         let marks: Vec<_> = draws.map(|draw| (draw.item, draw.mark())).collect();
         for (item, mark) in marks {
             let raise = SetMark { item, from: mark.level, to: mark.ceiling(), taken: 0 };
-            self.send(shard, wrapped(&raise));
+            self.send(shard, Command::from(raise));
         }
     }
 
@@ -81,7 +80,7 @@ impl Market {
         for to in &item.buckets[1..] {
             self.move_units(item, (item.buckets[0], *to), 15, None);
         }
-        for duty in self.ledger(item.home).duties_from(DutyCursor::default(), 100).0 {
+        for duty in self.ledger(item.home).next_duties(DutyCursor::default(), 100).0 {
             if matches!(duty, Duty::Deliver { .. }) {
                 self.do_duty(item.home, duty);
             }

@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 
 use super::history::{BUYERS, operation_key};
 use super::*;
-use crate::server::ledger::cart::OrderedHold;
 use crate::server::ledger::draw::DrawRef;
 use crate::server::ledger::seats::UnitWish;
 
@@ -58,7 +57,7 @@ impl Twins {
             Query::Hold { .. } => "compare_hold",
             Query::Receipt(_) => "compare_retries",
         };
-        self.agree((asked_by, &query), |it| it.query(&query));
+        self.agree((asked_by, &query), |it| it.run_query(&query));
     }
 
     fn compare_shard(&self) {
@@ -67,7 +66,7 @@ impl Twins {
         self.agree("position", |it| (it.now(), it.applied(), it.digest(), it.cluster_key()));
         self.agree("versions", |it| (it.schema(), it.has_v4_rules(), it.roster()));
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
-        self.agree("duties", |it| it.duties_from(DutyCursor::default(), 1));
+        self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
         self.agree("spread items", |it| it.spread_from(ItemCursor::default(), 100));
         self.agree("items", |it| it.roll());
         self.agree("figures", |it| Figures { expired: 0, pages_dirty: 0, ..it.figures() });
@@ -117,8 +116,8 @@ impl Twins {
             after: None,
             limit,
         };
-        let mut waiting = holds(None, 100);
-        waiting.only_waiting();
+        let (name_of, state) = (owned.clone(), Some(HoldState::Waiting));
+        let waiting = Query::Holds { name: name_of, buyer: None, state, after: None, limit: 100 };
         [holds(None, 8), holds(Some("b1".into()), 8), waiting]
             .into_iter()
             .for_each(|it| self.ask(it));
@@ -131,17 +130,18 @@ impl Twins {
     /// Compares what the gate decides about new placements of every buyer.
     fn compare_prechecks(&self, name: NameRef<'_>) {
         let buyers = Vec::from_iter((0..BUYERS).map(|buyer| format!("b{buyer}")));
-        let (region, key, ttl_ms, reference) = (None, "new", None, None);
-        let nobody = PlaceRef { name, region, buyer: None, key, quantity: 2, ttl_ms, reference };
+        let nobody =
+            Place { name: name.owned(), key: "new".into(), quantity: 2, ..Place::default() };
+        let nobody = nobody.borrowed();
         let of_buyers = buyers.iter().map(|buyer| PlaceRef { buyer: Some(buyer), ..nobody });
         let places = Vec::from_iter(of_buyers.chain([nobody]));
         self.agree(name, |it| {
-            let (mut prefetched, mut foreseen) = (Vec::new(), Vec::new());
-            it.look_at(places.iter().copied().map(Some), &mut prefetched);
-            it.foresee_all(places.iter().copied().map(Some), &prefetched, &mut foreseen);
-            (foreseen, it.foresee_place(places[0], prefetched[0]))
+            let (mut prefetched, mut precheck) = (Vec::new(), Vec::new());
+            it.prefetch_places(places.iter().copied().map(Some), &mut prefetched);
+            it.precheck_all(places.iter().copied().map(Some), &prefetched, &mut precheck);
+            (precheck, it.precheck_place(places[0], prefetched[0]))
         });
-        let line = OrderedHold { place: places[0].owned(), options: PlaceOptions::default() };
+        let line = places[0].owned();
         self.agree(name, |it| (it.site_of(&line), format!("{:?}", it.attainable(places[0], None))));
     }
 
@@ -149,7 +149,7 @@ impl Twins {
     fn compare_item(&self, item: ItemRef) {
         self.ask(Query::Levels(item));
         self.ask(Query::Copy { item, shard: ShardId((item.home.0 + 1) % SHARDS) });
-        self.agree(item, |it| (it.item_numbered(item.home, item.item), it.pause_of_copy(item)));
+        self.agree(item, |it| (it.item_by_number(item.home, item.item), it.copy_pause(item)));
         self.agree(item, |it| (it.use_of(item), it.draw_of(item).map(facts_of_draw)));
         let stored = self.running.items.get(&(item.home, item.item)).expect("a listed item");
         let name = stored.record.name.borrowed();
@@ -194,7 +194,7 @@ impl Twins {
     fn compare_retries(&self) {
         let old = self.past.iter().step_by(self.past.len() / RECENT + 1);
         for command in self.past.iter().rev().take(RECENT).chain(old) {
-            self.agree(command, |it| it.foresee(command));
+            self.agree(command, |it| it.precheck(command));
             if let Some(place) = command.placing() {
                 self.ask(Query::Receipt(place.key_scope().owned()));
             }

@@ -193,8 +193,7 @@ fn hold_of_the_new_cluster_never_has_the_id_of_a_lost_one() {
             buyer: Some("b".to_owned()),
             key: "k".to_owned(),
             quantity: 1,
-            ttl_ms: None,
-            reference: None,
+            ..Place::default()
         };
         match apply_command(ledgers, SHARD, Command::Place(place)) {
             Some(Answer::Placed(placed)) => placed.id,
@@ -204,7 +203,7 @@ fn hold_of_the_new_cluster_never_has_the_id_of_a_lost_one() {
     let begun = || {
         let mut ledger = Ledger::new(SHARD, settings(1));
         let commands = vec![define(name.clone(), 10)];
-        ledger.apply(LogIndex(1), &Batch { stamp: WallClock::system().now(), commands });
+        ledger.apply_entry(LogIndex(1), &Batch { stamp: WallClock::system().now(), commands });
         vec![ledger]
     };
     let mut ids = vec![place(&mut begun())];

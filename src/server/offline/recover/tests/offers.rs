@@ -1,11 +1,11 @@
 //! No step of a recovery offers units to a waiting buyer. The resume does.
 
 use super::{HOME, OTHER, settings};
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey, OrderedHold};
+use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey};
 use crate::server::ledger::{
     Adjust, Answer, Batch, Change, Command, Define, Definition, Delete, Found, HoldState, ItemName,
-    ItemNumber, ItemSettings, Ledger, LogIndex, Mode, Place, PlaceOptions, Placement, Query,
-    Release, SetMode, ShardId, Turn, UnixMs, WaitingRules, home_shard,
+    ItemNumber, ItemSettings, Ledger, LogIndex, Mode, Place, PlaceOptions, Query, Release, SetMode,
+    ShardId, Turn, UnixMs, WaitingRules, home_shard,
 };
 use crate::server::offline::recover::pause::apply_command;
 use crate::server::offline::recover::reconciliation::{reconcile_shards, set_lost_ids_aside};
@@ -26,7 +26,7 @@ fn shop() -> Vec<Ledger> {
     let Command::Define(plain) = define(item_on(HOME), 1) else { unreachable!() };
     let list = ItemSettings { waiting: Some(WaitingRules::default()), ..ItemSettings::default() };
     let definition = Definition { limit_per_buyer: Some(1), ..plain.definition.clone() };
-    let listed = Define { definition: definition.with_settings(&list), ..plain };
+    let listed = Define { definition: Definition { settings: list, ..definition }, ..plain };
     apply_command(&mut ledgers, HOME, Command::Define(listed));
     apply_command(&mut ledgers, OTHER, define(item_on(OTHER), 1));
     ledgers
@@ -34,7 +34,7 @@ fn shop() -> Vec<Ledger> {
 
 fn one_on(shard: ShardId, buyer: &str) -> Place {
     let (name, buyer, key) = (item_on(shard), Some(buyer.to_owned()), "k".to_owned());
-    Place { name, region: None, buyer, key, quantity: 1, ttl_ms: None, reference: None }
+    Place { name, buyer, key, quantity: 1, ..Place::default() }
 }
 
 /// Adds buyers to the list, behind one who takes the unit if it is free.
@@ -43,7 +43,7 @@ fn queue(ledgers: &mut [Ledger], buyers: usize) {
     let options = PlaceOptions { wait_ms: Some(WAIT_MS), ..PlaceOptions::default() };
     for buyer in 0..buyers {
         let place = one_on(HOME, &format!("w{buyer}"));
-        let place = options.attach(place.asked(), &mut String::new()).owned();
+        let place = Place { options: options.clone(), ..place };
         apply_command(ledgers, HOME, Command::Place(place));
     }
     assert_eq!(waiting(ledgers), buyers as u64);
@@ -61,7 +61,7 @@ fn waiting(ledgers: &[Ledger]) -> u64 {
 
 /// Places a cart and its line, but does not complete it.
 fn gather(ledgers: &mut [Ledger], cart: ShardId, line: ShardId) {
-    let hold = |shard| OrderedHold { place: one_on(shard, "ann"), options: Default::default() };
+    let hold = |shard| one_on(shard, "ann");
     let order = CartOrder { cart: hold(cart), lines: vec![hold(line)] };
     let (site, life_ms) = ledgers[usize::from(line.0)].site_of(&order.lines[0]).expect("an item");
     let (sites, doubtful) = (vec![site], Vec::new());
@@ -70,7 +70,7 @@ fn gather(ledgers: &mut [Ledger], cart: ShardId, line: ShardId) {
     for shard in [cart, line] {
         let (step, command) = driver.pending().remove(0);
         let answer = apply_command(ledgers, shard, command.clone()).expect("such a shard");
-        let answer = answer.shown_to(&command);
+        let answer = answer.expanded_for(&command);
         assert!(matches!(answer, Answer::Hold { .. }), "{answer:?}");
         driver.advance(step, answer);
     }
@@ -95,7 +95,8 @@ fn assert_served_by_the_resume(mut ledgers: Vec<Ledger>, wall: UnixMs) {
     apply_command(&mut started, HOME, Command::SetMode(resume));
     assert_eq!(waiting(&started), 0, "after the resume");
     let (name, buyer) = (item_on(HOME), Some("w0".to_owned()));
-    let found = started[0].query(&Query::Holds { name, buyer, state: None, after: None, limit: 1 });
+    let found =
+        started[0].run_query(&Query::Holds { name, buyer, state: None, after: None, limit: 1 });
     let Found::Holds { holds, .. } = found else { panic!("{found:?}") };
     assert_eq!(holds[0].state, HoldState::Held);
 }
@@ -114,7 +115,7 @@ fn unit_of_a_released_cart_or_line_is_offered_only_after_the_resume() {
 fn unit_that_expires_by_the_time_of_another_shard_is_offered_only_after_the_resume() {
     let mut ledgers = shop();
     queue(&mut ledgers, 1);
-    ledgers[1].apply(LogIndex(9), &Batch { stamp: LATER, commands: Vec::new() });
+    ledgers[1].apply_entry(LogIndex(9), &Batch { stamp: LATER, commands: Vec::new() });
     assert_served_by_the_resume(ledgers, LATER);
 }
 

@@ -68,7 +68,7 @@ fn a_key_stays_in_flight_when_its_caller_s_deadline_passes_and_a_retry_joins_it(
         harness.work().await;
         assert!(retry.try_recv().is_err(), "it waits for the first copy");
         assert_eq!(harness.batcher.gate.in_flight.len(), 1);
-        let proposal = harness.alone.group.propose(payload, leader).await.expect("proposed");
+        let proposal = harness.alone.group.submit(payload, leader).await.expect("proposed");
         let applied = proposal.await;
         harness.batcher.decided(ticket, applied);
         harness.work().await;
@@ -112,7 +112,7 @@ fn a_key_stays_in_flight_when_its_client_goes_away_and_a_retry_joins_it() {
         let mut retry = harness.take(place("k", 1)).await;
         harness.work().await;
         assert!(retry.try_recv().is_err(), "it waits for the first copy");
-        let proposal = harness.alone.group.propose(payload, leader).await.expect("proposed");
+        let proposal = harness.alone.group.submit(payload, leader).await.expect("proposed");
         let applied = proposal.await;
         harness.batcher.decided(ticket, applied);
         harness.work().await;
@@ -215,7 +215,7 @@ fn receipt_query_reports_a_key_in_flight() {
         let mut harness = Harness::open(limits(), 5).await;
         let placed = harness.take(place("k", 1)).await;
         let scope = KeyScope { name: item(1), region: None, buyer: None, key: "k".to_owned() };
-        let ask = || Question::query(Query::Receipt(scope.clone()), None);
+        let ask = || Statement::query(Query::Receipt(scope.clone()), None);
         let early = harness.send(vec![ask()], LONG);
         harness.deliver().await;
         assert_eq!(one(early).await, Outcome::InFlight);

@@ -1,11 +1,10 @@
 //! Tests queueing, parking, shedding and the size of entries.
 
 use super::*;
-use crate::server::ledger::envelope::Enveloped;
 use crate::server::ledger::{Commands, SchemaVersion, SetAccess};
 
 #[test]
-fn only_units_in_flight_in_the_way_park_a_question_until_they_are_decided() {
+fn only_units_in_flight_in_the_way_park_a_statement_until_they_are_decided() {
     run(async {
         let mut harness = Harness::open(limits(), 1).await;
         let first = harness.take(place("a", 1)).await;
@@ -20,7 +19,7 @@ fn only_units_in_flight_in_the_way_park_a_question_until_they_are_decided() {
 }
 
 #[test]
-fn a_parked_question_is_granted_when_the_units_in_its_way_fail_to_commit() {
+fn a_parked_statement_is_granted_when_the_units_in_its_way_fail_to_commit() {
     run(async {
         let mut harness = Harness::open(limits(), 1).await;
         let first = harness.take(place("a", 1)).await;
@@ -38,7 +37,7 @@ fn a_parked_question_is_granted_when_the_units_in_its_way_fail_to_commit() {
 }
 
 #[test]
-fn a_parked_question_is_judged_again_when_what_was_queued_before_it_is_given_up() {
+fn a_parked_statement_is_judged_again_when_what_was_queued_before_it_is_given_up() {
     run(async {
         let mut harness = Harness::open(limits(), 1).await;
         let first = harness.take_for(place("a", 1), Duration::ZERO).await;
@@ -61,7 +60,7 @@ fn an_entry_is_capped_in_bytes() {
             drop(harness.take(place(&format!("a-key-of-some-length-{number:020}"), 1)).await);
         }
         let first = harness.gather();
-        let commands = first.payload.batch().expect("a batch").count();
+        let commands = first.payload.decode().expect("a batch").count();
         assert!(first.payload.0.len() <= 1 << 10, "{} bytes", first.payload.0.len());
         assert!((2..40).contains(&commands), "{commands} commands");
         assert_eq!(
@@ -99,7 +98,7 @@ fn places_never_fill_the_lane_of_what_ends_or_keeps_a_hold() {
         for number in 0..2 {
             waiting.push(harness.take(place(&format!("w{number}"), 1)).await);
         }
-        let shed = harness.send(vec![Question::from(place("shed", 1))], LONG);
+        let shed = harness.send(vec![Statement::from(place("shed", 1))], LONG);
         assert_eq!(one(shed).await, Outcome::Overloaded);
         let ended = harness.take(release(hold, "r")).await;
         harness.commit().await;
@@ -133,7 +132,7 @@ fn parked_places_never_keep_others_from_parking() {
 }
 
 #[test]
-fn old_questions_are_shed_without_effect() {
+fn old_statements_are_shed_without_effect() {
     run(async {
         let old = ShardLimits { queue_age_max: Duration::ZERO, ..limits() };
         let mut harness = Harness::open(old, 1).await;
@@ -154,7 +153,9 @@ fn one_event_loop_turn_sends_one_message() {
     run(async {
         let mut harness = Harness::open(limits(), 100).await;
         let answers: Vec<Answers> = (0..10)
-            .map(|number| harness.send(vec![Question::from(place(&format!("k{number}"), 1))], LONG))
+            .map(|number| {
+                harness.send(vec![Statement::from(place(&format!("k{number}"), 1))], LONG)
+            })
             .collect();
         let delivery = harness.deliveries.recv().await.expect("a message");
         assert_eq!(delivery.asks.len(), 10);
@@ -205,11 +206,11 @@ fn memory_refuses_nothing_when_a_deadline_has_passed_that_it_does_not_know_of() 
 fn envelope_is_not_queued_before_its_schema_version_is_active() {
     run(async {
         let mut harness = Harness::open(limits(), 1).await;
-        let envelope = SetAccess::Found.wrap().expect("small");
+        let envelope = Command::SetAccess(SetAccess::Found);
         harness.handle.write_as(SchemaVersion(4));
         let early = one(harness.take(envelope.clone()).await).await;
         assert!(matches!(early, Outcome::NotServing(_)) && harness.is_idle(), "{early:?}");
-        harness.handle.write_as(SchemaVersion::ENVELOPES);
+        harness.handle.write_as(SchemaVersion::FIFTH);
         let _answers = harness.take(envelope).await;
         assert_eq!(harness.queued(), 1);
     });

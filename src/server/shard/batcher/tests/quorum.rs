@@ -5,7 +5,7 @@ use crate::server::ledger::NodeId;
 use crate::server::raft::fixtures::network;
 use crate::server::service::Service;
 use crate::server::shard::fence::FenceCause;
-use crate::server::shard::question::{Hop, Request};
+use crate::server::shard::request::{Hop, Request};
 use crate::server::transfer::{NoTransfers, TransferLimits};
 
 #[test]
@@ -105,9 +105,9 @@ fn watchdog_answers_callers_of_a_stuck_shard_without_quorum() {
         let (limits, policy) = (TransferLimits::for_tests(), Arc::new(NoTransfers));
         let service = Service::open(NodeId(1), &shards, Vec::new(), network, limits, policy);
         let deadline = runtime::now() + LONG;
-        let (question, consistency) = (Question::from(place("k", 1)), Consistency::Leader);
-        let request = Request { question, deadline, consistency, hop: Hop::Forward };
-        let told = runtime::timeout(LONG / 2, service.answer(request)).await;
+        let (statement, consistency) = (Statement::from(place("k", 1)), Consistency::Leader);
+        let request = Request { statement, deadline, consistency, hop: Hop::Forward };
+        let told = runtime::timeout(LONG / 2, service.serve(request)).await;
         let told = told.expect("long before its deadline").outcome;
         assert_eq!(told, Outcome::Paused(PauseReason::QuorumLost));
     });

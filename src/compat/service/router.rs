@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use crate::ledger::Command;
 use crate::server::duties::{Comparison, Maintenance, MaintenanceConfig};
 use crate::server::ledger::{
-    Command, ItemCursor, NodeId, Roster, SchemaRange, SchemaVersion, ShardId, UnixMs,
+    ItemCursor, NodeId, Roster, SchemaRange, SchemaVersion, ShardId, UnixMs,
 };
 use crate::server::membership::{
     Admission, ClusterView, JoinClaim, NodeReport, Order, OrderError, OrderOutcome, Reconciler,
@@ -15,8 +16,9 @@ use crate::server::peer::PeerId;
 use crate::server::routing::{LeaderPreference, MemberSpec};
 use crate::server::runtime::Instant;
 use crate::server::service::Service;
-use crate::server::shard::{Reply, ShardHandle};
+use crate::server::shard::ShardHandle;
 use crate::server::transfer::{Balancer, Delivery, StockTraffic};
+use crate::shard::Reply;
 
 #[deprecated(note = "internal to a node; use `service::NodeApi`")]
 impl Service {
@@ -57,7 +59,7 @@ impl Service {
         command: Command,
         deadline: Instant,
     ) -> Reply {
-        self.router.command_on(shard, command, deadline).await
+        self.router.command_on(shard, command.into(), deadline).await.into()
     }
 
     /// Returns this node's transfer metrics.

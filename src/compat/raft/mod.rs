@@ -1,11 +1,15 @@
 //! A shard's Raft group.
 
+mod entry;
+mod packing;
+
+pub use self::entry::{Applied, EntryBuilder, Proposal};
+pub use self::packing::{PackedCommand, PackedPlace, PackedPlaces, Packer, packed};
 pub use crate::server::raft::{
-    Applied, AppliedState, DigestMismatch, EntryBuilder, EntryTimer, Group, GroupState, Leadership,
-    Member, MemberChange, Membership, PackedCommand, PackedPlace, PackedPlaces, Packer, Payload,
-    PeerDirectory, Proposal, ProposeError, RaftConversation, Replica, Role, SnapshotConversation,
-    StartError, StartOptions, StoredMembers, StoredVote, bootstrap_recovered, packed, replay,
-    start_group,
+    AppliedState, DigestMismatch, EntryTimer, Group, GroupState, Leadership, Member, MemberChange,
+    Membership, Payload, PeerDirectory, ProposeError, RaftConversation, Replica, Role,
+    SnapshotConversation, StartError, StartOptions, StoredMembers, StoredVote, bootstrap_recovered,
+    replay, start_group,
 };
 #[cfg(feature = "sim")]
 pub use crate::server::raft::{ApplyObserver, set_apply_observer};

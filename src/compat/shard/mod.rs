@@ -1,11 +1,15 @@
 //! One shard's leader, its requests and its replies.
 
+mod request;
+
+pub use self::request::{Outcome, Question, Reply, Request};
 pub use crate::server::shard::{
-    Abstaining, AgreedClock, Consistency, DigestStatus, FenceCause, Histogram, Hop, Outcome,
-    Question, Reply, Request, Role, ShardHandle, ShardLimits, ShardStatus, Traffic, open_shard,
+    Abstaining, AgreedClock, Consistency, DigestStatus, FenceCause, Histogram, Hop, Role,
+    ShardHandle, ShardLimits, ShardStatus, Traffic, open_shard,
 };
 
 // Earlier names and paths.
+pub use super::service::NodeApi as Desk;
 pub use crate::server::membership::{
     Admission, ClusterView as Sight, JoinClaim as Claim, MemberStatus as Standing, NodeReport,
     Order, OrderError as Rejected, OrderOutcome as Ordered, OrderPlan as Plan, ReplicaReport,
@@ -20,7 +24,7 @@ pub use crate::server::routing::{
 };
 pub use crate::server::service::{
     Adopt, Adopted, ClockStatus, ForwardConversation, JoinGrant as Admitted, Lobby, LogStatus,
-    NodeApi as Desk, NodeStatus, SchemaStatus, Service as Router, Timers,
+    NodeStatus, SchemaStatus, Service as Router, Timers,
 };
 pub use crate::server::shard::{FenceCause as Bar, ShardHandle as ShardService};
 pub use crate::server::transfer::{

@@ -10,11 +10,11 @@ use crate::server::ledger::{
 use crate::server::raft::{PackedCommand, packed};
 use crate::server::runtime::Instant;
 
-/// A question with its deadline and options.
+/// A statement with its deadline and options.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// The question.
-    pub question: Question,
+    /// The statement.
+    pub statement: Statement,
     /// The caller has a reply by this time, and nothing is proposed after it.
     pub deadline: Instant,
     /// The required freshness of a query's answer.
@@ -25,7 +25,7 @@ pub struct Request {
 
 /// A command or a query. Its content determines its shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Question {
+pub enum Statement {
     /// May change the ledger.
     Command(PackedCommand),
     /// Changes nothing.
@@ -37,16 +37,30 @@ pub enum Question {
     },
 }
 
-impl Question {
+impl Statement {
     /// Builds a query for `shard`, or for the query's own shard if that is `None`.
-    pub fn query(query: Query, shard: Option<ShardId>) -> Question {
-        Question::Query { query: Box::new(query), shard }
+    pub fn query(query: Query, shard: Option<ShardId>) -> Statement {
+        Statement::Query { query: Box::new(query), shard }
+    }
+
+    /// Returns a function that completes a reply to this statement which has arrived in its old
+    /// form. See [`Answer::Undecoded`].
+    pub(crate) fn reply_decoder(&self) -> impl FnOnce(&mut Reply) + use<> {
+        let decoder = match self {
+            Statement::Command(PackedCommand::Other(command)) => command.reply_decoder(),
+            Statement::Command(PackedCommand::Place(_)) | Statement::Query { .. } => None,
+        };
+        move |reply| {
+            if let (Some(decoder), Outcome::Answered(answer)) = (decoder, &mut reply.outcome) {
+                decoder.decode(answer);
+            }
+        }
     }
 }
 
-impl From<Command> for Question {
-    fn from(command: Command) -> Question {
-        Question::Command(packed(command))
+impl From<Command> for Statement {
+    fn from(command: Command) -> Statement {
+        Statement::Command(packed(command))
     }
 }
 
@@ -61,10 +75,10 @@ pub enum Consistency {
     Linearizable,
 }
 
-/// The action to take if another node leads a question's shard.
+/// The action to take if another node leads a statement's shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hop {
-    /// Forward the question to the leader, once.
+    /// Forward the statement to the leader, once.
     Forward,
     /// Reply with the leader's address ([`Outcome::Elsewhere`]).
     Redirect,
@@ -87,12 +101,12 @@ impl Reply {
         Reply { outcome, commit: None, leader: None }
     }
 
-    /// Builds a reply for a question whose result was lost.
+    /// Builds a reply for a statement whose result was lost.
     pub(crate) fn unknown() -> Reply {
         Reply::bare(Outcome::Unknown)
     }
 
-    /// Builds a reply for a question that a paused shard did not accept.
+    /// Builds a reply for a statement that a paused shard did not accept.
     pub(crate) fn paused(reason: PauseReason) -> Reply {
         Reply::bare(Outcome::Paused(reason))
     }
@@ -103,7 +117,7 @@ impl Reply {
     }
 }
 
-/// The result of a question.
+/// The result of a statement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// The ledger's (or, for refusals and replays, the gate's) answer.
@@ -129,4 +143,6 @@ pub enum Outcome {
     },
     /// This node has no cluster yet, or has stopped. The message gives the remedy.
     NotServing(String),
+    /// The node is a program's own `NodeApi`, whose released types cannot express the request.
+    Unsupported,
 }

@@ -1,0 +1,144 @@
+//! Builds, proposes and decodes log entries.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Group, PackedCommand, Payload, ProposeError};
+use crate::codec::CodecError;
+use crate::ledger::{
+    Answer, Batch, Command, Commands, EntryBudget, LeaderId, Place, PlaceRef, SchemaVersion, UnixMs,
+};
+use crate::server::ledger::Commands as _;
+use crate::server::ledger::frozen::Freeze;
+use crate::server::raft as engine;
+use crate::storage::LogPosition;
+
+/// Builds a [`Payload`] command by command, up to a bound in bytes.
+#[derive(Debug)]
+pub struct EntryBuilder(engine::EntryBuilder);
+
+impl EntryBuilder {
+    /// Starts an entry of at most `bytes_max` bytes, in the form of a schema version; one command
+    /// always fits.
+    pub fn new(bytes_max: usize, writes: SchemaVersion) -> EntryBuilder {
+        EntryBuilder(engine::EntryBuilder::new(bytes_max, writes))
+    }
+
+    /// Adds a command. Returns `false` if it does not fit.
+    pub fn push(&mut self, command: &PackedCommand) -> bool {
+        self.0.push(&command.clone().into())
+    }
+
+    /// Removes the last command. May be called only once after each [`EntryBuilder::push`].
+    pub fn pop(&mut self) {
+        self.0.pop();
+    }
+
+    /// Returns the entry's size in bytes.
+    pub fn bytes(&self) -> usize {
+        self.0.bytes()
+    }
+
+    /// Returns the number of commands.
+    pub fn count(&self) -> u64 {
+        self.0.count()
+    }
+
+    /// Stamps the entry and closes it.
+    pub fn finish(self, stamp: UnixMs) -> Payload {
+        self.0.finish(stamp)
+    }
+}
+
+impl Group {
+    /// Proposes an entry, but only under the leadership `leader`: a change of leader would
+    /// invalidate the caller's view of the entries in flight. After this call a failure means an
+    /// unknown outcome, unless it is [`ProposeError::NotAppended`].
+    ///
+    /// # Errors
+    ///
+    /// [`ProposeError::Unknown`] if the Raft core has stopped.
+    pub async fn propose(
+        &self,
+        payload: Payload,
+        leader: LeaderId,
+    ) -> Result<Proposal, ProposeError> {
+        self.submit(payload, leader).await.map(Proposal)
+    }
+}
+
+/// A pending proposal. Resolves when its entry is applied locally or openraft gives up on it.
+/// Without a quorum it may never resolve.
+pub struct Proposal(engine::Proposal);
+
+impl Future for Proposal {
+    type Output = Result<Applied, ProposeError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(cx).map_ok(|applied| Applied {
+            position: applied.position,
+            now: applied.now,
+            answers: applied.answers.roughly(),
+        })
+    }
+}
+
+/// The result of applying an entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Applied {
+    /// The entry's position.
+    pub position: LogPosition,
+    /// Ledger time after the entry.
+    pub now: UnixMs,
+    /// One answer per command.
+    pub answers: Vec<Answer>,
+}
+
+impl Payload {
+    /// Decodes the batch.
+    ///
+    /// # Errors
+    ///
+    /// [`CodecError`] if this build cannot decode the bytes, or if a command needs a schema version
+    /// after 5.
+    pub fn batch(&self) -> Result<DecodedBatch, CodecError> {
+        let decoded = self.decode()?;
+        let commands = decoded.whole().commands.exactly();
+        let commands = commands.ok_or(CodecError::Envelope("a command has no released form"))?;
+        let batch = Batch { stamp: decoded.stamp(), commands };
+        Ok(DecodedBatch { batch, budget: decoded.budget() })
+    }
+}
+
+/// The commands of an entry.
+#[derive(Debug)]
+pub struct DecodedBatch {
+    batch: Batch,
+    budget: Option<EntryBudget>,
+}
+
+impl Commands for DecodedBatch {
+    type Place = Place;
+
+    fn stamp(&self) -> UnixMs {
+        self.batch.stamp
+    }
+
+    fn budget(&self) -> Option<EntryBudget> {
+        self.budget
+    }
+
+    fn count(&self) -> usize {
+        self.batch.count()
+    }
+
+    fn placing(&self, at: usize) -> Option<PlaceRef<'_>> {
+        self.batch.placing(at)
+    }
+
+    fn other(&self, at: usize) -> Option<&Command> {
+        self.batch.other(at)
+    }
+}

@@ -1,0 +1,230 @@
+//! The reasons why a command is refused.
+
+use serde::{Deserialize, Serialize};
+
+use super::{HoldId, HoldView, ShardId, UnixMs};
+
+/// The reason why a command was refused. A refused command has no effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// No units are left.
+    SoldOut {
+        /// Whether open holds exist whose units may become available again.
+        may_return: bool,
+    },
+    /// Fewer units are available than requested, or stock is in transit.
+    InsufficientStock {
+        /// Units available now.
+        available: u64,
+    },
+    /// The request would exceed the limit per buyer.
+    BuyerLimit {
+        limit: u64,
+        /// Units the buyer holds.
+        held: u64,
+        /// Units the buyer has bought.
+        sold: u64,
+    },
+    /// The item is paused.
+    ItemPaused {
+        /// The cause of the pause.
+        reason: PauseReason,
+    },
+    /// The item takes no more holds.
+    ItemClosed,
+    /// The sale has not begun, or is over.
+    SaleNotOpen {
+        /// The start of the sale.
+        opens_at: Option<UnixMs>,
+        /// The end of the sale.
+        closes_at: Option<UnixMs>,
+    },
+    /// The key was voided.
+    KeyVoided,
+    /// The key was used before with other content.
+    KeyReused {
+        /// The first field that differs.
+        field: String,
+    },
+    /// The hold's deadline has passed.
+    HoldExpired { hold: Box<HoldView> },
+    /// The hold is sold already.
+    HoldConfirmed { hold: Box<HoldView> },
+    /// The hold was released or returned.
+    HoldReleased { hold: Box<HoldView> },
+    /// The hold is not sold, so nothing can be returned.
+    NotSold { hold: Box<HoldView> },
+    /// The extensions or the lifetime of the hold are used up.
+    ExtendBudgetSpent {
+        /// The number of extensions used.
+        extends_used: u32,
+        /// The latest deadline that the hold may have.
+        latest: UnixMs,
+    },
+    /// A value breaks a rule of the item.
+    Invalid {
+        field: String,
+        /// The rule, as a sentence.
+        rule: String,
+    },
+    /// The item does not exist for this tenant.
+    ItemNotFound,
+    /// There is no such region.
+    RegionNotFound,
+    /// The hold does not exist for this tenant.
+    HoldNotFound,
+    /// The change would remove units that are held or sold.
+    StockCommitted {
+        /// Units that would have to be available.
+        needed: u64,
+        /// Units available now.
+        available: u64,
+        /// Units held.
+        held: u64,
+        /// Units sold.
+        sold: u64,
+    },
+    /// The item has open holds.
+    OpenHolds {
+        /// Units held.
+        held: u64,
+    },
+    /// The total is changed by adjustments, not by PUT.
+    UseAdjustments {
+        /// The current total.
+        total: u64,
+    },
+    /// The expected revision is not the current one.
+    RevisionMismatch {
+        /// The current revision.
+        revision: u64,
+    },
+    /// This shard does not own that buyer, bucket or item.
+    NotOwner,
+    /// A transfer's precondition does not hold.
+    TransferRefused {
+        /// The violated precondition.
+        rule: String,
+    },
+    /// A lowering or a deletion of the item is in progress.
+    UnderWay {
+        /// The operation in progress.
+        operation: Operation,
+    },
+    /// No such lowering or deletion is in progress.
+    NotUnderWay,
+    /// Some copies have not acknowledged the revision that started the deletion.
+    NotAnswered {
+        /// The shards of those copies.
+        shards: Vec<ShardId>,
+    },
+    /// The total of an item of several buckets is lowered by `LowerBegin`.
+    LowerInSteps,
+    /// The region takes no more holds until it has a quota again.
+    RegionClosed,
+    /// These named units are not free. They may return if all of them are only held.
+    UnitsTaken { units: Vec<String>, may_return: bool },
+    /// Enough units are free, but not side by side.
+    NotAdjacent,
+    /// The change needs an item whose units are only counted.
+    UnitsAreNamed,
+    /// The cart does not have all its lines yet.
+    Gathering,
+    /// The hold is a line, which only its cart can end.
+    PartOfCart { cart: HoldId },
+    /// The hold has no units yet, and `ahead` holds have waited longer.
+    Waiting { ahead: u64 },
+    /// The units do not suffice, and `max` holds are waiting already.
+    WaitingListFull { max: u32 },
+    /// `SoldOut` for an item with a waiting list, with the units waited for.
+    SoldOutWithList { may_return: bool, waiting: u64 },
+    /// The item cannot be deleted, because this many units are waited for.
+    OpenWaits { waiting: u64 },
+    /// The buyer's number is not below the draw's mark. Only the gate refuses so.
+    NotAdmitted(NotAdmitted),
+    /// The request exceeds a limit of its tenant. Only the gate refuses so.
+    Throttled(Throttled),
+}
+
+impl Refusal {
+    /// Refuses a field that violates a rule.
+    pub(crate) fn invalid(field: &str, rule: &str) -> Refusal {
+        Refusal::Invalid { field: field.to_owned(), rule: rule.to_owned() }
+    }
+
+    /// Returns whether named units or a waiting list lack units. Metrics and the buyer's rate count
+    /// such a refusal as sold out.
+    #[inline]
+    pub(crate) fn is_shortage(&self) -> bool {
+        use Refusal::{NotAdjacent, SoldOutWithList, UnitsTaken, WaitingListFull};
+        matches!(
+            self,
+            UnitsTaken { .. } | NotAdjacent | WaitingListFull { .. } | SoldOutWithList { .. }
+        )
+    }
+}
+
+/// The members of the problem `not-admitted`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotAdmitted {
+    /// Absent until the value is drawn.
+    pub number: Option<u64>,
+    pub mark: u64,
+    pub available: u64,
+    pub retry_after_ms: u64,
+}
+
+/// A kind of limit. The names of the variants are part of the peer format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LimitPolicy {
+    Tenant,
+    InFlight,
+    Buyer,
+    Holds,
+}
+
+/// An exceeded limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Throttled {
+    pub policy: LimitPolicy,
+    pub quota: u64,
+    /// The seconds until a retry may succeed, at least 1.
+    pub wait_s: u64,
+}
+
+/// A multi-step change of an item. At most one runs per item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Operation {
+    /// The total is being lowered.
+    Lowering,
+    /// The item is being deleted.
+    Deletion,
+}
+
+/// The reason why an item or a shard is paused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum PauseReason {
+    /// The shard has no fresh quorum.
+    QuorumLost,
+    /// An operator paused the item.
+    Operator,
+    /// Leadership is moving.
+    Moving,
+    /// The conservation invariant is broken.
+    Invariant,
+    /// The state is being rebuilt.
+    Restoring,
+}
+
+impl PauseReason {
+    /// Returns the name used in the API and in metrics.
+    pub fn word(self) -> &'static str {
+        match self {
+            PauseReason::QuorumLost => "quorum-lost",
+            PauseReason::Operator => "operator",
+            PauseReason::Moving => "moving",
+            PauseReason::Invariant => "invariant",
+            PauseReason::Restoring => "restoring",
+        }
+    }
+}
