@@ -13,6 +13,8 @@ mod cycles;
 mod imports;
 #[path = "tidy/keys.rs"]
 mod keys;
+#[path = "tidy/markers.rs"]
+mod markers;
 #[path = "tidy/names.rs"]
 mod names;
 #[path = "tidy/project.rs"]

@@ -1,8 +1,9 @@
-//! The names and functions among a file's tokens.
+//! The names, constants and functions among a file's tokens.
 //!
 //! A syntax tree leaves the input of a macro unparsed. Tokens cover it like any other code.
 
 use proc_macro2::{Delimiter, LineColumn, TokenStream, TokenTree};
+use syn::Lit;
 
 /// An identifier or a path. `use a::{b, c}` gives the names `a::b` and `a::c`.
 pub(super) struct Name {
@@ -23,9 +24,16 @@ impl Name {
     }
 }
 
+/// The value of a literal, or of a shift or power such as `1 << 8`.
+pub(super) enum Constant {
+    Text(String),
+    Number(u128),
+}
+
 #[derive(Default)]
 pub(super) struct Tokens {
     pub(super) names: Vec<Name>,
+    pub(super) constants: Vec<(LineColumn, Constant)>,
     /// The functions with a body, as (position, name, number of lines).
     pub(super) functions: Vec<(LineColumn, String, usize)>,
 }
@@ -59,6 +67,11 @@ impl Tokens {
                     ([.., "#"], "[") => self.scan(group.stream(), module, &[], "#["),
                     _ => self.scan(group.stream(), module, &[], word),
                 }
+            } else if let TokenTree::Literal(literal) = tree
+                && earlier != ["doc", "="]
+                && let Some(value) = constant(Lit::new(literal.clone()), earlier, &trees[next..])
+            {
+                self.constants.push((literal.span().start(), value));
             } else if let TokenTree::Ident(ident) = tree {
                 let at = ident.span().start();
                 if word == "fn" {
@@ -114,6 +127,35 @@ impl Tokens {
             self.functions.push((at, words[0].to_owned(), lines));
         }
     }
+}
+
+/// Evaluates a literal between these tokens. A shift of an unknown value counts as a shift of 1.
+fn constant(literal: Lit, earlier: &[&str], later: &[TokenTree]) -> Option<Constant> {
+    let number = |word: &str| syn::parse_str::<syn::LitInt>(word).ok()?.base10_parse::<u128>().ok();
+    let text = if let Lit::Int(literal) = literal {
+        let value: u128 = literal.base10_parse().ok()?;
+        let value = match (earlier, later) {
+            ([.., base, "<", "<"], _) => {
+                number(base).unwrap_or(1).checked_shl(value.try_into().ok()?)?
+            }
+            (_, [_, TokenTree::Ident(method), TokenTree::Group(exponent), ..])
+                if method == "pow" =>
+            {
+                value.checked_pow(number(&exponent.stream().to_string())?.try_into().ok()?)?
+            }
+            _ => value,
+        };
+        return Some(Constant::Number(value));
+    } else if let Lit::Str(text) = literal {
+        text.value()
+    } else if let Lit::ByteStr(bytes) = literal {
+        String::from_utf8_lossy(&bytes.value()).into_owned()
+    } else if let Lit::Char(letter) = literal {
+        letter.value().to_string()
+    } else {
+        return None;
+    };
+    Some(Constant::Text(text))
 }
 
 /// Returns a token's text, or a group's opening bracket.
