@@ -6,11 +6,8 @@ use super::{Source, enforce, finds};
 pub(super) const FROZEN: &str = "src/server/ledger/frozen/";
 
 /// The places that read and write the old formats.
-const CODECS: [&str; 3] = [
-    "src/server/raft/entry/",
-    "src/server/routing/wire.rs",
-    "src/server/ledger/item/stored_definition.rs",
-];
+const CODECS: [&str; 3] =
+    ["src/server/raft/entry/", "src/server/routing/bucket_rpc.rs", "src/server/ledger/events/"];
 
 /// The modules of today's code. Every other name at the crate's root belongs to `compat`.
 const CURRENT: [&str; 5] = ["server", "cli", "api", "client", "embed"];

@@ -135,13 +135,13 @@ macro_rules! variants {
         /// Converts a command, and ignores how a carrier is spelled.
         fn meaning_of(old: Command) -> Result<engine::Command, Refusal> {
             use engine::Command as New;
+            if let Some(refusal) = old.definition().and_then(|it| it.refusal_of_settings()) {
+                return Err(refusal);
+            }
             Ok(match old {
                 Command::Place(place) => New::Place(place.asked().read(|place| place.owned())),
                 Command::Advance => New::Advance,
                 Command::OpenBucket(it) if envelope::is_in(&it) => envelope::open(&it)?,
-                _ if old.definition().is_some_and(super::Definition::has_malformed_settings) => {
-                    return Err(Refusal::invalid("settings", "are malformed or exceed 1024 bytes"));
-                }
                 Command::Define(it) => New::Define(it.into()),
                 Command::DefineSpread(it) => New::DefineSpread(it.into()),
                 Command::OpenBucket(it) => New::OpenBucket(it.into()),
@@ -206,7 +206,7 @@ impl<P> CommandOf<P> {
             CommandOf::Define(define) | CommandOf::DefineSpread(DefineSpread { define, .. }) => {
                 Some(&define.definition)
             }
-            CommandOf::OpenBucket(open) => Some(&open.definition),
+            CommandOf::OpenBucket(open) if !envelope::is_in(open) => Some(&open.definition),
             CommandOf::Configure(configure) => Some(&configure.definition),
             _ => None,
         }

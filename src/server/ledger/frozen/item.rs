@@ -2,7 +2,7 @@
 //!
 //! `limit_per_buyer` is marked if a buyer is required. Its bit [`SETTINGS_FLAG`] announces packed
 //! settings under the key [`SETTINGS_KEY`] of `metadata`. A definition with malformed settings
-//! keeps both fields, and the ledger refuses its limit.
+//! keeps both fields, and its command is refused.
 
 use std::collections::BTreeMap;
 
@@ -82,9 +82,25 @@ impl Definition {
         self.limit_per_buyer.is_some_and(|it| it & (1 << 63 | SETTINGS_FLAG) == SETTINGS_FLAG)
     }
 
-    /// Returns whether the definition announces settings and has malformed ones.
-    pub(super) fn has_malformed_settings(&self) -> bool {
-        self.has_settings() && self.metadata.contains_key(SETTINGS_KEY) && self.settings().is_none()
+    /// Returns the refusal of a definition that announces settings and has no valid ones. The
+    /// checks of its other fields, but for the size of `metadata`, come first.
+    pub(super) fn refusal_of_settings(&self) -> Option<engine::Refusal> {
+        if !self.has_settings() || self.settings().is_some() {
+            return None;
+        }
+        let (limit_per_buyer, metadata) = (self.limit_field(), BTreeMap::new());
+        let others = Definition { limit_per_buyer, metadata, ..*self };
+        if let Err(answer) = engine::validate::definition(&others.into())
+            && let engine::Answer::Refused(refusal) = *answer
+        {
+            return Some(refusal);
+        }
+        Some(match self.metadata.contains_key(SETTINGS_KEY) {
+            true => engine::Refusal::invalid("settings", "are malformed or exceed 1024 bytes"),
+            false => {
+                engine::Refusal::invalid("limit_per_buyer", "must be from 1 to 9007199254740991")
+            }
+        })
     }
 
     fn settings(&self) -> Option<SettingFields> {
