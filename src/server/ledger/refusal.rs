@@ -144,6 +144,8 @@ pub enum Refusal {
     NotAdmitted(NotAdmitted),
     /// The request exceeds a limit of its tenant. Only the gate refuses so.
     Throttled(Throttled),
+    /// A value is well formed, but the state of the hold or item does not allow it.
+    Infeasible { field: String, obstacle: Obstacle },
 }
 
 impl Refusal {
@@ -161,6 +163,47 @@ impl Refusal {
             self,
             UnitsTaken { .. } | NotAdjacent | WaitingListFull { .. } | SoldOutWithList { .. }
         )
+    }
+}
+
+/// The fact that makes a value infeasible. The numbers are units.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Obstacle {
+    Held(u64),
+    Confirmed(u64),
+    Sold(u64),
+    LargestTotal,
+    Quotas,
+    ClosedRegion,
+    FixedRegions,
+    FixedBuckets,
+    FixedDraw,
+    MostRegions,
+    MostBuckets,
+}
+
+impl Obstacle {
+    /// States the fact. Nodes send each other these sentences, so they never change.
+    pub(crate) fn rule(self) -> String {
+        let fixed = match self {
+            Obstacle::Held(1) => "the hold is for 1 unit",
+            Obstacle::Held(units) => return format!("the hold is for {units} units"),
+            Obstacle::Confirmed(1) => "the hold is confirmed for 1 unit",
+            Obstacle::Confirmed(units) => {
+                return format!("the hold is confirmed for {units} units");
+            }
+            Obstacle::Sold(1) => "only 1 unit is sold",
+            Obstacle::Sold(units) => return format!("only {units} units are sold"),
+            Obstacle::LargestTotal => "the total must stay at most 9007199254740991",
+            Obstacle::Quotas => "the quotas, and their floors, would be more than the total",
+            Obstacle::ClosedRegion => "is closed",
+            Obstacle::FixedRegions => "are changed by the item's layout, not by its definition",
+            Obstacle::FixedBuckets => "cannot be changed: buyers never move between buckets",
+            Obstacle::FixedDraw => "cannot be changed or removed: send it as it is",
+            Obstacle::MostRegions => "an item has at most 16 regions, closed ones included",
+            Obstacle::MostBuckets => "an item has at most 256 buckets across all regions",
+        };
+        fixed.to_owned()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Validates the fields of commands, independently of the HTTP layer and of ledger state.
 
 use super::cart::is_line_key;
-use super::{Answer, Definition, HoldRules, KeyScope, NameRef, QUANTITY_MAX, Refusal};
+use super::{Answer, Definition, HoldRules, KeyScope, NameRef, Obstacle, QUANTITY_MAX, Refusal};
 use crate::server::printable::is_printable;
 
 /// A plan to carry out, or the command's final answer: a refusal or a replay.
@@ -123,9 +123,9 @@ pub(super) fn definition(definition: &Definition) -> Checked<()> {
     require(fits, "metadata", "must be at most 4096 bytes of keys and values in all")
 }
 
-/// Formats a quantity as "1 unit" or "n units".
-pub(super) fn units_in_words(units: u64) -> String {
-    if units == 1 { "1 unit".to_owned() } else { format!("{units} units") }
+/// Refuses a field whose value the state does not allow.
+pub(super) fn infeasible<T>(field: &str, obstacle: Obstacle) -> Checked<T> {
+    refuse(Refusal::Infeasible { field: field.to_owned(), obstacle })
 }
 
 /// Ends a check with an answer that needs no change, such as a replay.

@@ -29,7 +29,6 @@ pub trait NodeApi: Send + Sync + 'static {
     fn status(&self) -> NodeStatus;
 
     /// Returns the reason why the node does not stand for election, if any.
-    #[doc(hidden)]
     fn abstention(&self) -> Option<Abstention> {
         self.status().abstains.map(Abstention::of_message)
     }

@@ -44,7 +44,7 @@ refusal_labels! {
     HoldReleased => "hold-released",
     NotSold => "not-sold",
     ExtendBudgetSpent => "extend-budget-spent",
-    Invalid | UnitsAreNamed | Gathering | PartOfCart | Waiting | OpenWaits | Throttled
+    Invalid | Infeasible | UnitsAreNamed | Gathering | PartOfCart | Waiting | OpenWaits | Throttled
         => "validation",
     ItemNotFound => "item-not-found",
     RegionNotFound => "region-not-found",

@@ -29,7 +29,7 @@ use super::response;
 use super::response::memo::Memo;
 use crate::api::{self, ProblemKind};
 use crate::server::access::Throttled;
-use crate::server::ledger::{Answer, CommitPoint, Found, NodeId, Refusal};
+use crate::server::ledger::{Answer, CommitPoint, Found, NodeId, Obstacle, Refusal};
 use crate::server::shard::{Outcome, Reply};
 
 pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
@@ -84,6 +84,8 @@ pub(crate) struct HttpError {
     pub throttled: Option<Box<Throttled>>,
     /// The source of `problem.errors`, unless the ledger has refused the request.
     pub violations: Option<Box<Violations>>,
+    /// The fact behind the only one of `problem.errors`, if the ledger has named one.
+    pub obstacle: Option<Obstacle>,
     /// The address of the node that leads, for a 307.
     redirect_to: Option<String>,
     /// Whether to close the connection after the response.
@@ -205,6 +207,7 @@ impl From<ProblemBody> for HttpError {
             origin: Origin::default(),
             throttled: None,
             violations: None,
+            obstacle: None,
             redirect_to: None,
             close: false,
         }

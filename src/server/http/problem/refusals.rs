@@ -75,6 +75,10 @@ fn failure_of(refused: Refusal) -> HttpError {
             ProblemBody { extends_used: Some(extends_used), latest: Some(latest), ..problem }
         }
         Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
+        Refusal::Infeasible { field, obstacle } => {
+            let problem = validation(vec![api::FieldError { field, rule: obstacle.rule() }]);
+            return HttpError { obstacle: Some(obstacle), ..problem.into() };
+        }
         Refusal::ItemNotFound => not_found("item"),
         Refusal::RegionNotFound => not_found("region"),
         Refusal::HoldNotFound => not_found("hold"),

@@ -8,6 +8,7 @@ use super::json::{self, Json};
 use crate::api::{FieldError, REASON_QUOTAS};
 use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::{BrokenRule, HttpError, Violations};
+use crate::server::ledger::Obstacle;
 
 /// The most characters of a caller's value that a message repeats.
 const SHOWN_CHARS_MAX: usize = 48;
@@ -18,21 +19,20 @@ const SHOWN_ENTRIES_MAX: usize = 4;
 const DERIVED: [(&str, &str); 3] =
     [("delta", "set_total"), ("regions.default.buckets", "buckets"), ("regions", "buckets")];
 
-/// The start of the ledger's rule that [`REASON_QUOTAS`] names.
-const QUOTAS: &str = "the quotas, and their floors";
-
-/// Ledger rules that state a fact: its start, the requirement, and its subject if it lacks one.
-const FACTS: [(&str, &str, &str); 9] = [
-    ("the hold is for", "at most the units held", ""),
-    ("the hold is confirmed for", "the quantity that was sold", ""),
-    ("only ", "at most the units sold", ""),
-    ("the total must stay", "smaller", ""),
-    (QUOTAS, "higher", ""),
-    ("is closed", "an open region", "that region "),
-    ("are changed by the item's layout", "unchanged", "regions and buckets "),
-    ("cannot be changed", "as before", "it "),
-    ("an item has at most", "fewer", ""),
-];
+/// Returns the requirement that an obstacle implies, and the subject that its sentence lacks.
+fn requirement_of(obstacle: Obstacle) -> (&'static str, &'static str) {
+    match obstacle {
+        Obstacle::Held(_) => ("at most the units held", ""),
+        Obstacle::Confirmed(_) => ("the quantity that was sold", ""),
+        Obstacle::Sold(_) => ("at most the units sold", ""),
+        Obstacle::LargestTotal => ("smaller", ""),
+        Obstacle::Quotas => ("higher", ""),
+        Obstacle::ClosedRegion => ("an open region", "that region "),
+        Obstacle::FixedRegions => ("unchanged", "regions and buckets "),
+        Obstacle::FixedBuckets | Obstacle::FixedDraw => ("as before", "it "),
+        Obstacle::MostRegions | Obstacle::MostBuckets => ("fewer", ""),
+    }
+}
 
 /// Refuses the value of a header or query parameter.
 pub(crate) fn wrong(name: &str, must_be: &str, value: &[u8]) -> HttpError {
@@ -79,7 +79,7 @@ impl<'a> BatchExplainer<'a> {
 fn complete(failure: &mut HttpError, sent: &Json<'_>) {
     let problem = &mut *failure.problem;
     let own = failure.violations.take();
-    let mut violations = own.map_or_else(|| translate(problem, sent), |own| *own);
+    let mut violations = own.map_or_else(|| translate(problem, failure.obstacle, sent), |own| *own);
     for (field, rule) in &mut violations.0 {
         if let BrokenRule::Requirement(text) = rule {
             text.push_str(&got(sent, field));
@@ -90,7 +90,7 @@ fn complete(failure: &mut HttpError, sent: &Json<'_>) {
 }
 
 /// Restates the errors of a problem from the ledger in terms of the request.
-fn translate(problem: &mut ProblemBody, sent: &Json<'_>) -> Violations {
+fn translate(problem: &mut ProblemBody, obstacle: Option<Obstacle>, sent: &Json<'_>) -> Violations {
     let has = |field: &str| find(sent, field).is_some_and(|value| *value != Json::Null);
     let mut violations = Violations::default();
     for FieldError { mut field, rule } in std::mem::take(&mut problem.errors) {
@@ -98,10 +98,10 @@ fn translate(problem: &mut ProblemBody, sent: &Json<'_>) -> Violations {
         if let Some((_, source)) = source.filter(|_| !has(&field)) {
             (*source).clone_into(&mut field);
         }
-        let rule = match FACTS.iter().find(|(fact, ..)| rule.starts_with(fact)) {
-            Some((fact, must_be, subject)) => {
-                problem.reason = (*fact == QUOTAS).then(|| REASON_QUOTAS.to_owned());
-                let got = got(sent, &field);
+        let rule = match obstacle {
+            Some(obstacle) => {
+                problem.reason = (obstacle == Obstacle::Quotas).then(|| REASON_QUOTAS.to_owned());
+                let ((must_be, subject), got) = (requirement_of(obstacle), got(sent, &field));
                 BrokenRule::Predicate(format!("must be {must_be}{got}, but {subject}{rule}"))
             }
             None => BrokenRule::of_ledger(rule),

@@ -150,7 +150,7 @@ impl Ledger {
         let (now, stock) = (self.context.now.0, &bucket.stock);
         let raised = home.total.checked_add(raise).filter(|total| *total <= QUANTITY_MAX);
         let Some(raised) = raised.filter(|_| stock.received.checked_add(raise).is_some()) else {
-            return invalid("delta", "the total must stay at most 9007199254740991");
+            return infeasible("delta", Obstacle::LargestTotal);
         };
         // A bucket that accepted units that were never sent can exceed the item's total.
         let taken = bucket.live(now).saturating_add(stock.sold);
@@ -248,7 +248,7 @@ pub(crate) fn total_delta(
     let region = match ordinal.map(|ordinal| item.region_of(ordinal)) {
         None => only,
         Some(None) => return refuse(Refusal::RegionNotFound),
-        Some(Some(region)) if region.closed => return invalid("region", "is closed"),
+        Some(Some(region)) if region.closed => return infeasible("region", Obstacle::ClosedRegion),
         Some(Some(region)) => Some((*region.name).to_owned()),
     };
     let quotas = home.plans.values().fold(0_u64, |sum, plan| sum.saturating_add(plan.quota));
@@ -259,6 +259,8 @@ pub(crate) fn total_delta(
         Some(_) => u64::MAX,
         None => home.total.saturating_sub(quotas),
     };
-    require(lower <= spare, "delta", "the quotas, and their floors, would be more than the total")?;
+    if lower > spare {
+        return infeasible("delta", Obstacle::Quotas);
+    }
     Ok(TotalDelta { raise, lower, region })
 }

@@ -82,9 +82,7 @@ impl Confirm {
         let (parts, grant) = match status {
             RecordStatus::Sold => {
                 if confirm.quantity.is_some_and(|asked| asked != record.confirmed) {
-                    let rule =
-                        format!("the hold is confirmed for {}", units_in_words(record.confirmed));
-                    return invalid("quantity", &rule);
+                    return infeasible("quantity", Obstacle::Confirmed(record.confirmed));
                 }
                 return ledger.leave_receipt(&hold, operation);
             }
@@ -94,8 +92,7 @@ impl Confirm {
             | RecordStatus::Waiting => return ledger.ended(&hold),
             RecordStatus::Expired if !confirm.reacquire => return ledger.ended(&hold),
             RecordStatus::Expired | RecordStatus::Held if units > record.quantity => {
-                let rule = format!("the hold is for {}", units_in_words(record.quantity));
-                return invalid("quantity", &rule);
+                return infeasible("quantity", Obstacle::Held(record.quantity));
             }
             RecordStatus::Held => {
                 if hold.item.record.invariant_broken {

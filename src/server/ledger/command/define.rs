@@ -114,7 +114,7 @@ impl Ledger {
             return refuse(Refusal::UseAdjustments { total: home.total });
         }
         if !define.regions.is_empty() && define.regions != home.plans.to_tree() {
-            return invalid("regions", "are changed by the item's layout, not by its definition");
+            return infeasible("regions", Obstacle::FixedRegions);
         }
         if define.definition == record.definition.to_definition() {
             return self.item_unchanged(key);

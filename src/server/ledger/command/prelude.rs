@@ -5,8 +5,7 @@ pub(super) use serde::{Deserialize, Serialize};
 pub(super) use super::Handler;
 pub(super) use crate::server::ledger::item::*;
 pub(super) use crate::server::ledger::validate::{
-    self, Checked, answer_now, check_retry, check_revision, invalid, refuse, require,
-    units_in_words,
+    self, Checked, answer_now, check_retry, check_revision, infeasible, invalid, refuse, require,
 };
 pub(super) use crate::server::ledger::*;
 pub(super) use crate::server::planted::{Fault, planted};

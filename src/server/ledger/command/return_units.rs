@@ -56,9 +56,7 @@ impl Return {
         }
         let units = returned.quantity.unwrap_or(record.sold);
         if units > record.sold {
-            let verb = if record.sold == 1 { "is" } else { "are" };
-            let rule = format!("only {} {verb} sold", units_in_words(record.sold));
-            return invalid("quantity", &rule);
+            return infeasible("quantity", Obstacle::Sold(record.sold));
         }
         let has_room = units == record.sold || record.receipts_used() < OPERATIONS_MAX;
         require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::prelude::*;
 use crate::server::ledger::item::layout::{
-    NewRegion, check_floor, check_layout_size, extended, require_in, sum_of_quotas,
+    NewRegion, check_floor, check_layout_size, extended, sum_of_quotas,
 };
 
 /// Changes quotas and floors, adds regions, closes and reopens them (home shard).
@@ -116,8 +116,9 @@ impl Ledger {
 
 /// Checks a new plan for an existing region and applies it to `region`.
 fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -> Checked<()> {
-    let rule = "cannot be changed: buyers never move between buckets";
-    require_in(&region.name, plan.buckets == was.buckets, "buckets", rule)?;
+    if plan.buckets != was.buckets {
+        return infeasible(&format!("regions.{}.buckets", region.name), Obstacle::FixedBuckets);
+    }
     check_floor(&region.name, plan)?;
     region.floor = plan.floor;
     if plan.quota != was.quota {

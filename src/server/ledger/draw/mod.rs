@@ -16,8 +16,8 @@ use self::pages::StoredDraw;
 use super::bucket::Bucket;
 use super::item::{ItemKey, StoredItem};
 use super::record::RecordStatus;
-use super::validate::{Checked, require};
-use super::{Definition, ItemNumber, ItemRef, Ledger, Mode, NameRef, ShardId, UnixMs};
+use super::validate::{Checked, infeasible, require};
+use super::{Definition, ItemNumber, ItemRef, Ledger, Mode, NameRef, Obstacle, ShardId, UnixMs};
 
 /// The longest source and the longest value, in bytes.
 pub(crate) const DRAW_TEXT_BYTES_MAX: usize = 256;
@@ -214,8 +214,11 @@ impl Ledger {
         existing: Option<(ItemKey, &StoredItem)>,
     ) -> Checked<()> {
         if let Some(current) = existing.and_then(|(_, item)| item.draw_rules()) {
-            let rule = "cannot be changed or removed: send it as it is";
-            return require(draw == Some(current), "draw", rule);
+            return if draw == Some(current) {
+                Ok(())
+            } else {
+                infeasible("draw", Obstacle::FixedDraw)
+            };
         }
         let Some(DrawRules { source }) = draw else { return Ok(()) };
         let rule = "must be 1-256 bytes without control characters or a space at either end";

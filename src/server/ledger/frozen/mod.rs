@@ -10,7 +10,7 @@
 //! | a placement's options | `ttl_ms` and `reference` | `place.rs` |
 //! | a hold's note, facts and wait | `reference` | `hold.rs` |
 //! | `buyer_required`; an item's settings | `limit_per_buyer` and `metadata` | `item.rs` |
-//! | eleven refusals | `Invalid`; `StockCommitted` | `refusal.rs` |
+//! | twelve refusals | `Invalid`; `StockCommitted` | `refusal.rs` |
 //! | the filter for waiting holds | `buyer` | `query.rs` |
 //!
 //! Only this module knows the carriers, and none is ever added or extended. Only the codecs and

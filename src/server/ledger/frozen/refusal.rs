@@ -1,8 +1,9 @@
 //! Refusals.
 //!
 //! Nine refusals are packed into the `rule` of an `Invalid` whose `field` is a marker. Throttling
-//! is JSON there. `NotAdmitted` uses the four numbers of a `StockCommitted`. A malformed carrier
-//! stays the refusal that it appears to be.
+//! is JSON there. `NotAdmitted` uses the four numbers of a `StockCommitted`. An `Infeasible`
+//! is an `Invalid` with its obstacle's sentence. A malformed carrier stays the refusal that it
+//! appears to be.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,8 @@ use super::packing::{MARK, pack, unpack_exactly};
 use super::{Freeze, HoldView, unfreeze};
 use crate::server::ledger::draw::NUMBER_RANGE;
 use crate::server::ledger::{
-    self as engine, HoldId, NotAdmitted, Operation, PauseReason, ShardId, Throttled, UnixMs,
+    self as engine, HoldId, NotAdmitted, Obstacle, Operation, PauseReason, ShardId, Throttled,
+    UnixMs,
 };
 
 /// Marks a packed refusal for lack of units. No request has a field of any of these names.
@@ -189,6 +191,11 @@ super::convert_enum! {
             Refusal::StockCommitted { needed, available, held: mark, sold: retry_after_ms }
         }
         Self::Throttled(throttled) => invalid(THROTTLED, as_json(throttled)),
+        Self::Infeasible { field, obstacle } => {
+            let rule = obstacle.rule();
+            *is_exact &= obstacle_of(&rule) == Some(obstacle);
+            Refusal::Invalid { field, rule }
+        }
         other => match PackedRefusal::try_from(other) {
             Ok(packed) => invalid(packed.marker(), pack(&packed).unwrap_or_default()),
             Err(newer) => {
@@ -213,8 +220,19 @@ fn carried(field: &str, rule: &str) -> Option<engine::Refusal> {
             let throttled = serde_json::from_str(rule).ok().filter(|it| as_json(*it) == rule);
             throttled.map(engine::Refusal::Throttled)
         }
-        _ => None,
+        _ => {
+            Some(engine::Refusal::Infeasible { obstacle: obstacle_of(rule)?, field: field.into() })
+        }
     }
+}
+
+fn obstacle_of(rule: &str) -> Option<Obstacle> {
+    use Obstacle::*;
+    let units = rule.split(' ').find_map(|word| word.parse().ok()).unwrap_or(0);
+    let counted = [Held(units), Confirmed(units), Sold(units)];
+    let limits = [LargestTotal, Quotas, MostRegions, MostBuckets];
+    let fixed = [ClosedRegion, FixedRegions, FixedBuckets, FixedDraw];
+    counted.into_iter().chain(limits).chain(fixed).find(|obstacle| obstacle.rule() == rule)
 }
 
 fn as_json(throttled: Throttled) -> String {

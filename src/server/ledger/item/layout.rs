@@ -11,10 +11,10 @@ use super::lookup::bucket_ref;
 use super::{HomeRecord, ItemKey, RegionRecord};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::bucket::StockCounters;
-use crate::server::ledger::validate::{Checked, invalid, refuse, require};
+use crate::server::ledger::validate::{Checked, infeasible, invalid, refuse};
 use crate::server::ledger::{
-    BucketId, BucketPlacement, BucketRef, CopyView, Ledger, Operation, Refusal, RegionInfo,
-    RegionOrdinal, RegionPlan, ShardId, validate,
+    BucketId, BucketPlacement, BucketRef, CopyView, Ledger, Obstacle, Operation, Refusal,
+    RegionInfo, RegionOrdinal, RegionPlan, ShardId, validate,
 };
 
 /// The maximum number of regions, closed ones included. Keeps the item's record within a page.
@@ -160,10 +160,11 @@ pub(crate) fn check_layout_size(
     layout: &[BucketPlacement],
 ) -> Checked<()> {
     let count = added.len().saturating_add(regions.len());
-    let rule = "an item has at most 16 regions, closed ones included";
-    require(count <= REGIONS_MAX, "regions", rule)?;
+    if count > REGIONS_MAX {
+        return infeasible("regions", Obstacle::MostRegions);
+    }
     let count = added.iter().map(|new| new.shards.len()).fold(layout.len(), usize::saturating_add);
-    require(count <= BUCKETS_MAX, "regions", "an item has at most 256 buckets across all regions")
+    if count > BUCKETS_MAX { infeasible("regions", Obstacle::MostBuckets) } else { Ok(()) }
 }
 
 /// Returns the regions and layout with `added` appended.

@@ -34,7 +34,11 @@ fn set_mark(from: u64, to: u64) -> Command {
 }
 
 fn invalid_field(answer: Answer) -> String {
-    let Answer::Refused(Refusal::Invalid { field, .. }) = answer else { panic!("{answer:?}") };
+    let Answer::Refused(Refusal::Invalid { field, .. } | Refusal::Infeasible { field, .. }) =
+        answer
+    else {
+        panic!("{answer:?}")
+    };
     field
 }
 

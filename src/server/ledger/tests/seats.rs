@@ -171,7 +171,9 @@ fn words(answer: Answer) -> String {
         }
         Answer::Refused(refusal) => match refusal {
             Refusal::UnitsTaken { units, .. } => format!("taken {}", units.join(" ")),
-            Refusal::Invalid { field, .. } => format!("invalid {field}"),
+            Refusal::Invalid { field, .. } | Refusal::Infeasible { field, .. } => {
+                format!("invalid {field}")
+            }
             Refusal::KeyReused { field } => format!("reused {field}"),
             other => format!("{other:?}").split(' ').take(1).collect(),
         },
