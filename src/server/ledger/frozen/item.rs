@@ -133,8 +133,11 @@ impl From<Definition> for engine::Definition {
         let mut settings = ItemSettings::default();
         if old.has_settings() {
             if let Some(fields) = old.settings() {
+                // No build writes a longer spelling, but the digest would cover it.
+                if pack(&fields).as_ref() == old.metadata.get(SETTINGS_KEY) {
+                    old.metadata.remove(SETTINGS_KEY);
+                }
                 (settings.draw, settings.waiting) = fields;
-                old.metadata.remove(SETTINGS_KEY);
             } else {
                 (limit_per_buyer, buyer_required) = (old.limit_per_buyer, false);
             }
@@ -157,7 +160,9 @@ impl Freeze for engine::Definition {
         let settings: SettingFields = (self.settings.draw, self.settings.waiting);
         if settings != (None, None) {
             limit_per_buyer = Some(SETTINGS_FLAG | limit_per_buyer.unwrap_or(0));
-            metadata.insert(SETTINGS_KEY.to_owned(), pack(&settings).unwrap_or_default());
+            if metadata.get(SETTINGS_KEY).and_then(|it| unpack(it)).as_ref() != Some(&settings) {
+                metadata.insert(SETTINGS_KEY.to_owned(), pack(&settings).unwrap_or_default());
+            }
         }
         Definition { rules, limit_per_buyer, opens_at, closes_at, metadata }
     }
