@@ -423,3 +423,31 @@ async fn a_full_disk_sheds_placements_until_there_is_room_again() {
     .await;
     assert!(!cluster.status(0).log.disk_full);
 }
+
+#[tokio::test]
+async fn wait_for_a_replica_ends_with_its_entry_its_deadline_or_its_node() {
+    use holdfast::ledger::{CommitPoint, LeaderId, LogIndex, ShardId};
+    use holdfast::server::service as engine;
+    const LONG: Duration = Duration::from_secs(3_600);
+
+    let cluster = Plan { nodes: 3, simulated_disks: true, tune: |_| {} }.start().await;
+    cluster.open_item().await;
+    let leader = cluster.leader().await;
+    let (follower, shard) = (&cluster.nodes[(leader + 1) % 3].desk, ShardId(0));
+    let wait = |shard, index, limit| {
+        let commit = CommitPoint { shard, leader: LeaderId::default(), index: LogIndex(index) };
+        let deadline = holdfast::runtime::now() + limit;
+        timeout(EXITS_WITHIN, engine::NodeApi::wait_for_replica(follower, commit, deadline))
+    };
+    let mut next = 0;
+    cluster.nodes[leader].desk.read_replica(shard, &mut |_, applied| next = applied.0 + 1);
+
+    let (reached, _) = tokio::join!(wait(shard, next, LONG), cluster.place(leader, "k", 600_000));
+    assert_eq!(reached.ok(), Some(true));
+    follower.read_replica(shard, &mut |_, applied| assert!(applied.0 >= next));
+    assert_eq!(wait(shard, next, Duration::ZERO).await.ok(), Some(true), "it is applied already");
+    assert_eq!(wait(shard, u64::MAX, Duration::from_millis(30)).await.ok(), Some(false));
+    assert_eq!(wait(ShardId(9), 1, LONG).await.ok(), Some(false), "there is no such replica");
+    let (reached, ()) = tokio::join!(wait(shard, u64::MAX, LONG), follower.0.stop());
+    assert_eq!(reached.ok(), Some(false), "the node has stopped");
+}

@@ -137,6 +137,29 @@ fn impure_ledger_is_noticed() {
     finds(rule, "src/server/shard/gate.rs", "use std::time::Duration;", 0);
 }
 
+fn replica_reads_in_handlers(file: &Source) -> Vec<String> {
+    let names = ["Ledger", "Replica", "read_local", "read_replica", "CartDriver"].into_iter();
+    let names = names.filter(|_| file.is_in(&["src/server/http/"]));
+    let advice = "a handler reads no replica and drives no cart: add an operation to `Gateway`";
+    names.flat_map(|name| file.uses(name)).map(|name| file.fault(name.at, advice)).collect()
+}
+
+#[test]
+fn handlers_leave_replicas_and_the_cart_protocol_to_the_service() {
+    enforce(replica_reads_in_handlers, &["src/server/http/"]);
+}
+
+#[test]
+fn replica_read_in_a_handler_is_noticed() {
+    let (rule, path) = (replica_reads_in_handlers, "src/server/http/items/stock.rs");
+    let read = "fn f() { state.node.read_replica(shard, &mut |it, _| g(it)) }";
+    finds(rule, path, read, 1);
+    finds(rule, path, "fn f() { state.gateway.read_local(shard, Ledger::now) }", 2);
+    finds(rule, path, "use crate::server::ledger::{Ledger, Query, cart::CartDriver};", 2);
+    finds(rule, path, "/// Ledger time\nfn f() { state.gateway.tokens(\"Ledger\") }", 0);
+    finds(rule, "src/server/service/gateway.rs", read, 0);
+}
+
 /// Not left to clippy, because it covers unit tests and the channels of any crate.
 fn unbounded_channels(file: &Source) -> Vec<String> {
     let names = ["unbounded_channel", "UnboundedSender", "UnboundedReceiver", "unbounded"];

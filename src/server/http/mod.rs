@@ -1,7 +1,7 @@
 //! The HTTP API: routes, handlers, metrics and the server.
 //!
 //! Handlers validate all input, pass it to the node, and turn the replies into responses. They make
-//! no decisions about stock.
+//! no decisions about stock, and read no replica: they ask `service::Gateway`.
 //!
 //! A request passes through `server` (sockets), `state` (common steps), `route` (the table of
 //! routes), a handler in `holds`, `batch`, `items` or `admin`, and `backend` (calls to the node).

@@ -26,7 +26,7 @@ use crate::server::access::AccessControl;
 use crate::server::clock::WallClock;
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime;
-use crate::server::service::NodeApi;
+use crate::server::service::{Gateway, NodeApi};
 use crate::server::tls::port::NodeTls;
 use crate::server::trace::{Recorder, TraceParent, TracedCall, Tracer};
 use crate::server::webhook::NodeWebhooks;
@@ -37,6 +37,8 @@ pub struct HttpState {
     pub(super) this: Weak<HttpState>,
     pub(crate) access: Arc<AccessControl>,
     pub(crate) node: Arc<dyn NodeApi>,
+    /// Runs the cart protocol and reads the replicas of `node`.
+    pub(super) gateway: Gateway,
     pub(crate) limits: Limits,
     /// Set at startup if `trace.endpoint` is configured.
     pub(crate) tracer: OnceLock<Tracer>,
@@ -118,6 +120,7 @@ impl HttpState {
         counts.connections.attach_access(&access);
         Arc::new_cyclic(|this| HttpState {
             this: this.clone(),
+            gateway: Gateway::new(Arc::clone(&node), Arc::clone(&access)),
             access,
             node,
             limits,

@@ -2,8 +2,10 @@
 
 use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tokio::sync::watch;
 
 use super::controller::{NodeController, NodePhase};
 use super::health::full_disk::floor_bytes;
@@ -13,7 +15,7 @@ use super::running::run_on;
 use crate::api;
 use crate::server::access::{AccessControl, AccessSurvey};
 use crate::server::feed::EventFeed;
-use crate::server::ledger::{Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
+use crate::server::ledger::{CommitPoint, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::server::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::runtime::{self, Instant};
@@ -21,6 +23,14 @@ use crate::server::service::{
     Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Service, Timers,
 };
 use crate::server::shard::{Histogram, Reply, Request};
+use crate::server::storage::LogPosition;
+
+/// The interval at which a wait for a replica asks the leader for its held append again. One
+/// request frees one append, which may lack the entry, and is lost if the leader changes.
+const HASTEN_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A wait for a replica ends this long before its deadline, because timers round up by as much.
+const TIMER_MARGIN: Duration = Duration::from_millis(1);
 
 /// The HTTP layer's handle to a node.
 #[derive(Debug, Clone)]
@@ -30,6 +40,11 @@ impl NodeHandle {
     /// Returns the service alone, so that a pending request does not delay the node's shutdown.
     fn service(&self) -> Option<Arc<Service>> {
         self.0.running().map(|running| Arc::clone(&running.service))
+    }
+
+    /// Returns a channel with a replica's applied position. It does not delay the node's shutdown.
+    fn progress(&self, shard: ShardId) -> Option<watch::Receiver<Option<LogPosition>>> {
+        Some(self.0.running()?.service.router.shard(shard)?.replica.progress())
     }
 
     /// Runs a phase change in its own task, so that a disconnecting client cannot cancel it
@@ -143,6 +158,30 @@ impl NodeApi for NodeHandle {
         {
             handle.replica.awaited.notify_one();
         }
+    }
+
+    fn wait_for_replica(&self, commit: CommitPoint, deadline: Instant) -> BoxFuture<'_, bool> {
+        let is_reached =
+            move |at: &Option<LogPosition>| at.map_or(LogIndex(0), |at| at.index) >= commit.index;
+        Box::pin(async move {
+            // Each round looks the replica up again: its channel may outlive a node that stops.
+            while let Some(mut progress) = self.progress(commit.shard) {
+                if is_reached(&progress.borrow()) {
+                    return true;
+                }
+                let now = runtime::now();
+                if now + TIMER_MARGIN >= deadline {
+                    break;
+                }
+                self.hasten_replica(commit.shard);
+                let until = (now + HASTEN_INTERVAL).min(deadline - TIMER_MARGIN);
+                let reached = async { progress.wait_for(is_reached).await.is_ok() };
+                if let Ok(has_applied) = runtime::timeout_at(until, reached).await {
+                    return has_applied;
+                }
+            }
+            false
+        })
     }
 
     fn log_sync_seconds(&self) -> Option<Histogram> {

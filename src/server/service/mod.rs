@@ -1,18 +1,33 @@
 //! The entrance of a node, for HTTP requests and for requests from other nodes.
+//!
+//! [`Service`] answers single requests on a running node. The HTTP handlers reach it through
+//! [`NodeApi`]. For the cart protocol and for reads of local replicas they call `Gateway`.
 
 mod access;
+mod carts;
 mod entrance;
+mod gateway;
 mod lobby;
 mod node_api;
 mod peers;
+mod reads;
 mod status;
 #[cfg(all(test, not(feature = "sim")))]
 mod tests;
 
 pub(crate) use access::SURVEY_TIMEOUT;
+pub(crate) use carts::extension::PausedLine;
+pub(crate) use carts::lines::may_be_sold;
+pub(crate) use carts::obstacle::CartObstacle;
+pub(crate) use carts::{CartDecision, CartError, RefusedLine};
 pub use entrance::Service;
+pub(crate) use gateway::{FailedReply, Gateway, Origin, home_among};
 pub use lobby::Lobby;
 pub use node_api::{Adopt, Adopted, JoinGrant, NodeApi};
 pub(crate) use node_api::{CANNOT_JOIN, NO_NODES};
 pub use peers::ForwardConversation;
+pub(crate) use reads::cluster::ReplicaFigures;
+pub(crate) use reads::draws::DrawView;
+pub(crate) use reads::estimate::{StockEstimate, StockRequest};
+pub(crate) use reads::items::{LocalStock, shards_of};
 pub use status::{Abstention, ClockStatus, LogStatus, NodeStatus, SchemaStatus, Timers};

@@ -1,6 +1,7 @@
 //! The interface that a node offers to the HTTP layer.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -9,13 +10,16 @@ use super::status::{Abstention, NodeStatus};
 use crate::api;
 use crate::server::access::{AccessControl, AccessSurvey};
 use crate::server::feed::EventFeed;
-use crate::server::ledger::{Ledger, LogIndex, NodeId, SchemaVersion, ShardId};
+use crate::server::ledger::{CommitPoint, Ledger, LogIndex, NodeId, SchemaVersion, ShardId};
 use crate::server::membership::{
     Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome,
 };
 use crate::server::routing::MemberSpec;
-use crate::server::runtime::Instant;
+use crate::server::runtime::{self, Instant};
 use crate::server::shard::{Histogram, Reply, Request};
+
+/// The interval at which a lagging replica is polled, on a node that cannot watch it.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The operations that a node offers to its HTTP handlers.
 pub trait NodeApi: Send + Sync + 'static {
@@ -48,6 +52,24 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Notes that a request waits for this node's replica of a shard. The node then asks the leader
     /// for the entries that it holds back under load.
     fn hasten_replica(&self, _shard: ShardId) {}
+
+    /// Waits until this node's replica has applied `commit`. Returns false if the deadline comes
+    /// first, or the node has no such replica any more. The default polls the replica.
+    fn wait_for_replica(&self, commit: CommitPoint, deadline: Instant) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            loop {
+                let mut applied = None;
+                self.read_replica(commit.shard, &mut |_, index| applied = Some(index));
+                match applied {
+                    Some(index) if index >= commit.index => return true,
+                    Some(_) if runtime::now() + POLL_INTERVAL < deadline => {}
+                    Some(_) | None => return false,
+                }
+                self.hasten_replica(commit.shard);
+                runtime::sleep(POLL_INTERVAL).await;
+            }
+        })
+    }
 
     /// Returns the durations of the log's syncs since the start, in seconds; `None` without a log.
     fn log_sync_seconds(&self) -> Option<Histogram> {

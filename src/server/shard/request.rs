@@ -111,6 +111,15 @@ impl Reply {
         Reply::bare(Outcome::Paused(reason))
     }
 
+    /// Corrects the reply to a read that precedes a change: if the read is lost, nothing was taken.
+    pub(crate) fn unknown_as_late(self) -> Reply {
+        if self.outcome == Outcome::Unknown {
+            Reply { outcome: Outcome::Late, ..self }
+        } else {
+            self
+        }
+    }
+
     /// Returns the ledger's answer to a command, if the reply carries one.
     pub(crate) fn into_answer(self) -> Option<Answer> {
         if let Outcome::Answered(answer) = self.outcome { Some(answer) } else { None }

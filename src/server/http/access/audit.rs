@@ -61,10 +61,9 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let before = parameters.text("cursor").map_or(Some(u64::MAX), |text| digits(text.as_bytes()));
     let before = before
         .ok_or_else(|| parameters.wrong("cursor", "the `next_cursor` of the previous page"))?;
-    let mut actions: Vec<ActionBody> = state.read_access(|access| {
-        let page = access.actions().filter(|(number, _)| *number < before).take(limit as usize + 1);
-        page.map(|(number, action)| ActionBody::new(Some(number), action)).collect()
-    })?;
+    let page = state.gateway.actions(before, limit as usize + 1);
+    let page = page.ok_or_else(|| state.not_serving())?.into_iter();
+    let mut actions: Vec<_> = page.map(|(number, it)| ActionBody::new(Some(number), &it)).collect();
     let last = response::truncate_page(&mut actions, limit).and_then(|last| last.number);
     response::ok(&ActionList { actions, next_cursor: last.map(|number| number.to_string()) })
 }

@@ -1,4 +1,4 @@
-//! Reads the access state, changes it, and waits until the nodes enforce a change.
+//! Changes the access state, and waits until the nodes enforce a change.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::access::{AccessPages, TENANTS_MAX, TOKENS_MAX};
-use crate::server::ledger::{AccessReply, Answer, Command, ROSTER_SHARD, SetAccess};
+use crate::server::ledger::access::{TENANTS_MAX, TOKENS_MAX};
+use crate::server::ledger::{AccessReply, Answer, Command, SetAccess};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::SURVEY_TIMEOUT;
 
@@ -22,12 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(15);
 const WAIT_FOR_ALL: Duration = Duration::from_secs(1);
 
 impl HttpState {
-    /// Reads this node's replica, so that it works without a quorum.
-    pub(super) fn read_access<T>(&self, read: impl Fn(&AccessPages) -> T) -> Result<T, HttpError> {
-        let found = self.read_local(ROSTER_SHARD, |ledger| read(ledger.access()));
-        found.ok_or_else(|| self.not_serving())
-    }
-
     pub(super) async fn survey(&self, with_anonymous: bool, deadline: Instant) -> AccessSurvey {
         self.node.survey_access(with_anonymous, deadline.min(runtime::now() + SURVEY_TIMEOUT)).await
     }

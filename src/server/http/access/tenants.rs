@@ -7,7 +7,7 @@ use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::SetAccess;
-use crate::server::ledger::access::{AccessPages, TenantLimits, TenantRecord};
+use crate::server::ledger::access::{TenantLimits, TenantRecord};
 
 /// The highest rate that can be set.
 const RATE_MAX: u32 = 10_000_000;
@@ -15,7 +15,7 @@ const RATE_MAX: u32 = 10_000_000;
 /// `GET /admin/v1/tenants`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let known = state.read_access(AccessPages::tenants)?.into_iter();
+    let known = state.gateway.tenant_limits().ok_or_else(|| state.not_serving())?.into_iter();
     let tenants = known.map(|(tenant, limits)| TenantBody { tenant, limits: limits.into() });
     response::ok(&TenantList { tenants: tenants.collect() })
 }
@@ -24,8 +24,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let tenant = call.id_in_path(3, "tenant")?;
-    let limits =
-        state.read_access(AccessPages::tenants)?.remove(&tenant).unwrap_or_default().into();
+    let mut known = state.gateway.tenant_limits().ok_or_else(|| state.not_serving())?;
+    let limits = known.remove(&tenant).unwrap_or_default().into();
     response::ok(&TenantBody { tenant, limits })
 }
 

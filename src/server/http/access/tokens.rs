@@ -67,8 +67,9 @@ fn read_request(call: &HttpCall) -> Result<TokenRequest, HttpError> {
 /// `GET /admin/v1/tokens`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
+    let tokens = state.gateway.tokens().ok_or_else(|| state.not_serving())?;
     let show = |token: &TokenRecord| TokenBody::new(token, state.access.now());
-    response::ok(&TokenList { tokens: state.read_access(|all| all.tokens().map(show).collect())? })
+    response::ok(&TokenList { tokens: tokens.iter().map(show).collect() })
 }
 
 /// `DELETE /admin/v1/tokens/{token}` and `POST /admin/v1/tokens/{token}/resume`

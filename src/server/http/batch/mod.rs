@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 
 use self::bodies::ResultBody;
 use self::grant_writer::GrantWriter;
-use super::holds::shortage::{self, StockRequest};
+use super::holds::shortage;
 use super::holds::{
     HoldAction, HoldResult, PlaceFields, classify, keys, receipts, transition_command, transitions,
 };
@@ -31,6 +31,7 @@ use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::server::runtime::Instant;
+use crate::server::service::StockRequest;
 use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// `POST /v1/holds:batch`

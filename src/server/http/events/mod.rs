@@ -9,7 +9,6 @@ use std::time::Duration;
 use axum::http::{HeaderName, StatusCode};
 
 use super::access::problems::FORBIDDEN;
-use super::backend::home_among;
 use super::problem::catalog::ProblemType;
 use super::problem::{HttpError, Origin};
 use super::request::{HttpCall, Parameters, explain};
@@ -101,10 +100,7 @@ fn parameters_of(state: &HttpState, call: &HttpCall) -> Result<Parameters, HttpE
     let known = ["after", "item", "type", "limit", "wait_ms"];
     let (spaced, tenant) = (call.query(&known)?, call.tenant()?);
     let exists = |item: &str| {
-        let name = NameRef { tenant, item };
-        let home = home_among(name, &state.node.shards());
-        item.contains('+')
-            && state.read_local(home, |ledger| ledger.default_region(name).is_some()) == Some(true)
+        item.contains('+') && state.gateway.has_item(NameRef { tenant, item }) == Some(true)
     };
     let literal = call.literal_query(&known);
     Ok(literal.filter(|literal| literal.text("item").is_some_and(exists)).unwrap_or(spaced))

@@ -8,14 +8,11 @@
 use futures_util::future::join;
 
 use crate::api::ProblemKind;
-use crate::server::http::backend::home_among;
-use crate::server::http::problem::advice::unknown_as_late;
 use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::{HttpError, Origin, map_reply};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    Answer, Command, Found, KeyScope, KeyUse, Ledger, NameRef, PlaceRef, Query, Receipt, Scope,
-    Void, respelled, unquoted,
+    Answer, Command, Found, KeyScope, KeyUse, PlaceRef, Receipt, Scope, Void, respelled, unquoted,
 };
 use crate::server::raft::{PackedCommand, PackedPlace};
 use crate::server::runtime::Instant;
@@ -71,15 +68,11 @@ pub(crate) fn is_ready(state: &HttpState, command: &PackedCommand) -> bool {
     if let Scope::Placing(scope) = scope
         && scope.key.starts_with('"')
         && command.is_place()
-        && !(scope.buyer.is_some() && matches_both_spellings(state, scope.name))
+        && !(scope.buyer.is_some() && state.gateway.matches_both_spellings(scope.name))
     {
         return false;
     }
     state.stores(&names(scope))
-}
-
-fn matches_both_spellings(state: &HttpState, name: NameRef<'_>) -> bool {
-    state.read_local(home_among(name, &state.node.shards()), Ledger::has_v4_rules) == Some(true)
 }
 
 /// Checks that the cluster stores a command's names, and chooses the spelling of a placing key.
@@ -101,25 +94,16 @@ pub(crate) async fn prepare(
     let Some(key) = unquoted(place.key) else { return Ok(()) };
     let bare = PlaceRef { key, ..place };
     let [with, without] = [place, bare]
-        .map(|one| look_up(state, one.key_scope().owned(), Consistency::Leader, deadline));
+        .map(|one| state.gateway.receipt(one.key_scope().owned(), Consistency::Leader, deadline));
     let (with, without) = join(with, without).await;
     let order = KeyStatus::of(&without).cmp(&KeyStatus::of(&with));
     let takes_bare = order.is_gt() || (order.is_eq() && state.has_wide_names());
-    map_reply(unknown_as_late(if takes_bare { without } else { with }))?;
+    let chosen = if takes_bare { without } else { with };
+    map_reply(chosen.unknown_as_late())?;
     if takes_bare {
         *command = PackedCommand::Place(PackedPlace::of(bare));
     }
     Ok(())
-}
-
-/// Asks the leader for the receipt of a placing key.
-pub(crate) async fn look_up(
-    state: &HttpState,
-    scope: KeyScope,
-    consistency: Consistency,
-    deadline: Instant,
-) -> Reply {
-    state.forward(Statement::query(Query::Receipt(scope), None), consistency, deadline).await
 }
 
 /// Returns the same scope with the key's other spelling.
@@ -145,11 +129,12 @@ pub(crate) async fn complete_void(
         // From version 4 on, the void of a bare key also stops later copies in quotes.
         let is_covered = state.has_wide_names()
             && unquoted(&scope.key).is_none()
-            && KeyStatus::of(&look_up(state, other.clone(), Consistency::Leader, deadline).await)
-                <= KeyStatus::Voided;
+            && KeyStatus::of(
+                &state.gateway.receipt(other.clone(), Consistency::Leader, deadline).await,
+            ) <= KeyStatus::Voided;
         if !is_covered {
             let void = Statement::from(Command::Void(Void { scope: other }));
-            let reply = state.forward(void, Consistency::Leader, deadline).await;
+            let reply = state.gateway.forward(void, Consistency::Leader, deadline).await;
             if matches!(reply.outcome, Outcome::Answered(Answer::Hold { .. })) {
                 return Ok(Some(reply));
             }
@@ -162,11 +147,10 @@ pub(crate) async fn complete_void(
     if !replayed && let Some(commit) = &mut before.commit {
         commit.index.0 = commit.index.0.saturating_sub(1);
     }
-    if state.still_lags(&before, deadline).await {
+    if state.gateway.still_lags(&before, deadline).await {
         return Err(HttpError::unknown());
     }
-    let use_on = |shard| state.read_local(shard, |ledger| ledger.key_use(scope)).flatten();
-    match state.node.shards().into_iter().find_map(use_on) {
+    match state.gateway.key_use(scope) {
         Some(used) => Err(HttpError::from(no_placing_key(used)).with_origin(*origin)),
         None => Ok(None),
     }

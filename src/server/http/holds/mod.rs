@@ -12,7 +12,6 @@ use std::borrow::Cow;
 use axum::http::StatusCode;
 
 use self::bodies::{HoldBody, HoldPage};
-use self::shortage::StockRequest;
 use self::transitions::Conclusion;
 use super::carts;
 use super::items::spread;
@@ -28,6 +27,7 @@ use crate::server::ledger::{
     PlaceOptions, PlaceRef, Query, Release, Return,
 };
 use crate::server::raft::{PackedCommand, PackedPlace};
+use crate::server::service::StockRequest;
 use crate::server::shard::{Consistency, Statement};
 
 /// The longest `reference` and `reason` of a hold, in bytes.
@@ -200,7 +200,7 @@ pub(crate) async fn transition(
     let Conclusion { answer, origin, mut lines } =
         transitions::conclude(state, action, subject.as_deref(), reply, deadline).await?;
     if lines.is_none() {
-        lines = carts::lines::settle_answer(state, &answer, deadline).await;
+        lines = state.gateway.settle_answer(&answer, deadline).await;
     }
     respond(call, action, answer, lines, &origin)
 }
@@ -230,7 +230,8 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let query = Query::Hold { id: call.hold()?, tenant };
     match state.find(call, query, consistency).await? {
         (Found::Hold(hold), origin) => {
-            let lines = carts::lines::read(state, &hold, consistency, call.deadline()?).await?;
+            let lines = state.gateway.read_lines(&hold, consistency, call.deadline()?).await;
+            let lines = lines.map_err(|reply| HttpError::from(reply).for_read())?;
             let body = HoldBody::with_lines(*hold, lines, call.positions());
             Ok(response::json(StatusCode::OK, &body, &origin))
         }

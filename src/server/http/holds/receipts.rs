@@ -7,7 +7,6 @@ use super::bodies::{HoldBody, ReceiptBody};
 use super::keys::{self, KeyStatus};
 use super::{HoldAction, classify};
 use crate::api::{self, ReceiptState};
-use crate::server::http::carts;
 use crate::server::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::{HttpCall, Parameters};
@@ -51,7 +50,7 @@ async fn look_up(state: &HttpState, scope: KeyScope, hop: Hop, deadline: Instant
     else {
         return first;
     };
-    let second = keys::look_up(state, other, consistency, deadline).await;
+    let second = state.gateway.receipt(other, consistency, deadline).await;
     if KeyStatus::of(&second) > found.max(least) { second } else { first }
 }
 
@@ -108,7 +107,7 @@ pub(crate) async fn void(state: &HttpState, call: &HttpCall) -> HandlerResult {
     {
         (answer, origin) = map_answer(reply)?;
     }
-    carts::lines::settle_answer(state, &answer, call.deadline()?).await;
+    state.gateway.settle_answer(&answer, call.deadline()?).await;
     let done = classify(HoldAction::Void, answer).map_err(|failure| failure.with_origin(origin))?;
     let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
     let mut response = respond(call, state, done.hold, &origin);

@@ -3,12 +3,12 @@
 //! The answers to logged entries never change, so the ledger's misleading ones are corrected here.
 
 use super::HoldAction;
-use super::shortage::{self, StockRequest};
-use crate::server::http::carts;
+use super::shortage;
 use crate::server::http::problem::{HttpError, Origin, map_answer};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{Answer, Command, Extend, HoldView, Refusal};
 use crate::server::runtime::Instant;
+use crate::server::service::{StockRequest, may_be_sold};
 use crate::server::shard::{Outcome, Reply};
 
 /// Returns a copy of the command if [`conclude`] needs it.
@@ -38,8 +38,8 @@ pub(crate) async fn conclude(
         if let Answer::Refused(Refusal::HoldReleased { hold }) = answer
             && hold.is_returned_cart()
         {
-            lines = Box::pin(carts::lines::settle(state, hold, deadline)).await;
-            if carts::lines::may_be_sold(lines.as_deref()) {
+            lines = Box::pin(state.gateway.settle_lines(hold, deadline)).await;
+            if may_be_sold(lines.as_deref()) {
                 let hold = hold.clone();
                 *answer = match action == HoldAction::Confirm {
                     true => Answer::Hold { hold, replayed: true },
@@ -67,7 +67,7 @@ pub(crate) async fn conclude(
 /// Returns the limit on extensions of a hold whose seats, lines or wait lower it. The handler has
 /// checked the key's form, so the ledger refuses a key only for lack of room.
 fn extension_rule(state: &HttpState, extend: &Extend, origin: Origin) -> Option<String> {
-    let most = state.read_local(origin.commit?.shard, |it| it.lowered_extensions_max(extend))??;
+    let most = state.gateway.lowered_extensions_max(origin.commit?.shard, extend)?;
     Some(format!(
         "this hold is extended at most {most} times, whatever its budget, because it also stores \
          seats, lines or a wait; ask for a longer `ttl_ms` each time"

@@ -28,8 +28,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     state.reach(&origin, call.deadline()?).await?;
     // One extra entry shows whether there is a next page.
     let wanted = limit as usize + 1;
-    let read = state.read_local(item.home, |ledger| ledger.adjustments(&name, before, wanted));
-    let mut views = read.flatten().ok_or_else(|| origin.not_found("item"))?;
+    let read = state.gateway.adjustments(&item, before, wanted);
+    let mut views = read.ok_or_else(|| origin.not_found("item"))?;
     let next_cursor =
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
     let adjustments = views.into_iter().map(adjustment).collect();

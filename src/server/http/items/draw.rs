@@ -1,23 +1,20 @@
 //! Draw routes: read a draw or a buyer's number, set the value, and reveal the key.
 
 use axum::http::StatusCode;
-use futures_util::future::join_all;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::spread;
 use crate::api::ProblemKind;
-use crate::server::http::backend::home_among;
 use crate::server::http::problem::draws::ALREADY_DRAWN;
 use crate::server::http::problem::{BrokenRule, HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRef, DrawRules, ItemUse};
-use crate::server::ledger::{
-    Answer, Command, DrawReply, DrawValue, ItemName, ItemRef, ItemView, Query,
-};
+use crate::server::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
+use crate::server::ledger::{Answer, Command, DrawReply, DrawValue, ItemName, ItemView};
+use crate::server::service::{DrawView, home_among};
 use crate::server::shard::Consistency;
 
 /// Admits buyers in a random order that anyone can check. Every placement then needs a `buyer`.
@@ -75,16 +72,15 @@ struct DrawDetail<'a> {
 }
 
 impl Draw {
-    fn of(draw: DrawRef<'_>, detail: DrawDetail<'_>) -> Draw {
-        let (key, mark) = (draw.key(), draw.mark().level);
-        let number = detail.buyer.and_then(|buyer| draw.number(buyer));
+    fn of(draw: DrawView, detail: DrawDetail<'_>) -> Draw {
+        let DrawView { source, key, is_over, value, mark, available, number } = draw;
         Draw {
-            source: draw.source.to_owned(),
+            source,
             commitment: key.commitment(),
-            value: draw.value().map(str::to_owned),
+            value,
             mark,
-            available: draw.stock_here().free(),
-            key: (detail.key || draw.is_over()).then(|| key.to_hex()),
+            available,
+            key: (detail.key || is_over).then(|| key.to_hex()),
             number,
             admitted: detail.buyer.map(|_| number.is_some_and(|number| number < mark)),
         }
@@ -115,17 +111,9 @@ pub(super) async fn check_addition(
                       changed. Add the draw again once `holdfast status` shows that all sell.";
         return Err(HttpError::new(ProblemKind::NotServing, detail));
     }
-    let (shards, at) = (spread::shards_of(&item), ItemRef { home: item.home, item: item.number });
-    let deadline = call.deadline()?;
-    let catch_up = |shard| state.catch_up_with_leader(Query::Levels(at), Some(shard), deadline);
-    let caught_up = join_all(shards.iter().copied().map(catch_up)).await;
-    let mut uses = Vec::with_capacity(shards.len());
-    for (shard, has_caught_up) in shards.into_iter().zip(caught_up) {
-        if !has_caught_up? {
-            return Err(HttpError::late_read());
-        }
-        uses.push(state.read_local(shard, |ledger| ledger.use_of(at)).unwrap_or_default());
-    }
+    let uses = state.gateway.earlier_uses(&item, call.deadline()?).await;
+    let uses = uses.map_err(|reply| HttpError::from(reply).for_read())?;
+    let uses = uses.ok_or_else(HttpError::late_read)?;
     let rule = if uses.contains(&ItemUse::Holds) {
         "cannot be added to an item that has had holds"
     } else if uses[0] == ItemUse::VoidedKeys {
@@ -193,15 +181,9 @@ async fn show(
     detail: DrawDetail<'_>,
 ) -> HandlerResult {
     state.reach(&origin, call.deadline()?).await?;
-    let found = state.read_local(home_among(name.borrowed(), &state.all_shards()?), |ledger| {
-        let draw = ledger.draw_named(name.borrowed())?;
-        Some((Draw::of(draw, detail), draw.item, draw.copies()))
-    });
-    let (mut body, item, copies) = found.flatten().ok_or_else(no_draw)?;
-    for shard in copies {
-        let copy = state.read_local(shard, |ledger| ledger.draw_of(item).map(DrawRef::stock_here));
-        body.available = body.available.saturating_sub(copy.flatten().unwrap_or_default().taken());
-    }
+    let home = home_among(name.borrowed(), &state.all_shards()?);
+    let draw = state.gateway.draw(home, name.borrowed(), detail.buyer).ok_or_else(no_draw)?;
+    let body = Draw::of(draw, detail);
     let mut response = response::json(StatusCode::OK, &body, &origin);
     response::set_caching(&mut response, "no-store");
     Ok(response)

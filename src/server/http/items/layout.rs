@@ -18,6 +18,7 @@ use crate::server::ledger::{
     Answer, BucketId, Command, Found, ItemName, ItemRef, ItemView, Level, Levels, Query, Refusal,
     RegionOrdinal, RegionPlan, SetLayout, ShardId,
 };
+use crate::server::service::shards_of;
 use crate::server::shard::Consistency;
 
 /// An item and the levels of all its buckets.
@@ -37,7 +38,7 @@ impl ItemLevels {
         let (item, _) = state.find_item(call, name, consistency).await?;
         let query = Query::Levels(ItemRef { home: item.home, item: item.number });
         let mut levels = Vec::new();
-        let shards = spread::shards_of(&item);
+        let shards = shards_of(&item);
         for found in state.find_all(call, &shards, &query, consistency).await? {
             let Found::Levels(one) = found else { return Err(HttpError::unexpected(&found)) };
             levels.push(*one);

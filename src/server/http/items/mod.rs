@@ -19,7 +19,6 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 
 use self::bodies::{ItemBody, ItemPage};
-use super::carts;
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
@@ -253,7 +252,7 @@ pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult 
     call.optional_fields()?.finish()?;
     let name = call.item()?;
     let item = name.item.clone();
-    carts::lines::wait_before_deletion(state, name.borrowed(), call.deadline()?).await;
+    state.gateway.wait_before_deletion(name.borrowed(), call.deadline()?).await;
     let if_revision = conditions::revision(state, call).await?;
     let (number, origin) = multi_step::delete(state, call, name, if_revision).await?;
     let gone = api::DeletedItem { item, number: number.0 };

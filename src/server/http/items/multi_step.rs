@@ -13,6 +13,7 @@ use crate::server::ledger::{
     ItemRef, ItemView, LowerBegin, Query, Refusal, Retire, SchemaVersion, UnixMs,
 };
 use crate::server::runtime::{self, Instant};
+use crate::server::service::shards_of;
 use crate::server::shard::{Consistency, Outcome, Statement};
 
 /// Proposes a command. Returns a refusal as an answer, because it determines the next step.
@@ -115,7 +116,7 @@ async fn stock_committed(
         return Ok(not_found("item").into());
     };
     let query = Query::Availability(adjust.name.clone());
-    let shards = spread::shards_of(&item);
+    let shards = shards_of(&item);
     let (mut available, mut held, mut sold) = (0_u64, 0_u64, 0_u64);
     for found in state.find_all(call, &shards, &query, Consistency::Leader).await? {
         if let Found::Availability(stock) = found {
@@ -212,6 +213,6 @@ pub(crate) async fn await_deletion(
 /// routes the keys of a new item of that name to the old item's receipts.
 async fn is_erased_everywhere(state: &HttpState, call: &HttpCall, item: &ItemView) -> bool {
     let query = Query::Levels(ItemRef { home: item.home, item: item.number });
-    let found = state.find_all(call, &spread::shards_of(item), &query, Consistency::Leader).await;
+    let found = state.find_all(call, &shards_of(item), &query, Consistency::Leader).await;
     found.is_ok_and(|all| all.is_empty())
 }

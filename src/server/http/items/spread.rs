@@ -1,12 +1,10 @@
 //! Items with several buckets: choosing their shards, and waiting for changes to propagate.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 
-use crate::server::collect::CollectTree;
-use crate::server::http::backend::home_among;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::state::HttpState;
@@ -14,7 +12,7 @@ use crate::server::ledger::{
     Command, Define, DefineSpread, Found, ItemName, ItemView, Query, RegionPlan, ShardId,
 };
 use crate::server::runtime;
-use crate::server::service::NodeStatus;
+use crate::server::service::{NodeStatus, home_among};
 use crate::server::shard::Consistency;
 
 /// The region of an item that was created without regions.
@@ -149,13 +147,6 @@ pub(crate) async fn read(
         (Found::NotFound, _) => Ok(None),
         (other, _) => Err(HttpError::unexpected(&other)),
     }
-}
-
-/// Returns an item's shards: the home shard, then the others in ascending order.
-pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
-    let others: BTreeSet<ShardId> = item.buckets.iter().map(|place| place.shard).collect_tree();
-    let others = others.into_iter().filter(|shard| *shard != item.home);
-    std::iter::once(item.home).chain(others).collect()
 }
 
 /// Reads an item and returns its shards in the order of its buckets, the home shard first.

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 
 use super::bodies::StockBody;
-use super::spread;
 use crate::api::{self, SaleState};
+use crate::server::http::items;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::http::{items, seats};
 use crate::server::ledger::{Availability, Found, Mode, Query, ShardId};
+use crate::server::service::shards_of;
 use crate::server::shard::Consistency;
 
 /// `GET /v1/items/{item}/availability`
@@ -26,7 +26,7 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
     };
     let name = call.item()?;
     let (item, _) = state.find_item(call, &name, consistency).await?;
-    let shards = spread::shards_of(&item);
+    let shards = shards_of(&item);
     let query = Query::Availability(name.clone());
     let found = state.find_in(call, &shards, &query, consistency).await?;
     let mut read = Vec::with_capacity(found.len());
@@ -45,16 +45,16 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
         return Err(home_origin.not_found("item"));
     };
     // The query's result has no room for the list, so the local replica supplies it.
-    let local = || state.read_local(home, |ledger| ledger.waiting_for(name.borrowed())).flatten();
+    let local = || state.gateway.waiting_totals(&item);
     let mut list = local();
     if consistency != Consistency::Local
         && (list.is_some() || item.definition.settings.waiting.is_some())
     {
-        let lags = state.still_lags(&home_origin, call.deadline()?).await;
+        let lags = state.gateway.still_lags(&home_origin, call.deadline()?).await;
         list = local().filter(|_| !lags);
     }
     let mut answer = sum_stock(name.item, at_home.clone(), &read, detail).with_list(list);
-    answer.named_units = seats::is_distinct(state, &item);
+    answer.named_units = state.gateway.is_distinct(&item);
     Ok(response::json(StatusCode::OK, &answer, &home_origin))
 }
 

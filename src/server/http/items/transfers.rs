@@ -87,7 +87,7 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
         // Best effort: if either step fails, the leaders complete the transfer themselves.
         let deadline = call.deadline()?;
         let propose =
-            |command: Command| state.forward(command.into(), Consistency::Leader, deadline);
+            |command: Command| state.gateway.forward(command.into(), Consistency::Leader, deadline);
         let reply = propose(Command::AcceptStock(accept)).await;
         if let Outcome::Answered(Answer::Accepted { accepted }) = reply.outcome {
             moved.accepted = accepted;

@@ -24,8 +24,8 @@ use super::route::Route;
 use super::state::HttpState;
 use crate::api::ProblemKind;
 use crate::server::access::AccessControl;
-use crate::server::ledger::{Ledger, PauseReason, ROSTER_SHARD, WaitingFigures};
-use crate::server::service::{LogStatus, NodeStatus};
+use crate::server::ledger::{PauseReason, WaitingFigures};
+use crate::server::service::{LogStatus, NodeStatus, ReplicaFigures};
 use crate::server::shard::{Histogram, Role, ShardStatus};
 use crate::server::trace::TraceCounters;
 use crate::server::transfer::StockTraffic;
@@ -56,15 +56,11 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
             replica_metrics(scrape, shard);
             traffic_metrics(scrape, shard);
             ledger_metrics(scrape, shard);
-            let in_runs = state.read_local(shard.shard, Ledger::placed_in_runs).unwrap_or_default();
-            scrape.counter(
-                "run_grants",
-                "Holds placed in runs since the ledger was loaded",
-                in_runs,
-            );
-            let waiting = state.read_local(shard.shard, Ledger::waiting_figures);
-            waiting_metrics(scrape, waiting.unwrap_or_default());
-            cart_metrics(scrape, state, shard);
+            let figures = state.gateway.replica_figures(shard.shard);
+            let help = "Holds placed in runs since the ledger was loaded";
+            scrape.counter("run_grants", help, figures.placed_in_runs);
+            waiting_metrics(scrape, figures.waiting);
+            cart_metrics(scrape, state, &figures);
         });
     });
     let failed = |_| HttpError::new(ProblemKind::Internal, "The metrics could not be encoded.");
@@ -154,10 +150,7 @@ fn trace_metrics(m: &mut Scrape, traces: &TraceCounters) {
 
 fn webhook_metrics(m: &mut Scrape, state: &HttpState) {
     use WebhookState::{Active, Retrying, Stopped};
-    let stored = state.read_local(ROSTER_SHARD, |ledger| {
-        ledger.webhooks().map(|hook| hook.progress.clone()).collect::<Vec<_>>()
-    });
-    let (stored, now) = (stored.unwrap_or_default(), state.access.now());
+    let (stored, now) = (state.gateway.webhook_progress(), state.access.now());
     for (word, state) in [("active", Active), ("retrying", Retrying), ("stopped", Stopped)] {
         let count = stored.iter().filter(|hook| WebhookState::of(hook) == state).count() as u64;
         m.labelled(&[("state", word)], |m| m.gauge("webhooks", "The cluster's webhooks", count));
@@ -265,9 +258,8 @@ fn waiting_metrics(m: &mut Scrape, WaitingFigures { totals, offers, lapses }: Wa
     m.counter("waiting_lapses", "Waits that expired without units", lapses);
 }
 
-fn cart_metrics(m: &mut Scrape, state: &HttpState, shard: &ShardStatus) {
-    let backlog = state.read_local(shard.shard, |ledger| ledger.cart_backlog());
-    let (count, since) = backlog.unwrap_or_default();
+fn cart_metrics(m: &mut Scrape, state: &HttpState, figures: &ReplicaFigures) {
+    let (count, since) = (figures.carts_owing, figures.owing_since);
     m.gauge("carts_owing", "Ended carts whose lines have not all acknowledged it", count as u64);
     let age_ms = since.map_or(0, |since| state.access.now().0.saturating_sub(since.0));
     m.millis("carts_oldest_owing_seconds", "Time since the oldest owing cart ended", age_ms);

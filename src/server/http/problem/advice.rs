@@ -7,7 +7,6 @@ use super::body::ProblemBody;
 use crate::api::ProblemKind;
 use crate::server::http::holds::HoldAction;
 use crate::server::http::route::Route;
-use crate::server::shard::{Outcome, Reply};
 
 /// The advice for a keyed change that has none of its own.
 pub(crate) const REPEAT: &str = "The change was proposed and not answered in time: it may be \
@@ -71,14 +70,5 @@ pub(crate) fn advise(problem: &mut ProblemBody, action: HoldAction) {
         let (reason, detail) = advice(action);
         problem.reason = Some(reason.to_owned());
         problem.detail = detail.into();
-    }
-}
-
-/// Maps the reply to a read that precedes a change: if the read is lost, nothing was taken.
-pub(crate) fn unknown_as_late(reply: Reply) -> Reply {
-    if reply.outcome == Outcome::Unknown {
-        Reply { outcome: Outcome::Late, ..reply }
-    } else {
-        reply
     }
 }

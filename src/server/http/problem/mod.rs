@@ -29,7 +29,9 @@ use super::response;
 use super::response::memo::Memo;
 use crate::api::{self, ProblemKind};
 use crate::server::access::Throttled;
-use crate::server::ledger::{Answer, CommitPoint, Found, NodeId, Obstacle, Refusal};
+use crate::server::ledger::{Answer, CommitPoint, Found, Obstacle, Refusal};
+use crate::server::service::FailedReply;
+pub(crate) use crate::server::service::Origin;
 use crate::server::shard::{Outcome, Reply};
 
 pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
@@ -38,19 +40,7 @@ pub(crate) const REPLAYED: HeaderName = HeaderName::from_static(api::HEADER_REPL
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 const PROBLEM_JSON: HeaderValue = HeaderValue::from_static("application/problem+json");
 
-/// The log position and the leader that a reply came from.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Origin {
-    pub commit: Option<CommitPoint>,
-    pub leader: Option<NodeId>,
-}
-
 impl Origin {
-    /// Returns the origin of a reply.
-    pub(crate) fn of(reply: &Reply) -> Origin {
-        Origin { commit: reply.commit.as_deref().copied(), leader: reply.leader }
-    }
-
     /// Returns the failure for a resource that did not exist at this position.
     pub(crate) fn not_found(self, what: &str) -> HttpError {
         HttpError::from(not_found(what)).with_origin(self)
@@ -210,6 +200,15 @@ impl From<ProblemBody> for HttpError {
             obstacle: None,
             redirect_to: None,
             close: false,
+        }
+    }
+}
+
+impl From<FailedReply> for HttpError {
+    fn from(FailedReply(reply): FailedReply) -> HttpError {
+        match map_reply(*reply) {
+            Ok((success, _)) => HttpError::unexpected(&success),
+            Err(failure) => failure,
         }
     }
 }

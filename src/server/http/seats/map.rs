@@ -6,7 +6,6 @@ use super::read_at_home;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult, tagged};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::Ledger;
 use crate::server::ledger::seats::reads::{MapRevision, UnitMap};
 use crate::server::shard::Consistency;
 
@@ -18,7 +17,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     // A revision contains a log position.
     let is_hidden = call.clearance.hides_positions();
     let (name, since) = (call.item()?, since.transpose()?.filter(|_| !is_hidden));
-    let read = |ledger: &Ledger| Ok(ledger.hall_view(name.borrowed())?.map(since));
+    let read = |home| state.gateway.unit_map(home, name.borrowed(), since);
     let map = read_at_home(state, call, &name, consistency, read).await?;
     let mut response = if is_hidden {
         let body = body(&UnitMap { revision: MapRevision::default(), ..map });

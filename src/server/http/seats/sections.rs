@@ -18,7 +18,7 @@ use crate::server::http::response::{self, HandlerResult, tagged, to_json};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::seats::Section;
 use crate::server::ledger::seats::plan::*;
-use crate::server::ledger::{Answer, Command, Ledger, SectionReply, SetSection};
+use crate::server::ledger::{Answer, Command, SectionReply, SetSection};
 
 /// `PUT /v1/items/{item}/sections/{section}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -70,9 +70,7 @@ fn about_the_section(mut failure: HttpError) -> HttpError {
 /// `GET /v1/items/{item}/sections/{section}`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (name, section) = (call.item()?, call.id_in_path(4, "section")?);
-    let read = |ledger: &Ledger| {
-        Ok(ledger.hall_view(name.borrowed())?.records().find(|it| it.name == section).cloned())
-    };
+    let read = |home| state.gateway.section(home, name.borrowed(), &section);
     let record = read_at_home(state, call, &name, call.consistency()?, read).await?;
     let record = record.ok_or_else(|| not_found("section"))?;
     Ok(tagged(call, &record.revision.to_string(), || to_json(&SectionBody::from(record))))
@@ -81,10 +79,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
 /// `GET /v1/items/{item}/sections`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let name = call.item()?;
-    let read = |ledger: &Ledger| {
-        let hall = ledger.hall_view(name.borrowed())?;
-        Ok((hall.plan_tag(), hall.records().cloned().collect::<Vec<_>>()))
-    };
+    let read = |home| state.gateway.sections(home, name.borrowed());
     let (tag, records) = read_at_home(state, call, &name, call.consistency()?, read).await?;
     let sections = records.into_iter().map(SectionBody::from);
     Ok(tagged(call, &tag, || to_json(&SectionList { sections: sections.collect() })))

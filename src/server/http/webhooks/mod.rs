@@ -17,9 +17,7 @@ use crate::api::ProblemKind;
 use crate::server::feed::{FeedQuery, FeedStart};
 use crate::server::ledger::events::{EventCursor, EventKinds};
 use crate::server::ledger::webhooks::*;
-use crate::server::ledger::{
-    Answer, Command, Ledger, ROSTER_SHARD, RemoveWebhook, SetWebhook, WebhookReply,
-};
+use crate::server::ledger::{Answer, Command, RemoveWebhook, SetWebhook, WebhookReply};
 use crate::server::runtime;
 use crate::server::webhook::WebhookSecret;
 
@@ -37,7 +35,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     // The feed waits for leaders and silent members by its own timeouts.
     let resolving = Box::pin(resolve_start(state, &spec, after.as_deref()));
     let start = runtime::timeout_at(call.deadline()?, resolving).await.map_err(|_| late())??;
-    let cluster_key = state.read_local(ROSTER_SHARD, Ledger::cluster_key).ok_or_else(not_ready)?;
+    let cluster_key = state.gateway.cluster_key().ok_or_else(not_ready)?;
     let generation = u128::from_le_bytes((state.access.random)()) as u64;
     let set = SetWebhook { generation, spec, secret_version, start, moves_cursor: after.is_some() };
     let (answer, origin) = state.change(&call.without_redirect(), Command::SetWebhook(set)).await?;
@@ -123,10 +121,7 @@ async fn of_tenant(state: &HttpState, call: &HttpCall) -> Result<Vec<WebhookReco
     if state.roster_lags(deadline).await? {
         return Err(not_ready());
     }
-    let hooks = state.read_local(ROSTER_SHARD, |ledger| {
-        ledger.webhooks().filter(|hook| hook.spec.tenant == tenant).cloned().collect()
-    });
-    hooks.ok_or_else(not_ready)
+    state.gateway.webhooks_of(tenant).ok_or_else(not_ready)
 }
 
 fn not_ready() -> HttpError {

@@ -1,0 +1,222 @@
+//! Places a cart: a hold with lines. `ledger/cart` describes the protocol.
+
+pub(super) mod extension;
+pub(super) mod lines;
+pub(super) mod obstacle;
+mod seating;
+mod survey;
+
+use std::time::Duration;
+
+use super::gateway::{FailedReply, Gateway, Origin};
+use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
+use crate::server::ledger::{Answer, Command, HoldState, HoldView, Refusal};
+use crate::server::runtime::{self, Instant};
+use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request};
+
+/// The pause before an unanswered step is repeated.
+const RETRY_AFTER: Duration = Duration::from_millis(20);
+
+/// The pauses before a line that [`has_right_of_way`] is asked again, in ms.
+const CROSSING_PAUSES_MS: [u64; 4] = [10, 30, 80, 180];
+
+/// The origin of each answer of an attempt, oldest first.
+type StepOrigins = Vec<(CartStep, Origin)>;
+
+/// The result of a request to place a cart.
+#[derive(Debug)]
+pub(crate) enum CartDecision {
+    /// This request completed the cart.
+    Placed {
+        cart: Box<HoldView>,
+        lines: Vec<HoldView>,
+    },
+    /// The key has a cart that is complete or has ended. An ended cart may come without its lines.
+    Replayed {
+        cart: Box<HoldView>,
+        lines: Option<Vec<HoldView>>,
+    },
+    /// The key has a cart whose own units were returned, and whose lines may still be sold.
+    StillSold(Box<HoldView>),
+    /// The cart's own item refused.
+    Refused(Refusal),
+    LineRefused(RefusedLine),
+}
+
+/// The line that has stopped a cart.
+#[derive(Debug)]
+pub(crate) struct RefusedLine {
+    pub(crate) refused: LineRefusal,
+    /// Whether the cart was placed and released, which uses up its key. If not, nothing was taken.
+    pub(crate) is_cart_released: bool,
+}
+
+/// The reason why a request to place a cart ends without a decision.
+#[derive(Debug)]
+pub(crate) enum CartError {
+    /// The node has no shards.
+    NotServing,
+    /// A read or the cart's own placement failed. The reply says whether the outcome is known.
+    Failed(FailedReply),
+    /// The cart may exist, and the deadline has passed.
+    Unknown,
+}
+
+impl From<FailedReply> for CartError {
+    fn from(reply: FailedReply) -> CartError {
+        CartError::Failed(reply)
+    }
+}
+
+impl Gateway {
+    /// Places a cart. Returns the decision, and the origin of the answer that made it.
+    pub(crate) async fn place_cart(
+        &self,
+        order: &CartOrder,
+        deadline: Instant,
+    ) -> Result<(CartDecision, Origin), CartError> {
+        let (outcome, origins) = if order.contested_items().is_empty() {
+            let driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
+            self.drive(order, driver, deadline).await?
+        } else {
+            Box::pin(self.drive_seated(order, deadline)).await?
+        };
+        let mut origin = origins.last().map(|(_, origin)| *origin).unwrap_or_default();
+        let decision = match outcome {
+            CartOutcome::Gathered { cart, lines } => CartDecision::Placed { cart, lines },
+            CartOutcome::Known(cart) => self.replay(cart, deadline).await?,
+            CartOutcome::Refused(why) => CartDecision::Refused(why),
+            CartOutcome::LineRefused { refused: (at, mut refusal), cart } => {
+                origin = origin_of(at, &origins);
+                if let Some(cart) = &cart {
+                    self.settle_lines(cart, deadline).await;
+                } else if !matches!(refusal, Refusal::Throttled(_)) {
+                    refusal = self.count_attempt(order, at, deadline).await.unwrap_or(refusal);
+                }
+                let is_cart_released = cart.is_some();
+                CartDecision::LineRefused(RefusedLine { refused: (at, refusal), is_cart_released })
+            }
+        };
+        Ok((decision, origin))
+    }
+
+    /// Runs an attempt to its outcome. Once the cart exists, a failure is no refusal: the step is
+    /// repeated until the deadline, and then the outcome is unknown.
+    async fn drive(
+        &self,
+        order: &CartOrder,
+        mut driver: CartDriver<'_>,
+        deadline: Instant,
+    ) -> Result<(CartOutcome, StepOrigins), CartError> {
+        let (mut origins, mut previous) = (Vec::new(), Vec::new());
+        let mut pauses = CROSSING_PAUSES_MS.map(Duration::from_millis).into_iter();
+        let mut crossing: Option<Duration> = None;
+        loop {
+            let (steps, commands): (Vec<_>, Vec<_>) = driver.pending().into_iter().unzip();
+            if let Some(wait) = crossing.take().filter(|_| steps != [CartStep::Decision]) {
+                pauses.next();
+                runtime::sleep(wait).await;
+            } else if steps == previous && !pause(deadline).await {
+                return Err(CartError::Unknown);
+            }
+            let replies = self.send(commands, Consistency::Leader, deadline).await;
+            let patience = pauses.clone().next().filter(|it| runtime::now() + *it * 4 < deadline);
+            for (step, reply) in steps.iter().zip(replies) {
+                origins.push((*step, Origin::of(&reply)));
+                if let Outcome::Answered(answer) = reply.outcome {
+                    if patience.is_some() && has_right_of_way(order, *step, &answer) {
+                        // To the driver this is a lost answer, so the line stays pending.
+                        crossing = patience;
+                    } else if let Some(outcome) = driver.advance(*step, answer) {
+                        return Ok((outcome, origins));
+                    }
+                } else if let CartStep::Probe(_) = step {
+                    FailedReply::check(reply.unknown_as_late())?;
+                } else if *step == CartStep::Cart {
+                    FailedReply::check(reply)?;
+                }
+            }
+            previous = steps;
+        }
+    }
+
+    /// Decides a request whose key has a cart that is complete or has ended.
+    async fn replay(
+        &self,
+        cart: Box<HoldView>,
+        deadline: Instant,
+    ) -> Result<CartDecision, CartError> {
+        let lines = self.settle_lines(&cart, deadline).await;
+        if lines.is_none() && cart.state == HoldState::Held {
+            return Err(CartError::Unknown);
+        }
+        if cart.is_returned_cart() && lines::may_be_sold(lines.as_deref()) {
+            return Ok(CartDecision::StillSold(cart));
+        }
+        Ok(CartDecision::Replayed { cart, lines })
+    }
+
+    /// Counts a cart that a probe refused as one attempt on the line's item. The probe itself
+    /// cannot count: only the answer after it shows that the call is no replay. Returns the refusal
+    /// of an attempt above the buyer's limit.
+    async fn count_attempt(
+        &self,
+        order: &CartOrder,
+        line: usize,
+        deadline: Instant,
+    ) -> Option<Refusal> {
+        if !self.access.limits_attempts(&order.cart.name.tenant) {
+            return None;
+        }
+        let reply = self.forward(order.attempt(line).into(), Consistency::Leader, deadline).await;
+        let Answer::Refused(refusal) = reply.into_answer()? else { return None };
+        matches!(refusal, Refusal::Throttled(_)).then_some(refusal)
+    }
+
+    /// Sends commands to their leaders in parallel.
+    async fn send(
+        &self,
+        mut commands: Vec<Command>,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Vec<Reply> {
+        let request = |it: Command| Request {
+            statement: it.into(),
+            deadline,
+            consistency,
+            hop: Hop::Forward,
+        };
+        if commands.len() == 1 {
+            // Only a single request can be refused on this thread.
+            return vec![self.node.ask(request(commands.remove(0))).await];
+        }
+        let requests = commands.into_iter().map(request).collect();
+        self.node.ask_many(requests).await
+    }
+}
+
+/// Returns whether a line that lacks units should be asked again. Two crossing carts hold each
+/// other's lines, and would both give up. Only the one whose own item sorts first tries again.
+fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool {
+    use Refusal::{InsufficientStock, SoldOut};
+    let (CartStep::Line(at), Answer::Refused(why)) = (step, answer) else { return false };
+    let may_return =
+        matches!(why, SoldOut { may_return: true } | InsufficientStock { .. }) || why.is_shortage();
+    may_return && order.cart.name < order.lines[at].name
+}
+
+/// Returns the origin of a line's last answer.
+fn origin_of(line: usize, origins: &StepOrigins) -> Origin {
+    let own = [CartStep::Probe(line), CartStep::Line(line)];
+    let last = origins.iter().rfind(|(step, _)| own.contains(step));
+    last.map(|(_, origin)| *origin).unwrap_or_default()
+}
+
+/// Waits before a retry. Returns false at once if the deadline leaves no time for one.
+async fn pause(deadline: Instant) -> bool {
+    let has_time = runtime::now() + RETRY_AFTER * 2 < deadline;
+    if has_time {
+        runtime::sleep(RETRY_AFTER).await;
+    }
+    has_time
+}

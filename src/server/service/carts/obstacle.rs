@@ -1,0 +1,82 @@
+//! Finds out whether a refused cart can never be completed, whichever of its parts was refused.
+
+use std::collections::BTreeSet;
+
+use crate::server::collect::CollectTree;
+use crate::server::ledger::cart::CartOrder;
+use crate::server::ledger::{ItemName, NameRef, Place, PlaceRef, Query};
+use crate::server::runtime::Instant;
+use crate::server::service::gateway::{Gateway, home_among};
+use crate::server::service::reads::estimate::StockEstimate;
+
+/// The reason why an item can never grant a cart's parts.
+#[derive(Debug)]
+pub(crate) enum CartObstacle {
+    NoItem,
+    /// A part, or the sum of the parts for one region, is unattainable.
+    Stock(StockEstimate),
+    /// The parts need the same seats, even if every hold ends.
+    SameSeats,
+}
+
+impl Gateway {
+    /// Returns the first item that can never grant its parts of a cart. The part `estimated` is
+    /// known to be attainable by itself.
+    pub(crate) async fn cart_obstacle<'a>(
+        &self,
+        order: &'a CartOrder,
+        estimated: Option<&Place>,
+        deadline: Instant,
+    ) -> Option<(&'a ItemName, CartObstacle)> {
+        let names: BTreeSet<_> = order.parts().map(|(_, part)| &part.name).collect_tree();
+        for name in names {
+            let parts = order.parts().map(|(_, part)| part).filter(|part| part.name == *name);
+            let parts: Vec<_> = parts.collect();
+            // A stale replica must not make a caller give up.
+            if self.local_obstacle(name.borrowed(), &parts, estimated).is_some()
+                && let Ok(true) =
+                    self.catch_up_with_leader(Query::Item(name.clone()), None, deadline).await
+                && let Some(obstacle) = self.local_obstacle(name.borrowed(), &parts, estimated)
+            {
+                return Some((name, obstacle));
+            }
+        }
+        None
+    }
+
+    fn local_obstacle(
+        &self,
+        name: NameRef<'_>,
+        parts: &[&Place],
+        estimated: Option<&Place>,
+    ) -> Option<CartObstacle> {
+        let shards = self.node.shards();
+        let home = home_among(name, &shards);
+        if self.read_local(home, |ledger| ledger.default_region(name).is_none())? {
+            return Some(CartObstacle::NoItem);
+        }
+        for part in parts {
+            let own = part.borrowed();
+            let shard = self.local_site(&shards, part).map_or(home, |(site, _)| site.shard);
+            let alike = parts.iter().filter(|it| it.region == part.region);
+            let quantity = alike.map(|it| it.quantity).fold(0, u64::saturating_add);
+            let sum = (quantity > own.quantity).then_some((PlaceRef { quantity, ..own }, None));
+            let is_estimated = estimated.is_some_and(|it| std::ptr::eq(it, *part));
+            let alone = (!is_estimated).then_some((own, part.options.choice.as_ref()));
+            for (place, choice) in alone.into_iter().chain(sum) {
+                let estimate = self.estimate_placement(shard, place, choice);
+                if let Some(estimate) = estimate.filter(|it| it.is_unattainable()) {
+                    return Some(CartObstacle::Stock(estimate));
+                }
+            }
+        }
+        let wishes: Vec<_> = parts.iter().map(|part| part.wish()).collect();
+        let is_hopeless = wishes.len() > 1
+            && wishes.iter().any(|wish| wish.choice.is_some())
+            && self
+                .read_local(home, |it| it.hall_without_holds(name))??
+                .serving_order(&wishes)
+                .is_none();
+        is_hopeless.then_some(CartObstacle::SameSeats)
+    }
+}

@@ -1,0 +1,104 @@
+//! Finds the buckets of a cart's lines, and the lines that need a probe.
+
+use super::CartError;
+use crate::server::ledger::cart::{CartOrder, CartSurvey, LineSite};
+use crate::server::ledger::{
+    Answer, BucketRef, Found, Ledger, Place, Precheck, Query, Refusal, ShardId,
+};
+use crate::server::runtime::Instant;
+use crate::server::service::gateway::{FailedReply, Gateway, home_among};
+use crate::server::shard::{Consistency, Outcome, Statement};
+
+impl Gateway {
+    /// Surveys the lines in this node's replicas, and asks a leader about any item that they lack.
+    pub(super) async fn survey_cart(
+        &self,
+        order: &CartOrder,
+        deadline: Instant,
+    ) -> Result<CartSurvey, CartError> {
+        let (shards, name) = (self.node.shards(), order.cart.name.borrowed());
+        if shards.is_empty() {
+            return Err(CartError::NotServing);
+        }
+        let own = |ledger: &Ledger| (ledger.opening_of(name), is_sold_out(ledger, &order.cart));
+        let home = home_among(name, &shards);
+        let (opens_at, is_hopeless) = self.read_local(home, own).unwrap_or_default();
+        let mut survey = CartSurvey {
+            sites: Vec::with_capacity(order.lines.len()),
+            life_ms: u64::MAX,
+            doubtful: Vec::new(),
+            refused: None,
+            open_by: self.access.now().max(opens_at.unwrap_or_default()),
+        };
+        // Only a line's leader knows the buyer's attempts. Its limit must not use up the cart's
+        // key.
+        let is_limited = self.access.limits_attempts(name.tenant);
+        for (at, line) in order.lines.iter().enumerate() {
+            let found = match self.local_site(&shards, line) {
+                Some(found) => Ok(found),
+                None => self.remote_site(line, deadline).await?,
+            };
+            let (site, life_ms) = match found {
+                Ok(found) => found,
+                Err(refusal) => return Ok(CartSurvey { refused: Some((at, refusal)), ..survey }),
+            };
+            survey.sites.push(site);
+            survey.life_ms = survey.life_ms.min(life_ms);
+            // Most carts of a rush are refused for their own item, and need no probes.
+            let is_sure = || self.read_local(site.shard, |it| would_grant(it, line)) == Some(true);
+            if !is_hopeless && (is_limited || !is_sure()) {
+                survey.doubtful.push(at);
+            }
+        }
+        Ok(survey)
+    }
+
+    /// Returns a line's site and the longest life that it allows, if the local replicas know them.
+    pub(super) fn local_site(&self, shards: &[ShardId], line: &Place) -> Option<(LineSite, u64)> {
+        let name = line.name.borrowed();
+        let home = home_among(name, shards);
+        let site_on = |shard| self.read_local(shard, |ledger| ledger.site_of(line)).flatten();
+        // Another shard may still have a copy of a deleted item of this name.
+        let is_current = |(site, _): &(LineSite, u64)| {
+            self.read_local(home, |ledger| ledger.is_bucket_of(name, site.bucket)) == Some(true)
+        };
+        site_on(home).or_else(|| shards.iter().copied().filter_map(site_on).find(is_current))
+    }
+
+    async fn remote_site(
+        &self,
+        line: &Place,
+        deadline: Instant,
+    ) -> Result<Result<(LineSite, u64), Refusal>, FailedReply> {
+        let statement = Statement::query(Query::Item(line.name.clone()), None);
+        let reply = self.forward(statement, Consistency::Leader, deadline).await;
+        let Outcome::Found(Found::Item(item)) =
+            FailedReply::check(reply.unknown_as_late())?.outcome
+        else {
+            return Ok(Err(Refusal::ItemNotFound));
+        };
+        let Some(owner) = item.owner(line.region.as_deref(), line.buyer.as_deref(), &line.key)
+        else {
+            return Ok(Err(Refusal::RegionNotFound));
+        };
+        if item.behind().any(|shard| shard == owner.shard) {
+            // The bucket may not be open yet.
+            return Ok(Err(Refusal::NotOwner));
+        }
+        let bucket = BucketRef { home: item.home, item: item.number, bucket: owner.bucket };
+        Ok(Ok((LineSite { shard: owner.shard, bucket }, item.definition.rules.lifetime_ms_max)))
+    }
+}
+
+fn is_sold_out(ledger: &Ledger, cart: &Place) -> bool {
+    let Precheck::Answer(Answer::Refused(why)) = ledger.precheck(&cart.probe()) else {
+        return false;
+    };
+    matches!(why, Refusal::SoldOut { .. }) || why.is_shortage()
+}
+
+fn would_grant(ledger: &Ledger, line: &Place) -> bool {
+    // Only the gate knows whether a draw admits the buyer.
+    ledger.draw_named(line.name.borrowed()).is_none()
+        && ledger.precheck(&line.probe()) == Precheck::Answer(Answer::Noted)
+}

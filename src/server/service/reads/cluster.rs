@@ -1,0 +1,65 @@
+//! Reads the cluster's own records (access and webhooks), and the figures of a replica.
+
+use std::collections::BTreeMap;
+
+use crate::server::ledger::access::{ActionRecord, TenantLimits, TokenRecord};
+use crate::server::ledger::webhooks::{WebhookProgress, WebhookRecord};
+use crate::server::ledger::{Ledger, ROSTER_SHARD, ShardId, UnixMs, WaitingFigures};
+use crate::server::service::gateway::Gateway;
+
+/// The figures of a replica that `ShardStatus` lacks.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaFigures {
+    /// The holds placed in runs since the ledger was loaded.
+    pub(crate) placed_in_runs: u64,
+    pub(crate) waiting: WaitingFigures,
+    /// The ended carts whose lines have not all acknowledged the end.
+    pub(crate) carts_owing: usize,
+    /// When the oldest of those carts ended.
+    pub(crate) owing_since: Option<UnixMs>,
+}
+
+impl Gateway {
+    pub(crate) fn tokens(&self) -> Option<Vec<TokenRecord>> {
+        self.read_local(ROSTER_SHARD, |ledger| ledger.access().tokens().cloned().collect())
+    }
+
+    /// Returns the tenants that have limits.
+    pub(crate) fn tenant_limits(&self) -> Option<BTreeMap<String, TenantLimits>> {
+        self.read_local(ROSTER_SHARD, |ledger| ledger.access().tenants())
+    }
+
+    /// Returns up to `limit` audited actions numbered below `before`, newest first.
+    pub(crate) fn actions(&self, before: u64, limit: usize) -> Option<Vec<(u64, ActionRecord)>> {
+        self.read_local(ROSTER_SHARD, |ledger| {
+            let page = ledger.access().actions().filter(|(number, _)| *number < before).take(limit);
+            page.map(|(number, action)| (number, action.clone())).collect()
+        })
+    }
+
+    /// Returns the key from which the webhooks' secrets are derived.
+    pub(crate) fn cluster_key(&self) -> Option<[u8; 16]> {
+        self.read_local(ROSTER_SHARD, Ledger::cluster_key)
+    }
+
+    pub(crate) fn webhooks_of(&self, tenant: &str) -> Option<Vec<WebhookRecord>> {
+        self.read_local(ROSTER_SHARD, |ledger| {
+            ledger.webhooks().filter(|hook| hook.spec.tenant == tenant).cloned().collect()
+        })
+    }
+
+    /// Returns the progress of every tenant's webhooks.
+    pub(crate) fn webhook_progress(&self) -> Vec<WebhookProgress> {
+        let read = |ledger: &Ledger| ledger.webhooks().map(|hook| hook.progress.clone()).collect();
+        self.read_local(ROSTER_SHARD, read).unwrap_or_default()
+    }
+
+    pub(crate) fn replica_figures(&self, shard: ShardId) -> ReplicaFigures {
+        let read = |ledger: &Ledger| {
+            let (placed_in_runs, waiting) = (ledger.placed_in_runs(), ledger.waiting_figures());
+            let (carts_owing, owing_since) = ledger.cart_backlog();
+            ReplicaFigures { placed_in_runs, waiting, carts_owing, owing_since }
+        };
+        self.read_local(shard, read).unwrap_or_default()
+    }
+}

@@ -1,0 +1,121 @@
+//! Estimates whether a refused request for stock can ever succeed.
+//!
+//! A retry can succeed if enough fitting units are available, held or in transit, and the buyer's
+//! limit has room for them. Sold and blocked units and the floors of other regions do not count.
+
+use super::items::shards_of;
+use crate::server::ledger::seats::UnitChoice;
+use crate::server::ledger::{
+    Attainable, CommitPoint, Confirm, Found, ItemRef, NameRef, PlaceOptions, PlaceRef, Query,
+    ShardId,
+};
+use crate::server::runtime::Instant;
+use crate::server::service::gateway::Gateway;
+
+/// A request that takes stock.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum StockRequest<'a> {
+    Place(PlaceRef<'a>),
+    Reacquire(&'a Confirm),
+}
+
+/// The units that a request wants, and the units that it could get.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StockEstimate {
+    pub(crate) wanted: u64,
+    /// Exact when below `wanted`, otherwise a lower bound.
+    pub(crate) attainable: u64,
+    /// The room in the buyer's limit, once the buyer's holds have ended.
+    pub(crate) allowed: u64,
+    pub(crate) is_closed: bool,
+}
+
+impl StockEstimate {
+    pub(crate) fn is_unattainable(self) -> bool {
+        self.attainable.min(self.allowed) < self.wanted
+    }
+}
+
+impl Gateway {
+    /// Returns whether any unit of an item serves any request for one.
+    pub(crate) fn are_units_alike(&self, shard: ShardId, name: NameRef<'_>) -> bool {
+        self.read_local(shard, |ledger| ledger.are_units_alike(name)) == Some(true)
+    }
+
+    /// Estimates a request that was refused at `commit`. Returns `None` in doubt.
+    pub(crate) async fn estimate_stock(
+        &self,
+        request: StockRequest<'_>,
+        commit: CommitPoint,
+        deadline: Instant,
+    ) -> Option<StockEstimate> {
+        let estimate = self.estimate_request(commit.shard, request);
+        if estimate.is_some_and(|it| !it.is_unattainable()) {
+            return estimate;
+        }
+        // A stale replica must not make a caller give up.
+        if !self.catch_up(commit, deadline).await {
+            return None;
+        }
+        self.estimate_request(commit.shard, request)
+    }
+
+    fn estimate_request(&self, shard: ShardId, request: StockRequest<'_>) -> Option<StockEstimate> {
+        let confirm = match request {
+            StockRequest::Place(place @ PlaceRef { options, .. }) => {
+                return self.estimate_placement(shard, place, options.choice.as_ref());
+            }
+            StockRequest::Reacquire(confirm) => confirm,
+        };
+        let query = Query::Hold { id: confirm.hold, tenant: confirm.tenant.clone() };
+        let Found::Hold(hold) = self.find_local(shard, &query)? else { return None };
+        let place = PlaceRef {
+            name: hold.name.borrowed(),
+            region: Some(&hold.region),
+            buyer: hold.buyer.as_deref(),
+            key: &confirm.key,
+            quantity: confirm.quantity.unwrap_or(hold.quantity),
+            ttl_ms: None,
+            reference: None,
+            options: PlaceOptions::none(),
+        };
+        self.estimate_placement(shard, place, None)
+    }
+
+    /// Reads the local replicas, starting with that of the buyer's bucket.
+    pub(in crate::server::service) fn estimate_placement(
+        &self,
+        shard: ShardId,
+        place: PlaceRef<'_>,
+        choice: Option<&UnitChoice>,
+    ) -> Option<StockEstimate> {
+        let Attainable { units, is_closed, is_whole, allowed } =
+            self.read_local(shard, |ledger| ledger.attainable(place, choice))??;
+        let PlaceRef { name, region, quantity: wanted, .. } = place;
+        let attainable =
+            if is_whole || units >= wanted { units } else { self.across_buckets(name, region)? };
+        Some(StockEstimate { wanted, attainable, allowed: allowed.unwrap_or(u64::MAX), is_closed })
+    }
+
+    /// Returns the total of a spread item less its sales and the floors of other regions.
+    fn across_buckets(&self, name: NameRef<'_>, region: Option<&str>) -> Option<u64> {
+        let home = self.home_of(name);
+        let Found::Item(item) = self.find_local(home, &Query::Item(name.owned()))? else {
+            return None;
+        };
+        let query = Query::Levels(ItemRef { home, item: item.number });
+        let mut buckets = Vec::new();
+        for shard in shards_of(&item) {
+            if let Some(Found::Levels(levels)) = self.find_local(shard, &query) {
+                buckets.extend(levels.buckets);
+            }
+        }
+        let own = region.unwrap_or(&item.default_region);
+        let out_of_reach = item.region_list.iter().map(|region| {
+            let of_region = buckets.iter().filter(|bucket| bucket.region == region.ordinal);
+            let sold = of_region.map(|bucket| bucket.sold).fold(0, u64::saturating_add);
+            if region.name == own { sold } else { sold.max(region.floor) }
+        });
+        Some(out_of_reach.fold(item.total, u64::saturating_sub))
+    }
+}

@@ -1,0 +1,100 @@
+//! Reads items: their names, stock and adjustments.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::server::collect::CollectTree;
+use crate::server::ledger::{
+    AdjustmentView, Availability, ItemView, Ledger, NameRef, ShardId, WaitingTotals,
+};
+use crate::server::service::gateway::{Gateway, home_among};
+
+/// An item's stock in this node's replicas.
+#[derive(Debug)]
+pub(crate) struct LocalStock {
+    pub(crate) at_home: Availability,
+    /// The stock on each shard, the home shard last.
+    pub(crate) parts: Vec<(ShardId, Availability)>,
+    pub(crate) waiting: Option<WaitingTotals>,
+    /// The mark of the item's draw.
+    pub(crate) mark: Option<u64>,
+    pub(crate) has_named_units: bool,
+}
+
+impl Gateway {
+    pub(crate) fn has_item(&self, name: NameRef<'_>) -> Option<bool> {
+        self.read_local(self.home_of(name), |ledger| ledger.default_region(name).is_some())
+    }
+
+    /// Returns the totals of an item's waiting list, if it has one.
+    pub(crate) fn waiting_totals(&self, item: &ItemView) -> Option<WaitingTotals> {
+        self.read_local(item.home, |ledger| ledger.waiting_for(item.name.borrowed()))?
+    }
+
+    /// Returns up to `limit` adjustments numbered below `before`, newest first.
+    pub(crate) fn adjustments(
+        &self,
+        item: &ItemView,
+        before: u64,
+        limit: usize,
+    ) -> Option<Vec<AdjustmentView>> {
+        self.read_local(item.home, |ledger| ledger.adjustments(&item.name, before, limit))?
+    }
+
+    /// Returns up to `limit` names from each shard that begin with `prefix`, all in order.
+    pub(crate) fn item_names(
+        &self,
+        tenant: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<String> {
+        self.merged(|ledger| ledger.names_at_home(tenant, prefix, after, limit))
+    }
+
+    /// Returns the names of up to `limit` items, the busiest first.
+    pub(crate) fn busiest_items(&self, tenant: &str, limit: usize) -> Vec<String> {
+        let ranked = self.merged(|ledger| {
+            let items = ledger.busiest_items(tenant, limit).into_iter();
+            items.map(|(rank, name)| (Reverse(rank), name)).collect()
+        });
+        // A spread item is ranked on several shards.
+        let mut seen = BTreeSet::new();
+        let names = ranked.into_iter().map(|(_, name)| name);
+        names.filter(|name| seen.insert(name.clone())).take(limit).collect()
+    }
+
+    /// Returns an item's stock, given every shard of the cluster.
+    pub(crate) fn local_stock(&self, name: NameRef<'_>, shards: &[ShardId]) -> Option<LocalStock> {
+        let read = |shard| self.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
+        let home = home_among(name, shards);
+        let (at_home, others) = read(home)?;
+        let mut parts: Vec<_> =
+            others.into_iter().filter_map(|shard| Some((shard, read(shard)?.0))).collect();
+        // A lagging replica may still have a deleted item of the same name.
+        let number = at_home.number;
+        parts.retain(|(_, part)| part.number == number);
+        parts.push((home, at_home.clone()));
+        let (waiting, mark, has_named_units) = self.read_local(home, |ledger| {
+            let mark = ledger.draw_named(name).map(|draw| draw.mark().level);
+            (ledger.waiting_for(name), mark, ledger.has_named_units(name, number))
+        })?;
+        Some(LocalStock { at_home, parts, waiting, mark, has_named_units })
+    }
+
+    /// Reads a list from each shard, and sorts the lists into one.
+    fn merged<T: Ord>(&self, read: impl Fn(&Ledger) -> Vec<T>) -> Vec<T> {
+        let shards = self.node.shards().into_iter();
+        let mut all: Vec<T> =
+            shards.filter_map(|it| self.read_local(it, &read)).flatten().collect();
+        all.sort();
+        all
+    }
+}
+
+/// Returns an item's shards: the home shard, then the others in ascending order.
+pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
+    let others: BTreeSet<ShardId> = item.buckets.iter().map(|place| place.shard).collect_tree();
+    let others = others.into_iter().filter(|shard| *shard != item.home);
+    std::iter::once(item.home).chain(others).collect()
+}

@@ -1,0 +1,12 @@
+//! Reads of this node's replicas, by their subject.
+//!
+//! A read may be stale, and returns `None` or a default if the node lacks the replica. A caller
+//! that needs a fresh result calls `Gateway::catch_up` first. Local reads send nothing to peers, so
+//! they also work without a quorum, and in a cluster of mixed builds.
+
+pub(super) mod cluster;
+pub(super) mod draws;
+pub(super) mod estimate;
+mod holds;
+pub(super) mod items;
+mod seats;
