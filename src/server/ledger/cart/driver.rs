@@ -1,7 +1,7 @@
 //! One attempt to place a cart (steps 1 to 3), as a state machine without I/O.
 //!
 //! The caller sends [`CartDriver::pending`] and passes each answer to [`CartDriver::advance`]. An
-//! unanswered command stays pending. The HTTP handler and the model check run this same code.
+//! unanswered command stays pending. The service and the model check run this same code.
 
 use std::collections::BTreeSet;
 
