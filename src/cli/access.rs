@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::json::JsonFields;
-use super::output::format::{listed, trouble};
+use super::output::format::{alert_text, listed};
 use super::output::{Console, cell, rows};
 use super::request::send;
 use super::{CliError, GlobalArgs};
@@ -86,7 +86,7 @@ fn show_status(console: Console, status: &Value) {
         let lacking = listed(nodes.iter().filter(|one| !one.has(flag)).map(|one| &one["node"]));
         if !lacking.is_empty() {
             let what = format!("node {lacking}: {lack}");
-            console.line(&trouble("!", &what, why, "see docs/deploy/security.md"));
+            console.line(&alert_text("!", &what, why, "see docs/deploy/security.md"));
         }
     }
     if is_open && status.count("revision") == 0 {
@@ -117,5 +117,6 @@ pub(super) fn exposure_warning(views: &[Value]) -> Option<String> {
     let nodes = listed(exposed.map(|view| &view["node"]));
     let what = format!("node {nodes}: the API is on a public address and requires no token");
     let act = "holdfast token create, then holdfast access require (docs/access.md)";
-    (!nodes.is_empty()).then(|| trouble("!", &what, "anyone who reaches it has full rights", act))
+    (!nodes.is_empty())
+        .then(|| alert_text("!", &what, "anyone who reaches it has full rights", act))
 }

@@ -61,12 +61,12 @@ fn render(audit: &Value) -> String {
     let (buckets, transfers) = (audit.list("buckets"), audit.list("transfers"));
     let regions = by_region(buckets);
     if regions.len() > 1 {
-        let mut shown = table(&["region", "buckets", "available", "held", "sold", "written off"]);
+        let mut table = table(&["region", "buckets", "available", "held", "sold", "written off"]);
         for (region, count, sums) in regions {
             let sums = sums.iter().map(u64::to_string);
-            shown.add_row([region, count.to_string()].into_iter().chain(sums));
+            table.add_row([region, count.to_string()].into_iter().chain(sums));
         }
-        text.push_str(&format!("\n\nregions\n{shown}"));
+        text.push_str(&format!("\n\nregions\n{table}"));
     }
     let columns = ["id", "region", "shard", "received", "accepted", "available", "held", "due"];
     let columns: Vec<&str> =
@@ -76,8 +76,8 @@ fn render(audit: &Value) -> String {
         rows(buckets, &columns)
     ));
     if !transfers.is_empty() {
-        let shown = rows(transfers, &["from", "to", "sent", "accepted"]);
-        text.push_str(&format!("\n\ntransfers: sent - accepted = in transit\n{shown}"));
+        let table = rows(transfers, &["from", "to", "sent", "accepted"]);
+        text.push_str(&format!("\n\ntransfers: sent - accepted = in transit\n{table}"));
     }
     text
 }
@@ -155,14 +155,14 @@ pub(super) fn violations(audit: &Value, total: u64) -> Vec<String> {
 }
 
 fn audits_table(audits: &[(String, Value)]) -> Table {
-    let mut shown = table(&["item", "law", "total", "available", "held", "sold", "written off"]);
+    let mut table = table(&["item", "law", "total", "available", "held", "sold", "written off"]);
     for (name, audit) in audits {
         let law = if is_conserved(audit) { "holds" } else { "BROKEN" };
         let columns = ["total", "available", "held", "sold", "written_off"];
         let sums = columns.map(|column| sum(audit, column).to_string());
-        shown.add_row([name.clone(), law.to_owned()].into_iter().chain(sums));
+        table.add_row([name.clone(), law.to_owned()].into_iter().chain(sums));
     }
-    shown
+    table
 }
 
 fn verdict(verdicts: &[(String, bool)]) -> Result<(), CliError> {

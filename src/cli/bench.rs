@@ -270,8 +270,8 @@ impl Bench {
     }
 
     async fn measure(&self, global: &GlobalArgs) -> Result<(), CliError> {
-        if let Some(words) = &self.against {
-            return Box::pin(turns::compare(self, words, global)).await;
+        if let Some(arguments) = &self.against {
+            return Box::pin(turns::compare(self, arguments, global)).await;
         }
         match self.mode {
             Workload::Preload | Workload::Restart => memory::run(self, global).await,

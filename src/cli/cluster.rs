@@ -86,10 +86,10 @@ impl ClusterVerb {
             .map_err(|e| CliError::Usage(e.to_string()))?
             .cluster;
         // Only an explicit shard count is compared with an existing cluster.
-        let asked = init.shards.or(init.config.is_some().then_some(proposed.shards));
+        let explicit_shards = init.shards.or(init.config.is_some().then_some(proposed.shards));
         wiped::refuse_members(&global, &init.nodes).await?;
         let InitResult { cluster_id, shards, is_new } =
-            initialise(&global, &init.nodes, asked, proposed, &init.plan).await?;
+            initialise(&global, &init.nodes, explicit_shards, proposed, &init.plan).await?;
         console.object(&json!({"cluster_id": cluster_id, "nodes": init.nodes, "shards": shards}));
         if !is_new {
             let nodes = init.nodes.join(", ");

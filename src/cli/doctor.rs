@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::output::format::{bar, counted, size, trouble};
+use super::output::format::{alert_text, bar, counted, size};
 use super::{CliError, GlobalArgs};
 use crate::server::offline::doctor::{
     DatabaseFacts, DatabaseState, DirectoryKind, IdentityFacts, InspectOptions, Inspection,
@@ -112,7 +112,7 @@ fn render(found: &Inspection) -> String {
             Severity::Warning => "!",
             Severity::Note => "·",
         };
-        lines.push(trouble(mark, &finding.what, &finding.why, &finding.act));
+        lines.push(alert_text(mark, &finding.what, &finding.why, &finding.act));
     }
     let last = match found.worst {
         None => "sound: the node starts",
@@ -140,7 +140,7 @@ fn head(found: &Inspection) -> String {
 }
 
 fn log_line(log: &LogFacts) -> String {
-    let word = match log.verdict {
+    let verdict = match log.verdict {
         LogVerdict::Whole => "intact",
         LogVerdict::Torn => "torn tail",
         LogVerdict::Damaged => "DAMAGED",
@@ -149,13 +149,13 @@ fn log_line(log: &LogFacts) -> String {
         LogVerdict::Unreadable => "UNREADABLE",
     };
     if log.segments == 0 {
-        return format!("log       {word}, {} in files", size(log.bytes));
+        return format!("log       {verdict}, {} in files", size(log.bytes));
     }
     let LogFacts { frames, synced, spares, .. } = log;
     let segments = counted(log.segments, "segment");
     let (each, all) = (size(log.segment_bytes), size(log.bytes));
     format!(
-        "log       {word}: {frames} frames, synced up to {synced}, {segments} of {each} and \
+        "log       {verdict}: {frames} frames, synced up to {synced}, {segments} of {each} and \
          {spares} spare ({all})"
     )
 }

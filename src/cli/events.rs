@@ -19,7 +19,7 @@ const WAIT_MS: u64 = 1_000;
 /// The pause after no node has answered.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The members of an event that its line shows.
-const SHOWN: [&str; 12] = [
+const LINE_MEMBERS: [&str; 12] = [
     "id",
     "state",
     "total",
@@ -126,6 +126,7 @@ impl EventsArgs {
 fn line(event: &Value) -> String {
     let data = event["data"].get("definition").unwrap_or(&event["data"]);
     let [time, kind, item] = ["time", "type", "subject"].map(|name| cell(&event[name]));
-    let shown = SHOWN.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
-    format!("{time}  {kind:<14}  {item} {}", shown.collect::<String>()).replace('\n', "\\n")
+    let members =
+        LINE_MEMBERS.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
+    format!("{time}  {kind:<14}  {item} {}", members.collect::<String>()).replace('\n', "\\n")
 }

@@ -204,13 +204,13 @@ impl HoldVerb {
                     ("limit", Some(limit.to_string())),
                     ("cursor", cursor),
                 ]);
-                let shown = client.get(&format!("/v1/holds?{query}")).await?.body;
-                let holds = list_in(&shown);
+                let body = client.get(&format!("/v1/holds?{query}")).await?.body;
+                let holds = list_in(&body);
                 let mut columns =
                     vec!["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
                 columns.extend(holds.iter().any(|hold| hold.has("units")).then_some("units"));
-                console.data(&shown, || rows(holds, &columns));
-                if let Some(next) = shown["next_cursor"].as_str() {
+                console.data(&body, || rows(holds, &columns));
+                if let Some(next) = body["next_cursor"].as_str() {
                     console.message(&format!("more: --cursor {next}"));
                 }
             }
@@ -221,9 +221,9 @@ impl HoldVerb {
                     ("region", scope.region),
                 ]);
                 let path = format!("/v1/receipts/{}?{query}", path_segment(&scope.key));
-                let shown = client.get(&path).await?.body;
-                console.object(&shown);
-                if shown["state"] == "not_found" {
+                let body = client.get(&path).await?.body;
+                console.object(&body);
+                if body["state"] == "not_found" {
                     console.message(
                         "no result yet, but an attempt may still be in flight: use `holdfast hold \
                          void` to settle it",
@@ -271,19 +271,19 @@ impl HoldArgs {
     ) -> Result<(), CliError> {
         let (id, key) = (&self.id, self.key.or_fresh(client));
         let changing = client.change_raw(id, &step, units.as_deref(), &key, client.deadline());
-        let (shown, changed) = match with_key(&key, changing).await? {
+        let (body, changed) = match with_key(&key, changing).await? {
             Ok(raw) => (raw.parse().unwrap_or_default(), raw.into_changed()),
             Err(failed) => (Value::Null, *failed),
         };
         match changed {
             Changed::Done { hold, replayed } => {
-                console.object(&shown);
+                console.object(&body);
                 if replayed {
                     console.message("(already done: nothing was changed now)");
                 } else if !moved_deadline(&step, hold.expires_in_ms) {
                     console.message("(deadline unchanged: the hold already lasts longer)");
                 }
-                if matches!(step, Step::Confirm { .. }) && shown["state"] == "returned" {
+                if matches!(step, Step::Confirm { .. }) && body["state"] == "returned" {
                     console.message(CART_IS_PAID);
                 }
                 Ok(())
@@ -421,9 +421,9 @@ mod tests {
         let errors = serde_json::json!([{"field": "key", "rule": "is required"},
             {"field": "quantity", "rule": "is an integer"}]);
         let problem = serde_json::json!({"detail": "2 fields; see `errors`.", "errors": errors});
-        let shown = with_full_detail(&serde_json::json!({"status": 422, "problem": problem}));
-        let detail = shown["problem"].text("detail");
-        assert!(detail.contains("key: is required; quantity: is an integer"), "{shown}");
+        let body = with_full_detail(&serde_json::json!({"status": 422, "problem": problem}));
+        let detail = body["problem"].text("detail");
+        assert!(detail.contains("key: is required; quantity: is an integer"), "{body}");
     }
 
     #[test]

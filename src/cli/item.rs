@@ -207,7 +207,7 @@ impl ItemVerb {
             return prompt::confirm(console, &question);
         }
         if let ItemVerb::Delete { item, yes: false, .. } = self
-            && prompt::can_ask(console)
+            && prompt::can_prompt(console)
             && let Some(stock) = find(&global.client()?, &availability_path(item)).await?
             && let sold @ 1.. = stock.count("sold")
         {
@@ -224,7 +224,7 @@ impl ItemVerb {
 
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
-        let shown = match self {
+        let body = match self {
             ItemVerb::Create(create) => create.run(&client, console).await?,
             ItemVerb::Set { item, total: Some(total), .. } => {
                 let item = shell_quote(&item);
@@ -275,7 +275,7 @@ impl ItemVerb {
                 return super::audit::show_item(&client, console, &item).await;
             }
         };
-        console.object(&shown);
+        console.object(&body);
         Ok(())
     }
 }

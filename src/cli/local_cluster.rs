@@ -269,10 +269,10 @@ impl LocalLayout {
     }
 
     /// Refuses to move a stored cluster: its nodes know each other by their ports.
-    fn check_first_port(&self, asked: Option<u16>) -> Result<(), CliError> {
-        match asked.zip(self.nodes.first().map(|node| node.http.port())) {
-            Some((asked, stored)) if asked != stored => Err(CliError::Usage(format!(
-                "the cluster in this directory starts at port {stored}, not {asked}: omit \
+    fn check_first_port(&self, requested: Option<u16>) -> Result<(), CliError> {
+        match requested.zip(self.nodes.first().map(|node| node.http.port())) {
+            Some((requested, stored)) if requested != stored => Err(CliError::Usage(format!(
+                "the cluster in this directory starts at port {stored}, not {requested}: omit \
                  --http-port, or use another --data"
             ))),
             Some(_) | None => Ok(()),

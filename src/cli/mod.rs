@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn version_tells_the_commit_where_it_is_known_and_the_schema_versions_always() {
+    fn version_names_the_commit_where_it_is_known_and_the_schema_versions_always() {
         let package = env!("CARGO_PKG_VERSION");
         let known = version_of("0123456789ab");
         let response = format!("{package} (commit 0123456789ab, schema versions 1 to 5)");
@@ -383,8 +383,8 @@ mod tests {
         let unknown = version_of("");
         let response = format!("{package} (schema versions 1 to 5)");
         assert!(unknown.starts_with(&response), "{unknown}");
-        let shown = CommandLine::command().render_version();
-        assert_eq!(shown.trim(), format!("holdfast {}", version()));
+        let rendered = CommandLine::command().render_version();
+        assert_eq!(rendered.trim(), format!("holdfast {}", version()));
     }
 
     #[test]

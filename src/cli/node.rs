@@ -304,13 +304,13 @@ async fn list(client: &Client, console: Console) -> Result<(), CliError> {
         return Ok(());
     }
     let nodes = response.list("nodes");
-    let mut shown = nodes.to_vec();
-    for node in &mut shown {
+    let mut formatted = nodes.to_vec();
+    for node in &mut formatted {
         node["schema"] = json!(schema_range(&node["reads_schema"]));
     }
     let columns =
         ["id", "state", "answers", "http_addr", "peer_addr", "region", "leads", "lag", "schema"];
-    console.table(rows(&shown, &columns));
+    console.table(rows(&formatted, &columns));
     let newest = nodes.iter().filter_map(|node| node["reads_schema"]["newest"].as_u64()).min();
     let active = response["schema_version"].as_u64().unwrap_or(1);
     console.line(&match newest.filter(|newest| *newest > active) {
@@ -322,9 +322,9 @@ async fn list(client: &Client, console: Console) -> Result<(), CliError> {
     });
     let operations = response.list("operations");
     if !operations.is_empty() {
-        let shown: Vec<Value> = operations.iter().map(with_step).collect();
+        let listed: Vec<Value> = operations.iter().map(with_step).collect();
         let columns = ["id", "kind", "node", "replaces", "state", "step", "note"];
-        console.table(rows(&shown, &columns));
+        console.table(rows(&listed, &columns));
     }
     if is_interactive() && nodes.iter().any(|node| node["answers"] == json!(false)) {
         console.message("if a node is lost permanently, run `holdfast node replace ID`");
@@ -350,9 +350,9 @@ mod tests {
     fn an_operation_is_listed_with_the_step_that_runs() {
         let steps = json!([{"step": "learn", "state": "done"},
             {"step": "catch-up", "state": "running", "detail": "1 of 4 shards"}]);
-        let shown = with_step(&json!({"id": 1, "steps": steps}));
+        let operation = with_step(&json!({"id": 1, "steps": steps}));
         assert_eq!(
-            (shown["step"].as_str(), shown["note"].as_str()),
+            (operation["step"].as_str(), operation["note"].as_str()),
             (Some("catch-up"), Some("1 of 4 shards"))
         );
     }

@@ -128,15 +128,15 @@ pub(super) fn is_interactive() -> bool {
 
 /// Escapes control characters other than line ends, so that a terminal shows them as text.
 pub(super) fn escape_controls(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
+    let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() && character != '\n' {
-            shown.extend(character.escape_default());
+            escaped.extend(character.escape_default());
         } else {
-            shown.push(character);
+            escaped.push(character);
         }
     }
-    shown
+    escaped
 }
 
 /// Creates an empty table in the common style.

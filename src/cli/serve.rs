@@ -141,11 +141,11 @@ fn run_node(
                 std::process::exit(0);
             }
         };
-        let office = std::sync::Arc::clone(node.office());
+        let controller = std::sync::Arc::clone(node.office());
         // This future completes only if joining fails.
         let refused = async move {
             if let Some((urls, token, credentials)) = join
-                && let Err(why) = office.join_with(&urls, &token, credentials).await
+                && let Err(why) = controller.join_with(&urls, &token, credentials).await
             {
                 return why;
             }

@@ -6,7 +6,7 @@
 
 pub(super) mod discovery;
 mod poll;
-pub(super) mod strays;
+pub(super) mod unknown_nodes;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,15 +17,15 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::json::JsonFields;
-use super::output::format::{bar, listed, size, span, trouble};
+use super::output::format::{alert_text, bar, listed, size, span};
 use super::output::{Console, cell, schema_range, table, width};
 use super::{CliError, GlobalArgs};
 use crate::client::CallError;
 use crate::server::http::{is_about_quorum, silence};
 use crate::server::offline::recover::members_in;
 use crate::server::runtime::sleep;
-use poll::{ClusterPoll, is_stale, stale_trouble};
-use strays::address_of;
+use poll::{ClusterPoll, is_stale, stale_alert};
+use unknown_nodes::address_of;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -69,11 +69,11 @@ impl Status {
             // If the second poll fails, keep the first result.
             seen = ClusterPoll::fetch(&global).await.unwrap_or(seen);
         }
-        let ClusterPoll { mut cluster, views, troubles, from_other_member } = seen;
+        let ClusterPoll { mut cluster, views, alerts, from_other_member } = seen;
         if cluster.is_object() {
             cluster["views"] = views[1..].into();
         }
-        show(console, &cluster, &views, &troubles);
+        show(console, &cluster, &views, &alerts);
         if let Some(why) = cluster["stopped"].as_str() {
             return Err(CliError::Unavailable(format!("this node takes no part: {why}")));
         }
@@ -81,20 +81,20 @@ impl Status {
             return Err(CliError::Unavailable(uninitialised(&cluster)));
         }
         if from_other_member {
-            let asked = listed(global.url.iter().map(|url| address_of(url)));
-            let message = format!("{asked} is not serving: the above is from other members");
+            let addresses = listed(global.url.iter().map(|url| address_of(url)));
+            let message = format!("{addresses} is not serving: the above is from other members");
             return Err(CliError::Unavailable(message));
         }
         let outage = unavailable_shards(&cluster);
         if !outage.is_empty() {
             return Err(CliError::Unavailable(format!("not serving: {}", outage.join(", "))));
         }
-        if strays::are_two_clusters(&cluster) {
+        if unknown_nodes::are_two_clusters(&cluster) {
             return Err(CliError::Attention(
                 "these are nodes of TWO CLUSTERS: see above".to_owned(),
             ));
         }
-        match troubles.len() {
+        match alerts.len() {
             0 => Ok(()),
             1 => Err(CliError::Attention("one problem needs attention".to_owned())),
             more => Err(CliError::Attention(format!("{more} problems need attention"))),
@@ -102,18 +102,18 @@ impl Status {
     }
 }
 
-/// Merges the troubles of all nodes, without duplicates and worst first. Adds one for each member
+/// Merges the alerts of all nodes, without duplicates and worst first. Adds one for each member
 /// that does not respond, with its entry in `failures`: a refused certificate or token looks alike.
-fn all_troubles(
+fn all_alerts(
     cluster: &Value,
     views: &[Value],
     failures: &BTreeMap<String, CallError>,
 ) -> Vec<Value> {
-    let (mut found, mut down) = (strays::troubles(cluster), Vec::new());
+    let (mut found, mut down) = (unknown_nodes::alerts(cluster), Vec::new());
     for node in cluster.list("nodes").iter().filter(|node| view_of(views, node).is_none()) {
         let (id, address) = (&node["id"], node.text("http_addr"));
         down.push(silence(id, address));
-        if stray_at(cluster, node).is_some() {
+        if unknown_node_at(cluster, node).is_some() {
             continue;
         }
         let failure = failures.get(address).map(|error| format!(". The request failed: {error}"));
@@ -125,7 +125,7 @@ fn all_troubles(
         );
         found.push(warning(&silence(id, address), &why, &act));
     }
-    found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_trouble));
+    found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_alert));
     found.extend(differing_settings(views));
     let reported = views.iter().flat_map(|view| {
         // A stale node mistakes its own isolation for a loss of quorum.
@@ -169,7 +169,7 @@ fn differing_settings(views: &[Value]) -> Option<Value> {
     (!what.is_empty()).then(|| warning(&what, why, act))
 }
 
-fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) {
+fn show(console: Console, cluster: &Value, views: &[Value], alerts: &[Value]) {
     if console.is_json() {
         return console.object(cluster);
     }
@@ -180,11 +180,11 @@ fn show(console: Console, cluster: &Value, views: &[Value], troubles: &[Value]) 
     if !cluster.list("shards").is_empty() {
         console.table(shards(cluster, views));
     }
-    for one in troubles {
+    for one in alerts {
         let mark = if one.text("severity") == "broken" { "✗" } else { "!" };
-        console.line(&trouble(mark, one.text("what"), one.text("why"), one.text("act")));
+        console.line(&alert_text(mark, one.text("what"), one.text("why"), one.text("act")));
     }
-    if troubles.is_empty() && cluster.has("cluster_id") {
+    if alerts.is_empty() && cluster.has("cluster_id") {
         console.line("all nodes are serving; nothing to act on");
     }
     if let Some(warning) = super::access::exposure_warning(views) {
@@ -245,9 +245,12 @@ fn view_of<'a>(views: &'a [Value], node: &Value) -> Option<&'a Value> {
 }
 
 /// Finds the empty or foreign node that responds at a member's address.
-fn stray_at<'a>(cluster: &'a Value, node: &Value) -> Option<&'a Value> {
+fn unknown_node_at<'a>(cluster: &'a Value, node: &Value) -> Option<&'a Value> {
     let id = node["id"].as_u64()?;
-    cluster.list("strays").iter().find(|stray| stray["in_place_of"].as_u64() == Some(id))
+    cluster
+        .list("strays")
+        .iter()
+        .find(|unknown_node| unknown_node["in_place_of"].as_u64() == Some(id))
 }
 
 fn nodes(cluster: &Value, views: &[Value]) -> Table {
@@ -267,11 +270,11 @@ fn nodes(cluster: &Value, views: &[Value]) -> Table {
     ]);
     for node in cluster.list("nodes") {
         let view = view_of(views, node);
-        let state = match (view, stray_at(cluster, node)) {
+        let state = match (view, unknown_node_at(cluster, node)) {
             (Some(view), _) if view.has("stopped") => "STOPPED",
             (Some(view), _) if is_stale(cluster, view) => "STALE",
             (Some(_), _) => "up",
-            (None, Some(stray)) if stray.has("cluster_id") => "OTHER",
+            (None, Some(unknown_node)) if unknown_node.has("cluster_id") => "OTHER",
             (None, Some(_)) => "EMPTY",
             (None, None) => "DOWN",
         };
@@ -311,12 +314,12 @@ fn free(disk: &Value) -> String {
     let (Some(free), Some(total)) = (of("free_bytes"), of("total_bytes")) else {
         return String::new();
     };
-    let word = match (of("waits_for_room_ms"), disk.has("full")) {
+    let suffix = match (of("waits_for_room_ms"), disk.has("full")) {
         (Some(_), _) => " NO ROOM",
         (None, true) => " FULL",
         (None, false) => "",
     };
-    format!("{} {}{word}", bar(total.saturating_sub(free), total, BAR_WIDTH), size(free))
+    format!("{} {}{suffix}", bar(total.saturating_sub(free), total, BAR_WIDTH), size(free))
 }
 
 /// Formats the log's median sync time, or its stall or failure.
@@ -392,7 +395,7 @@ fn takes_part(cluster: &Value) -> bool {
     cluster.has("cluster_id") && !cluster.has("stopped")
 }
 
-/// Builds a trouble in the form in which nodes report theirs.
+/// Builds an alert in the form in which nodes report theirs.
 fn warning(what: &str, why: &str, act: &str) -> Value {
     json!({"severity": "warning", "what": what, "why": why, "act": act})
 }
@@ -489,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_takes_no_part_tells_no_figures_of_its_cluster() {
+    fn a_node_that_takes_no_part_reports_no_figures_of_its_cluster() {
         let found = json!({"cluster_id": "c", "node": 3, "stopped": "removed", "nodes": []});
         assert_eq!(
             head(&found, std::slice::from_ref(&found)),
@@ -513,14 +516,14 @@ mod tests {
     }
 
     #[test]
-    fn troubles_are_deduplicated_and_sorted_worst_first() {
+    fn alerts_are_deduplicated_and_sorted_worst_first() {
         let mut other = cluster();
         let broken = json!({"severity": "broken", "what": "b", "why": "", "act": ""});
         other["troubles"].as_array_mut().expect("a list").push(broken);
         let seen = json!({"severity": "warning", "what": "node 2 (h:2) does not answer node 1",
             "why": "", "act": ""});
         other["troubles"].as_array_mut().expect("a list").push(seen);
-        let found = all_troubles(&cluster(), &[cluster(), other], &BTreeMap::new());
+        let found = all_alerts(&cluster(), &[cluster(), other], &BTreeMap::new());
         let what: Vec<_> = found.iter().map(|one| one["what"].as_str().expect("text")).collect();
         assert_eq!(what, ["b", "node 2 (h:2) does not answer", "w"]);
     }

@@ -72,8 +72,8 @@ impl UnitVerb {
                         .filter(|(id, is)| is_chosen(id) && state.is_none_or(|state| state == *is))
                         .map(|(id, is)| json!({"unit": id, "state": is, "category": row.category}))
                 });
-                let shown = json!({"units": listed.collect::<Value>()});
-                console.data(&shown, || rows(shown.list("units"), &["unit", "state", "category"]));
+                let body = json!({"units": listed.collect::<Value>()});
+                console.data(&body, || rows(body.list("units"), &["unit", "state", "category"]));
                 Ok(())
             }
             UnitVerb::Block(args) => args.set_blocked(&client, console, true).await,

@@ -62,7 +62,7 @@ impl WebhookVerb {
     /// Prompts for confirmation on a terminal before a webhook that is behind is removed.
     pub(super) async fn confirm(&self, global: &GlobalArgs) -> Result<(), CliError> {
         if let WebhookVerb::Remove { name, yes: false } = self
-            && prompt::can_ask(global.console())
+            && prompt::can_prompt(global.console())
             && let Some(hook) = find(&global.client()?, &path_of(name)).await?
             && (hook.count("lag_ms") > 0 || hook["state"] == "stopped")
         {

@@ -92,19 +92,19 @@ impl Problem {
     }
 
     /// Returns the member `reason`: the cause in one word.
-    pub(crate) fn reason_word(&self) -> Option<&str> {
+    pub(crate) fn reason_code(&self) -> Option<&str> {
         self.members.get("reason").and_then(Value::as_str)
     }
 
     /// Returns whether the node is loading its data. An older node says so only in `detail`.
     pub(crate) fn is_loading(&self) -> bool {
-        self.reason_word() == Some(REASON_LOADING) || self.detail.contains("is loading its data")
+        self.reason_code() == Some(REASON_LOADING) || self.detail.contains("is loading its data")
     }
 
     /// Returns whether a 429 names a limit that another node would apply too.
     pub(super) fn limits_every_node(&self) -> bool {
         self.slug == "too-many-requests"
-            && !matches!(self.reason_word(), Some("tenant" | "in-flight"))
+            && !matches!(self.reason_code(), Some("tenant" | "in-flight"))
     }
 
     /// Describes the failure without the server's retry advice.
@@ -133,7 +133,7 @@ impl Problem {
 
     /// Returns whether the item stays paused until an operator resumes it.
     pub fn waits_for_an_operator(&self) -> bool {
-        self.slug == "item-paused" && matches!(self.reason_word(), Some("operator" | "invariant"))
+        self.slug == "item-paused" && matches!(self.reason_code(), Some("operator" | "invariant"))
     }
 
     /// Returns whether the refusal applies to every attempt with this key: the key is void, belongs

@@ -147,13 +147,13 @@ async fn exchange(pool: Pool, request: http::Request<Full<Bytes>>) -> Result<Inc
 fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     // In TLS 1.3 a server's refusal arrives after the handshake, as the error of a read.
-    let words = |cause: &(dyn std::error::Error + 'static)| {
+    let describe = |cause: &(dyn std::error::Error + 'static)| {
         cause
             .downcast_ref()
             .and_then(crate::server::tls::rejection)
             .unwrap_or_else(|| cause.to_string())
     };
-    causes.map(words).collect::<Vec<_>>().join(": ")
+    causes.map(describe).collect::<Vec<_>>().join(": ")
 }
 
 /// Converts the caller's text to a header value.

@@ -21,9 +21,9 @@ pub(super) async fn for_each<T>(
     message: &'static str,
     task: impl AsyncFn(u64) -> Result<T, CliError>,
 ) -> Result<Vec<T>, CliError> {
-    let shown = bar(count, message);
+    let indicator = bar(count, message);
     let results = stream::iter(0..count).map(|index| task(index)).buffered(CONCURRENCY);
-    results.inspect(|_| shown.inc(1)).try_collect().await
+    results.inspect(|_| indicator.inc(1)).try_collect().await
 }
 
 /// Audits `count` items. Returns the audit of a single item, or the sums of several.

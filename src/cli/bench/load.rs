@@ -312,13 +312,13 @@ mod tests {
     #[test]
     fn a_redirect_moves_all_connections_to_the_leader() {
         let (leader, led) = server(|turn| Some(granted(turn)));
-        let (follower, asked) = server(move |_| {
+        let (follower, redirected) = server(move |_| {
             Some(http(307, &format!("location: http://{leader}/v1/items/x/holds\r\n"), ""))
         });
         let tally = run(Workload::Unary, 1, 50, follower);
         assert!(tally.faults.is_empty(), "{:?}", tally.faults);
         assert_eq!((tally.placed, tally.unknown_keys()), (50, 0));
-        assert_eq!((asked.load(Ordering::SeqCst), led.load(Ordering::SeqCst)), (1, 50));
+        assert_eq!((redirected.load(Ordering::SeqCst), led.load(Ordering::SeqCst)), (1, 50));
     }
 
     #[test]

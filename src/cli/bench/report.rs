@@ -100,8 +100,8 @@ impl BenchReport {
     }
 
     pub(super) fn to_table(&self) -> Table {
-        let mut shown = table(&[]);
-        let mut row = |name: &str, value: String| _ = shown.add_row([name, &value]);
+        let mut table = table(&[]);
+        let mut row = |name: &str, value: String| _ = table.add_row([name, &value]);
         row("run", self.what.clone());
         row("measured", format!("{:.1} s", self.seconds));
         row("decisions", format!("{}/s", grouped(self.per_second(self.tally.decisions))));
@@ -139,7 +139,7 @@ impl BenchReport {
         if let Some(verdict) = &self.verdict {
             row("audit", verdict_text(verdict.looked_up));
         }
-        shown
+        table
     }
 
     fn transfers_per_unit(&self) -> Option<f64> {

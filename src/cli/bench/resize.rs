@@ -205,8 +205,8 @@ fn report(phases: &[ResizePhase]) -> Vec<Value> {
 }
 
 fn rows(report: &Value) -> Table {
-    let mut shown = table(&[]);
-    let mut row = |name: &str, value: String| _ = shown.add_row([name, &value]);
+    let mut table = table(&[]);
+    let mut row = |name: &str, value: String| _ = table.add_row([name, &value]);
     row("run", report.text("what").to_owned());
     row("held before", grouped(report.float("holds_before")));
     for one in report.list("stretches") {
@@ -220,7 +220,7 @@ fn rows(report: &Value) -> Table {
     }
     row("unknown outcomes, looked up", report["unknown"].to_string());
     row("audit", verdict_text(report.count("holds_looked_up")));
-    shown
+    table
 }
 
 #[cfg(test)]
@@ -236,7 +236,7 @@ mod tests {
         let report = report(&[of("undisturbed", 20_000, 2), of("a machine joins", 80_000, 10)]);
         assert_eq!(report[1]["of_undisturbed"], 0.8);
         assert_eq!(report[1]["longest_without_a_grant_ms"], 110.0);
-        let shown = rows(&json!({"stretches": report, "holds_before": 1e6})).to_string();
-        assert!(shown.contains("10.0 s, 8,000 grants/s (0.80 of undisturbed)"), "{shown}");
+        let text = rows(&json!({"stretches": report, "holds_before": 1e6})).to_string();
+        assert!(text.contains("10.0 s, 8,000 grants/s (0.80 of undisturbed)"), "{text}");
     }
 }

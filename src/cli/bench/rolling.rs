@@ -65,18 +65,18 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
         over: AtomicBool::new(false),
         gaps: Mutex::new(GrantGaps::new(0)),
     });
-    let shown = spinner(format!("warming up at {} placements/s", bench.rate));
+    let indicator = spinner(format!("warming up at {} placements/s", bench.rate));
     let load = super::on_thread(load(Arc::clone(&buyers), bench.rate))?;
     sleep(bench.warm_up).await;
     let (cluster, mut restarts) = (testbed.cluster()?, Vec::new());
     for node in cluster.ids() {
-        shown.set_message(format!("restarting node {node}"));
+        indicator.set_message(format!("restarting node {node}"));
         *buyers.gaps.lock() = GrantGaps::new(0);
         restarts.push(restart(cluster, node, global, &buyers).await?);
     }
     buyers.over.store(true, Ordering::Release);
     load.await.map_err(super::load::died)?;
-    shown.finish_and_clear();
+    indicator.finish_and_clear();
     let seconds = (now() - begun).as_secs_f64();
     let tally = buyers.tally.lock().clone();
     let verdict = testbed.finish(&buyers.requests, &tally).await?;
@@ -187,8 +187,8 @@ async fn restart(
 }
 
 fn rows(report: &Value, tally: &LoadTally) -> Table {
-    let mut shown = table(&[]);
-    let mut row = |name: &str, value: String| _ = shown.add_row([name, &value]);
+    let mut table = table(&[]);
+    let mut row = |name: &str, value: String| _ = table.add_row([name, &value]);
     row("run", report.text("what").to_owned());
     row("measured", format!("{:.1} s", report.float("measured_s")));
     row("granted", format!("{}/s", grouped(report.float("granted_per_s"))));
@@ -204,5 +204,5 @@ fn rows(report: &Value, tally: &LoadTally) -> Table {
         let text = format!("stopped in {stopped}, ready again in {ready}, longest gap {gap}");
         row(&format!("node {}", restart["node"]), text);
     }
-    shown
+    table
 }

@@ -179,7 +179,7 @@ pub(super) async fn watch(
         }
     }
     let _stop = StopOnDrop(shared.clone());
-    let shown = spinner(message.to_owned());
+    let indicator = spinner(message.to_owned());
     let mut last = (now(), 0);
     loop {
         tokio::select! {
@@ -187,7 +187,7 @@ pub(super) async fn watch(
             () = sleep(TICK) => {
                 let decided = shared.decided.load(Ordering::Relaxed);
                 let rate = per_second(decided - last.1, now() - last.0);
-                shown.set_message(format!("{message}: {}/s", grouped(rate)));
+                indicator.set_message(format!("{message}: {}/s", grouped(rate)));
                 last = (now(), decided);
             }
         }

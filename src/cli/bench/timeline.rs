@@ -42,7 +42,7 @@ impl SelloutTimer {
 /// The resolution of a timeline.
 pub(super) const SLOT: Duration = Duration::from_millis(100);
 /// Slots shown before and after a kill.
-const SHOWN: (usize, usize) = (10, 20);
+const SLOTS_AROUND_KILL: (usize, usize) = (10, 20);
 /// Slots per second.
 const SECOND: usize = 10;
 
@@ -106,8 +106,8 @@ fn around(counts: &[u64], from: usize, kill: usize) -> Option<KillWindow> {
     let per_second = 1.0 / SLOT.as_secs_f64();
     let before_per_s = before.iter().sum::<u64>() as f64 / before.len() as f64 * per_second;
     let second = counts.get(kill..kill + SECOND)?.iter().sum();
-    let first = kill.saturating_sub(SHOWN.0);
-    let last = (kill + SHOWN.1).min(counts.len());
+    let first = kill.saturating_sub(SLOTS_AROUND_KILL.0);
+    let last = (kill + SLOTS_AROUND_KILL.1).min(counts.len());
     let slots = counts[first..last].to_vec();
     Some(KillWindow { slots, kill_at: kill - first, before_per_s, second })
 }

@@ -132,7 +132,7 @@ pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRa
     let pids: Vec<u32> = paused.iter().flat_map(|load| load.testbed.pids()).collect();
     let cpu = CpuReading::take(&pids).filter(|_| !pids.is_empty());
     let rounds = first.duration.div_duration_f64(TURN).ceil() as u64;
-    let shown = bar(rounds, "taking turns");
+    let indicator = bar(rounds, "taking turns");
     for _ in 0..rounds {
         if paused.iter().any(|load| load.shared.is_over()) {
             break;
@@ -141,9 +141,9 @@ pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRa
             let turn = load.take_turn(TURN).await?;
             load.turns.push(turn);
         }
-        shown.inc(1);
+        indicator.inc(1);
     }
-    drop(shown);
+    drop(indicator);
     let cpu = cpu.and_then(|before| before.used_since(&pids));
     let disturbed = cpu.is_some_and(|cpu| cpu.others > OTHERS_MAX);
     let mut rates = Vec::new();
@@ -153,13 +153,13 @@ pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRa
     Ok(rates)
 }
 
-/// `--against`: reports the ratio of the run's rate to that of the workload in `words`.
+/// `--against`: reports the ratio of the run's rate to that of the workload in `arguments`.
 pub(super) async fn compare(
     bench: &Bench,
-    words: &str,
+    arguments: &str,
     global: &GlobalArgs,
 ) -> Result<(), CliError> {
-    let (mut other, mut other_global) = (parse(words, bench)?, global.clone());
+    let (mut other, mut other_global) = (parse(arguments, bench)?, global.clone());
     let _secrets = security::prepare(&mut other, &mut other_global)?;
     let loads = [(bench.with_own_data(), global), (other.with_own_data(), &other_global)];
     let rates = Box::pin(measure(&loads)).await?;
@@ -178,14 +178,14 @@ pub(super) async fn compare(
 }
 
 /// Reads the second workload. It takes `--cluster` and `--data` from the first unless it has them.
-fn parse(words: &str, first: &Bench) -> Result<Bench, CliError> {
+fn parse(arguments: &str, first: &Bench) -> Result<Bench, CliError> {
     let command = Bench::augment_args(Command::new("--against").no_binary_name(true));
     let malformed = |error: clap::Error| {
         let text = usage_cause(&error).unwrap_or_else(|| error.to_string());
         let cause = text.lines().next().unwrap_or_default();
         CliError::Usage(format!("--against takes a workload and its flags: {cause}"))
     };
-    let matches = command.try_get_matches_from(words.split_whitespace()).map_err(malformed)?;
+    let matches = command.try_get_matches_from(arguments.split_whitespace()).map_err(malformed)?;
     let is_given = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
     if is_given("duration") || is_given("warm_up") {
         let rule = "both workloads share --duration and --warm-up: give them outside --against";

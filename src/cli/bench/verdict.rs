@@ -53,11 +53,11 @@ impl BenchVerdict {
         tally: &LoadTally,
     ) -> Result<(), CliError> {
         let unknown = tally.unknown_keys();
-        let shown = bar(unknown.min(UNKNOWN_LOOKUPS_MAX), "looking up unknown outcomes");
+        let indicator = bar(unknown.min(UNKNOWN_LOOKUPS_MAX), "looking up unknown outcomes");
         self.unknown_left = unknown.saturating_sub(UNKNOWN_LOOKUPS_MAX);
         let numbers = tally.unknown.iter().flat_map(|keys| keys.first..keys.first + keys.count);
         for number in numbers.take(UNKNOWN_LOOKUPS_MAX as usize) {
-            shown.inc(1);
+            indicator.inc(1);
             let region = requests.region(number).map(|region| format!("&region={region}"));
             let path = format!(
                 "/v1/receipts/{}?item={}&buyer={}{}",
@@ -83,10 +83,10 @@ impl BenchVerdict {
         }
         let stride = tally.ids.len().div_ceil(LOOKUPS_MAX).max(1);
         let sample: Vec<_> = tally.ids.iter().step_by(stride).collect();
-        let shown = bar(sample.len() as u64, "looking up acknowledged holds");
+        let indicator = bar(sample.len() as u64, "looking up acknowledged holds");
         for id in sample {
             self.looked_up += 1;
-            shown.inc(1);
+            indicator.inc(1);
             match testbed.client.get(&format!("/v1/holds/{}", path_segment(id))).await {
                 Ok(answer) => {
                     let state = answer.body["state"].as_str().unwrap_or("?");
@@ -108,13 +108,13 @@ impl BenchVerdict {
         testbed: &Testbed<'_>,
         tally: &LoadTally,
     ) -> Result<(), CliError> {
-        let shown = bar(tally.placed, "looking for acknowledged holds");
+        let indicator = bar(tally.placed, "looking for acknowledged holds");
         let mut found = std::collections::BTreeSet::new();
         let path = format!("/v1/holds?item={}&limit=1000", path_segment(&testbed.item));
         let note = async |hold: &Value| {
             if matches!(hold.text("state"), "held" | "sold") {
                 found.insert(hold.text("id").to_owned());
-                shown.inc(1);
+                indicator.inc(1);
             }
             Ok(())
         };
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_sum_fails_the_run_whatever_the_books_say() {
+    fn a_broken_sum_fails_the_run_whatever_the_counters_say() {
         let audit = json!({"conserved": false, "total": 10, "held": 0, "sold": 0});
         let mut verdict = BenchVerdict { audit, ..BenchVerdict::default() };
         verdict.compare(Workload::Unary, &LoadTally::new(0));

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::InitView;
-use crate::cli::status::strays::{NodeReply, address_of, other_known_urls};
+use crate::cli::status::unknown_nodes::{NodeReply, address_of, other_known_urls};
 use crate::cli::{CliError, GlobalArgs};
 
 /// Refuses empty nodes whose address another known cluster lists as a member.
@@ -18,9 +18,9 @@ pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Res
     for other in others {
         let member = |url: &&String| NodeReply::unasked(url).member_of(&other.view).is_some();
         let theirs: Vec<String> = nodes.iter().filter(member).cloned().collect();
-        let asked = NodeReply::fetch_all(global, &theirs, Duration::ZERO).await;
+        let replies = NodeReply::fetch_all(global, &theirs, Duration::ZERO).await;
         // `initialise` reports the nodes that are not empty.
-        if let Some(empty) = asked.iter().find(|one| one.is_empty())
+        if let Some(empty) = replies.iter().find(|one| one.is_empty())
             && let Some(node) = empty.member_of(&other.view)
         {
             return Err(lost(&empty.at, node, &global.credentials.url_of(&other.at)));

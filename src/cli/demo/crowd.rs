@@ -68,14 +68,14 @@ pub(super) async fn run(shop: &Shop<'_>, cluster: &mut LocalCluster) -> Result<S
     faults.extend(crowd.faults(audit::sum(&audited, "sold")));
     let mut sale = json!({"item": item, "buyers": shop.buyers, "units": shop.units,
         "took_ms": took.as_millis(), "killed_node": killed, "draw": draw});
-    let mut shown = table(&[]);
-    shown.add_row(["the sale took", &duration(took)]);
+    let mut table = table(&[]);
+    table.add_row(["the sale took", &duration(took)]);
     for (member, label, count) in crowd.figures() {
         sale[member] = count.into();
-        shown.add_row([label, &grouped(count as f64)]);
+        table.add_row([label, &grouped(count as f64)]);
     }
     let data = json!({"sale": sale, "audit": audited, "faults": faults});
-    shop.global.console().data(&data, || shown);
+    shop.global.console().data(&data, || table);
     if faults.is_empty() { Ok(item) } else { Err(CliError::Broken(faults.join("\n"))) }
 }
 

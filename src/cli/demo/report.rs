@@ -11,8 +11,8 @@ use crate::cli::output::table;
 /// Tabulates the buyers' results and the audit.
 pub(super) fn table_of(sale: &SaleReport, audited: &Value) -> Table {
     let SaleReport { buyers, extra_buyers, units, tally, .. } = sale;
-    let mut shown = table(&[]);
-    let mut row = |name: &str, value: String| _ = shown.add_row([name, &value]);
+    let mut table = table(&[]);
+    let mut row = |name: &str, value: String| _ = table.add_row([name, &value]);
     row("sale", format!("{buyers} buyers, {units} units, {}", duration(sale.took)));
     if *extra_buyers > 0 {
         row("extra buyers", format!("{extra_buyers} (sent in at the end to buy leftover units)"));
@@ -34,5 +34,5 @@ pub(super) fn table_of(sale: &SaleReport, audited: &Value) -> Table {
     let sums = ["total", "available", "held", "sold"];
     row("audit", listed(sums.map(|name| format!("{} {name}", audit::sum(audited, name)))));
     row("the laws", if audit::is_conserved(audited) { "hold" } else { "ARE BROKEN" }.to_owned());
-    shown
+    table
 }

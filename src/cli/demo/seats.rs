@@ -94,7 +94,7 @@ impl<'a> HallSale<'a> {
         let seats: Vec<String> = chart.units_in(SeatState::Free).collect();
         let (mut victim, mut killed) = (created.leader.filter(|_| kill), None);
         let mut selling = Box::pin(self.sell(buyers, &seats));
-        let shown = spinner("");
+        let indicator = spinner("");
         loop {
             let frame = async {
                 sleep(FRAME).await;
@@ -116,9 +116,9 @@ impl<'a> HallSale<'a> {
             }
             let note = killed.map(|id| format!("; kill -9 of the leader, node {id}"));
             let (buyers, note) = (self.tally.lock().buyers, note.unwrap_or_default());
-            shown.set_message(format!("{buyers} buyers so far{note}\n\n{}", chart.draw()));
+            indicator.set_message(format!("{buyers} buyers so far{note}\n\n{}", chart.draw()));
         }
-        drop((shown, selling));
+        drop((indicator, selling));
         if let Some(id) = killed {
             cluster.restart(id, global).await?;
         }

@@ -68,7 +68,7 @@ impl AdjustArgs {
 fn with_quota_advice(problem: Problem, item: &str, has_region: bool) -> Problem {
     // An older node sends no reason.
     let has_phrase = || problem.detail.contains("the quotas, and their floors");
-    if !problem.reason_word().map_or_else(has_phrase, |reason| reason == REASON_QUOTAS) {
+    if !problem.reason_code().map_or_else(has_phrase, |reason| reason == REASON_QUOTAS) {
         return problem;
     }
     let item = shell_quote(item);

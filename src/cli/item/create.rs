@@ -72,7 +72,7 @@ async fn create(
     client: &Client,
     console: Console,
     item: &str,
-    asked: Value,
+    requested: Value,
 ) -> Result<Value, CliError> {
     let path = item_path(item, "");
     match find(client, &path).await? {
@@ -82,8 +82,8 @@ async fn create(
         }
         Some(found) => {
             let is_distinct =
-                asked["total"] != found["total"] && has_sections(client, item).await?;
-            if let Some(message) = difference(item, &asked, &found, is_distinct) {
+                requested["total"] != found["total"] && has_sections(client, item).await?;
+            if let Some(message) = difference(item, &requested, &found, is_distinct) {
                 return Err(CliError::Broken(message));
             }
             console.message(&format!("{item} exists already, as asked: nothing was changed"));
@@ -91,7 +91,7 @@ async fn create(
         }
         None => {}
     }
-    let made = client.send(Method::PUT, &path, Some(&asked), None, client.deadline());
+    let made = client.send(Method::PUT, &path, Some(&requested), None, client.deadline());
     let made = repeatable(made).await??;
     if made.status == 200 && !made.after_unanswered {
         console.message(&format!(
@@ -120,52 +120,56 @@ struct Difference {
 }
 
 impl Difference {
-    fn add(&mut self, flag: &str, asked: &str, is: Option<&Value>) {
+    fn add(&mut self, flag: &str, requested: &str, is: Option<&Value>) {
         let is = is.filter(|is| !is.is_null()).map_or_else(|| "not set".to_owned(), cell);
-        self.lines.push(format!("{flag} {asked}: it is {is}"));
+        self.lines.push(format!("{flag} {requested}: it is {is}"));
     }
 }
 
 /// Describes the differences and their remedies. Returns `None` if the item matches.
-fn difference(item: &str, asked: &Value, found: &Value, is_distinct: bool) -> Option<String> {
+fn difference(item: &str, requested: &Value, found: &Value, is_distinct: bool) -> Option<String> {
     let item = &shell_quote(item);
     let mut all = Difference::default();
     let number = |value: &Value| value["total"].as_i64();
     // A distinct item is created with a total of 0, which its sections then raise.
-    let total = number(asked).filter(|total| !is_distinct || *total > 0);
-    if let Some((asked, is)) = total.zip(number(found)).filter(|(asked, is)| asked != is) {
-        all.add("--total", &asked.to_string(), found.get("total"));
+    let total = number(requested).filter(|total| !is_distinct || *total > 0);
+    if let Some((requested, is)) =
+        total.zip(number(found)).filter(|(requested, is)| requested != is)
+    {
+        all.add("--total", &requested.to_string(), found.get("total"));
         all.remedies.push(if is_distinct {
             format!("holdfast item sections {item} --file …   # the sections set the total")
         } else {
-            format!("holdfast item adjust {item} --delta {}", asked - is)
+            format!("holdfast item adjust {item} --delta {}", requested - is)
         });
     }
-    compare_buckets(item, asked, found, &mut all);
+    compare_buckets(item, requested, found, &mut all);
     let mut set = String::new();
     for (at, flag) in RULES {
-        let Some(asked) = asked.pointer(at) else { continue };
-        if found.pointer(at) != Some(asked) {
-            all.add(flag, &cell(asked), found.pointer(at));
-            set.push_str(&format!(" {flag} {}", shell_quote(&cell(asked))));
+        let Some(requested) = requested.pointer(at) else { continue };
+        if found.pointer(at) != Some(requested) {
+            all.add(flag, &cell(requested), found.pointer(at));
+            set.push_str(&format!(" {flag} {}", shell_quote(&cell(requested))));
         }
     }
     let is_required = found["buyer_required"] == true;
-    if let Some(asked) = asked["buyer_required"].as_bool().filter(|asked| *asked != is_required) {
-        all.add("--buyer-required", &asked.to_string(), Some(&json!(is_required)));
-        set.push_str(&format!(" --buyer-required={asked}"));
+    if let Some(requested) =
+        requested["buyer_required"].as_bool().filter(|requested| *requested != is_required)
+    {
+        all.add("--buyer-required", &requested.to_string(), Some(&json!(is_required)));
+        set.push_str(&format!(" --buyer-required={requested}"));
     }
     let has_list = found["waiting"].is_object();
-    if asked.get("waiting").is_some_and(|asked| asked.is_object() != has_list) {
+    if requested.get("waiting").is_some_and(|requested| requested.is_object() != has_list) {
         let (flag, has) = if has_list { ("--no-waiting", "a") } else { ("--waiting", "no") };
         all.lines.push(format!("{flag}: it has {has} waiting list"));
         set.push_str(&format!(" {flag}"));
     }
-    for (name, asked) in asked["metadata"].as_object().into_iter().flatten() {
+    for (name, requested) in requested["metadata"].as_object().into_iter().flatten() {
         let is = found["metadata"].get(name);
-        if is != Some(asked) {
-            all.add("--metadata", &format!("{name}={}", cell(asked)), is);
-            set.push_str(&format!(" --metadata '{name}={}'", cell(asked)));
+        if is != Some(requested) {
+            all.add("--metadata", &format!("{name}={}", cell(requested)), is);
+            set.push_str(&format!(" --metadata '{name}={}'", cell(requested)));
         }
     }
     if !set.is_empty() {
@@ -183,9 +187,9 @@ fn difference(item: &str, asked: &Value, found: &Value, is_distinct: bool) -> Op
 }
 
 /// Compares buckets and regions, if the request specifies them.
-fn compare_buckets(item: &str, asked: &Value, found: &Value, all: &mut Difference) {
+fn compare_buckets(item: &str, requested: &Value, found: &Value, all: &mut Difference) {
     let regions = found["regions"].as_object().cloned().unwrap_or_default();
-    if let Some(wanted) = asked.get("buckets") {
+    if let Some(wanted) = requested.get("buckets") {
         let has = found["layout"].list("buckets").len();
         if regions.len() != 1 || *wanted != json!(has) {
             let all_in = if regions.len() > 1 { " in several regions" } else { "" };
@@ -196,7 +200,7 @@ fn compare_buckets(item: &str, asked: &Value, found: &Value, all: &mut Differenc
             ));
         }
     }
-    let Some(wanted) = asked["regions"].as_object() else { return };
+    let Some(wanted) = requested["regions"].as_object() else { return };
     let names = |regions: &Map<String, Value>| {
         regions.iter().map(|(name, one)| format!("{name}={}", spread(one))).collect::<Vec<_>>()
     };
@@ -226,19 +230,19 @@ mod tests {
     }
 
     #[test]
-    fn item_that_has_all_that_was_asked_for_is_as_asked() {
-        for asked in [
+    fn item_that_has_all_requested_settings_shows_no_difference() {
+        for requested in [
             json!({"total": 100}),
             json!({"total": 100, "limit_per_buyer": 2, "metadata": {"a": "b"}, "buckets": 1}),
             json!({"total": 100, "hold": {"ttl_ms": 5}, "regions": {"default": {"quota": 100}}}),
         ] {
-            assert_eq!(difference("x", &asked, &ticket(), false), None, "{asked}");
+            assert_eq!(difference("x", &requested, &ticket(), false), None, "{requested}");
         }
     }
 
     #[test]
     fn whatever_differs_is_named_with_the_command_that_changes_it() {
-        for (asked, line, help) in [
+        for (requested, line, help) in [
             (json!({"total": 50}), "--total 50: it is 100", "item adjust x --delta -50"),
             (
                 json!({"limit_per_buyer": 4, "hold": {"ttl_ms": 5}}),
@@ -254,8 +258,8 @@ mod tests {
             (json!({"buckets": 4}), "--buckets 4: it is 1", "item regions x"),
             (json!({"regions": {"eu": {"quota": 100}}}), "--region eu=100:0:1", "item regions x"),
         ] {
-            let response = difference("x", &asked, &ticket(), false).expect("it differs");
-            assert!(response.contains(line) && response.contains(help), "{asked}: {response}");
+            let response = difference("x", &requested, &ticket(), false).expect("it differs");
+            assert!(response.contains(line) && response.contains(help), "{requested}: {response}");
             assert!(response.contains("nothing was changed"), "{response}");
         }
     }

@@ -30,7 +30,7 @@ const PLACEHOLDERS: [&str; 13] = [
     "0x",
 ];
 /// Parts of the error messages of web servers, beacons and command-line tools, in lower case.
-const ERROR_WORDS: [&str; 8] = [
+const ERROR_PHRASES: [&str; 8] = [
     "error",
     "not found",
     "future beacon",
@@ -126,7 +126,7 @@ fn mistake(value: &str) -> Option<&'static str> {
         "is a variable that was not expanded"
     } else if value.starts_with(['{', '[', '<']) || value.contains('\n') {
         "is a whole response or a placeholder: pass only the random value"
-    } else if ERROR_WORDS.iter().any(|words| lower.contains(words)) {
+    } else if ERROR_PHRASES.iter().any(|phrase| lower.contains(phrase)) {
         "is an error message: check the command that fetched it"
     } else {
         return None;

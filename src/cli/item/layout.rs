@@ -171,13 +171,13 @@ async fn change(
 async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, CliError> {
     let (number, version) = (layout.count("number"), layout.count("version"));
     let tail = item_path(item, &format!("/operations/{number}-{version}"));
-    let shown = spinner("applying the change to the item's shards");
+    let indicator = spinner("applying the change to the item's shards");
     let until = client.deadline();
     while now() < until {
         let operation = client.get(&tail).await?.body;
         let steps = operation.list("steps");
         let done = steps.iter().filter(|step| step["done"] == json!(true)).count();
-        shown.set_message(format!("{done} of {} shards have the change", steps.len()));
+        indicator.set_message(format!("{done} of {} shards have the change", steps.len()));
         if operation["state"] == json!("done") {
             break;
         }
@@ -207,7 +207,7 @@ fn bar(one: &Value, longest: u64) -> String {
 /// Tabulates the buckets, with one bar each.
 fn buckets_table(layout: &Value) -> Table {
     let header = "█ sold  ▓ held  ░ free";
-    let mut shown =
+    let mut table =
         table(&["bucket", "shard", "region", header, "sold", "held", "free", "in transit"]);
     let all = |one: &Value| one.count("sold") + one.count("held") + one.count("available");
     let buckets = layout.list("buckets");
@@ -215,21 +215,21 @@ fn buckets_table(layout: &Value) -> Table {
     for one in buckets {
         let names = ["id", "shard", "region"].map(|name| cell(&one[name]));
         let units = counts(one, ["sold", "held", "available", "in_transit"]);
-        shown.add_row(names.into_iter().chain([bar(one, longest)]).chain(units));
+        table.add_row(names.into_iter().chain([bar(one, longest)]).chain(units));
     }
-    shown
+    table
 }
 
 fn regions_table(regions: &Value) -> Table {
     let columns = ["region", "quota", "floor", "buckets", "closed", "sold", "held", "free"];
-    let mut shown = table(&columns);
+    let mut table = table(&columns);
     for (name, one) in regions.as_object().into_iter().flatten() {
         let closed = if one.has("closed") { "yes" } else { "no" }.to_owned();
         let [quota, floor, buckets, sold, held, free] =
             counts(one, ["quota", "floor", "buckets", "sold", "held", "available"]);
-        shown.add_row([name.clone(), quota, floor, buckets, closed, sold, held, free]);
+        table.add_row([name.clone(), quota, floor, buckets, closed, sold, held, free]);
     }
-    shown
+    table
 }
 
 fn counts<const N: usize>(object: &Value, names: [&str; N]) -> [String; N] {

@@ -75,7 +75,7 @@ impl SectionsArgs {
         let before = before?.body;
         check(&wanted, before.list("sections"), console)?;
         self.note_lookalikes(&wanted, before.list("sections"), console);
-        let shown = progress::bar(wanted.len() as u64, "sections");
+        let indicator = progress::bar(wanted.len() as u64, "sections");
         let (mut added, mut changed) = (0, 0);
         // One after another, because the order of creation ranks the sections.
         for (done, FileSection { name, body: section, .. }) in wanted.iter().enumerate() {
@@ -91,7 +91,7 @@ impl SectionsArgs {
                 Some(_) => edit(client, &path, &|live| keep_blocked(section, live)).await,
             };
             let after = result.inspect_err(|_| {
-                shown.finish_and_clear();
+                indicator.finish_and_clear();
                 console.message(&format!(
                     "stopped at section {name:?}, with {done} of {} applied. It is safe to run the \
                      whole file again",
@@ -101,13 +101,13 @@ impl SectionsArgs {
             if section.has("blocked") && after.list("blocked").len() > section.list("blocked").len()
             {
                 let note = "keeps blocks that the file lacks: `holdfast unit unblock` lifts them";
-                shown.suspend(|| console.message(&format!("section {name:?} {note}")));
+                indicator.suspend(|| console.message(&format!("section {name:?} {note}")));
             }
             added += usize::from(known.is_none());
             changed += usize::from(known.is_some_and(|live| *live != after));
-            shown.inc(1);
+            indicator.inc(1);
         }
-        drop(shown);
+        drop(indicator);
         let same = wanted.len() - added - changed;
         console.message(&format!("sections: {added} added, {changed} changed, {same} unchanged"));
         Ok(())

@@ -23,7 +23,7 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Polls the state of an operation.
 pub(super) struct OperationWatcher {
     /// The nodes being polled: initially those of `--url`.
-    asked: Client,
+    polled: Client,
     /// The fallback nodes.
     others: Option<Client>,
 }
@@ -32,8 +32,8 @@ impl OperationWatcher {
     /// Discovers the other members while the nodes of `--url` still serve.
     pub(super) async fn find(global: &GlobalArgs) -> Result<OperationWatcher, CliError> {
         let client = |nodes: &[String]| global.impatient_client(nodes, UNREACHABLE_TIMEOUT);
-        let asked = client(&global.url)?;
-        let response = match asked.get("/admin/v1/cluster").await {
+        let polled = client(&global.url)?;
+        let response = match polled.get("/admin/v1/cluster").await {
             Ok(response) => response.body,
             Err(error @ CallError::Unavailable(_)) => return Err(error.into()),
             // The request that follows will report the error.
@@ -44,19 +44,19 @@ impl OperationWatcher {
         let known = known.map(|address| global.credentials.url_of(address));
         let others: Vec<String> = known.filter(|one| !global.url.contains(one)).collect();
         // Without valid addresses there is no fallback.
-        Ok(OperationWatcher { asked, others: client(&others).ok() })
+        Ok(OperationWatcher { polled, others: client(&others).ok() })
     }
 
     /// Fetches the operation, and switches to the fallback nodes if only they respond.
     async fn fetch(&mut self, path: &str) -> Result<Value, CallError> {
-        let why = match self.asked.get(path).await {
+        let why = match self.polled.get(path).await {
             Err(CallError::Unavailable(why)) => why,
             answered => return Ok(answered?.body),
         };
         let Some(others) = self.others.take() else { return Err(CallError::Unavailable(why)) };
         match others.get(path).await {
             Ok(response) => {
-                self.others = Some(std::mem::replace(&mut self.asked, others));
+                self.others = Some(std::mem::replace(&mut self.polled, others));
                 Ok(response.body)
             }
             Err(CallError::Unavailable(also)) => {
@@ -122,7 +122,7 @@ impl OperationWatcher {
                     if !note.is_empty() && !steps.iter().any(|step| step["title"] == note) {
                         console.message(note);
                     }
-                    console.data(&response, || shown_steps(&response, &steps));
+                    console.data(&response, || steps_table(&response, &steps));
                     return Ok(());
                 }
                 "cancelled" => {
@@ -185,7 +185,7 @@ fn steps_of(response: &Value) -> Vec<Value> {
 }
 
 /// Tabulates a finished operation's steps, or names the operation if it has none.
-fn shown_steps(response: &Value, steps: &[Value]) -> Table {
+fn steps_table(response: &Value, steps: &[Value]) -> Table {
     if !steps.is_empty() {
         return rows(steps, &["step", "state", "title"]);
     }
@@ -217,15 +217,15 @@ mod tests {
     fn silent_node_is_not_reported_as_notified() {
         let steps = json!([{"step": "forget", "state": "done", "title": "out"},
             {"step": "tell", "state": "done", "title": "the node is told that it was removed"}]);
-        let shown = steps_of(&json!({"steps": steps, "note": "node 3 did not answer"}));
-        assert_eq!(shown[1]["title"], "node 3 did not answer");
+        let titled = steps_of(&json!({"steps": steps, "note": "node 3 did not answer"}));
+        assert_eq!(titled[1]["title"], "node 3 did not answer");
         assert_eq!(steps_of(&json!({ "steps": steps })), steps.as_array().cloned().expect("two"));
     }
 
     #[test]
     fn an_operation_without_steps_is_shown_as_done_and_not_as_an_empty_table() {
         let response = json!({"kind": "undrain", "node": 2, "steps": []});
-        let shown = shown_steps(&response, &[]).to_string();
-        assert!(shown.contains("undrain of node 2"), "{shown}");
+        let text = steps_table(&response, &[]).to_string();
+        assert!(text.contains("undrain of node 2"), "{text}");
     }
 }

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_without_its_figures_keeps_the_words_of_the_cluster() {
+    fn a_problem_without_its_figures_keeps_the_message_of_the_cluster() {
         let message = describe(&problem("use-adjustments", json!({})));
         assert_eq!(message, "use-adjustments: POST to …/return");
     }

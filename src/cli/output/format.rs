@@ -35,8 +35,8 @@ pub(in crate::cli) fn span(ms: u64) -> String {
     }
 }
 
-/// Formats a finding in three lines: the problem, its consequence and the remedy.
-pub(in crate::cli) fn trouble(mark: &str, what: &str, why: &str, act: &str) -> String {
+/// Formats an alert or a finding in three lines: the problem, its consequence and the remedy.
+pub(in crate::cli) fn alert_text(mark: &str, what: &str, why: &str, act: &str) -> String {
     let terminal = width::of_terminal();
     let head = width::wrap(&format!("{mark} {what}"), 2, terminal);
     let advice = width::wrap(&format!("    why  {why}\n    do   {act}"), 9, terminal);

@@ -9,17 +9,17 @@ use crate::cli::CliError;
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
 /// Returns whether a person can answer: stdin and stderr are terminals, and the output is not JSON.
-pub(in crate::cli) fn can_ask(console: Console) -> bool {
+pub(in crate::cli) fn can_prompt(console: Console) -> bool {
     !console.is_json() && std::io::stdin().is_terminal() && is_interactive()
 }
 
-/// Asks for a yes if [`can_ask`] holds.
+/// Asks for a yes if [`can_prompt`] holds.
 ///
 /// # Errors
 ///
 /// [`CliError::Usage`] for any other answer, and for the end of the input.
 pub(in crate::cli) fn confirm(console: Console, question: &str) -> Result<(), CliError> {
-    if !can_ask(console) {
+    if !can_prompt(console) {
         return Ok(());
     }
     write!(std::io::stderr(), "{question} [y/N] ")?;

@@ -68,23 +68,23 @@ pub(super) fn fit(mut whole: Table, terminal: Option<usize>) -> String {
 }
 
 fn render(columns: &[&TextColumn], has_header: bool, width: usize) -> String {
-    let mut shown = table(&[]);
+    let mut table = table(&[]);
     for row in 0..columns[0].cells.len() {
         let cells = columns.iter().map(|column| &column.cells[row]);
         if has_header && row == 0 {
-            shown.set_header(cells);
+            table.set_header(cells);
         } else {
-            shown.add_row(cells);
+            table.add_row(cells);
         }
     }
     let mut spare = width.saturating_sub(needed(columns));
-    shown.set_constraints(columns.iter().map(|column| {
+    table.set_constraints(columns.iter().map(|column| {
         let extra = spare.min(column.width_max - column.width_min);
         spare -= extra;
         let width = u16::try_from(column.width_min + extra + PADDING).unwrap_or(u16::MAX);
         ColumnConstraint::Absolute(Width::Fixed(width))
     }));
-    shown.to_string()
+    table.to_string()
 }
 
 /// Wraps each line at spaces, and indents its continuation by `indent` columns.

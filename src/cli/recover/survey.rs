@@ -69,7 +69,7 @@ impl OldClusterSurvey {
         let (members, left) = (recovery.members(), recovery.left());
         let urls: Vec<String> =
             members.iter().map(|member| global.credentials.url_of(&member.http_addr)).collect();
-        let http = discovery::ask_members(
+        let http = discovery::poll_members(
             global,
             Some(&left.cluster_id),
             urls.clone(),

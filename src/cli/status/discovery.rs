@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::strays::{NodeReply, address_of};
+use super::unknown_nodes::{NodeReply, address_of};
 use crate::cli::GlobalArgs;
 use crate::cli::credentials::CredentialArgs;
 use crate::cli::json::JsonFields;
@@ -44,17 +44,19 @@ pub(in crate::cli) struct MemberReplies {
 
 /// Asks `urls`, then every further member that a node of this cluster names. Each address is asked
 /// once, and none of `skipped`. A closed port is retried for as long as `patience` lasts.
-pub(in crate::cli) async fn ask_members(
+pub(in crate::cli) async fn poll_members(
     global: &GlobalArgs,
     cluster_id: Option<&str>,
     mut urls: Vec<String>,
     skipped: &[&str],
     patience: Duration,
 ) -> MemberReplies {
-    let mut asked: BTreeSet<String> = skipped.iter().map(|at| (*at).to_owned()).collect_tree();
+    let mut visited: BTreeSet<String> = skipped.iter().map(|at| (*at).to_owned()).collect_tree();
     let mut replies = MemberReplies::default();
     while !urls.is_empty() {
-        urls.retain(|url| asked.len() < ADDRESSES_MAX && asked.insert(address_of(url).to_owned()));
+        urls.retain(|url| {
+            visited.len() < ADDRESSES_MAX && visited.insert(address_of(url).to_owned())
+        });
         let mut round = Vec::new();
         for (url, result) in urls.iter().zip(NodeReply::try_all(global, &urls, patience).await) {
             match result {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::discovery::{ask_members, local_siblings, members_of};
-use super::strays::{self, NodeReply, address_of, other_known_urls};
-use super::{VIEW_TIMEOUT, all_troubles, takes_part, unavailable_shards};
+use super::discovery::{local_siblings, members_of, poll_members};
+use super::unknown_nodes::{self, NodeReply, address_of, other_known_urls};
+use super::{VIEW_TIMEOUT, all_alerts, takes_part, unavailable_shards};
 use crate::cli::json::JsonFields;
 use crate::cli::{CliError, GlobalArgs};
 
@@ -19,7 +19,7 @@ pub(super) struct ClusterPoll {
     pub(super) cluster: Value,
     /// That view, then those of the other members that answer.
     pub(super) views: Vec<Value>,
-    pub(super) troubles: Vec<Value>,
+    pub(super) alerts: Vec<Value>,
     /// The view is not from a named node: each of them is down, empty or stale.
     pub(super) from_other_member: bool,
 }
@@ -29,8 +29,8 @@ impl ClusterPoll {
         let (first, named) = first_contact(global).await?;
         let (id, own) = (first["cluster_id"].as_str(), first["http_addr"].as_str());
         let urls = members_of(&global.credentials, &first);
-        let replies = ask_members(global, id, urls, own.as_slice(), VIEW_TIMEOUT).await;
-        let (others, strays) = strays::partition(&first, replies.answers, &named);
+        let replies = poll_members(global, id, urls, own.as_slice(), VIEW_TIMEOUT).await;
+        let (others, unknown) = unknown_nodes::partition(&first, replies.answers, &named);
         let mut views: Vec<Value> = std::iter::once(first).chain(others).collect();
         let is_named = |view: &Value| {
             let is_same =
@@ -42,19 +42,19 @@ impl ClusterPoll {
             .min_by_key(|at| (unavailable_shards(&views[*at]).len(), !is_named(&views[*at])));
         views.swap(0, best.unwrap_or(0));
         let mut cluster = views[0].clone();
-        if let Some(members) = cluster.as_object_mut().filter(|_| !strays.is_empty()) {
-            members.insert("strays".to_owned(), Value::Array(strays));
+        if let Some(members) = cluster.as_object_mut().filter(|_| !unknown.is_empty()) {
+            members.insert("strays".to_owned(), Value::Array(unknown));
         }
-        let mut troubles = all_troubles(&cluster, &views, &replies.failures);
-        for trouble in &mut troubles {
-            trouble["act"] = global.credentials.with_scheme(trouble.text("act")).into();
+        let mut alerts = all_alerts(&cluster, &views, &replies.failures);
+        for alert in &mut alerts {
+            alert["act"] = global.credentials.with_scheme(alert.text("act")).into();
         }
-        Ok(ClusterPoll { from_other_member: !is_named(&cluster), cluster, views, troubles })
+        Ok(ClusterPoll { from_other_member: !is_named(&cluster), cluster, views, alerts })
     }
 
     pub(super) fn needs_second_poll(&self) -> bool {
         takes_part(&self.cluster)
-            && !(self.troubles.is_empty() && unavailable_shards(&self.cluster).is_empty())
+            && !(self.alerts.is_empty() && unavailable_shards(&self.cluster).is_empty())
     }
 }
 
@@ -110,8 +110,8 @@ pub(super) fn is_stale(cluster: &Value, view: &Value) -> bool {
     takes_part(view) && unavailable_shards(view).len() > unavailable_shards(cluster).len()
 }
 
-/// Describes a stale node as a trouble.
-pub(super) fn stale_trouble(view: &Value) -> Value {
+/// Describes a stale node as an alert.
+pub(super) fn stale_alert(view: &Value) -> Value {
     let (node, at) = (&view["node"], view.text("http_addr"));
     let what = format!("node {node} ({at}) is stale: it has lost touch with shards that serve");
     let act = format!("check its peer connections: curl 'http://{at}/readyz?verbose'");

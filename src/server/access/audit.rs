@@ -11,7 +11,7 @@ use crate::server::ledger::access::ActionRecord;
 
 /// The most waiting actions: as many as the ledger keeps.
 const WAITING_MAX: usize = 4_096;
-/// The most actions in one command, which must fit an envelope.
+/// The most actions in one command, which must pass `Command::check_size`.
 const BATCH_MAX: usize = 32;
 /// Ten refused calls are recorded per second.
 const REFUSAL_COST: Duration = Duration::from_millis(100);

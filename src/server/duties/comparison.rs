@@ -199,21 +199,21 @@ impl Comparison {
         let index = at.1;
         let digests: Vec<String> =
             reported.iter().map(|(node, digest)| format!("node {node}: {digest:032x}")).collect();
-        let words = format!(
+        let message = format!(
             "the replicas differ at index {index} and no majority agrees ({}): the shard is paused \
              until an operator decides which replica is correct",
             digests.join(", ")
         );
-        self.stop_answering(PauseReason::Invariant, words);
+        self.stop_answering(PauseReason::Invariant, message);
     }
 
     /// Reports a mismatch and bars this node from answering, even if it still leads.
-    fn stop_answering(&self, reason: PauseReason, words: String) {
-        tracing::error!(shard = %self.shard.shard(), "{words}");
+    fn stop_answering(&self, reason: PauseReason, message: String) {
+        tracing::error!(shard = %self.shard.shard(), "{message}");
         self.shard.bar(FenceCause::Digest, Some(reason));
         self.shard.note_digests(|digests| {
             digests.mismatches += 1;
-            digests.trouble = Some(words);
+            digests.trouble = Some(message);
         });
     }
 
@@ -244,9 +244,9 @@ impl Comparison {
 
     async fn rebuild(&mut self, index: LogIndex, digest: u128, right: &BTreeSet<NodeId>) {
         let shard = self.shard.shard();
-        let words =
+        let message =
             format!("this replica differs from a majority at index {index}: it is built anew");
-        self.stop_answering(PauseReason::Restoring, words);
+        self.stop_answering(PauseReason::Restoring, message);
         self.shard.stand(FenceCause::Digest, false);
         let group = self.shard.group().clone();
         while !*self.stop.borrow() {

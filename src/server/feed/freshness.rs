@@ -76,7 +76,7 @@ impl Freshness {
             return;
         };
         let request = FeedRequest::Leading(shard.shard());
-        let leading_at = match self.peers.ask(&leader, &request, POLL_INTERVAL).await {
+        let leading_at = match self.peers.send_request(&leader, &request, POLL_INTERVAL).await {
             FeedResponse::Leading(index) => index,
             // An older build cannot tell.
             FeedResponse::Off => Some(0),

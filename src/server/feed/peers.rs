@@ -75,7 +75,7 @@ impl FeedPeers {
         for member in &members {
             // Noted first, in case the caller gives up before the timeout.
             let silence = self.note_silence(member.node, shard);
-            match self.ask(member, &request, SCAN_TIMEOUT).await {
+            match self.send_request(member, &request, SCAN_TIMEOUT).await {
                 FeedResponse::Scan(found @ ScanOutcome::Events { .. }) => {
                     self.silent_since.lock().remove(&(member.node, shard));
                     self.hops.fetch_add(1, Ordering::Relaxed);
@@ -103,7 +103,7 @@ impl FeedPeers {
     /// Returns the spans of every other member, or `None` for one that does not answer.
     pub(super) async fn spans(&self, within: Duration) -> Vec<(NodeId, Option<KeptSpans>)> {
         join_all(self.router.others().into_iter().map(|member| async move {
-            let spans = match self.ask(&member, &FeedRequest::Spans, within).await {
+            let spans = match self.send_request(&member, &FeedRequest::Spans, within).await {
                 FeedResponse::Spans(spans) => Some(spans),
                 FeedResponse::Off => Some(Vec::new()),
                 FeedResponse::Scan(_) | FeedResponse::Leading(_) | FeedResponse::Failed => None,
@@ -121,7 +121,7 @@ impl FeedPeers {
         now - *silent_since.entry((node, shard)).or_insert(now)
     }
 
-    pub(super) async fn ask(
+    pub(super) async fn send_request(
         &self,
         to: &MemberSpec,
         request: &FeedRequest,

@@ -14,7 +14,7 @@ use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
 
 impl HttpState {
     /// Sends one statement with the request's deadline and redirect preference.
-    pub(crate) async fn ask(
+    pub(crate) async fn send(
         &self,
         call: &HttpCall,
         statement: Statement,
@@ -54,7 +54,7 @@ impl HttpState {
         {
             Box::pin(self.prepare(command, call.deadline()?)).await?;
         }
-        self.ask(call, statement, Consistency::Leader).await
+        self.send(call, statement, Consistency::Leader).await
     }
 
     /// Returns whether a command needs no [`HttpState::prepare`]. True for nearly all of them.
@@ -92,7 +92,7 @@ impl HttpState {
         query: Query,
         consistency: Consistency,
     ) -> Result<(Found, Origin), HttpError> {
-        map_found(self.ask(call, Statement::query(query, None), consistency).await?)
+        map_found(self.send(call, Statement::query(query, None), consistency).await?)
     }
 
     /// Reads an item from its home shard. Fails with `not-found` if it does not exist.

@@ -34,9 +34,9 @@ mod webhooks;
 
 pub(crate) use access::browser::host_name;
 pub(crate) use events::bodies::encode_event;
+pub(crate) use health::alerts::{is_about_quorum, silence};
 pub(crate) use health::lifecycle::ServiceStage;
 pub(crate) use health::reasons as unready;
-pub(crate) use health::troubles::{is_about_quorum, silence};
 pub(crate) use items::{EXTENDS_MAX, METADATA_BYTES_MAX};
 pub use openapi::{document, document_json};
 pub use problem::pages::page;

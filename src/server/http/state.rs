@@ -44,7 +44,7 @@ pub struct HttpState {
     pub(crate) tracer: OnceLock<Tracer>,
     pub(crate) counts: HttpCounters,
     pub(crate) lifecycle: Lifecycle,
-    /// The node's certificates, for metrics and trouble reports.
+    /// The node's certificates, for metrics and alerts.
     pub(crate) tls: OnceLock<NodeTls>,
     /// Set at startup. Without it, no origin is allowed.
     pub(crate) webhooks: OnceLock<Arc<NodeWebhooks>>,

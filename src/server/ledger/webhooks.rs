@@ -62,7 +62,7 @@ pub struct WebhookProgress {
     pub last_attempt_at: Option<UnixMs>,
     /// `None` if the last attempt got no response.
     pub last_status: Option<u16>,
-    pub trouble: Option<WebhookTrouble>,
+    pub failure: Option<WebhookFailure>,
     /// The number of failures in a row.
     pub failures: u32,
 }
@@ -79,7 +79,7 @@ impl WebhookProgress {
 
 /// The reason that a webhook does not advance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WebhookTrouble {
+pub enum WebhookFailure {
     BadStatus,
     Redirect,
     NoConnection,

@@ -274,10 +274,10 @@ mod tests {
     fn schema_mismatch_at_admission_names_both_versions() {
         let before = roster();
         let seen = (&before, SchemaVersion(2));
-        let told = admit(seen, &claim(4, "d"), (2, PRINT), UnixMs(10)).expect_err("too old");
-        assert_eq!(told.name, "schema-version");
-        assert!(told.words.contains("schema version is 2"), "{told:?}");
-        assert!(told.words.contains("reads 1 to 1"), "{told:?}");
+        let refused = admit(seen, &claim(4, "d"), (2, PRINT), UnixMs(10)).expect_err("too old");
+        assert_eq!(refused.name, "schema-version");
+        assert!(refused.words.contains("schema version is 2"), "{refused:?}");
+        assert!(refused.words.contains("reads 1 to 1"), "{refused:?}");
     }
 
     #[test]
@@ -285,8 +285,8 @@ mod tests {
         let mut before = roster();
         before.nodes.get_mut(&NodeId(4)).expect("invited").region = "us".to_owned();
         let seen = (&before, FIRST);
-        let told = admit(seen, &claim(4, "d"), (2, PRINT), UnixMs(10)).expect_err("of eu");
-        assert_eq!(told.name, "region-is-invited");
+        let refused = admit(seen, &claim(4, "d"), (2, PRINT), UnixMs(10)).expect_err("of eu");
+        assert_eq!(refused.name, "region-is-invited");
         before.nodes.get_mut(&NodeId(4)).expect("invited").region = "eu".to_owned();
         let seen = (&before, FIRST);
         assert!(admit(seen, &claim(4, "d"), (2, PRINT), UnixMs(10)).is_ok());

@@ -59,7 +59,7 @@ impl Coordinator {
     /// Fails if shard 0 has no leader.
     pub(crate) async fn read_roster(&self, deadline: Instant) -> Result<(Roster, UnixMs), String> {
         let statement = Statement::query(Query::Roster, Some(ROSTER_SHARD));
-        let outcome = self.router.ask_shard(ROSTER_SHARD, statement, deadline).await.outcome;
+        let outcome = self.router.send_to_shard(ROSTER_SHARD, statement, deadline).await.outcome;
         let Outcome::Found(Found::Roster { roster, now }) = outcome else {
             let cause = describe(&outcome);
             return Err(format!("the roster cannot be read now ({cause}): try again"));
@@ -85,7 +85,8 @@ impl Coordinator {
         command: Command,
         deadline: Instant,
     ) -> Result<bool, OrderError> {
-        let outcome = self.router.ask_shard(ROSTER_SHARD, command.into(), deadline).await.outcome;
+        let outcome =
+            self.router.send_to_shard(ROSTER_SHARD, command.into(), deadline).await.outcome;
         if let Outcome::Answered(Answer::Refused(Refusal::Invalid { field, rule })) = &outcome {
             return Err(OrderError::rule("roster-law", format!("{field} {rule}")));
         }

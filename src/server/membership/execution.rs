@@ -216,7 +216,7 @@ mod tests {
 
     /// An election can give the leadership to a different node than the requested one.
     #[test]
-    fn transfer_is_done_only_when_the_one_named_leads_and_tells_who_does() {
+    fn transfer_is_done_only_when_its_target_leads_and_otherwise_names_the_leader() {
         let took = |to: Option<u64>, leader, home| {
             handover_outcome(ShardId(1), to.map(NodeId), NodeId(leader), Some(NodeId(home)))
         };

@@ -120,51 +120,51 @@ impl Coordinator {
     }
 
     /// Sends a request to several nodes concurrently. Returns the responses that `take` accepts.
-    async fn ask_all<T>(
+    async fn poll_all<T>(
         &self,
         to: impl IntoIterator<Item = MemberSpec>,
         request: MemberRequest,
         take: fn(MemberResponse) -> Option<T>,
     ) -> BTreeMap<NodeId, T> {
-        let asked = to.into_iter().map(|member| {
+        let polls = to.into_iter().map(|member| {
             let request = request.clone();
             async move {
                 let deadline = runtime::now() + REPORT_TIMEOUT;
-                let told = self.send_request(&member, request, deadline).await.ok()?;
-                Some((member.node, take(told)?))
+                let response = self.send_request(&member, request, deadline).await.ok()?;
+                Some((member.node, take(response)?))
             }
         });
-        join_all(asked).await.into_iter().flatten().collect_tree()
+        join_all(polls).await.into_iter().flatten().collect_tree()
     }
 
-    async fn ask_reports(
+    async fn poll_reports(
         &self,
         of: impl IntoIterator<Item = MemberSpec>,
     ) -> BTreeMap<NodeId, NodeReport> {
         let report =
             |reply| if let MemberResponse::Report(report) = reply { Some(report) } else { None };
-        self.ask_all(of, MemberRequest::Report, report).await
+        self.poll_all(of, MemberRequest::Report, report).await
     }
 
     /// Collects a report from every node of a roster.
     pub(crate) async fn poll_nodes(&self, roster: Roster) -> ClusterView {
-        let told = self.ask_reports(present(&roster)).await;
+        let told = self.poll_reports(present(&roster)).await;
         let (schema, reads) = (self.local_schema().0, BTreeMap::new());
         ClusterView { roster, shards: self.router.shard_count(), told, schema, reads }
     }
 
     /// Returns the member that reports the newest leadership of a shard with a fresh quorum.
     pub(crate) async fn poll_leader(&self, shard: ShardId) -> Option<NodeId> {
-        let told = self.ask_reports(self.router.members()).await;
+        let told = self.poll_reports(self.router.members()).await;
         let view = ClusterView { told, ..ClusterView::default() };
         view.leader(shard).map(|(node, _)| node)
     }
 
     /// Asks every node of a roster which schema versions it reads.
-    pub(crate) async fn ask_schemas(&self, roster: &Roster) -> BTreeMap<NodeId, SchemaRange> {
+    pub(crate) async fn poll_schemas(&self, roster: &Roster) -> BTreeMap<NodeId, SchemaRange> {
         let reads =
             |reply| if let MemberResponse::Schema(reads) = reply { Some(reads) } else { None };
-        self.ask_all(present(roster), MemberRequest::Schema, reads).await
+        self.poll_all(present(roster), MemberRequest::Schema, reads).await
     }
 
     /// Notifies a node of its removal. Fails if the node does not respond.
@@ -214,16 +214,16 @@ impl Coordinator {
             let MemberResponse::Status(MemberStatus::Ended(why)) = reply else { return None };
             Some(why)
         };
-        let told = self.ask_all(self.router.others(), MemberRequest::Status, ended).await;
-        told.into_values().next()
+        let reasons = self.poll_all(self.router.others(), MemberRequest::Status, ended).await;
+        reasons.into_values().next()
     }
 
     /// Returns the newest roster that another member has applied. An applied roster is committed.
     pub(crate) async fn poll_roster(&self) -> Option<Roster> {
         let roster =
             |reply| if let MemberResponse::Roster(roster) = reply { Some(*roster) } else { None };
-        let told = self.ask_all(self.router.others(), MemberRequest::Roster, roster).await;
-        told.into_values().max_by_key(|roster| roster.revision)
+        let rosters = self.poll_all(self.router.others(), MemberRequest::Roster, roster).await;
+        rosters.into_values().max_by_key(|roster| roster.revision)
     }
 }
 

@@ -114,11 +114,11 @@ pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), Or
     match operation.state {
         OperationState::Waiting => {}
         OperationState::Queued | OperationState::Running => {
-            let words = format!(
+            let message = format!(
                 "operation {id} has begun and cannot be cancelled. To end it, run `holdfast node \
                  remove` on the node that it adds, or on a dead node that blocks it"
             );
-            return Err(OrderError::rule("operation-waits", words));
+            return Err(OrderError::rule("operation-waits", message));
         }
         OperationState::Done | OperationState::Cancelled => {
             return Err(OrderError::rule("operation-waits", format!("operation {id} has ended")));

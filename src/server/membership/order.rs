@@ -161,7 +161,7 @@ impl std::fmt::Display for OrderError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             OrderError::Rule(rule) => write!(f, "{}: {}", rule.name, rule.words),
-            OrderError::Unavailable(words) | OrderError::Unknown(words) => f.write_str(words),
+            OrderError::Unavailable(message) | OrderError::Unknown(message) => f.write_str(message),
         }
     }
 }
@@ -206,19 +206,23 @@ impl RuleViolation {
 
 pub(crate) fn violation<T>(
     name: &'static str,
-    words: impl Into<String>,
+    message: impl Into<String>,
 ) -> Result<T, RuleViolation> {
-    Err(RuleViolation { name, words: words.into() })
+    Err(RuleViolation { name, words: message.into() })
 }
 
 /// Fails with the named rule unless it `holds`.
-pub(super) fn require(holds: bool, name: &'static str, words: String) -> Result<(), RuleViolation> {
-    if holds { Ok(()) } else { violation(name, words) }
+pub(super) fn require(
+    holds: bool,
+    name: &'static str,
+    message: String,
+) -> Result<(), RuleViolation> {
+    if holds { Ok(()) } else { violation(name, message) }
 }
 
 impl OrderError {
-    pub(super) fn rule(name: &'static str, words: impl Into<String>) -> OrderError {
-        OrderError::Rule(RuleViolation { name, words: words.into() })
+    pub(super) fn rule(name: &'static str, message: impl Into<String>) -> OrderError {
+        OrderError::Rule(RuleViolation { name, words: message.into() })
     }
 
     /// The error after [`ATTEMPTS_MAX`] conflicts with concurrent roster changes.

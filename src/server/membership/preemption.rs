@@ -143,18 +143,18 @@ impl RuleViolation {
 /// stay queued behind it for ever.
 pub(crate) fn may_be_replaced(node: NodeId, view: &ClusterView) -> Result<(), RuleViolation> {
     let learns = view.roster.nodes.get(&node).is_some_and(|seat| seat.role == RosterRole::Learner);
-    let words = format!(
+    let message = format!(
         "node {node} does not vote: `holdfast node remove {node}` takes it out, and `holdfast node \
          add` adds a new node"
     );
-    require(!learns, "node-votes", words)?;
+    require(!learns, "node-votes", message)?;
     let Some((id, running)) = view.roster.running() else { return Ok(()) };
     let is_awaited = brings_in(running) && running.node == node && !view.is_alive(node);
-    let words = format!(
+    let message = format!(
         "operation {id} is adding node {node} and waits for it: `holdfast node remove {node}` ends \
          both. Then check `holdfast node list`"
     );
-    require(!is_awaited, "one-operation-at-a-time", words)
+    require(!is_awaited, "one-operation-at-a-time", message)
 }
 
 #[cfg(test)]

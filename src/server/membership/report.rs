@@ -60,7 +60,8 @@ pub struct ClusterView {
 impl ClusterView {
     /// Returns a shard's leader and its report.
     pub fn leader(&self, shard: ShardId) -> Option<(NodeId, &ReplicaReport)> {
-        let all = self.told.iter().filter_map(|(node, told)| Some((*node, told.replica(shard)?)));
+        let all =
+            self.told.iter().filter_map(|(node, report)| Some((*node, report.replica(shard)?)));
         all.filter(|(_, replica)| replica.leads.is_some()).max_by_key(|(_, one)| one.leads)
     }
 

@@ -27,7 +27,7 @@ impl Coordinator {
         let read = self.read_roster(deadline).await;
         let (roster, now) = read.map_err(OrderError::Unavailable)?;
         let schema = self.schema_of(&roster, deadline).await?;
-        let (seen, reads) = join(self.poll_nodes(roster.clone()), self.ask_schemas(&roster)).await;
+        let (seen, reads) = join(self.poll_nodes(roster.clone()), self.poll_schemas(&roster)).await;
         Ok((ClusterView { schema, reads, ..seen }, now))
     }
 
@@ -56,7 +56,8 @@ impl Coordinator {
         let until = retry_until(deadline);
         loop {
             let statement = Statement::from(Command::Advance);
-            let outcome = self.router.ask_shard(ROSTER_SHARD, statement, deadline).await.outcome;
+            let outcome =
+                self.router.send_to_shard(ROSTER_SHARD, statement, deadline).await.outcome;
             if let Outcome::Answered(Answer::Advanced { .. }) = outcome {
                 return Ok(());
             }

@@ -386,7 +386,7 @@ pub(crate) struct Three {
     pub(crate) seats: Vec<Seat>,
     /// Each replica's handler for forwarded requests.
     pub(crate) forwards: Vec<Forward>,
-    pub(crate) book: PeerDirectory,
+    pub(crate) directory: PeerDirectory,
 }
 
 #[cfg(not(feature = "sim"))]
@@ -395,7 +395,7 @@ impl Three {
     pub(crate) async fn start() -> Three {
         let nodes = [1, 2, 3].map(NodeId);
         let mut three =
-            Three { seats: Vec::new(), forwards: Vec::new(), book: PeerDirectory::default() };
+            Three { seats: Vec::new(), forwards: Vec::new(), directory: PeerDirectory::default() };
         let mut members = BTreeMap::new();
         for node in nodes {
             let site = Site::simulated(node, &SimDisk::new(), &SimPages::new(node.0));
@@ -405,7 +405,7 @@ impl Three {
             three.seats.push(seat);
             three.forwards.push(forward);
         }
-        three.book = PeerDirectory::new(members.clone());
+        three.directory = PeerDirectory::new(members.clone());
         three.seats[0].group.found(members).await.expect("it is founded");
         three.led().await;
         three
@@ -418,7 +418,7 @@ impl Three {
         let site = seat.stop().await;
         change(self, &site).await;
         let forward = Arc::clone(&self.forwards[place]);
-        let seat = Seat::open(site, &addr, self.book.clone(), &forward).await;
+        let seat = Seat::open(site, &addr, self.directory.clone(), &forward).await;
         self.seats.insert(place, seat);
     }
 
@@ -433,8 +433,8 @@ impl Three {
         let (first, second) = (stopped.swap_remove(place), stopped.swap_remove(0));
         change(&first.0);
         let open = |(site, addr, forward): (Site, String, _)| {
-            let book = self.book.clone();
-            Box::pin(async move { Seat::open(site, &addr, book, forward).await })
+            let directory = self.directory.clone();
+            Box::pin(async move { Seat::open(site, &addr, directory, forward).await })
         };
         let (first, second) = futures_util::future::join(open(first), open(second)).await;
         self.seats = vec![first, second];
@@ -467,11 +467,11 @@ impl Three {
 #[cfg(not(feature = "sim"))]
 impl Seat {
     /// Starts a replica at a site.
-    async fn open(site: Site, addr: &str, book: PeerDirectory, forward: &Forward) -> Seat {
+    async fn open(site: Site, addr: &str, directory: PeerDirectory, forward: &Forward) -> Seat {
         let node = site.node;
         let opened = site.open().await.expect("the site opens");
         let network = network(node);
-        let mut options = options(node, book);
+        let mut options = options(node, directory);
         options.fetch_max = Duration::from_secs(10);
         let (log, page_worker) = (opened.shard_log(), opened.page_worker.clone());
         let started =

@@ -48,7 +48,7 @@ pub(crate) struct Pull {
     /// The largest waiting quantity, which can raise that bound.
     pub(crate) largest: u64,
     /// The input to the donor's policy.
-    pub(crate) asked: TransferRequest,
+    pub(crate) request: TransferRequest,
 }
 
 /// The demand that waits at a bucket.

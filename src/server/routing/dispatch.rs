@@ -38,38 +38,49 @@ impl Router {
             runtime::sleep(POLL_INTERVAL).await;
         }
         if handle.is_leader() {
-            self.ask_local(statements, deadline).await
+            self.answer_locally(statements, deadline).await
         } else {
-            self.ask_remote(shard, statements, deadline, hop).await
+            self.forward_or_redirect(shard, statements, deadline, hop).await
         }
     }
 
     /// Sends the statements that met a leadership change to the new leader.
     pub(crate) async fn forward_moved(&self, routed: &mut Routed, deadline: Instant, hop: Hop) {
-        let Some(shard) = routed.moved.first().map(|(_, asked)| asked.shard) else { return };
+        let Some(shard) = routed.moved.first().map(|(_, addressed)| addressed.shard) else {
+            return;
+        };
         let (positions, statements): (Vec<usize>, Vec<_>) = routed.moved.drain(..).unzip();
         let Routed { replies, misrouted, .. } =
-            self.ask_remote(shard, statements, deadline, hop).await;
-        routed.misrouted.extend(misrouted.into_iter().map(|(at, asked)| (positions[at], asked)));
+            self.forward_or_redirect(shard, statements, deadline, hop).await;
+        routed
+            .misrouted
+            .extend(misrouted.into_iter().map(|(at, addressed)| (positions[at], addressed)));
         for (at, reply) in positions.into_iter().zip(replies) {
             routed.replies[at] = reply;
         }
     }
 
     /// Answers statements on this node, without forwarding.
-    pub(crate) async fn ask_local(&self, statements: Vec<Addressed>, deadline: Instant) -> Routed {
+    pub(crate) async fn answer_locally(
+        &self,
+        statements: Vec<Addressed>,
+        deadline: Instant,
+    ) -> Routed {
         let has_limits = self.shards().first().is_some_and(|shard| shard.quotas.active().is_some());
         if !has_limits && statements.iter().all(Addressed::needs_shard_thread) {
             return self.submit_all(statements, deadline).await;
         }
         let mut replies = PartialReplies::new(statements.len());
         let (mut positions, mut rest) = (Vec::new(), Vec::with_capacity(statements.len()));
-        for (at, asked) in statements.into_iter().enumerate() {
-            match self.shards()[usize::from(asked.shard.0)].answer_now(&asked, deadline).await {
+        for (at, addressed) in statements.into_iter().enumerate() {
+            match self.shards()[usize::from(addressed.shard.0)]
+                .answer_now(&addressed, deadline)
+                .await
+            {
                 Some(reply) => replies.put(at, reply),
                 None => {
                     positions.push(at);
-                    rest.push(asked);
+                    rest.push(addressed);
                 }
             }
         }
@@ -102,7 +113,7 @@ impl Router {
     }
 
     /// Forwards or redirects statements to a leader on another node.
-    async fn ask_remote(
+    async fn forward_or_redirect(
         &self,
         shard: ShardId,
         statements: Vec<Addressed>,
@@ -148,8 +159,8 @@ impl Router {
     }
 
     /// Submits one statement to a gate of this node and waits for the reply.
-    pub(crate) async fn submit(&self, asked: Addressed, deadline: Instant) -> Reply {
-        let Some(sent) = self.pending_calls().send(vec![asked], deadline) else {
+    pub(crate) async fn submit(&self, addressed: Addressed, deadline: Instant) -> Reply {
+        let Some(sent) = self.pending_calls().send(vec![addressed], deadline) else {
             return Reply::bare(Outcome::Overloaded);
         };
         let mut replies = sent.answers.await.unwrap_or_default();
@@ -169,7 +180,7 @@ impl Router {
     }
 
     /// Sends an internal statement to the leader of a shard, on whichever node that is.
-    pub(crate) fn ask_shard(
+    pub(crate) fn send_to_shard(
         &self,
         shard: ShardId,
         statement: Statement,
@@ -179,8 +190,8 @@ impl Router {
             if self.shard(shard).is_none() {
                 return no_such_shard();
             }
-            let asked = vec![Addressed { shard, statement, consistency: Consistency::Leader }];
-            let mut routed = self.route(shard, asked, deadline, Hop::Forward).await;
+            let statements = vec![Addressed { shard, statement, consistency: Consistency::Leader }];
+            let mut routed = self.route(shard, statements, deadline, Hop::Forward).await;
             self.forward_moved(&mut routed, deadline, Hop::Forward).await;
             routed.replies.pop().unwrap_or_else(Reply::unknown)
         })

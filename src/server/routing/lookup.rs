@@ -83,13 +83,13 @@ impl Router {
         statements: impl IntoIterator<Item = &Statement>,
         deadline: Instant,
     ) -> LookupFailures {
-        let mut asked: Vec<BucketRef> = Vec::new();
+        let mut unlocated: Vec<BucketRef> = Vec::new();
         let mut stale_layouts: BTreeSet<ItemName> = BTreeSet::new();
         for statement in statements {
             if let Some(bucket) = unlocated_bucket(statement, &self.directory)
-                && !asked.contains(&bucket)
+                && !unlocated.contains(&bucket)
             {
-                asked.push(bucket);
+                unlocated.push(bucket);
             }
             if let Some(name) = item_of_key_lookup(statement)
                 && self.directory.named(name).is_some()
@@ -98,7 +98,7 @@ impl Router {
             }
         }
         let mut failures = LookupFailures::default();
-        for bucket in asked {
+        for bucket in unlocated {
             if Box::pin(self.is_absent(bucket, deadline)).await {
                 failures.absent.push(bucket);
             }
@@ -154,11 +154,11 @@ impl Router {
         misrouted: Positioned,
         deadline: Instant,
     ) -> (ShardGroups, Vec<(usize, Reply)>) {
-        let instead = |asked: &Addressed| {
-            self.shard_for(&asked.statement).filter(|shard| *shard != asked.shard)
+        let instead = |addressed: &Addressed| {
+            self.shard_for(&addressed.statement).filter(|shard| *shard != addressed.shard)
         };
-        let stale = misrouted.iter().filter(|(_, asked)| instead(asked).is_none());
-        let stale = stale.filter_map(|(_, asked)| item_routed_by_buyer(&asked.statement));
+        let stale = misrouted.iter().filter(|(_, addressed)| instead(addressed).is_none());
+        let stale = stale.filter_map(|(_, addressed)| item_routed_by_buyer(&addressed.statement));
         let stale: BTreeSet<ItemName> = stale.map(|name| name.owned()).collect_tree();
         let learned =
             join_all(stale.iter().map(|name| self.learn(name.borrowed(), deadline))).await;
@@ -166,17 +166,17 @@ impl Router {
         let silent: BTreeSet<_> = silent.map(|(name, _)| name).collect_tree();
         let mut groups = ShardGroups::default();
         let mut unknown = Vec::new();
-        for (at, asked) in misrouted {
-            let Some(name) = item_routed_by_buyer(&asked.statement) else {
+        for (at, addressed) in misrouted {
+            let Some(name) = item_routed_by_buyer(&addressed.statement) else {
                 // Buckets never move, so a missing bucket means that the item and its holds were
                 // deleted. For other statements the first reply stands.
-                if is_of_a_hold(&asked.statement) {
+                if is_of_a_hold(&addressed.statement) {
                     unknown.push((at, no_such_shard()));
                 }
                 continue;
             };
-            if let Some(shard) = instead(&asked) {
-                groups.push(at, Addressed { shard, ..asked });
+            if let Some(shard) = instead(&addressed) {
+                groups.push(at, Addressed { shard, ..addressed });
             } else if silent.contains(&name.owned()) {
                 // The owner is unknown, so the first reply proves nothing.
                 unknown.push((at, late_or_paused(is_expired(deadline), PauseReason::Moving)));
@@ -189,7 +189,7 @@ impl Router {
     pub(crate) async fn learn(&self, name: NameRef<'_>, deadline: Instant) -> bool {
         let home = home_shard(name, self.shard_count());
         let statement = Statement::query(Query::Item(name.owned()), Some(home));
-        let outcome = self.ask_shard(home, statement, deadline).await.outcome;
+        let outcome = self.send_to_shard(home, statement, deadline).await.outcome;
         if let Outcome::Found(Found::Item(view)) = &outcome {
             self.directory.learn(view);
         } else if outcome == Outcome::Found(Found::NotFound) {

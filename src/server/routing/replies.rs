@@ -100,9 +100,9 @@ pub(crate) struct ShardGroups(pub(crate) BTreeMap<ShardId, (Vec<usize>, Vec<Addr
 
 impl ShardGroups {
     #[inline]
-    pub(super) fn push(&mut self, at: usize, asked: Addressed) {
-        let (positions, statements) = self.0.entry(asked.shard).or_default();
+    pub(super) fn push(&mut self, at: usize, addressed: Addressed) {
+        let (positions, statements) = self.0.entry(addressed.shard).or_default();
         positions.push(at);
-        statements.push(asked);
+        statements.push(addressed);
     }
 }

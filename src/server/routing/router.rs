@@ -193,8 +193,8 @@ impl Router {
 
     /// Answers from the local replica's memory, if that is safe.
     #[inline]
-    pub(crate) fn answer_from_memory(&self, asked: &Addressed) -> Option<Reply> {
-        self.shard(asked.shard)?.answer_from_memory(&asked.statement, asked.consistency)
+    pub(crate) fn answer_from_memory(&self, addressed: &Addressed) -> Option<Reply> {
+        self.shard(addressed.shard)?.answer_from_memory(&addressed.statement, addressed.consistency)
     }
 }
 

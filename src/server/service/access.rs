@@ -74,7 +74,7 @@ impl Service {
         let request = SurveyRequest { known: access.mark(), with_anonymous };
         let mut pending = FuturesUnordered::new();
         for to in members {
-            pending.push(async move { (to.node, self.ask_report(&to, request, deadline).await) });
+            pending.push(async move { (to.node, self.fetch_report(&to, request, deadline).await) });
         }
         while let Some((node, report)) = pending.next().await {
             let Some(report) = report else { continue };
@@ -85,7 +85,7 @@ impl Service {
         survey
     }
 
-    async fn ask_report(
+    async fn fetch_report(
         &self,
         member: &MemberSpec,
         request: SurveyRequest,

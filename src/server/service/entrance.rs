@@ -92,21 +92,21 @@ impl Service {
             if !planted(Fault::LocalRefusalIsFree) {
                 handle.count_refusal(&statement, &mut reply);
             }
-            let asked = Addressed { shard, statement, consistency };
-            return self.exchange.wait_if_dry(asked, reply, deadline).await;
+            let addressed = Addressed { shard, statement, consistency };
+            return self.exchange.wait_if_dry(addressed, reply, deadline).await;
         }
         let failures = router.learn_missing([&statement], deadline).await;
         let Some(shard) = router.shard_for(&statement).filter(|_| !failures.blocks(&statement))
         else {
             return router.unroutable(&statement, &failures);
         };
-        let asked = Addressed { shard, statement, consistency };
+        let addressed = Addressed { shard, statement, consistency };
         if consistency == Consistency::Local
-            && let Some(reply) = router.answer_from_memory(&asked)
+            && let Some(reply) = router.answer_from_memory(&addressed)
         {
             return reply;
         }
-        let mut replies = self.answer_shard(shard, vec![asked], deadline, hop).await;
+        let mut replies = self.answer_shard(shard, vec![addressed], deadline, hop).await;
         let reply = replies.pop().unwrap_or_else(Reply::unknown);
         router.learn_from(&reply.outcome);
         reply
@@ -164,7 +164,7 @@ impl Service {
             }
             return vec![self.exchange.wait_if_dry(statements.remove(0), reply, deadline).await];
         }
-        let mut routed = self.router.ask_local(statements, deadline).await;
+        let mut routed = self.router.answer_locally(statements, deadline).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
         routed.replies
     }

@@ -45,10 +45,10 @@ impl Conversation for Lobby {
         if let Some(inside) = &mut self.inside {
             return inside.frame(kind, body, reply);
         }
-        let asked = (kind == MEMBER_RPC_FRAME)
+        let request = (kind == MEMBER_RPC_FRAME)
             .then(|| codec::decode::<MemberRequest>(&body).ok())
             .flatten();
-        let known = self.service.coordinator.with_roster(|roster| match asked {
+        let known = self.service.coordinator.with_roster(|roster| match request {
             Some(MemberRequest::Status) if roster.nodes.contains_key(&self.peer.node) => {
                 Ok(member_status(roster, &self.peer))
             }

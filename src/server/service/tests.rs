@@ -35,7 +35,7 @@ impl Cluster {
     async fn open(total: u64) -> Cluster {
         let three = Three::start().await;
         let members: Vec<MemberSpec> = three
-            .book
+            .directory
             .members()
             .into_iter()
             .map(|(node, member)| MemberSpec {
@@ -91,11 +91,11 @@ impl Cluster {
         place().expect("just seen")
     }
 
-    async fn ask(&self, at: usize, statement: Statement, time: Duration) -> Reply {
-        self.ask_as(at, statement, time, Consistency::Leader).await
+    async fn serve(&self, at: usize, statement: Statement, time: Duration) -> Reply {
+        self.serve_with(at, statement, time, Consistency::Leader).await
     }
 
-    async fn ask_as(
+    async fn serve_with(
         &self,
         at: usize,
         statement: Statement,
@@ -140,17 +140,17 @@ fn available(reply: Reply) -> u64 {
 }
 
 #[test]
-fn a_statement_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() {
+fn a_request_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() {
     run(async {
         let cluster = Cluster::open(5).await;
         let leader = cluster.leader().await;
         let other = (leader + 1) % 3;
-        let hold = held(cluster.ask(other, place("k"), LONG).await);
+        let hold = held(cluster.serve(other, place("k"), LONG).await);
         assert_eq!(cluster.shards[other].meter.traffic().forwarded, 1);
-        assert_eq!(held(cluster.ask(leader, place("k"), LONG).await), hold);
+        assert_eq!(held(cluster.serve(leader, place("k"), LONG).await), hold);
         for at in 0..3 {
             let linearizable = Consistency::Linearizable;
-            let read = cluster.ask_as(at, availability(), LONG, linearizable).await;
+            let read = cluster.serve_with(at, availability(), LONG, linearizable).await;
             assert_eq!(available(read), 4, "asked at {at}");
         }
     });
@@ -174,18 +174,18 @@ fn short_deadline_in_a_healthy_shard_is_late_and_no_lost_quorum() {
                     break;
                 }
                 assert!(runtime::now() < until, "{reply:?}");
-                cluster.ask_as(at, availability(), LONG, consistency).await;
+                cluster.serve_with(at, availability(), LONG, consistency).await;
             }
         }
     });
 }
 
 #[test]
-fn a_transferred_leadership_answers_nothing_and_its_statements_move_on() {
+fn a_former_leader_answers_nothing_and_forwards_its_requests() {
     run(async {
         let cluster = Cluster::open(1).await;
         let old = cluster.leader().await;
-        let hold = held(cluster.ask(old, place("k"), LONG).await);
+        let hold = held(cluster.serve(old, place("k"), LONG).await);
         let own = cluster.three.seats[old].node;
         let applied = cluster.shards[old].replica().read().applied;
         cluster.shards[old].hand_over(own, None).await.expect("somebody has caught up");
@@ -200,8 +200,8 @@ fn a_transferred_leadership_answers_nothing_and_its_statements_move_on() {
         })
         .await;
         // The old leader forwards, so the receipt and the refusal come from the new one.
-        assert_eq!(held(cluster.ask(old, place("k"), LONG).await), hold);
-        let refused = cluster.ask(old, place("other"), LONG).await;
+        assert_eq!(held(cluster.serve(old, place("k"), LONG).await), hold);
+        let refused = cluster.serve(old, place("other"), LONG).await;
         let commit = refused.commit.clone().expect("it rests on a shard's state");
         assert_eq!(commit.leader.node, cluster.three.seats[new].node);
         let sold_out =
@@ -211,7 +211,7 @@ fn a_transferred_leadership_answers_nothing_and_its_statements_move_on() {
 }
 
 #[test]
-fn many_statements_of_a_leadership_that_is_moving_go_to_the_next_leader() {
+fn many_requests_during_a_handover_go_to_the_next_leader() {
     run(async {
         let cluster = Cluster::open(5).await;
         let old = cluster.leader().await;
@@ -248,7 +248,7 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
     run(async {
         let mut cluster = Cluster::open(5).await;
         let leader = cluster.leader().await;
-        let hold = held(cluster.ask(leader, place("before"), LONG).await);
+        let hold = held(cluster.serve(leader, place("before"), LONG).await);
         let last = cluster.three.seats.split_off(leader + 1);
         let first = cluster.three.seats.drain(..leader).collect::<Vec<_>>();
         for seat in first.into_iter().chain(last) {
@@ -258,7 +258,7 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
         let begun = runtime::now();
         // The request is proposed while the quorum seems fresh, or refused at once. It never hangs.
         let time = Duration::from_millis(600);
-        let proposed = cluster.ask(leader, place("proposed"), time).await;
+        let proposed = cluster.serve(leader, place("proposed"), time).await;
         assert!(runtime::now() - begun < time + Duration::from_millis(400));
         let known = matches!(
             proposed.outcome,
@@ -268,22 +268,22 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
         until("a stale quorum", || shard.fence.leadership().is_none() || shard.fence.is_stale())
             .await;
         for statement in [place("before"), place("new"), availability()] {
-            let asked_at = runtime::now();
-            let reply = cluster.ask(leader, statement, LONG).await;
+            let sent_at = runtime::now();
+            let reply = cluster.serve(leader, statement, LONG).await;
             let paused = matches!(reply.outcome, Outcome::Paused(_));
             assert!(paused, "{reply:?}");
-            assert!(runtime::now() - asked_at < LONG / 2, "at once");
+            assert!(runtime::now() - sent_at < LONG / 2, "at once");
         }
         let linearizable = Consistency::Linearizable;
         let short = Duration::from_millis(300);
-        let read = cluster.ask_as(leader, availability(), short, linearizable).await;
+        let read = cluster.serve_with(leader, availability(), short, linearizable).await;
         assert!(matches!(read.outcome, Outcome::Paused(_)), "{read:?}");
         // Stale reads still work.
-        let stale = cluster.ask_as(leader, availability(), LONG, Consistency::Local).await;
+        let stale = cluster.serve_with(leader, availability(), LONG, Consistency::Local).await;
         assert_eq!(available(stale), 4);
         let query = Query::Hold { id: hold, tenant: "t".to_owned() };
         let query = Statement::query(query, None);
-        let stale = cluster.ask_as(leader, query, LONG, Consistency::Local).await;
+        let stale = cluster.serve_with(leader, query, LONG, Consistency::Local).await;
         assert!(matches!(stale.outcome, Outcome::Found(Found::Hold(_))));
     });
 }
@@ -331,14 +331,14 @@ fn retry_of_a_key_in_flight_without_quorum_is_unknown_too() {
             drop(seat);
         }
         let short = Duration::from_millis(150);
-        let proposed = cluster.ask(leader, place("k"), short).await;
+        let proposed = cluster.serve(leader, place("k"), short).await;
         if proposed.outcome != Outcome::Unknown {
             assert!(matches!(proposed.outcome, Outcome::Paused(_)), "{proposed:?}");
             return;
         }
         let in_flight = cluster.shards[leader].meter.traffic().in_flight;
         assert_eq!(in_flight, 1, "a deadline does not decide");
-        let retry = cluster.ask(leader, place("k"), short).await;
+        let retry = cluster.serve(leader, place("k"), short).await;
         assert_eq!(retry.outcome, Outcome::Unknown, "it joined the first");
     });
 }
@@ -348,7 +348,7 @@ fn dropping_the_service_drops_the_pending_calls() {
     run(async {
         let mut cluster = Cluster::open(1).await;
         let leader = cluster.leader().await;
-        held(cluster.ask(leader, place("k"), LONG).await);
+        held(cluster.serve(leader, place("k"), LONG).await);
         let service = cluster.services.remove(leader);
         let home = Arc::downgrade(&service.router.pending_calls());
         assert!(
@@ -372,9 +372,12 @@ fn thread_with_a_new_runtime_gets_new_pending_calls() {
     run(async {
         let command = Statement::from(Command::Advance);
         let consistency = Consistency::Leader;
-        let asked = Addressed { shard: ShardId(0), statement: command, consistency };
-        let sent =
-            alone.router.pending_calls().send(vec![asked], runtime::now() + LONG).expect("a slot");
+        let addressed = Addressed { shard: ShardId(0), statement: command, consistency };
+        let sent = alone
+            .router
+            .pending_calls()
+            .send(vec![addressed], runtime::now() + LONG)
+            .expect("a slot");
         // The shard's runtime has ended too, so the call is rejected.
         let replies =
             runtime::timeout(LONG, sent.answers).await.expect("in time").expect("an answer");
@@ -420,7 +423,7 @@ fn buyer_whom_a_draw_has_not_admitted_cannot_reacquire() {
         let (hold, tenant, key) = (hold.id, hold.name.tenant, "pay".to_owned());
         let again = Confirm { hold, tenant, key, quantity: None, reacquire: true, reference: None };
         for at in 0..3 {
-            let reply = cluster.ask(at, Command::Confirm(again.clone()).into(), LONG).await;
+            let reply = cluster.serve(at, Command::Confirm(again.clone()).into(), LONG).await;
             let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else {
                 panic!("{reply:?}")
             };

@@ -128,7 +128,7 @@ impl Batcher {
         }
         self.reject_if_paused();
         let (now, age_max) = (runtime::now(), self.limits.queue_age_max);
-        self.gate.shed_old(|ask| time_between(ask.sent_at(), now) > age_max);
+        self.gate.shed_old(|queued| time_between(queued.sent_at(), now) > age_max);
         loop {
             self.gate.unpark();
             match self.propose().await {
@@ -153,7 +153,7 @@ impl Batcher {
     }
 
     fn receive(&mut self, delivery: CallBatch) {
-        self.gate.take_all(delivery.asks);
+        self.gate.take_all(delivery.statements);
     }
 
     /// Rejects all queued statements if this node may not propose.
@@ -236,11 +236,11 @@ impl Batcher {
         while builder.bytes() < bytes_share {
             let queue = self.gate.queue(lane);
             let Some(next) = queue.front() else { return };
-            if !builder.push(next.ask.command()) {
+            if !builder.push(next.queued.command()) {
                 return;
             }
             let Some(next) = queue.pop_front() else { return };
-            if next.ask.propose() {
+            if next.queued.propose() {
                 commands.push(next);
             } else {
                 builder.pop();
@@ -272,10 +272,10 @@ impl Batcher {
             }
             Err(ProposeError::NotAppended { .. }) => {
                 let Some(entry) = self.proposed.remove(at) else { return };
-                for AdmittedCommand { ask, claim } in entry.commands {
+                for AdmittedCommand { queued, claim } in entry.commands {
                     // The command had no effect. A retry here could spin: openraft can refuse
                     // entries while this node leads with a fresh quorum.
-                    self.gate.answer(&ask, Reply::paused(PauseReason::Moving));
+                    self.gate.answer(&queued, Reply::paused(PauseReason::Moving));
                     self.gate.settle(&claim);
                 }
             }
@@ -293,13 +293,13 @@ impl Batcher {
         // All replies share one commit point.
         let Reply { commit, leader, .. } =
             reply_at(Outcome::Unknown, self.gate.shard, Some(applied.position));
-        for AdmittedCommand { ask, claim } in entry.commands {
+        for AdmittedCommand { queued, claim } in entry.commands {
             // The ledger returns one answer per command, in order.
             let outcome = match answers.next() {
                 Some(answer) => {
                     self.gate.meter.answered(&answer, false);
                     if let Answer::Hold { hold, replayed: false } = &answer
-                        && ask.command().is_place()
+                        && queued.command().is_place()
                         && hold.state != HoldState::Waiting
                     {
                         self.gate.meter.granted_with_facts();
@@ -309,7 +309,7 @@ impl Batcher {
                 None => Outcome::Unknown,
             };
             let reply = Reply { outcome, commit: commit.clone(), leader };
-            self.gate.answer(&ask, reply);
+            self.gate.answer(&queued, reply);
             self.gate.settle(&claim);
         }
     }
@@ -322,8 +322,8 @@ impl Batcher {
         let is_decided = |entry: &ProposedEntry| entry.leader < applied.leader;
         while let Some(at) = self.proposed.iter().position(is_decided) {
             let Some(entry) = self.proposed.remove(at) else { return };
-            for AdmittedCommand { ask, claim } in entry.commands {
-                self.answer_from_receipt(&ask);
+            for AdmittedCommand { queued, claim } in entry.commands {
+                self.answer_from_receipt(&queued);
                 if !planted(Fault::LostClaimsKept) {
                     self.gate.settle(&claim);
                 }
@@ -334,7 +334,7 @@ impl Batcher {
     /// A planted fault: releases the claims of proposed commands whose callers have timed out.
     fn drop_unwanted(&mut self) {
         for admitted in self.proposed.iter_mut().flat_map(|entry| &mut entry.commands) {
-            if !admitted.ask.is_wanted() {
+            if !admitted.queued.is_wanted() {
                 let nothing = InFlightClaim::new(None, &Demand::default());
                 let claim = std::mem::replace(&mut admitted.claim, nothing);
                 self.gate.settle(&claim);
@@ -342,22 +342,22 @@ impl Batcher {
         }
     }
 
-    fn answer_from_receipt(&mut self, ask: &QueuedStatement) {
-        let command = ask.command();
+    fn answer_from_receipt(&mut self, queued: &QueuedStatement) {
+        let command = queued.command();
         match receipt_of(self.group.replica(), command) {
             Some((answer, position)) => {
                 self.gate.meter.answered(&answer, false);
                 let outcome = Outcome::Answered(answer);
                 let reply = reply_at(outcome, self.gate.shard, Some(position));
-                self.gate.answer(ask, reply);
+                self.gate.answer(queued, reply);
             }
             // No receipt exists, so the command had no effect and never will. The next leader can
             // answer it.
             None if command.is_keyed() => {
-                self.gate.answer(ask, Reply::paused(PauseReason::Moving));
+                self.gate.answer(queued, Reply::paused(PauseReason::Moving));
             }
             // A command without a key leaves no receipt, so it may have taken effect.
-            None => self.gate.answer(ask, Reply::bare(Outcome::Unknown)),
+            None => self.gate.answer(queued, Reply::bare(Outcome::Unknown)),
         }
     }
 }

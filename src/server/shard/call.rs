@@ -131,7 +131,7 @@ impl ShardCall {
     }
 }
 
-/// A reference to one statement of a call.
+/// A reference to one statement of a call, from its submission to its reply.
 #[derive(Debug)]
 pub(crate) struct QueuedStatement {
     pub(crate) call: Arc<ShardCall>,
@@ -222,7 +222,7 @@ impl QueuedStatement {
 /// The statements that one turn of a thread's event loop produced for one shard.
 #[derive(Debug)]
 pub(crate) struct CallBatch {
-    pub(crate) asks: Vec<QueuedStatement>,
+    pub(crate) statements: Vec<QueuedStatement>,
 }
 
 /// Collects replies so that each calling thread receives them in one message.
@@ -239,8 +239,8 @@ impl ReplyBuffer {
         self.expected = answers;
     }
 
-    pub(crate) fn push(&mut self, ask: &QueuedStatement, reply: Reply) {
-        let (reply_address, inbox) = (ask.reply_address(), &ask.call.inbox);
+    pub(crate) fn push(&mut self, queued: &QueuedStatement, reply: Reply) {
+        let (reply_address, inbox) = (queued.reply_address(), &queued.call.inbox);
         match self.answers.iter_mut().find(|(known, _)| known.is_same(inbox)) {
             Some((_, answers)) => answers.push((reply_address, reply)),
             None => {

@@ -85,8 +85,12 @@ impl ShardHandle {
 
     /// Answers any query except a receipt, which needs the in-flight table. A linearizable
     /// statement first waits for a read index. Also refuses a placement above its buyer's rate.
-    pub(crate) async fn answer_now(&self, asked: &Addressed, deadline: Instant) -> Option<Reply> {
-        let (statement, consistency) = (&asked.statement, asked.consistency);
+    pub(crate) async fn answer_now(
+        &self,
+        addressed: &Addressed,
+        deadline: Instant,
+    ) -> Option<Reply> {
+        let (statement, consistency) = (&addressed.statement, addressed.consistency);
         if consistency == Consistency::Linearizable
             && !planted(Fault::NoReadIndex)
             && let Err(why) = self.group.read_index(deadline).await

@@ -31,28 +31,28 @@ use crate::server::planted::{Fault, planted};
 use crate::server::raft::{AppliedState, Group, PackedCommand, Replica};
 use crate::server::storage::LogPosition;
 
-/// A statement that was admitted and waits for its entry.
+/// A command that was admitted and waits for its entry.
 #[derive(Debug)]
 pub(crate) struct AdmittedCommand {
-    pub(crate) ask: QueuedStatement,
+    pub(crate) queued: QueuedStatement,
     pub(crate) claim: InFlightClaim,
 }
 
 /// A chunk of statements, and the lookups for its placements, made under one read lock.
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
-    asks: Vec<QueuedStatement>,
+    statements: Vec<QueuedStatement>,
     seen: Vec<Prefetched>,
     keys: Vec<Option<FlightKey>>,
-    precheck: Vec<Option<Precheck>>,
+    prechecks: Vec<Option<Precheck>>,
 }
 
 impl Intake {
     /// Looks up all placements of the chunk in the ledger.
     fn prefetch(&mut self, ledger: &Ledger) {
-        let Intake { asks, seen, keys, precheck } = self;
+        let Intake { statements, seen, keys, prechecks } = self;
         let places: SmallVec<[_; PREFETCH_MAX]> =
-            asks.iter().map(QueuedStatement::placing).collect();
+            statements.iter().map(QueuedStatement::placing).collect();
         let places = || places.iter().copied();
         ledger.prefetch_places(places(), seen);
         let mut names = ledger.key_names();
@@ -62,7 +62,7 @@ impl Intake {
                 .zip(&*seen)
                 .map(|(place, seen)| Some(FlightKey::placing(names.of(place?.key_scope(), *seen)))),
         );
-        ledger.precheck_all(places(), seen, precheck);
+        ledger.precheck_all(places(), seen, prechecks);
     }
 }
 
@@ -128,20 +128,20 @@ impl Gate {
     }
 
     /// Answers, joins, parks or admits each statement. Works in chunks to keep the read lock short.
-    pub(crate) fn take_all(&mut self, asks: impl IntoIterator<Item = QueuedStatement>) {
+    pub(crate) fn take_all(&mut self, statements: impl IntoIterator<Item = QueuedStatement>) {
         let replica = Arc::clone(&self.replica);
-        let mut asks = asks.into_iter();
+        let mut statements = statements.into_iter();
         let mut intake = std::mem::take(&mut self.intake);
         loop {
-            intake.asks.extend(asks.by_ref().take(PREFETCH_MAX));
-            if intake.asks.is_empty() {
+            intake.statements.extend(statements.by_ref().take(PREFETCH_MAX));
+            if intake.statements.is_empty() {
                 break;
             }
             let (state, may_propose) = (replica.read(), self.fence.may_propose());
             intake.prefetch(&state.ledger);
-            let known = intake.keys.drain(..).zip(intake.precheck.drain(..));
-            for (ask, (key, precheck)) in intake.asks.drain(..).zip(known) {
-                self.dispatch(ask, key.zip(precheck), &state, may_propose);
+            let known = intake.keys.drain(..).zip(intake.prechecks.drain(..));
+            for (queued, (key, precheck)) in intake.statements.drain(..).zip(known) {
+                self.dispatch(queued, key.zip(precheck), &state, may_propose);
             }
         }
         self.intake = intake;
@@ -149,44 +149,44 @@ impl Gate {
 
     fn dispatch(
         &mut self,
-        ask: QueuedStatement,
+        queued: QueuedStatement,
         placing: Option<(FlightKey, Precheck)>,
         state: &AppliedState,
         may_propose: Result<LeaderId, PauseReason>,
     ) {
-        if !ask.is_wanted() {
-            self.leave(ask.lane());
+        if !queued.is_wanted() {
+            self.leave(queued.lane());
             return;
         }
-        let decision = match ask.statement() {
+        let decision = match queued.statement() {
             Statement::Query { query, .. } => {
-                GateDecision::Reply(self.query(query, ask.consistency(), state))
+                GateDecision::Reply(self.query(query, queued.consistency(), state))
             }
             Statement::Command(command) => self.judge_command(command, placing, state, may_propose),
         };
         match decision {
-            GateDecision::Reply(reply) => self.answer(&ask, reply),
+            GateDecision::Reply(reply) => self.answer(&queued, reply),
             GateDecision::Join(key) => {
-                if ask.join() {
-                    self.in_flight.join(key, ask);
+                if queued.join() {
+                    self.in_flight.join(key, queued);
                 } else {
-                    self.leave(ask.lane());
+                    self.leave(queued.lane());
                 }
             }
-            GateDecision::Park => self.park(ask),
+            GateDecision::Park => self.park(queued),
             GateDecision::Admit(claim) => {
-                let named = NamedUnits::of(ask.command(), &claim);
+                let named = NamedUnits::of(queued.command(), &claim);
                 if named.as_ref().is_some_and(|units| self.named.overlap(units)) {
-                    return self.park(ask);
+                    return self.park(queued);
                 }
-                if let Some(reply) = self.veto(ask.command(), state) {
-                    return self.answer(&ask, reply);
+                if let Some(reply) = self.veto(queued.command(), state) {
+                    return self.answer(&queued, reply);
                 }
                 self.in_flight.take(&claim, &self.filter);
                 if let Some(units) = named {
                     self.named.insert(units);
                 }
-                self.queue(ask.lane()).push_back(AdmittedCommand { ask, claim });
+                self.queue(queued.lane()).push_back(AdmittedCommand { queued, claim });
             }
         }
     }
@@ -215,15 +215,15 @@ impl Gate {
     }
 
     /// Parks a statement until the entries that block it are decided.
-    fn park(&mut self, ask: QueuedStatement) {
-        let is_place = ask.lane() == GateLane::Place;
+    fn park(&mut self, queued: QueuedStatement) {
+        let is_place = queued.lane() == GateLane::Place;
         let lane =
             if is_place { self.parked_places } else { self.parked.len() - self.parked_places };
         if lane >= self.park_max {
-            return self.answer(&ask, Reply::bare(Outcome::Overloaded));
+            return self.answer(&queued, Reply::bare(Outcome::Overloaded));
         }
         self.parked_places += usize::from(is_place);
-        self.parked.push_back(ask);
+        self.parked.push_back(queued);
     }
 
     fn take_parked(&mut self) -> VecDeque<QueuedStatement> {
@@ -245,13 +245,13 @@ impl Gate {
     }
 
     /// Buffers a reply.
-    pub(crate) fn answer(&mut self, ask: &QueuedStatement, reply: Reply) {
-        self.leave(ask.lane());
-        if ask.is_wanted() {
+    pub(crate) fn answer(&mut self, queued: &QueuedStatement, reply: Reply) {
+        self.leave(queued.lane());
+        if queued.is_wanted() {
             // The caller's thread has already counted an abandoned statement.
             self.meter.count_failure(&reply.outcome);
         }
-        self.out.push(ask, reply);
+        self.out.push(queued, reply);
     }
 
     fn judge_command(
@@ -341,9 +341,9 @@ impl Gate {
     /// Sheds queued and parked statements that have waited too long.
     pub(crate) fn shed_old(&mut self, is_old: impl Fn(&QueuedStatement) -> bool) {
         for lane in [GateLane::Place, GateLane::Finish] {
-            while let Some(old) = self.queue(lane).pop_front_if(|next| is_old(&next.ask)) {
+            while let Some(old) = self.queue(lane).pop_front_if(|next| is_old(&next.queued)) {
                 self.settle(&old.claim);
-                self.answer(&old.ask, Reply::bare(Outcome::Overloaded));
+                self.answer(&old.queued, Reply::bare(Outcome::Overloaded));
             }
         }
         while let Some(old) = self.parked.pop_front_if(|next| is_old(next)) {
@@ -364,29 +364,29 @@ impl Gate {
     pub(crate) fn settle(&mut self, claim: &InFlightClaim) {
         self.has_released = true;
         self.named.release(claim);
-        for ask in self.in_flight.give_back(claim, &self.filter) {
-            if ask.requeue() {
-                self.take_all([ask]);
+        for queued in self.in_flight.give_back(claim, &self.filter) {
+            if queued.requeue() {
+                self.take_all([queued]);
             } else {
-                self.leave(ask.lane());
+                self.leave(queued.lane());
             }
         }
     }
 
     /// Rejects every statement that has not been proposed.
     pub(crate) fn reject_queued(&mut self, reason: PauseReason) {
-        let queued = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
-        for AdmittedCommand { ask, claim } in queued {
+        let admitted = self.finishes.drain(..).chain(self.places.drain(..)).collect::<Vec<_>>();
+        for AdmittedCommand { queued, claim } in admitted {
             if !planted(Fault::QueuedSeatsKept) {
                 self.named.release(&claim);
             }
             for waiting in self.in_flight.give_back(&claim, &self.filter) {
                 self.answer(&waiting, Reply::paused(reason));
             }
-            self.answer(&ask, Reply::paused(reason));
+            self.answer(&queued, Reply::paused(reason));
         }
-        for ask in self.take_parked() {
-            self.answer(&ask, Reply::paused(reason));
+        for queued in self.take_parked() {
+            self.answer(&queued, Reply::paused(reason));
         }
         self.has_released = false;
     }

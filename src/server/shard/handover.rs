@@ -63,19 +63,19 @@ impl ShardHandle {
                 None => "no voter has caught up in time".to_owned(),
             });
         };
-        let asked = self.group.transfer_to(to).await;
+        let transfer = self.group.transfer_to(to).await;
         // After a transfer request openraft accepts no more entries from this leadership, whatever
         // the result. The gate therefore stays closed for it.
-        gate.is_armed = asked.is_err();
+        gate.is_armed = transfer.is_err();
         let deadline = runtime::now() + TRANSFER_MAX;
-        while asked.is_ok() && runtime::now() < deadline {
+        while transfer.is_ok() && runtime::now() < deadline {
             if self.fence.leadership().map(|leadership| leadership.id) != Some(closed) {
                 tracing::info!(shard = %self.sender.shard, %to, "leadership was handed over");
                 return Ok(());
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
-        asked?;
+        transfer?;
         tracing::warn!(shard = %self.sender.shard, %to, "handover timed out: stepping down");
         self.group.step_down(closed.term, to).await?;
         Err(format!("node {to} did not take the leadership"))

@@ -219,8 +219,8 @@ impl InFlightTable {
     }
 
     /// Lets a statement wait for the outcome of the key that is in flight.
-    pub(crate) fn join(&mut self, key: FlightKey, ask: QueuedStatement) {
-        self.joined.entry(key).or_default().push(ask);
+    pub(crate) fn join(&mut self, key: FlightKey, queued: QueuedStatement) {
+        self.joined.entry(key).or_default().push(queued);
     }
 
     /// Returns whether the demand fits the stock and the buyer's limit, given all in-flight claims.

@@ -255,7 +255,7 @@ impl Meter {
         Traffic {
             granted: of(&self.granted),
             replayed: of(&self.replayed),
-            refused: refused.map(|(word, count)| ((*word).to_owned(), of(count))).collect(),
+            refused: refused.map(|(label, count)| ((*label).to_owned(), of(count))).collect(),
             from_memory: of(&self.from_memory),
             unknown: of(&self.unknown),
             paused: of(&self.paused),

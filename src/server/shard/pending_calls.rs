@@ -78,7 +78,7 @@ pub(crate) struct SentCall {
 
 #[derive(Debug, Default)]
 struct UnsentStatements {
-    asks: BTreeMap<ShardId, Vec<QueuedStatement>>,
+    statements: BTreeMap<ShardId, Vec<QueuedStatement>>,
     flush_scheduled: bool,
 }
 
@@ -141,12 +141,12 @@ impl PendingCalls {
         }
         let mut refused = Vec::new();
         let mut outbox = self.outbox.lock();
-        let asks = |positions: std::ops::Range<u32>| {
+        let queued_in = |positions: std::ops::Range<u32>| {
             positions.map(|position| QueuedStatement { call: Arc::clone(&call), position })
         };
         // Neighbouring statements usually share a shard and lane, so reserve room for whole runs.
         let mut position = 0;
-        let kind = |asked: &Addressed| (asked.shard, GateLane::of(&asked.statement));
+        let kind = |addressed: &Addressed| (addressed.shard, GateLane::of(&addressed.statement));
         for run in call.statements.chunk_by(|one, next| kind(one) == kind(next)) {
             let (shard, lane) = kind(&run[0]);
             let end = position + u32::try_from(run.len()).unwrap_or(u32::MAX);
@@ -158,13 +158,14 @@ impl PendingCalls {
             };
             let first_shed = position + u32::try_from(entered).unwrap_or(u32::MAX);
             if entered > 0 {
-                outbox.asks.entry(shard).or_default().extend(asks(position..first_shed));
+                outbox.statements.entry(shard).or_default().extend(queued_in(position..first_shed));
             }
-            let out = asks(first_shed..end);
-            refused.extend(out.map(|ask| (ask.reply_address(), Reply::bare(outcome.clone()))));
+            let out = queued_in(first_shed..end);
+            refused
+                .extend(out.map(|queued| (queued.reply_address(), Reply::bare(outcome.clone()))));
             position = end;
         }
-        if !outbox.flush_scheduled && !outbox.asks.is_empty() {
+        if !outbox.flush_scheduled && !outbox.statements.is_empty() {
             outbox.flush_scheduled = true;
             runtime::spawn(PendingCalls::flush(Arc::clone(self)));
         }
@@ -178,23 +179,23 @@ impl PendingCalls {
     /// Yields so that other tasks can add statements, then sends one message per shard.
     async fn flush(self: Arc<Self>) {
         runtime::yield_now().await;
-        let asks = {
+        let statements = {
             let mut outbox = self.outbox.lock();
             outbox.flush_scheduled = false;
-            std::mem::take(&mut outbox.asks)
+            std::mem::take(&mut outbox.statements)
         };
-        for (shard, asks) in asks {
+        for (shard, statements) in statements {
             let sender = &self.senders[usize::from(shard.0)];
-            let sent = sender.deliveries.try_send(CallBatch { asks });
+            let sent = sender.deliveries.try_send(CallBatch { statements });
             if let Err(error) = sent {
                 let outcome = match &error {
                     mpsc::error::TrySendError::Full(_) => Outcome::Overloaded,
                     mpsc::error::TrySendError::Closed(_) => Outcome::Paused(PauseReason::Restoring),
                 };
-                let asks = error.into_inner().asks;
-                let shed = asks.into_iter().map(|ask| {
-                    sender.meter.leave(ask.lane(), 1);
-                    (ask.reply_address(), Reply::bare(outcome.clone()))
+                let statements = error.into_inner().statements;
+                let shed = statements.into_iter().map(|queued| {
+                    sender.meter.leave(queued.lane(), 1);
+                    (queued.reply_address(), Reply::bare(outcome.clone()))
                 });
                 let shed: Vec<_> = shed.collect();
                 self.deliver(shed);

@@ -27,7 +27,7 @@ impl StockExchange {
             return Some(BucketResponse::Nothing);
         }
         let donor = self.donor(level, &pull);
-        let quantity = self.policy.gives(&donor, &pull.asked).min(donor.lendable).min(donor.room);
+        let quantity = self.policy.gives(&donor, &pull.request).min(donor.lendable).min(donor.room);
         if quantity == 0 {
             return Some(BucketResponse::Nothing);
         }

@@ -22,9 +22,9 @@ impl StockExchange {
         if routed.dry.is_empty() {
             return;
         }
-        let waits = std::mem::take(&mut routed.dry).into_iter().map(|(at, asked)| {
+        let waits = std::mem::take(&mut routed.dry).into_iter().map(|(at, addressed)| {
             let refusal = routed.replies[at].clone();
-            async move { (at, self.wait_if_dry(asked, refusal, deadline).await) }
+            async move { (at, self.wait_if_dry(addressed, refusal, deadline).await) }
         });
         let replies = join_all(waits).await;
         for (at, reply) in replies {
@@ -36,25 +36,25 @@ impl StockExchange {
     /// waits a bounded time for stock and is submitted again.
     pub(crate) async fn wait_if_dry(
         self: &Arc<Self>,
-        asked: Addressed,
+        addressed: Addressed,
         first: Reply,
         deadline: Instant,
     ) -> Reply {
-        if !is_dry(&first) || !self.is_spread(&asked) {
+        if !is_dry(&first) || !self.is_spread(&addressed) {
             return first;
         }
-        Box::pin(self.wait_for_stock(asked, first, deadline)).await
+        Box::pin(self.wait_for_stock(addressed, first, deadline)).await
     }
 
     async fn wait_for_stock(
         self: &Arc<Self>,
-        asked: Addressed,
+        addressed: Addressed,
         mut last: Reply,
         deadline: Instant,
     ) -> Reply {
-        let Statement::Command(command) = &asked.statement else { return last };
+        let Statement::Command(command) = &addressed.statement else { return last };
         let Some(place) = command.placing() else { return last };
-        let (arrived, shard) = (runtime::now(), asked.shard);
+        let (arrived, shard) = (runtime::now(), addressed.shard);
         let (name, quantity, scope) = (place.name, place.quantity, place.key_scope());
         // This shard owns the buyer, so a layout that disagrees is stale.
         let locate = || {
@@ -76,7 +76,7 @@ impl StockExchange {
         loop {
             if let Some(notice) = self.cached_verdict(shard, bucket) {
                 self.meter.waited(true);
-                return self.final_reply(&asked, last, notice, deadline).await;
+                return self.final_reply(&addressed, last, notice, deadline).await;
             }
             // The layout may be that of a deleted item of this name. A pull for its bucket would
             // end at once, and this loop would spin.
@@ -102,7 +102,7 @@ impl StockExchange {
             }
             match notice {
                 Ok(Some(WaiterNotice::Retry)) => {
-                    last = self.router.submit(asked.clone(), deadline).await;
+                    last = self.router.submit(addressed.clone(), deadline).await;
                     if !is_dry(&last) {
                         self.meter.waited(false);
                         return last;
@@ -110,7 +110,7 @@ impl StockExchange {
                 }
                 Ok(Some(notice)) => {
                     self.meter.waited(true);
-                    return self.final_reply(&asked, last, notice, deadline).await;
+                    return self.final_reply(&addressed, last, notice, deadline).await;
                 }
                 // The pull task has ended. The next iteration starts another.
                 Ok(None) => {}
@@ -124,10 +124,10 @@ impl StockExchange {
         self.meter.waited(true);
         let region = layout.region_of(bucket.bucket).unwrap_or_default();
         // Leave time to deliver the reply.
-        let asked_by = self.step_deadline().min(deadline - margin);
-        self.check_sold_out(shard, bucket, region, asked_by).await;
+        let check_deadline = self.step_deadline().min(deadline - margin);
+        self.check_sold_out(shard, bucket, region, check_deadline).await;
         match self.cached_verdict(shard, bucket) {
-            Some(notice) => self.final_reply(&asked, last, notice, deadline).await,
+            Some(notice) => self.final_reply(&addressed, last, notice, deadline).await,
             None => last,
         }
     }
@@ -138,10 +138,10 @@ impl StockExchange {
     }
 
     /// Returns whether a placement's item is known to have several buckets.
-    fn is_spread(&self, asked: &Addressed) -> bool {
-        let Statement::Command(command) = &asked.statement else { return false };
+    fn is_spread(&self, addressed: &Addressed) -> bool {
+        let Statement::Command(command) = &addressed.statement else { return false };
         command.placing().is_some_and(|place| {
-            home_shard(place.name, self.router.shard_count()) != asked.shard
+            home_shard(place.name, self.router.shard_count()) != addressed.shard
                 || self.router.directory.named(place.name).is_some()
         })
     }
@@ -157,14 +157,14 @@ impl StockExchange {
     /// the same key may have succeeded meanwhile.
     async fn final_reply(
         &self,
-        asked: &Addressed,
+        addressed: &Addressed,
         last: Reply,
         notice: WaiterNotice,
         deadline: Instant,
     ) -> Reply {
-        let now = match self.router.answer_from_memory(asked) {
+        let now = match self.router.answer_from_memory(addressed) {
             Some(reply) => reply,
-            None => self.router.submit(asked.clone(), deadline).await,
+            None => self.router.submit(addressed.clone(), deadline).await,
         };
         if !is_dry(&now) {
             return now;

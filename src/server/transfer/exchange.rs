@@ -89,6 +89,6 @@ impl StockExchange {
 
     /// Sends a command to the leader of any shard, and returns the ledger's answer if one arrives.
     pub(super) async fn execute(&self, shard: ShardId, command: Command) -> Option<Answer> {
-        self.router.ask_shard(shard, command.into(), self.step_deadline()).await.into_answer()
+        self.router.send_to_shard(shard, command.into(), self.step_deadline()).await.into_answer()
     }
 }

@@ -39,7 +39,7 @@ pub trait StockPolicy: Send + Sync + std::fmt::Debug {
     fn wants(&self, own: &Supply) -> u64;
 
     /// Returns the units that a donor should send, at most `lendable` and `room`.
-    fn gives(&self, donor: &Donor, asked: &TransferRequest) -> u64;
+    fn gives(&self, donor: &Donor, request: &TransferRequest) -> u64;
 }
 
 /// A test policy that never moves stock.

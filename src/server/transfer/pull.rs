@@ -69,13 +69,13 @@ impl StockExchange {
         let per_second = self.meter.per_second(bucket);
         let wanted =
             self.policy.wants(&Supply { free: own.free, waiting: queue.units, per_second });
-        let asked = TransferRequest {
+        let request = TransferRequest {
             wanted,
             waiting: queue.units.saturating_sub(own.free),
             free: own.free,
             rank: queue.rank(bucket),
         };
-        let brought = self.pull_from(layout, own, &survey, asked, queue.largest, deadline).await;
+        let brought = self.pull_from(layout, own, &survey, request, queue.largest, deadline).await;
         if brought > 0 {
             return true;
         }
@@ -94,11 +94,11 @@ impl StockExchange {
         layout: &SpreadLayout,
         own: &Level,
         survey: &LevelSurvey,
-        asked: TransferRequest,
+        request: TransferRequest,
         largest: u64,
         deadline: Instant,
     ) -> u64 {
-        let mut left = asked;
+        let mut left = request;
         let mut pulls = Vec::new();
         for donor in survey.donors(own, DONORS_PER_PULL) {
             let Some(place) = layout.place_of(donor.bucket) else { continue };
@@ -112,7 +112,7 @@ impl StockExchange {
                 same_region: donor.region == own.region,
                 total: survey.total.unwrap_or(layout.view().total),
                 largest,
-                asked: left,
+                request: left,
             };
             pulls.push(self.pull(layout, place.shard, pull, deadline));
             // Ask the next donor only for the remainder.
@@ -154,7 +154,9 @@ impl StockExchange {
             let router = Arc::clone(&self.router);
             runtime::spawn(async move {
                 // If this is lost, the donor's delivery task repeats the transfer.
-                router.ask_shard(donor_shard, Command::SettleStock(settle).into(), deadline).await;
+                router
+                    .send_to_shard(donor_shard, Command::SettleStock(settle).into(), deadline)
+                    .await;
             });
         }
         came

@@ -34,26 +34,26 @@ impl StockPolicy for SalesRatePolicy {
         if own.per_second > 0 && own.free <= low { stock.saturating_sub(own.free) } else { 0 }
     }
 
-    fn gives(&self, donor: &Donor, asked: &TransferRequest) -> u64 {
+    fn gives(&self, donor: &Donor, request: &TransferRequest) -> u64 {
         let most = donor.lendable.min(donor.room);
-        let even = donor.lendable.saturating_sub(asked.free) / EVEN_SPLIT;
-        if asked.waiting == 0 {
+        let even = donor.lendable.saturating_sub(request.free) / EVEN_SPLIT;
+        if request.waiting == 0 {
             // For a refill, the donor keeps its own expected demand, and at least as much as the
             // requester will have.
             let own = sold_within(donor.per_second, AHEAD_MS);
             let spare = donor.lendable.saturating_sub(own.max(donor.waiting));
-            return asked.wanted.min(spare).min(even).min(most);
+            return request.wanted.min(spare).min(even).min(most);
         }
         if donor.waiting == 0 {
             // Only the requester has waiters. Cover them, or share evenly if that gives more.
-            return asked.wanted.min(even.max(asked.waiting)).min(most);
+            return request.wanted.min(even.max(request.waiting)).min(most);
         }
         if donor.servable > 0 {
             // Keep the units that can serve the donor's own waiters.
-            return asked.waiting.min(donor.lendable.saturating_sub(donor.servable)).min(most);
+            return request.waiting.min(donor.lendable.saturating_sub(donor.servable)).min(most);
         }
         // The donor cannot serve its own waiters, so the better rank gets the units.
-        if asked.rank < donor.rank { asked.waiting.min(most) } else { 0 }
+        if request.rank < donor.rank { request.waiting.min(most) } else { 0 }
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
         Donor { lendable, room: 1_000, waiting: 0, servable: 0, per_second: 0, rank }
     }
 
-    fn asked(wanted: u64, waiting: u64) -> TransferRequest {
+    fn request(wanted: u64, waiting: u64) -> TransferRequest {
         TransferRequest { wanted, waiting, free: 0, rank: rank(10, 1) }
     }
 
@@ -98,9 +98,9 @@ mod tests {
 
     #[test]
     fn donor_without_waiters_gives_all_that_waits_elsewhere() {
-        assert_eq!(SalesRatePolicy.gives(&donor(3), &asked(3, 3)), 3);
+        assert_eq!(SalesRatePolicy.gives(&donor(3), &request(3, 3)), 3);
         assert_eq!(
-            SalesRatePolicy.gives(&donor(1), &asked(9, 9)),
+            SalesRatePolicy.gives(&donor(1), &request(9, 9)),
             1,
             "the last unit goes where it waits"
         );
@@ -108,17 +108,21 @@ mod tests {
 
     #[test]
     fn refill_only_evens_out_the_stock() {
-        assert_eq!(SalesRatePolicy.gives(&donor(100), &asked(500, 0)), 50);
-        let swapped = TransferRequest { free: 50, ..asked(500, 0) };
+        assert_eq!(SalesRatePolicy.gives(&donor(100), &request(500, 0)), 50);
+        let swapped = TransferRequest { free: 50, ..request(500, 0) };
         assert_eq!(SalesRatePolicy.gives(&donor(50), &swapped), 0, "no ping-pong between equals");
         let busy = Donor { per_second: 100, ..donor(100) };
-        assert_eq!(SalesRatePolicy.gives(&busy, &asked(500, 0)), 0, "its own buyers will want it");
+        assert_eq!(
+            SalesRatePolicy.gives(&busy, &request(500, 0)),
+            0,
+            "its own buyers will want it"
+        );
     }
 
     #[test]
     fn own_waiters_who_can_be_served_keep_their_part() {
         let served = Donor { waiting: 2, servable: 2, ..donor(3) };
-        assert_eq!(SalesRatePolicy.gives(&served, &asked(3, 3)), 1);
+        assert_eq!(SalesRatePolicy.gives(&served, &request(3, 3)), 1);
     }
 
     /// If donors always gave, a unit would bounce for ever. If they never gave, no waiter would be
@@ -126,16 +130,16 @@ mod tests {
     #[test]
     fn unservable_waiters_give_everything_to_a_better_rank_and_nothing_to_a_worse_one() {
         let stuck = Donor { waiting: 2, servable: 0, ..donor(1) };
-        assert_eq!(SalesRatePolicy.gives(&stuck, &asked(1, 1)), 1);
-        let worse = TransferRequest { rank: rank(60, 1), ..asked(1, 1) };
+        assert_eq!(SalesRatePolicy.gives(&stuck, &request(1, 1)), 1);
+        let worse = TransferRequest { rank: rank(60, 1), ..request(1, 1) };
         assert_eq!(SalesRatePolicy.gives(&stuck, &worse), 0);
-        let same_moment = TransferRequest { rank: rank(50, 4), ..asked(1, 1) };
+        let same_moment = TransferRequest { rank: rank(50, 4), ..request(1, 1) };
         assert_eq!(SalesRatePolicy.gives(&stuck, &same_moment), 1, "then the number decides");
     }
 
     #[test]
     fn nothing_goes_beyond_the_room_in_transit() {
         let narrow = Donor { room: 2, ..donor(100) };
-        assert_eq!(SalesRatePolicy.gives(&narrow, &asked(50, 50)), 2);
+        assert_eq!(SalesRatePolicy.gives(&narrow, &request(50, 50)), 2);
     }
 }

@@ -24,12 +24,12 @@ impl StockExchange {
         region: RegionOrdinal,
         deadline: Instant,
     ) -> Option<BucketResponse> {
-        let asked_at = runtime::now();
+        let requested_at = runtime::now();
         let cell = self.verdicts.cell((item, region));
         let mut last = runtime::timeout_at(deadline, cell.lock()).await.ok()?;
         let now = runtime::now();
         if let Some(verdict) = last.as_ref()
-            && verdict.serves(asked_at, now, &self.waiters.limits)
+            && verdict.serves(requested_at, now, &self.waiters.limits)
         {
             return Some(verdict.response(now));
         }
@@ -93,7 +93,7 @@ impl StockExchange {
         region: RegionOrdinal,
         deadline: Instant,
     ) {
-        let asked_at = runtime::now();
+        let requested_at = runtime::now();
         let item = item_of(bucket);
         let response = if self.router.leads(item.home) {
             Box::pin(self.sold_out_verdict(item, region, deadline)).await
@@ -109,7 +109,7 @@ impl StockExchange {
             return;
         }
         let age = Duration::from_micros(age_us);
-        let verdict = SoldOutVerdict { may_return, credits, asked_at, age };
+        let verdict = SoldOutVerdict { may_return, credits, requested_at, age };
         self.waiters.notify_sold_out(bucket, verdict, runtime::now());
     }
 }

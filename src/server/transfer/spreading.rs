@@ -107,8 +107,8 @@ impl StockExchange {
                 break;
             }
             survey.levels = vec![donor];
-            let asked = TransferRequest { wanted, waiting: wanted, free: own.free, rank };
-            let came = self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
+            let request = TransferRequest { wanted, waiting: wanted, free: own.free, rank };
+            let came = self.pull_from(&layout, own, &survey, request, 0, deadline).await;
             brought = brought.saturating_add(came);
         }
         brought > 0
@@ -158,7 +158,7 @@ impl StockExchange {
         }
         let accept = AcceptStock { to: layout.bucket(to), from: own.bucket, sent, floor_sent };
         let accept = Command::AcceptStock(accept);
-        let reply = self.router.ask_shard(place.shard, accept.into(), deadline).await;
+        let reply = self.router.send_to_shard(place.shard, accept.into(), deadline).await;
         let Some(Answer::Accepted { accepted }) = reply.into_answer() else { return false };
         let settle = Command::SettleStock(SettleStock { from, to, accepted });
         self.router.command_on(shard, settle, deadline).await;
@@ -176,10 +176,10 @@ impl StockExchange {
         let supply = Supply { free: own.free, waiting: 0, per_second };
         let wanted = self.policy.wants(&supply);
         let Some(layout) = self.layout_of(bucket).filter(|_| wanted > 0) else { return };
-        let asked = TransferRequest { wanted, waiting: 0, free: own.free, rank: None };
+        let request = TransferRequest { wanted, waiting: 0, free: own.free, rank: None };
         let deadline = self.step_deadline();
         let survey = self.survey(&layout, deadline).await;
-        self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
+        self.pull_from(&layout, own, &survey, request, 0, deadline).await;
     }
 
     /// Pulls up to `missing` units to a local bucket, in order to lower the total.
@@ -196,8 +196,8 @@ impl StockExchange {
         let survey = self.survey(&layout, deadline).await;
         // Rank ahead of every waiter whose own bucket cannot serve it.
         let rank = Some(Rank { since: UnixMs(0), bucket: bucket.bucket });
-        let asked = TransferRequest { wanted: missing, waiting: missing, free: own.free, rank };
-        let brought = self.pull_from(&layout, own, &survey, asked, 0, deadline).await;
+        let request = TransferRequest { wanted: missing, waiting: missing, free: own.free, rank };
+        let brought = self.pull_from(&layout, own, &survey, request, 0, deadline).await;
         let left = survey.left_elsewhere(own, layout.buckets().len());
         GatheredStock { brought, left }
     }

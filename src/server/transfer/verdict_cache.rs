@@ -38,12 +38,12 @@ pub(crate) struct VerdictCache {
 }
 
 impl VerdictCache {
-    pub(super) fn cell(&self, asked: VerdictKey) -> VerdictCell {
+    pub(super) fn cell(&self, key: VerdictKey) -> VerdictCell {
         let mut cells = self.cells.lock();
-        if cells.len() >= ITEMS_MAX && !cells.contains_key(&asked) {
+        if cells.len() >= ITEMS_MAX && !cells.contains_key(&key) {
             cells.clear();
         }
-        Arc::clone(cells.entry(asked).or_default())
+        Arc::clone(cells.entry(key).or_default())
     }
 }
 
@@ -58,9 +58,14 @@ impl CachedVerdict {
         BucketResponse::Verdict { finding: self.finding, age_us, credits: self.credits.clone() }
     }
 
-    /// Returns whether this verdict may answer a request that arrived at `asked_at`.
-    pub(super) fn serves(&self, asked_at: Instant, now: Instant, limits: &TransferLimits) -> bool {
-        if self.began >= asked_at {
+    /// Returns whether this verdict may answer a request that arrived at `requested_at`.
+    pub(super) fn serves(
+        &self,
+        requested_at: Instant,
+        now: Instant,
+        limits: &TransferLimits,
+    ) -> bool {
+        if self.began >= requested_at {
             return true;
         }
         match self.finding {

@@ -79,20 +79,20 @@ pub(crate) struct SoldOutVerdict {
     /// The bucket's credits at the time of the check. Any change invalidates the verdict.
     pub(crate) credits: u64,
     /// The time of the request for the verdict.
-    pub(crate) asked_at: Instant,
-    /// The verdict was true at most this long before `asked_at`.
+    pub(crate) requested_at: Instant,
+    /// The verdict was true at most this long before `requested_at`.
     pub(crate) age: Duration,
 }
 
 impl SoldOutVerdict {
     fn age(&self, now: Instant) -> Duration {
-        let since = time_between(self.asked_at, now);
-        self.age + since + suspend::since(self.asked_at)
+        let since = time_between(self.requested_at, now);
+        self.age + since + suspend::since(self.requested_at)
     }
 
     /// Returns whether nothing was free at some moment after `arrived`.
     fn is_after(&self, arrived: Instant) -> bool {
-        arrived + self.age <= self.asked_at
+        arrived + self.age <= self.requested_at
     }
 }
 
@@ -361,13 +361,14 @@ mod tests {
             let came = runtime::now();
             let ms = Duration::from_millis;
             let mut early = wait(&waiters, 1, 10);
-            let old = SoldOutVerdict { may_return: true, credits: 4, asked_at: came, age: ms(1) };
+            let old =
+                SoldOutVerdict { may_return: true, credits: 4, requested_at: came, age: ms(1) };
             waiters.notify_sold_out(BUCKET, old, came + ms(200));
             assert_eq!(received(&mut early), None, "it came after that moment, which is old");
-            let new = SoldOutVerdict { asked_at: runtime::now() + ms(2), ..old };
+            let new = SoldOutVerdict { requested_at: runtime::now() + ms(2), ..old };
             waiters.notify_sold_out(BUCKET, new, came + ms(400));
             assert_eq!(received(&mut early), Some(WaiterNotice::SoldOut { may_return: true }));
-            let now = new.asked_at + ms(99);
+            let now = new.requested_at + ms(99);
             assert!(waiters.verdict(BUCKET, 4, now).is_some());
             assert!(waiters.verdict(BUCKET, 4, now + ms(1)).is_none(), "it is too old");
             waiters.notify_sold_out(BUCKET, new, now);

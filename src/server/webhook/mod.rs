@@ -8,19 +8,19 @@ mod delivery;
 mod origins;
 mod sender;
 mod signature;
+mod state;
 #[cfg(not(feature = "sim"))]
 #[cfg(test)]
 mod tests;
 mod transport;
-mod trouble;
 
 pub(crate) use origins::AllowedOrigins;
 pub(crate) use sender::{Assignment, POLL_INTERVAL, SenderHost, WebhookSender};
 pub(crate) use signature::WebhookSecret;
+pub(crate) use state::{NO_AUTHORITIES, WebhookState};
 #[cfg(feature = "sim")]
 pub(crate) use transport::SimReceiver;
 pub(crate) use transport::{PostOutcome, WebhookTransport};
-pub(crate) use trouble::{NO_AUTHORITIES, WebhookState};
 
 use std::sync::atomic::AtomicU64;
 

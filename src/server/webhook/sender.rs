@@ -15,7 +15,7 @@ use super::{NodeWebhooks, PostOutcome};
 use crate::server::feed::{EventPage, FeedError, FeedQuery};
 use crate::server::ledger::events::{EventCursor, EventFilter, EventKinds};
 use crate::server::ledger::webhooks::{
-    WebhookProgress, WebhookRecord, WebhookSpec, WebhookTrouble,
+    WebhookFailure, WebhookProgress, WebhookRecord, WebhookSpec,
 };
 use crate::server::ledger::{UnixMs, WebhookReached};
 use crate::server::planted::{Fault, planted};
@@ -97,8 +97,8 @@ impl WebhookSender {
             self.report_at = host.now() + REPORT_INTERVAL;
         } else if now < self.retry_at {
             return POLL_INTERVAL.min(self.retry_at - now);
-        } else if let Err(trouble) = self.advance(host, hook).await {
-            self.back_off(host, trouble, &hook.spec);
+        } else if let Err(failure) = self.advance(host, hook).await {
+            self.back_off(host, failure, &hook.spec);
         }
         Duration::ZERO
     }
@@ -117,10 +117,10 @@ impl WebhookSender {
         &mut self,
         host: &dyn SenderHost,
         hook: &WebhookRecord,
-    ) -> Result<(), WebhookTrouble> {
+    ) -> Result<(), WebhookFailure> {
         let node = host.webhooks();
         let uri =
-            node.origins.check(&hook.spec.url).map_err(|_| WebhookTrouble::OriginNotAllowed)?;
+            node.origins.check(&hook.spec.url).map_err(|_| WebhookFailure::OriginNotAllowed)?;
         let Some(delivery) = self.pending.take() else { return self.fetch(host, hook).await };
         let request = delivery.request(uri, hook, host.cluster_key(), host.wall_time());
         let result = self.attempt(host, &hook.spec, request).await;
@@ -146,11 +146,11 @@ impl WebhookSender {
         &mut self,
         host: &dyn SenderHost,
         hook: &WebhookRecord,
-    ) -> Result<(), WebhookTrouble> {
+    ) -> Result<(), WebhookFailure> {
         // During an upgrade, a newer node may have accepted a type that this one does not know.
-        let query = hook.spec.query(REPORT_INTERVAL).ok_or(WebhookTrouble::EventsUnavailable)?;
+        let query = hook.spec.query(REPORT_INTERVAL).ok_or(WebhookFailure::EventsUnavailable)?;
         let query = FeedQuery { bytes_max: self.limit.bytes.saturating_sub(BRACKETS), ..query };
-        let page = host.read(self.progress.cursor.clone(), query).await.map_err(trouble_of)?;
+        let page = host.read(self.progress.cursor.clone(), query).await.map_err(failure_of)?;
         self.progress.pending_since = page.events.iter().map(|event| event.time).min();
         if page.events.is_empty() {
             self.reach(page.next, &hook.spec);
@@ -165,13 +165,13 @@ impl WebhookSender {
         host: &dyn SenderHost,
         spec: &WebhookSpec,
         request: Request<Bytes>,
-    ) -> Result<(), WebhookTrouble> {
+    ) -> Result<(), WebhookFailure> {
         (self.progress.last_attempt_at, self.progress.last_status) = (Some(host.wall_time()), None);
         let (status, retry_after) = match host.post(request).await {
             PostOutcome::Response { status, retry_after } => (status, retry_after),
-            PostOutcome::Failed { trouble, cause } => {
+            PostOutcome::Failed { failure, cause } => {
                 tracing::info!(tenant = spec.tenant, webhook = spec.name, cause, "no response");
-                return Err(trouble);
+                return Err(failure);
             }
         };
         self.progress.last_status = Some(status.as_u16());
@@ -180,9 +180,9 @@ impl WebhookSender {
         }
         self.retry_at = host.now() + retry_after.min(RETRY_MAX);
         Err(if status.is_redirection() {
-            WebhookTrouble::Redirect
+            WebhookFailure::Redirect
         } else {
-            WebhookTrouble::BadStatus
+            WebhookFailure::BadStatus
         })
     }
 
@@ -190,21 +190,21 @@ impl WebhookSender {
     /// with a backlog does not drop to zero between two deliveries.
     fn reach(&mut self, cursor: EventCursor, spec: &WebhookSpec) {
         (self.progress.cursor, self.progress.failures) = (cursor, 0);
-        if self.progress.trouble.take().is_some() {
+        if self.progress.failure.take().is_some() {
             tracing::info!(tenant = spec.tenant, webhook = spec.name, "the webhook works again");
         }
     }
 
     /// Schedules the next try. A stopped webhook tries too: a node with its events may come back.
-    fn back_off(&mut self, host: &dyn SenderHost, trouble: WebhookTrouble, spec: &WebhookSpec) {
-        if self.progress.trouble.replace(trouble) != Some(trouble)
+    fn back_off(&mut self, host: &dyn SenderHost, failure: WebhookFailure, spec: &WebhookSpec) {
+        if self.progress.failure.replace(failure) != Some(failure)
             && let Some((reason, detail)) = self.progress.describe(host.webhooks())
         {
             tracing::warn!(tenant = spec.tenant, webhook = spec.name, reason, "{detail}");
         }
         let (now, mut pause) = (host.now(), RETRY_MIN);
         // An election is no reason to spare the receiver.
-        if trouble != WebhookTrouble::EventsUnavailable {
+        if failure != WebhookFailure::EventsUnavailable {
             pause = RETRY_MAX.min(pause * 2_u32.saturating_pow(self.progress.failures));
             self.progress.failures = self.progress.failures.saturating_add(1);
         } else if planted(Fault::ElectionStopsWebhook) {
@@ -225,11 +225,11 @@ impl WebhookSpec {
     }
 }
 
-fn trouble_of(error: FeedError) -> WebhookTrouble {
+fn failure_of(error: FeedError) -> WebhookFailure {
     match error {
-        FeedError::TooOld => WebhookTrouble::TooOld,
-        FeedError::OtherCluster => WebhookTrouble::OtherCluster,
-        FeedError::Off => WebhookTrouble::EventsOff,
-        FeedError::Unavailable(_) => WebhookTrouble::EventsUnavailable,
+        FeedError::TooOld => WebhookFailure::TooOld,
+        FeedError::OtherCluster => WebhookFailure::OtherCluster,
+        FeedError::Off => WebhookFailure::EventsOff,
+        FeedError::Unavailable(_) => WebhookFailure::EventsUnavailable,
     }
 }

@@ -13,7 +13,7 @@ use super::*;
 use crate::server::feed::{EventPage, FeedError, FeedEvent, FeedQuery};
 use crate::server::ledger::events::EventCursor;
 use crate::server::ledger::tests::webhooks::{cursor, new_webhook};
-use crate::server::ledger::webhooks::{WebhookRecord, WebhookTrouble};
+use crate::server::ledger::webhooks::{WebhookFailure, WebhookRecord};
 use crate::server::ledger::{ShardId, UnixMs, WebhookReached};
 use crate::server::runtime::{self, Instant};
 
@@ -174,7 +174,7 @@ fn hour_of_failures_backs_off_and_skips_no_event() {
     assert_eq!(host.script.lock().received, Vec::from_iter(1..=603));
     assert_eq!(host.script.lock().lengths.iter().max(), Some(&(65 * (EVENT_BYTES + 1) + 1)));
     let stored = host.hook.lock().progress.clone();
-    assert_eq!((stored.trouble, stored.failures, stored.pending_since), (None, 0, None));
+    assert_eq!((stored.failure, stored.failures, stored.pending_since), (None, 0, None));
 }
 
 #[test]
@@ -267,17 +267,17 @@ fn quiet_webhook_follows_the_log_but_not_its_own_reports() {
 #[test]
 fn webhook_stops_without_its_events_or_its_origin() {
     let (mut host, mut sender) = ScriptedHost::new(5, StatusCode::OK);
-    let mut assert_stops = |host: &ScriptedHost, trouble| {
+    let mut assert_stops = |host: &ScriptedHost, failure| {
         host.run(&mut sender, 20_000);
         let stored = host.hook.lock().progress.clone();
         assert_eq!(WebhookState::of(&stored), WebhookState::Stopped);
-        assert_eq!((stored.trouble, stored.cursor), (Some(trouble), cursor(&[0, 0])));
+        assert_eq!((stored.failure, stored.cursor), (Some(failure), cursor(&[0, 0])));
     };
     host.script.lock().is_expired = true;
-    assert_stops(&host, WebhookTrouble::TooOld);
+    assert_stops(&host, WebhookFailure::TooOld);
     host.script.lock().is_expired = false;
     host.node.origins = AllowedOrigins::default();
-    assert_stops(&host, WebhookTrouble::OriginNotAllowed);
+    assert_stops(&host, WebhookFailure::OriginNotAllowed);
     assert!(host.script.lock().attempts.is_empty());
 }
 

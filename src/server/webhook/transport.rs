@@ -12,7 +12,7 @@ use hyper_util::client::legacy;
 use crate::client::Credentials;
 use crate::client::connector::{Connector, Pool, TlsRejection};
 use crate::server::ledger::UnixMs;
-use crate::server::ledger::webhooks::WebhookTrouble;
+use crate::server::ledger::webhooks::WebhookFailure;
 use crate::server::runtime;
 
 /// The time for a whole attempt. Standard Webhooks recommend 15 to 30 s.
@@ -35,7 +35,7 @@ pub(crate) enum PostOutcome {
     },
     /// `cause` is for the node's log only.
     Failed {
-        trouble: WebhookTrouble,
+        failure: WebhookFailure,
         cause: String,
     },
 }
@@ -78,7 +78,7 @@ impl WebhookTransport {
             Ok(Err(error)) => return classify(&error),
             Err(elapsed) => {
                 let cause = elapsed.to_string();
-                return PostOutcome::Failed { trouble: WebhookTrouble::NoResponse, cause };
+                return PostOutcome::Failed { failure: WebhookFailure::NoResponse, cause };
             }
         };
         let drain = async move { Limited::new(body, DRAIN_BYTES_MAX).collect().await.is_ok() };
@@ -90,15 +90,15 @@ impl WebhookTransport {
 
 #[cfg(feature = "sim")]
 async fn post_to_model(model: &SimReceiver, request: Request<Bytes>, now: UnixMs) -> PostOutcome {
-    let trouble = match runtime::timeout(ATTEMPT_TIMEOUT, model(request)).await {
+    let failure = match runtime::timeout(ATTEMPT_TIMEOUT, model(request)).await {
         Ok(Some(head)) => {
             let retry_after = retry_after(head.headers(), now).unwrap_or_default();
             return PostOutcome::Response { status: head.status(), retry_after };
         }
-        Ok(None) => WebhookTrouble::NoConnection,
-        Err(runtime::Elapsed) => WebhookTrouble::NoResponse,
+        Ok(None) => WebhookFailure::NoConnection,
+        Err(runtime::Elapsed) => WebhookFailure::NoResponse,
     };
-    PostOutcome::Failed { trouble, cause: "simulated".to_owned() }
+    PostOutcome::Failed { failure, cause: "simulated".to_owned() }
 }
 
 /// Reads `Retry-After`, in seconds or as a date (RFC 9110 §10.2.3). A date counts from the
@@ -115,10 +115,10 @@ pub(super) fn retry_after(headers: &HeaderMap, now: UnixMs) -> Option<Duration> 
 fn classify(error: &legacy::Error) -> PostOutcome {
     let root = std::iter::successors(error.source(), |cause| (*cause).source()).last();
     let cause = root.map_or_else(|| error.to_string(), ToString::to_string);
-    let trouble = match (error.is_connect(), root.is_some_and(|it| it.is::<TlsRejection>())) {
-        (true, true) => WebhookTrouble::Tls,
-        (true, false) => WebhookTrouble::NoConnection,
-        (false, _) => WebhookTrouble::NoResponse,
+    let failure = match (error.is_connect(), root.is_some_and(|it| it.is::<TlsRejection>())) {
+        (true, true) => WebhookFailure::Tls,
+        (true, false) => WebhookFailure::NoConnection,
+        (false, _) => WebhookFailure::NoResponse,
     };
-    PostOutcome::Failed { trouble, cause }
+    PostOutcome::Failed { failure, cause }
 }

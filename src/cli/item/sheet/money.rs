@@ -79,13 +79,13 @@ pub(super) fn check<'a>(
             majority -= 1;
             continue;
         }
-        let shown = excerpt(row.cell(total_at));
+        let cell = excerpt(row.cell(total_at));
         let error = |text| SheetError::in_cell(row.number, total_at, Some("total"), text);
         if let Some(why) = evidence(&header.record, &row, total, &numbers) {
             majority += 1;
             proof.get_or_insert_with(|| {
                 error(format!(
-                    "{shown} is money: {why}. `total` is the number of units: rename this column, \
+                    "{cell} is money: {why}. `total` is the number of units: rename this column, \
                      and give its name to the column of units. If it is right, delete the columns \
                      of prices and quantities"
                 ))
@@ -96,7 +96,7 @@ pub(super) fn check<'a>(
         let price = numbers.iter().find(|(other, _)| other.is_price && total.decimals == 2);
         if let Some((other, _)) = rival.or(price).filter(|_| doubt.is_none()) {
             let other = named(&header.record, &row, other.at);
-            doubt = Some(error(format!("{shown} is read as the number of units, beside {other}")));
+            doubt = Some(error(format!("{cell} is read as the number of units, beside {other}")));
         }
     }
     match proof {

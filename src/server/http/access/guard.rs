@@ -45,7 +45,7 @@ impl Clearance {
 impl HttpCall {
     /// Returns whether the response shows log positions.
     pub(crate) fn positions(&self) -> Positions {
-        if self.clearance.hides_positions() { Positions::Hidden } else { Positions::Shown }
+        if self.clearance.hides_positions() { Positions::Hidden } else { Positions::Visible }
     }
 }
 

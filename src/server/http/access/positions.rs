@@ -12,7 +12,7 @@ use crate::server::ledger::CommitPoint;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Positions {
     Hidden,
-    Shown,
+    Visible,
 }
 
 impl Positions {
@@ -23,7 +23,7 @@ impl Positions {
 
     /// Returns a commit point for an optional member, which is absent if it is hidden.
     pub(crate) fn commit(self, commit: Option<CommitPoint>) -> Option<CommitPoint> {
-        commit.filter(|_| self == Positions::Shown)
+        commit.filter(|_| self == Positions::Visible)
     }
 }
 
@@ -44,7 +44,7 @@ impl Position {
     pub(crate) fn visible(self) -> u64 {
         match self.positions {
             Positions::Hidden => 0,
-            Positions::Shown => self.index,
+            Positions::Visible => self.index,
         }
     }
 }

@@ -60,7 +60,7 @@ pub(crate) struct ClusterBody {
     pub stopped: Option<String>,
     /// True if this node listens beyond the loopback and requires no token; absent otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    // A trouble instead would fail `holdfast status`.
+    // An alert instead would fail `holdfast status`.
     pub open_on_public_address: bool,
 }
 

@@ -5,7 +5,7 @@ pub(super) mod bootstrap;
 pub(super) mod nodes;
 
 use self::bodies::ClusterBody;
-use super::health::{self, troubles};
+use super::health::{self, alerts};
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
@@ -21,7 +21,7 @@ pub(crate) async fn cluster(state: &HttpState, call: &HttpCall) -> HandlerResult
     call.query(&[])?;
     let status = state.node.status();
     let mut cluster = view(state, &status);
-    cluster.troubles.extend(health::certificates::troubles(state, &status));
+    cluster.troubles.extend(health::certificates::alerts(state, &status));
     response::ok(&cluster)
 }
 
@@ -61,7 +61,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
             election_max_ms: status.timers.election_max,
             pause_after_ms: status.timers.pause_after,
         },
-        troubles: troubles::troubles(status, state.node.abstention().as_ref()),
+        troubles: alerts::alerts(status, state.node.abstention().as_ref()),
         wall_clock: response::time(status.wall_clock),
         uptime_ms: status.uptime_ms,
         stopped: status.stopped.clone(),

@@ -290,7 +290,7 @@ fn shard_of(shard: ShardId, preferred: Option<NodeId>, cluster: &ClusterView) ->
             checkpoint: replica.checkpoint.0,
         })
     });
-    let mut shown = api::ShardMembers {
+    let mut view = api::ShardMembers {
         shard: shard.0,
         leader: leader.map(|(node, _)| node.0),
         preferred: preferred.map(|node| node.0),
@@ -299,9 +299,9 @@ fn shard_of(shard: ShardId, preferred: Option<NodeId>, cluster: &ClusterView) ->
     };
     if let Some((_, one)) = leader {
         let votes = |node: &u64| one.voters.iter().any(|set| set.contains(&NodeId(*node)));
-        (shown.voters, shown.learners) = one.members.iter().map(|node| node.0).partition(votes);
-        shown.changing = one.voters.len() > 1 || !one.settled;
-        shown.committed = one.committed.0;
+        (view.voters, view.learners) = one.members.iter().map(|node| node.0).partition(votes);
+        view.changing = one.voters.len() > 1 || !one.settled;
+        view.committed = one.committed.0;
     }
-    shown
+    view
 }

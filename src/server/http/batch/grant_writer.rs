@@ -156,7 +156,7 @@ mod tests {
         let [placed, later] = [terms, later].map(|terms| Placed { id, terms: Arc::new(terms) });
         let leader = LeaderId { term: 7, node: NodeId(3) };
         let commit = CommitPoint { shard: ShardId(2), leader, index: LogIndex(99) };
-        for positions in [Positions::Shown, Positions::Hidden] {
+        for positions in [Positions::Visible, Positions::Hidden] {
             let mut writer = GrantWriter::new(positions);
             for (place, placed, commit) in [
                 (plain, &placed, Some(commit)),

@@ -109,7 +109,7 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
     let data = match data {
         EventData::Hold { view, returned } => {
             // A caller whose positions are hidden gets no events.
-            let hold = HoldBody::new(*view, Positions::Shown);
+            let hold = HoldBody::new(*view, Positions::Visible);
             EventState::Hold(Box::new(HoldEvent { hold, returned, step }))
         }
         EventData::Stock { bucket, region, available, held, sold } => {

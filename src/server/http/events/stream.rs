@@ -69,13 +69,14 @@ pub(crate) async fn defer_reader(
     call: &HttpCall,
     refusal: Response,
 ) -> Response {
-    let (status, asked) = (refusal.status(), refusal.headers().get(header::RETRY_AFTER));
+    let (status, retry_after) = (refusal.status(), refusal.headers().get(header::RETRY_AFTER));
     let is_limited = status == StatusCode::TOO_MANY_REQUESTS;
     if !(is_limited || status == StatusCode::SERVICE_UNAVAILABLE) || !call.accepts(EVENT_STREAM) {
         return refusal;
     }
-    let asked = asked.filter(|_| is_limited).and_then(|it| it.to_str().ok()?.parse().ok());
-    let mut text = StreamText::opening(asked.map_or(RETRY, Duration::from_secs).max(RETRY));
+    let retry_after =
+        retry_after.filter(|_| is_limited).and_then(|it| it.to_str().ok()?.parse().ok());
+    let mut text = StreamText::opening(retry_after.map_or(RETRY, Duration::from_secs).max(RETRY));
     if let Some(cursor) = present_cursor(state, call) {
         text = text.position(&cursor);
     }

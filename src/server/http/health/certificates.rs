@@ -1,4 +1,4 @@
-//! The state of the node's certificates, for metrics and trouble reports.
+//! The state of the node's certificates, for metrics and alerts.
 
 use std::sync::Arc;
 
@@ -14,15 +14,15 @@ pub(crate) fn validities(state: &HttpState) -> Vec<(&'static str, Validity)> {
 }
 
 /// Reports certificates that expire soon, and files that cannot be reloaded.
-pub(crate) fn troubles(state: &HttpState, status: &NodeStatus) -> Vec<Trouble> {
+pub(crate) fn alerts(state: &HttpState, status: &NodeStatus) -> Vec<Trouble> {
     let warnings = ports(state).flat_map(|port| port.warnings(status.wall_clock.0 / 1_000));
-    let trouble = |(what, why): (String, &str)| Trouble {
+    let alert = |(what, why): (String, &str)| Trouble {
         severity: Severity::Warning,
         what: format!("node {}: {what}", status.node),
         why: why.to_owned(),
         act: "replace the files, without a restart: holdfast tls node --help".to_owned(),
     };
-    warnings.map(trouble).collect()
+    warnings.map(alert).collect()
 }
 
 fn ports(state: &HttpState) -> impl Iterator<Item = &Arc<PortTls>> {

@@ -2,9 +2,9 @@
 //! leader, is not paused, and has a running local replica. With `?shards=any` one such shard is
 //! enough, so that a balancer does not stop the items of every shard when one pauses.
 
+pub(super) mod alerts;
 pub(super) mod certificates;
 pub(super) mod lifecycle;
-pub(super) mod troubles;
 
 use std::fmt::Write;
 
@@ -90,7 +90,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
         text.push('\n');
         write_shard_table(&status, &mut text);
         write_disk_and_clock(&status, &mut text);
-        for one in troubles::troubles(&status, state.node.abstention().as_ref()) {
+        for one in alerts::alerts(&status, state.node.abstention().as_ref()) {
             let mark = match one.severity {
                 Severity::Broken => "x",
                 Severity::Warning => "!",

@@ -308,10 +308,10 @@ async fn page(
     Ok((page, last_origin))
 }
 
-fn state_of(word: &str) -> Result<HoldState, HttpError> {
+fn state_of(text: &str) -> Result<HoldState, HttpError> {
     use HoldState::{Expired, Held, Released, Returned, Sold, Waiting};
     let states = [Waiting, Held, Sold, Released, Expired, Returned];
     let rule = "waiting, held, sold, released, expired or returned";
-    let state = states.into_iter().find(|state| state.word() == word);
-    state.ok_or_else(|| explain::wrong("state", rule, word.as_bytes()))
+    let state = states.into_iter().find(|state| state.word() == text);
+    state.ok_or_else(|| explain::wrong("state", rule, text.as_bytes()))
 }

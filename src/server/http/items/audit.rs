@@ -26,16 +26,16 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let query = Query::Sums(name.clone());
     for _ in 0..AUDITS_MAX {
         let shards = find_shards(state, call, &name, consistency).await?;
-        let mut astray = Vec::new();
+        let mut mismatches = Vec::new();
         for shard in &shards {
-            recount(state, call, &name, *shard, consistency, &mut astray).await?;
+            recount(state, call, &name, *shard, consistency, &mut mismatches).await?;
         }
         let read = state.find_in(call, &shards, &query, consistency).await?;
         // A shard that was added meanwhile may hold units that these reads missed.
         if shards.len() > 1 && find_shards(state, call, &name, consistency).await? != shards {
             continue;
         }
-        return sum_audit(name.item, &shards, read, &astray, call.positions());
+        return sum_audit(name.item, &shards, read, &mismatches, call.positions());
     }
     Err(HttpError::new(ProblemKind::Overloaded, "The layout kept changing during the audit."))
 }
@@ -48,7 +48,7 @@ async fn recount(
     name: &ItemName,
     shard: ShardId,
     consistency: Consistency,
-    astray: &mut Vec<(ItemNumber, CountMismatch)>,
+    mismatches: &mut Vec<(ItemNumber, CountMismatch)>,
 ) -> Result<(), HttpError> {
     let mut from = None;
     loop {
@@ -56,7 +56,7 @@ async fn recount(
         let mut results = state.find_all(call, &[shard], &query, consistency).await?;
         let Some(found) = results.pop() else { return Ok(()) };
         let Found::Recount(recount) = found else { return Err(HttpError::unexpected(&found)) };
-        astray.extend(recount.astray.into_iter().map(|one| (recount.number, one)));
+        mismatches.extend(recount.astray.into_iter().map(|one| (recount.number, one)));
         from = recount.next;
         if from.is_none() {
             return Ok(());
@@ -68,7 +68,7 @@ fn sum_audit(
     item: String,
     shards: &[ShardId],
     read: Vec<(Found, Origin)>,
-    astray: &[(ItemNumber, CountMismatch)],
+    mismatches: &[(ItemNumber, CountMismatch)],
     positions: Positions,
 ) -> HandlerResult {
     let Some((Found::Audit(home), origin)) = read.first() else {
@@ -90,7 +90,7 @@ fn sum_audit(
                     let of = |one: &&(ItemNumber, CountMismatch)| {
                         one.0 == number && one.1.bucket == bucket.bucket
                     };
-                    for (_, one) in astray.iter().filter(of) {
+                    for (_, one) in mismatches.iter().filter(of) {
                         bucket.held_counted = bucket.held_counted.saturating_add_signed(one.held);
                         bucket.sold_counted = bucket.sold_counted.saturating_add_signed(one.sold);
                     }

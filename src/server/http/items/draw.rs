@@ -152,8 +152,8 @@ pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResu
     let failure = match reply {
         DrawReply::Drawn => {
             // The value is set, so a failure must not claim that nothing was done.
-            let shown = show(state, call, &name, origin, DrawDetail::default()).await;
-            return shown.map_err(|_| HttpError::unknown());
+            let response = show(state, call, &name, origin, DrawDetail::default()).await;
+            return response.map_err(|_| HttpError::unknown());
         }
         DrawReply::OtherValue => {
             HttpError::new(ALREADY_DRAWN, "The draw has another value, which cannot be changed.")

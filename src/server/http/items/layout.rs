@@ -128,7 +128,7 @@ impl ItemLevels {
         for place in &item.buckets {
             let region = self.region_name(place.region);
             let peers = item.buckets.iter().filter(|other| other.region == place.region).count();
-            let mut shown = api::BucketLevel {
+            let mut view = api::BucketLevel {
                 id: place.bucket.0,
                 shard: place.shard.0,
                 region: region.clone(),
@@ -136,19 +136,19 @@ impl ItemLevels {
                 ..api::BucketLevel::default()
             };
             if let Some(level) = self.level(place.bucket) {
-                shown.available = level.free;
-                shown.held = level.held;
-                shown.sold = level.sold;
-                shown.in_transit = level.in_transit;
-                shown.floor = level.floor;
-                shown.earmarked = level.earmarked;
+                view.available = level.free;
+                view.held = level.held;
+                view.sold = level.sold;
+                view.in_transit = level.in_transit;
+                view.floor = level.floor;
+                view.earmarked = level.earmarked;
                 if let Some(sum) = regions.get_mut(&region) {
                     sum.available = sum.available.saturating_add(level.free);
                     sum.held = sum.held.saturating_add(level.held);
                     sum.sold = sum.sold.saturating_add(level.sold);
                 }
             }
-            buckets.push(shown);
+            buckets.push(view);
         }
         let as_of = self.levels.iter().map(|one| one.as_of).min().unwrap_or_default();
         api::ItemLayout {

@@ -17,12 +17,12 @@ use crate::server::service::shards_of;
 use crate::server::shard::{Consistency, Outcome, Statement};
 
 /// Proposes a command. Returns a refusal as an answer, because it determines the next step.
-async fn ask(
+async fn propose_step(
     state: &HttpState,
     call: &HttpCall,
     command: Command,
 ) -> Result<(Answer, Origin), HttpError> {
-    let reply = state.ask(call, Statement::from(command), Consistency::Leader).await?;
+    let reply = state.send(call, Statement::from(command), Consistency::Leader).await?;
     let origin = Origin::of(&reply);
     if let Outcome::Answered(answer) = reply.outcome {
         return Ok((answer, origin));
@@ -51,7 +51,7 @@ pub(crate) async fn adjust(
     call: &HttpCall,
     adjust: Adjust,
 ) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
-    match ask(state, call, Command::Adjust(adjust.clone())).await? {
+    match propose_step(state, call, Command::Adjust(adjust.clone())).await? {
         (Answer::Item { item, replayed, .. }, origin) if item.deleting => {
             let item = await_deletion(state, call, &item).await?;
             Ok((item.ok_or_else(|| not_found("item"))?, replayed, origin))
@@ -77,7 +77,7 @@ async fn lower(
     let wall = state.node.status().wall_clock;
     let until = UnixMs(wall.0.saturating_add(left_ms));
     let begin = LowerBegin { name, item: item.number, key, change, reason, until };
-    let begun = ask(state, call, Command::LowerBegin(begin)).await?;
+    let begun = propose_step(state, call, Command::LowerBegin(begin)).await?;
     if !matches!(begun.0, Answer::Item { .. }) {
         return Err(failure(begun));
     }
@@ -90,7 +90,7 @@ async fn lower(
         };
         if !is_running {
             // A completed lowering replays under its key. An aborted one leaves no receipt.
-            let retried = ask(state, call, Command::Adjust(adjust.clone())).await;
+            let retried = propose_step(state, call, Command::Adjust(adjust.clone())).await;
             return match retried.map_err(|_| HttpError::unknown())? {
                 (Answer::Item { item, .. }, origin) => Ok((item, false, origin)),
                 // Starting the lowering changed the revision, so a `set_total` no longer matches.
@@ -153,7 +153,7 @@ pub(crate) async fn delete(
             return Err(Refusal::RevisionMismatch { revision: item.revision }.into());
         }
     }
-    match ask(state, call, Command::Retire(Retire { name: name.clone() })).await? {
+    match propose_step(state, call, Command::Retire(Retire { name: name.clone() })).await? {
         (Answer::Retired { item }, origin) => return Ok((item, origin)),
         // An item of several buckets is deleted in steps.
         (Answer::Refused(Refusal::Invalid { field, .. }), _) if field == "item" => {}
@@ -169,7 +169,7 @@ async fn run_deletion(
     call: &HttpCall,
     delete: Command,
 ) -> Result<(ItemNumber, Origin), HttpError> {
-    let (item, origin) = match ask(state, call, delete).await? {
+    let (item, origin) = match propose_step(state, call, delete).await? {
         (Answer::Retired { item }, origin) => return Ok((item, origin)),
         (Answer::Item { item, .. }, origin) => (item, origin),
         other => return Err(failure(other)),

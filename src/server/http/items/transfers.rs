@@ -19,12 +19,12 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = call.consistency()?;
     let current = ItemLevels::read(state, call, &call.item()?, consistency).await?;
     let transfer = |((from, to), (sent, accepted))| api::Transfer { from, to, sent, accepted };
-    let shown = api::Transfers {
+    let body = api::Transfers {
         item: current.item.name.item.clone(),
         bound: transit_limit(state, current.item.total),
         transfers: current.pairs().into_iter().map(transfer).collect(),
     };
-    response::ok(&shown)
+    response::ok(&body)
 }
 
 /// `POST /v1/items/{item}/transfers`

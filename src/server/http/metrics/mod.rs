@@ -151,9 +151,9 @@ fn trace_metrics(m: &mut Scrape, traces: &TraceCounters) {
 fn webhook_metrics(m: &mut Scrape, state: &HttpState) {
     use WebhookState::{Active, Retrying, Stopped};
     let (stored, now) = (state.gateway.webhook_progress(), state.access.now());
-    for (word, state) in [("active", Active), ("retrying", Retrying), ("stopped", Stopped)] {
+    for (label, state) in [("active", Active), ("retrying", Retrying), ("stopped", Stopped)] {
         let count = stored.iter().filter(|hook| WebhookState::of(hook) == state).count() as u64;
-        m.labelled(&[("state", word)], |m| m.gauge("webhooks", "The cluster's webhooks", count));
+        m.labelled(&[("state", label)], |m| m.gauge("webhooks", "The cluster's webhooks", count));
     }
     let lag_ms = stored.iter().map(|hook| hook.lag_ms(now)).max().unwrap_or(0);
     m.millis("webhook_lag_seconds", "Age of the oldest event in a pending delivery", lag_ms);

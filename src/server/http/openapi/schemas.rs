@@ -52,8 +52,8 @@ impl SchemaRegistry {
         let mut discriminator = Discriminator::new("op");
         let mut named = Vec::new();
         for variant in &mut choice.items {
-            let shown = serde_json::to_value(&*variant).expect("a schema serialises");
-            let op = shown["properties"]["op"]["enum"][0].as_str().expect("`op` is the tag");
+            let json = serde_json::to_value(&*variant).expect("a schema serialises");
+            let op = json["properties"]["op"]["enum"][0].as_str().expect("`op` is the tag");
             let name = format!("{}{}Operation", op[..1].to_uppercase(), &op[1..]);
             let reference = Ref::from_schema_name(&name);
             discriminator.mapping.insert(op.to_owned(), reference.ref_location.clone());

@@ -12,9 +12,9 @@ const VIOLATIONS_MAX: usize = 100;
 pub(crate) enum BrokenRule {
     /// A demand on the value: "must be a list". `explain.rs` adds the value that was sent.
     Requirement(String),
-    /// A complete statement whose subject is the field: "is not a field of this request".
+    /// A predicate whose subject is the field: "is not a field of this request".
     Predicate(String),
-    /// A complete statement with a subject of its own: "its name must be ASCII".
+    /// A complete sentence with a subject of its own: "its name must be ASCII".
     Sentence(String),
 }
 

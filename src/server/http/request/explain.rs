@@ -11,9 +11,9 @@ use crate::server::http::problem::{BrokenRule, HttpError, Violations};
 use crate::server::ledger::Obstacle;
 
 /// The most characters of a caller's value that a message repeats.
-const SHOWN_CHARS_MAX: usize = 48;
+const EXCERPT_CHARS_MAX: usize = 48;
 /// The most entries of a caller's list that a message repeats.
-const SHOWN_ENTRIES_MAX: usize = 4;
+const EXCERPT_ENTRIES_MAX: usize = 4;
 
 /// Fields of commands, each with the request field that it may have been derived from.
 const DERIVED: [(&str, &str); 3] =
@@ -139,15 +139,15 @@ fn find<'j, 'a>(json: &'j Json<'a>, path: &str) -> Option<&'j Json<'a>> {
 /// as the cause, which lies inside them.
 fn described(value: &Json<'_>) -> Option<String> {
     Some(match value {
-        Json::Text(text) if text.len() > SHOWN_CHARS_MAX => {
+        Json::Text(text) if text.len() > EXCERPT_CHARS_MAX => {
             format!("the string {} ({} bytes)", spelled(value)?, text.len())
         }
         Json::Text(_) => format!("the string {}", spelled(value)?),
         Json::List(values) => {
-            let first = values.iter().take(SHOWN_ENTRIES_MAX).map(spelled);
+            let first = values.iter().take(EXCERPT_ENTRIES_MAX).map(spelled);
             let first = first.collect::<Option<Vec<_>>>()?.join(", ");
             match values.len() {
-                ..=SHOWN_ENTRIES_MAX => format!("the list [{first}]"),
+                ..=EXCERPT_ENTRIES_MAX => format!("the list [{first}]"),
                 count => format!("the list [{first}, …] ({count} entries)"),
             }
         }
@@ -167,7 +167,7 @@ fn spelled(value: &Json<'_>) -> Option<String> {
 }
 
 fn shortened(text: &str) -> String {
-    match text.char_indices().nth(SHOWN_CHARS_MAX) {
+    match text.char_indices().nth(EXCERPT_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }

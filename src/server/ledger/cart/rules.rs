@@ -21,14 +21,14 @@ impl HoldRecord<'_> {
         &self,
         role: Option<&CartRole>,
     ) -> Checked<()> {
-        let asked = role.and_then(|role| match role {
+        let requested = role.and_then(|role| match role {
             CartRole::Probe { request } | CartRole::Cart(CartTerms { request, .. }) => {
                 Some(*request)
             }
             CartRole::Line { .. } => None,
         });
         let known = self.parts.get::<CartPart>().map(|cart| cart.terms.request);
-        check_retry((asked != known).then_some("lines"))
+        check_retry((requested != known).then_some("lines"))
     }
 }
 
@@ -102,16 +102,16 @@ impl Ledger {
     pub(in crate::server::ledger) fn check_cart_operation(
         &self,
         hold: &HoldRef<'_>,
-        asked: HoldOperation,
+        arguments: HoldOperation,
     ) -> Checked<()> {
         let (record, now) = (&hold.record, self.now().0);
-        if record.parts.is_empty() || matches!(asked, HoldOperation::Return { .. }) {
+        if record.parts.is_empty() || matches!(arguments, HoldOperation::Return { .. }) {
             return Ok(());
         }
         if let Some(LinePart { cart, .. }) = record.parts.get() {
             return refuse(Refusal::PartOfCart { cart });
         }
-        if !record.parts.has::<CartPart>() || matches!(asked, HoldOperation::Release { .. }) {
+        if !record.parts.has::<CartPart>() || matches!(arguments, HoldOperation::Release { .. }) {
             return Ok(());
         }
         if record.is_gathering(now) && !planted(Fault::ConfirmsGathering) {
@@ -120,7 +120,7 @@ impl Ledger {
         if record.status_at(now) == RecordStatus::Expired && !planted(Fault::CartReacquired) {
             return self.ended(hold);
         }
-        if let HoldOperation::Confirm { quantity, .. } = asked
+        if let HoldOperation::Confirm { quantity, .. } = arguments
             && (1..record.quantity).contains(&quantity)
         {
             return invalid("quantity", "must be the whole quantity: a cart is not sold in part");

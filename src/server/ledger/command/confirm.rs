@@ -62,7 +62,7 @@ impl Confirm {
             validate::quantity("quantity", quantity)?;
         }
         validate::reference("reference", confirm.reference.as_deref())?;
-        let asked = HoldOperation::Confirm {
+        let arguments = HoldOperation::Confirm {
             quantity: confirm.quantity.unwrap_or(0),
             reacquire: confirm.reacquire,
             reference: optional_text(
@@ -71,7 +71,7 @@ impl Confirm {
             ),
         };
         let (hold, operation) =
-            ledger.operation(&confirm.hold, &confirm.tenant, &confirm.key, asked)?;
+            ledger.operation(&confirm.hold, &confirm.tenant, &confirm.key, arguments)?;
         let record = hold.record;
         let mut status = record.status_at(ledger.context.now.0);
         if planted(Fault::ConfirmsExpired) && status == RecordStatus::Expired {
@@ -81,7 +81,7 @@ impl Confirm {
         let sell_units = || hold.sell_units(units, named, ledger.context.now.0);
         let (parts, grant) = match status {
             RecordStatus::Sold => {
-                if confirm.quantity.is_some_and(|asked| asked != record.confirmed) {
+                if confirm.quantity.is_some_and(|quantity| quantity != record.confirmed) {
                     return infeasible("quantity", Obstacle::Confirmed(record.confirmed));
                 }
                 return ledger.leave_receipt(&hold, operation);

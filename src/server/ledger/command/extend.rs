@@ -30,9 +30,9 @@ impl Handler for Extend {
 
     fn check(extend: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         require(extend.ttl_ms != Some(0), "ttl_ms", "must be at least 1")?;
-        let asked = HoldOperation::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
+        let arguments = HoldOperation::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
         let (hold, operation) =
-            ledger.operation(&extend.hold, &extend.tenant, &extend.key, asked)?;
+            ledger.operation(&extend.hold, &extend.tenant, &extend.key, arguments)?;
         let (record, now) = (hold.record, ledger.context.now.0);
         if record.status_at(now) != RecordStatus::Held {
             return ledger.ended(&hold);

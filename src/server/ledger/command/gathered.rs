@@ -40,7 +40,8 @@ impl Handler for Gathered {
         let Some((parts, life_ms)) = complete else { return ledger.release_at(at) };
         ledger.change_at(at, Some(&parts), |record| {
             let rules = &mut record.rules.hold;
-            let ttl_ms = if record.ttl_asked == 0 { rules.ttl_ms } else { record.ttl_asked };
+            let ttl_ms =
+                if record.ttl_requested == 0 { rules.ttl_ms } else { record.ttl_requested };
             rules.lifetime_ms_max = life_ms;
             record.expires_at = record.placed_at.saturating_add(ttl_ms);
         })

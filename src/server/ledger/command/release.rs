@@ -32,10 +32,10 @@ impl Handler for Release {
     fn check(release: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         validate::reference("reason", release.reason.as_deref())?;
         let secret = &ledger.context.settings.tag_key;
-        let asked =
+        let arguments =
             HoldOperation::Release { reason: optional_text(secret, release.reason.as_deref()) };
         let (hold, operation) =
-            ledger.operation(&release.hold, &release.tenant, &release.key, asked)?;
+            ledger.operation(&release.hold, &release.tenant, &release.key, arguments)?;
         match hold.record.status_at(ledger.context.now.0) {
             RecordStatus::Held | RecordStatus::Waiting | RecordStatus::Expired => {
                 Ok(hold.change(operation, HoldEffect::Release))

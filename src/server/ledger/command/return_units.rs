@@ -47,9 +47,9 @@ impl Return {
         if let Some(quantity) = returned.quantity {
             validate::quantity("quantity", quantity)?;
         }
-        let asked = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0) };
+        let arguments = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0) };
         let (hold, operation) =
-            ledger.operation(&returned.hold, &returned.tenant, &returned.key, asked)?;
+            ledger.operation(&returned.hold, &returned.tenant, &returned.key, arguments)?;
         let record = hold.record;
         if record.status_at(ledger.context.now.0) != RecordStatus::Sold {
             return ledger.ended(&hold);

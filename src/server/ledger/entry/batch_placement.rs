@@ -230,19 +230,19 @@ impl Ledger {
     }
 
     /// Like [`Ledger::precheck`] for many placements, with the results of
-    /// [`Ledger::prefetch_places`]. Fills `precheck` with one element per input; `None` stays
+    /// [`Ledger::prefetch_places`]. Fills `prechecks` with one element per input; `None` stays
     /// `None`.
     pub fn precheck_all<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,
         prefetched: &[Prefetched],
-        precheck: &mut Vec<Option<Precheck>>,
+        prechecks: &mut Vec<Option<Precheck>>,
     ) {
-        precheck.clear();
+        prechecks.clear();
         let mut run: Option<(PlacementRun<'a>, &Bucket)> = None;
         let mut places = places.zip(prefetched).peekable();
         while let Some((place, prefetched)) = places.next() {
-            precheck.push(place.map(|place| {
+            prechecks.push(place.map(|place| {
                 if !run.as_ref().is_some_and(|(run, _)| run.accepts(&place)) {
                     let second = places.peek().and_then(|(second, _)| *second);
                     let opened = if is_run(&place, second) { self.start_run(place) } else { None };

@@ -57,8 +57,8 @@ impl EventKinds {
 
     /// Parses a comma-separated list of types, such as `hold.placed`, and groups, such as `hold`.
     pub(crate) fn parse(text: &str) -> Option<EventKinds> {
-        text.split(',').map(str::trim).try_fold(EventKinds(0), |all, word| {
-            let is_named = |name: &str| name == word || name.split('.').next() == Some(word);
+        text.split(',').map(str::trim).try_fold(EventKinds(0), |all, wanted| {
+            let is_named = |name: &str| name == wanted || name.split('.').next() == Some(wanted);
             let named = KINDS.iter().filter(|(_, name)| is_named(name));
             let bits = named.fold(0, |bits, (kind, _)| bits | 1 << *kind as u32);
             (bits != 0).then_some(EventKinds(all.0 | bits))

@@ -220,7 +220,7 @@ impl<'a> EntryEvents<'a> {
             view.set_facts(value::decode::<frozen::HoldFacts>(facts)?.into());
         }
         let returned = record.operations.iter().find_map(|receipt| {
-            let HoldOperation::Return { quantity } = receipt.asked else { return None };
+            let HoldOperation::Return { quantity } = receipt.arguments else { return None };
             Some(quantity)
         });
         Some(EventData::Hold { view, returned })

@@ -116,8 +116,9 @@ impl EventRecorder {
         self.scratch.clear();
         let mut operations = OperationReceipts::NONE;
         if let Some(before) = before.filter(|_| kind == EventKind::Returned) {
-            let asked = HoldOperation::Return { quantity: before.sold.saturating_sub(record.sold) };
-            operations = operations.and(OperationReceipt { key: 0, asked, units: 0 });
+            let arguments =
+                HoldOperation::Return { quantity: before.sold.saturating_sub(record.sold) };
+            operations = operations.and(OperationReceipt { key: 0, arguments, units: 0 });
         }
         HoldRecord { key: NO_KEY, operations, ..*record }.encode(&mut self.scratch);
         put_bytes(&mut self.holds, &self.scratch);

@@ -39,7 +39,7 @@ pub(crate) fn new_hold<'a>(
         quantity: place.quantity,
         placed_at: now,
         expires_at: now.saturating_add(place.ttl_ms.unwrap_or(item.rules.hold.ttl_ms)),
-        ttl_asked: place.ttl_ms.unwrap_or(0),
+        ttl_requested: place.ttl_ms.unwrap_or(0),
         revision: context.index.0,
         ..HoldRecord::of(place.key, place.buyer, place.reference, *item.rules, RecordStatus::Held)
     }

@@ -128,24 +128,24 @@ impl Ledger {
         id: &HoldId,
         tenant: &str,
         key: &str,
-        asked: HoldOperation,
+        arguments: HoldOperation,
     ) -> Checked<(HoldRef<'a>, OperationReceipt)> {
         validate::name("tenant", tenant)?;
         validate::key(key)?;
         let hold = self.hold(id, tenant)?;
         let (key, known) = self.known_operation(&hold.record, key);
         if let Some(known) = known {
-            check_retry(self.operation_conflict(asked, &known, &hold.record))?;
-            return self.replayed(&hold, &asked);
+            check_retry(self.operation_conflict(arguments, &known, &hold.record))?;
+            return self.replayed(&hold, &arguments);
         }
-        self.check_cart_operation(&hold, asked)?;
-        Ok((hold, OperationReceipt { key, asked, units: 0 }))
+        self.check_cart_operation(&hold, arguments)?;
+        Ok((hold, OperationReceipt { key, arguments, units: 0 }))
     }
 
     /// Answers a retry according to the hold's current state.
-    fn replayed<T>(&self, hold: &HoldRef<'_>, asked: &HoldOperation) -> Checked<T> {
+    fn replayed<T>(&self, hold: &HoldRef<'_>, arguments: &HoldOperation) -> Checked<T> {
         let status = hold.record.status_at(self.context.now.0);
-        let is_current = match asked {
+        let is_current = match arguments {
             HoldOperation::Extend { .. } => status == RecordStatus::Held,
             HoldOperation::Confirm { .. } => status == RecordStatus::Sold,
             HoldOperation::Release { .. } => status == RecordStatus::Released,

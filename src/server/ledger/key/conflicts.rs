@@ -20,7 +20,7 @@ fn sold_before(record: &HoldRecord<'_>, known: &OperationReceipt) -> u64 {
         return 0;
     }
     let earlier = record.operations.iter().take_while(|other| other.key != known.key);
-    earlier.fold(record.confirmed, |sold, other| match other.asked {
+    earlier.fold(record.confirmed, |sold, other| match other.arguments {
         HoldOperation::Return { quantity } => sold.saturating_sub(quantity),
         HoldOperation::Extend { .. }
         | HoldOperation::Confirm { .. }
@@ -36,20 +36,20 @@ impl Ledger {
         record: &HoldRecord<'_>,
     ) -> bool {
         let default = if self.has_v4_rules() { record.rules.hold.ttl_ms } else { 0 };
-        ttl_ms.unwrap_or(default) == or_default(record.ttl_asked, default)
+        ttl_ms.unwrap_or(default) == or_default(record.ttl_requested, default)
     }
 
     /// Returns the first field in which a repeated operation on a hold differs from its receipt.
     pub(in crate::server::ledger) fn operation_conflict(
         &self,
-        asked: HoldOperation,
+        arguments: HoldOperation,
         known: &OperationReceipt,
         record: &HoldRecord<'_>,
     ) -> Option<&'static str> {
         if !self.has_v4_rules() {
-            return operation_differs(asked, known.asked);
+            return operation_differs(arguments, known.arguments);
         }
-        let explicit = |asked: HoldOperation| match asked {
+        let explicit = |arguments: HoldOperation| match arguments {
             HoldOperation::Extend { ttl_ms } => {
                 HoldOperation::Extend { ttl_ms: or_default(ttl_ms, record.rules.hold.ttl_ms) }
             }
@@ -60,9 +60,9 @@ impl Ledger {
             HoldOperation::Return { quantity } => {
                 HoldOperation::Return { quantity: or_default(quantity, sold_before(record, known)) }
             }
-            HoldOperation::Release { .. } => asked,
+            HoldOperation::Release { .. } => arguments,
         };
-        operation_differs(explicit(asked), explicit(known.asked))
+        operation_differs(explicit(arguments), explicit(known.arguments))
     }
 
     /// Returns the first field in which a repeated adjustment differs from its receipt. An item's

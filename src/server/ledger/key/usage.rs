@@ -82,7 +82,7 @@ impl Ledger {
             if buyer.is_some() && record.buyer != buyer {
                 return None;
             }
-            let operation = match record.operations.iter().find(|one| one.key == hash)?.asked {
+            let operation = match record.operations.iter().find(|one| one.key == hash)?.arguments {
                 HoldOperation::Extend { .. } => "extend",
                 HoldOperation::Confirm { .. } => "confirm",
                 HoldOperation::Release { .. } => "release",

@@ -33,7 +33,7 @@ pub(crate) const REFERENCE: u8 = 0x10;
 /// Nothing was sold, confirmed, extended, or remembered.
 pub(crate) const PLAIN: u8 = 0x20;
 /// The requested lifetime equals the actual one.
-pub(crate) const AS_ASKED: u8 = 0x40;
+pub(crate) const AS_REQUESTED: u8 = 0x40;
 /// A note precedes the receipts (schema version 4). Never set on a plain record.
 const NOTE: u8 = 0x80;
 
@@ -77,7 +77,7 @@ impl<'a> HoldRecord<'a> {
         let plain = (self.sold, self.confirmed, self.extends_used) == (0, 0, 0)
             && operations.len() == 0
             && self.note.is_none();
-        let as_asked = self.ttl_asked == self.life();
+        let as_requested = self.ttl_requested == self.life();
         let mark = |mark: u8, is: bool| if is { mark } else { 0 };
         out.push(
             self.status as u8
@@ -85,7 +85,7 @@ impl<'a> HoldRecord<'a> {
                 | mark(REFERENCE, self.reference.is_some())
                 | mark(NOTE, self.note.is_some())
                 | mark(PLAIN, plain)
-                | mark(AS_ASKED, as_asked),
+                | mark(AS_REQUESTED, as_requested),
         );
         put_texts(out, self.key, self.buyer, self.reference);
         put_u64(out, self.quantity);
@@ -111,8 +111,8 @@ impl<'a> HoldRecord<'a> {
         let life = self.life();
         put_u64(out, self.placed_at);
         put_u64(out, life);
-        if self.ttl_asked != life {
-            put_u64(out, self.ttl_asked);
+        if self.ttl_requested != life {
+            put_u64(out, self.ttl_requested);
         }
         put_u64(out, self.revision);
         for value in [
@@ -151,8 +151,11 @@ impl<'a> HoldRecord<'a> {
         let (key, text) = text.split_at_checked(key_length)?;
         let (buyer, reference) = text.split_at_checked(buyer_length)?;
         let (quantity, placed_at, life) = (reader.u64()?, reader.u64()?, reader.u64()?);
-        let ttl_asked =
-            if head & AS_ASKED == 0 { reader.u64().filter(|asked| *asked != life)? } else { life };
+        let ttl_requested = if head & AS_REQUESTED == 0 {
+            reader.u64().filter(|ttl_ms| *ttl_ms != life)?
+        } else {
+            life
+        };
         let revision = reader.u64()?;
         let (ttl_ms, ttl_ms_max) = (reader.u64()?, reader.u64()?);
         let extends_max = u32::try_from(reader.u64()?).ok()?;
@@ -167,7 +170,7 @@ impl<'a> HoldRecord<'a> {
         record.quantity = quantity;
         record.placed_at = placed_at;
         record.expires_at = placed_at.wrapping_add(life);
-        record.ttl_asked = ttl_asked;
+        record.ttl_requested = ttl_requested;
         record.revision = revision;
         record.compacted = head & COMPACTED != 0;
         if head & PLAIN == 0 {
@@ -211,10 +214,10 @@ pub(crate) struct RecordTemplate {
 
 impl RecordTemplate {
     pub(crate) fn of(hold: &HoldRecord<'_>) -> RecordTemplate {
-        let as_asked = if hold.ttl_asked == hold.life() { AS_ASKED } else { 0 };
+        let as_requested = if hold.ttl_requested == hold.life() { AS_REQUESTED } else { 0 };
         let mut terms = Vec::with_capacity(TERMS_BYTES_USUAL);
         hold.encode_terms(&mut terms);
-        RecordTemplate { head: hold.status as u8 | PLAIN | as_asked, terms }
+        RecordTemplate { head: hold.status as u8 | PLAIN | as_requested, terms }
     }
 
     /// Appends the bytes of the new hold with this key, buyer and reference, and this quantity.
@@ -261,7 +264,7 @@ fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
         out.push(NAMED_UNITS);
         put_u64(out, operation.units.into());
     }
-    match operation.asked {
+    match operation.arguments {
         HoldOperation::Extend { ttl_ms } => {
             out.push(0);
             put_u64(out, ttl_ms);
@@ -288,7 +291,7 @@ fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
         NAMED_UNITS => (u32::try_from(reader.u64()?).ok().filter(|it| *it != 0)?, reader.u8()?),
         kind => (0, kind),
     };
-    let asked = match kind {
+    let arguments = match kind {
         0 => HoldOperation::Extend { ttl_ms: reader.u64()? },
         kind @ (1 | 2) => HoldOperation::Confirm {
             quantity: reader.u64()?,
@@ -299,7 +302,7 @@ fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
         4 => HoldOperation::Return { quantity: reader.u64()? },
         _ => return None,
     };
-    Some(OperationReceipt { key, asked, units })
+    Some(OperationReceipt { key, arguments, units })
 }
 
 #[cfg(test)]
@@ -330,7 +333,7 @@ mod tests {
             quantity: u64::MAX,
             placed_at: u64::MAX,
             expires_at: u64::MAX - 1,
-            ttl_asked: u64::MAX - 1,
+            ttl_requested: u64::MAX - 1,
             revision: u64::MAX,
             ..HoldRecord::of(&text, Some(&text), Some(&text), rules, RecordStatus::Held)
         };
@@ -342,7 +345,7 @@ mod tests {
         let mut bytes = Vec::new();
         for _ in 0..100 {
             let mut next = HoldRecord::decode(&bytes).unwrap_or(record);
-            next.remember(OperationReceipt { key: u128::MAX, asked: confirm, units: 0 });
+            next.remember(OperationReceipt { key: u128::MAX, arguments: confirm, units: 0 });
             let mut more = Vec::new();
             next.encode(&mut more);
             bytes = more;
@@ -350,7 +353,7 @@ mod tests {
         let decoded = HoldRecord::decode(&bytes).expect("its own bytes");
         assert_eq!(decoded.operations.len(), OPERATIONS_MAX);
         assert_eq!(RecordSummary::read(&bytes), Some(RecordSummary::of(&decoded)));
-        assert!(decoded.operations.iter().all(|operation| operation.asked == confirm));
+        assert!(decoded.operations.iter().all(|operation| operation.arguments == confirm));
         assert_eq!(HoldRecord { operations: OperationReceipts::NONE, ..decoded }, record);
         assert!(bytes.len() <= RECORD_BYTES_MAX, "{}", bytes.len());
         for cut in 0..bytes.len() {
@@ -368,26 +371,26 @@ mod tests {
             quantity: 1,
             placed_at: 1_000,
             expires_at: 1_060,
-            ttl_asked: 60,
+            ttl_requested: 60,
             revision: 7,
             ..HoldRecord::of("k", None, None, rules, RecordStatus::Held)
         };
         let bytes = written(&record);
-        assert_eq!(bytes[0], PLAIN | AS_ASKED);
-        let mut plain_by_words = bytes.clone();
-        plain_by_words[0] &= !PLAIN;
-        plain_by_words.extend([0; 4]);
-        assert_eq!(HoldRecord::decode(&plain_by_words), None);
-        let mut asked_by_words = bytes.clone();
-        asked_by_words[0] &= !AS_ASKED;
+        assert_eq!(bytes[0], PLAIN | AS_REQUESTED);
+        let mut unflagged_plain = bytes.clone();
+        unflagged_plain[0] &= !PLAIN;
+        unflagged_plain.extend([0; 4]);
+        assert_eq!(HoldRecord::decode(&unflagged_plain), None);
+        let mut explicit_ttl = bytes.clone();
+        explicit_ttl[0] &= !AS_REQUESTED;
         // After the flags, two lengths, key, quantity, two bytes of placement time and the
         // lifetime.
-        asked_by_words.insert(8, 60);
-        assert_eq!(HoldRecord::decode(&asked_by_words), None);
-        asked_by_words[8] = 61;
-        let asked = HoldRecord::decode(&asked_by_words).expect("another lifetime was asked for");
-        assert_eq!(asked.ttl_asked, 61);
-        assert_eq!(written(&asked), asked_by_words);
+        explicit_ttl.insert(8, 60);
+        assert_eq!(HoldRecord::decode(&explicit_ttl), None);
+        explicit_ttl[8] = 61;
+        let other = HoldRecord::decode(&explicit_ttl).expect("another lifetime was asked for");
+        assert_eq!(other.ttl_requested, 61);
+        assert_eq!(written(&other), explicit_ttl);
         record.status = RecordStatus::Sold;
         record.sold = 1;
         assert_eq!(written(&record)[0] & PLAIN, 0);

@@ -53,7 +53,7 @@ pub(super) struct RuleSet {
 pub(crate) struct OperationReceipt {
     /// Keyed hash of the idempotency key.
     pub(super) key: u128,
-    pub(super) asked: HoldOperation,
+    pub(super) arguments: HoldOperation,
     /// A hash of the units that the operation named; zero if it named none.
     pub(super) units: u32,
 }
@@ -106,7 +106,7 @@ pub(super) struct HoldRecord<'a> {
     /// The deadline.
     pub(super) expires_at: u64,
     /// The lifetime that the caller asked for, in ms; zero when none.
-    pub(super) ttl_asked: u64,
+    pub(super) ttl_requested: u64,
     /// Log index of the last change by a command.
     pub(super) revision: u64,
     /// Extensions used.
@@ -138,7 +138,7 @@ impl<'a> HoldRecord<'a> {
             confirmed: 0,
             placed_at: 0,
             expires_at: 0,
-            ttl_asked: 0,
+            ttl_requested: 0,
             revision: 0,
             extends_used: 0,
             status,

@@ -3,7 +3,7 @@
 //! For valid bytes, the result agrees with `HoldRecord::decode`.
 
 use super::RecordStatus;
-use super::encoding::{AS_ASKED, COMPACTED, PLAIN, REFERENCE, STATUS, decode_status};
+use super::encoding::{AS_REQUESTED, COMPACTED, PLAIN, REFERENCE, STATUS, decode_status};
 use crate::server::ledger::page::varint::VarintReader;
 
 /// The number of integers that encode the rules.
@@ -33,9 +33,9 @@ impl RecordSummary {
         let (quantity, placed_at, life) = (reader.u64()?, reader.u64()?, reader.u64()?);
         let mut sold = 0;
         if head & PLAIN == 0 {
-            let asked = usize::from(head & AS_ASKED == 0);
+            let ttl_fields = usize::from(head & AS_REQUESTED == 0);
             // Skips the requested lifetime, the revision and the rules.
-            for _ in 0..asked.saturating_add(1).saturating_add(RULES) {
+            for _ in 0..ttl_fields.saturating_add(1).saturating_add(RULES) {
                 reader.u64()?;
             }
             sold = reader.u64()?;

@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crowd_of_one_buyers_holds_is_told_in_the_same_order_however_it_came() {
+    fn many_holds_of_one_buyer_are_listed_in_one_order_however_they_arrived() {
         let (mut up, mut down) = (BuyerCounts::default(), BuyerCounts::default());
         let (name, other) = (1 << 40, 1 << 40 | 2);
         let (placed, ended, fault) = ((NONE, held(1)), (held(1), NONE), &mut false);

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn what_the_gate_foresees_is_what_the_ledger_answers() {
+fn precheck_agrees_with_the_answer_of_the_ledger() {
     for seed in 1..=6_u64 {
         let mut random = Random(seed.wrapping_mul(0x2545_f491_4f6c_dd1d));
         let mut shard = Shard::new(settings());
@@ -48,7 +48,7 @@ impl Shard {
 #[test]
 fn an_entry_that_nobody_waits_for_changes_the_ledger_all_the_same() {
     let mut random = Random(11);
-    let (mut told, mut silent) =
+    let (mut answering, mut silent) =
         (Ledger::new(ShardId(0), settings()), Ledger::new(ShardId(0), settings()));
     let mut holds = Vec::new();
     for index in 1..400 {
@@ -57,13 +57,13 @@ fn an_entry_that_nobody_waits_for_changes_the_ledger_all_the_same() {
             _ => (0..5).map(|_| random_command(&mut random, &holds)).collect(),
         };
         let batch = Batch { stamp: UnixMs(1_000 + index * 37), commands };
-        let answers = batch.expand(told.apply_entry(LogIndex(index), &batch));
+        let answers = batch.expand(answering.apply_entry(LogIndex(index), &batch));
         silent.apply_without_answers(LogIndex(index), &batch);
         holds.extend(answers.into_iter().filter_map(|answer| match answer {
             Answer::Hold { hold, .. } => Some(hold.id),
             _ => None,
         }));
-        assert_eq!(told.digest(), silent.digest(), "entry {index}");
+        assert_eq!(answering.digest(), silent.digest(), "entry {index}");
     }
     assert!(holds.len() > 100, "{} holds", holds.len());
 }

@@ -58,20 +58,20 @@ impl Theatre {
         Theatre::new(&[section("S", &[row("A", seats)])])
     }
 
-    /// Applies a command, and checks the gate's forecast and the invariants.
+    /// Applies a command, and checks its precheck and the invariants.
     fn apply(&mut self, command: Command) -> Answer {
         self.shard.one(self.now, Command::Advance);
         let precheck = self.shard.ledger.precheck(&command);
         let answer = self.shard.one(self.now, command);
-        if let Precheck::Answer(precheck) = precheck {
-            assert_eq!(precheck, answer);
+        if let Precheck::Answer(expected) = precheck {
+            assert_eq!(expected, answer);
         }
         assert_eq!(self.shard.ledger.figures().invariant_broken, 0);
         answer
     }
 
     fn run(&mut self, command: Command) -> String {
-        words(self.apply(command))
+        describe(self.apply(command))
     }
 
     fn put(&mut self, record: SectionRecord, if_revision: Option<u64>) -> String {
@@ -105,7 +105,7 @@ impl Theatre {
         if let Answer::Hold { hold, .. } = &answer {
             self.holds.insert(key.to_owned(), hold.id);
         }
-        words(answer)
+        describe(answer)
     }
 
     fn take(&mut self, key: &str, units: &str) -> String {
@@ -158,7 +158,7 @@ impl Theatre {
     }
 }
 
-fn words(answer: Answer) -> String {
+fn describe(answer: Answer) -> String {
     match answer {
         Answer::Section(reply) => match *reply {
             SectionReply::Stored { created: true, .. } => "created".into(),

@@ -97,7 +97,7 @@ fn stock_travels_between_ledgers_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_recount_goes_on_where_it_stopped_and_tells_which_bucket_is_astray() {
+fn recount_resumes_where_it_stopped_and_reports_the_bucket_that_differs() {
     let mut shard = Shard::new(settings());
     shard.one(1_000, define(100_000));
     for entry in 0..20_u64 {
@@ -116,8 +116,8 @@ fn a_recount_goes_on_where_it_stopped_and_tells_which_bucket_is_astray() {
     let slots = bucket.holds.slots.iter_mut_from(0).map(|(_, slot)| slot);
     slots.last().expect("some slot is used").units.1 += 7;
     assert_eq!(count(&shard.ledger, None).astray, []);
-    let astray = count(&shard.ledger, first.next).astray;
-    assert_eq!(astray, [CountMismatch { bucket: BucketId(0), held: 0, sold: -7 }]);
+    let mismatches = count(&shard.ledger, first.next).astray;
+    assert_eq!(mismatches, [CountMismatch { bucket: BucketId(0), held: 0, sold: -7 }]);
 }
 
 #[test]

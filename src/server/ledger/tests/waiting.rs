@@ -145,10 +145,10 @@ fn run_of_placements_takes_no_promised_units() {
     shard.one(2, raise(60));
     let snipers: Vec<Command> = (0..9).map(|n| place(&format!("s{n}"), "k", 1)).collect();
     let promised = refused(Refusal::InsufficientStock { available: 0 });
-    let (mut prefetched, mut precheck) = (Vec::new(), Vec::new());
+    let (mut prefetched, mut prechecks) = (Vec::new(), Vec::new());
     shard.ledger.prefetch_places(snipers.iter().map(Command::placing), &mut prefetched);
-    shard.ledger.precheck_all(snipers.iter().map(Command::placing), &prefetched, &mut precheck);
-    assert_eq!(precheck, vec![Some(Precheck::Answer(promised.clone())); 9]);
+    shard.ledger.precheck_all(snipers.iter().map(Command::placing), &prefetched, &mut prechecks);
+    assert_eq!(prechecks, vec![Some(Precheck::Answer(promised.clone())); 9]);
     assert_eq!(shard.apply(2, snipers), vec![promised; 9]);
 }
 

@@ -18,7 +18,7 @@ struct ModelHold {
     until: u64,
 }
 
-/// All holds in the order of their placement. Every statement walks them.
+/// All holds in the order of their placement. Every operation walks them.
 #[derive(Default)]
 struct NaiveList {
     now: u64,

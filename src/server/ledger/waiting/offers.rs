@@ -149,8 +149,8 @@ impl Bucket {
             Some(record.parts.with(&HoldWait { offered_at: Some(now), ..wait }))
         });
         self.update_with(hold.slot, hold.sequence, None, parts.as_ref(), context, |record| {
-            let asked = Some(record.ttl_asked).filter(|ttl_ms| *ttl_ms > 0);
-            record.expires_at = now.saturating_add(asked.unwrap_or(record.rules.hold.ttl_ms));
+            let requested = Some(record.ttl_requested).filter(|ttl_ms| *ttl_ms > 0);
+            record.expires_at = now.saturating_add(requested.unwrap_or(record.rules.hold.ttl_ms));
             (record.status, record.revision) = (RecordStatus::Held, revision);
         });
         context.waiting.figures.offers = context.waiting.figures.offers.saturating_add(1);

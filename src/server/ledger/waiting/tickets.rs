@@ -68,11 +68,11 @@ mod tests {
         for _ in 0..1_500 {
             // Tickets cluster around the borders of blocks.
             let mut ticket = || (1 + random.below(4)) * BLOCK_TICKETS - 70 + random.below(140);
-            let (added, removed, asked) = (ticket(), ticket(), ticket());
+            let (added, removed, probe) = (ticket(), ticket(), ticket());
             assert_eq!(set.insert(added), plain.insert(added));
             set.remove(removed);
             plain.remove(&removed);
-            assert_eq!(set.count_below(asked), plain.range(..asked).count() as u64);
+            assert_eq!(set.count_below(probe), plain.range(..probe).count() as u64);
         }
         plain.into_iter().for_each(|ticket| set.remove(ticket));
         assert!(set.blocks.is_empty());

@@ -115,5 +115,5 @@ async fn write_ledger(access: Arc<AccessControl>, running: Weak<RunningNode>) {
 
 async fn propose(service: &Service, command: Command) -> Option<Answer> {
     let (statement, deadline) = (command.into(), runtime::now() + PROPOSE_TIMEOUT);
-    service.router.ask_shard(ROSTER_SHARD, statement, deadline).await.into_answer()
+    service.router.send_to_shard(ROSTER_SHARD, statement, deadline).await.into_answer()
 }

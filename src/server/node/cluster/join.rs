@@ -120,9 +120,8 @@ impl NodeController {
         let admitted = loop {
             let key = client.fresh_key();
             let path = "/admin/v1/join";
-            let asked =
-                client.send(Method::POST, path, Some(&claim), Some(&key), client.deadline());
-            match asked.await {
+            let sent = client.send(Method::POST, path, Some(&claim), Some(&key), client.deadline());
+            match sent.await {
                 Ok(answer) => break answer.body,
                 Err(CallError::Refused(problem)) if problem.status < 500 => {
                     let why = problem.detail;
@@ -222,7 +221,7 @@ mod tests {
 
     /// Otherwise the machine would join under one identity and run under another.
     #[test]
-    fn a_machine_that_was_told_to_be_another_node_does_not_enter() {
+    fn a_machine_that_is_admitted_as_another_node_does_not_enter() {
         let (mine, other) = ([1; 16], [2; 16]);
         assert_eq!(check_admission((NodeId(4), mine), (NodeId(4), mine)), Ok(()));
         for admitted in [(NodeId(5), mine), (NodeId(4), other)] {

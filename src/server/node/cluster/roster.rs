@@ -73,8 +73,8 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
     let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
     let following = follow(controller.clone(), running.clone(), Arc::clone(&applied_revision));
     main_thread(Box::pin(vital::task("the roster watch", following)));
-    let asking = poll_membership(controller.clone(), running.clone(), applied_revision);
-    main_thread(Box::pin(vital::task("the membership poll", asking)));
+    let polling = poll_membership(controller.clone(), running.clone(), applied_revision);
+    main_thread(Box::pin(vital::task("the membership poll", polling)));
     main_thread(Box::pin(vital::task("the address watch", publish_addresses(controller, running))));
 }
 

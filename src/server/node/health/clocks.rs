@@ -183,7 +183,7 @@ impl Clocks {
     /// Polls all other members concurrently and updates the skew flag.
     pub(crate) async fn poll_members(&self, members: Vec<MemberSpec>, network: &Network) {
         self.follow(&members);
-        let asked = members.iter().filter(|member| member.node != self.own).map(|member| async {
+        let polls = members.iter().filter(|member| member.node != self.own).map(|member| async {
             let Some(link) = self.link(member, network) else { return };
             let sent_at = runtime::now();
             let answer = link.send(CLOCK_FRAME, Bytes::new(), sent_at + RESPONSE_TIMEOUT).await;
@@ -199,7 +199,7 @@ impl Clocks {
                 Err(why) => self.record_miss(member, &why),
             }
         });
-        futures_util::future::join_all(asked).await;
+        futures_util::future::join_all(polls).await;
         self.update_skew();
     }
 
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_of_the_own_clock_shows_at_once_without_another_statement() {
+    fn a_jump_of_the_own_clock_shows_at_once_without_another_sample() {
         let offset = Arc::new(AtomicI64::new(0));
         let wall = WallClock::with_offset(Arc::clone(&offset));
         let clocks =

@@ -248,7 +248,7 @@ impl ClusterRecovery {
         &self.left
     }
 
-    /// Returns the carts that are sold only in part. [`RecoveryPlan::doubts`] has them in words.
+    /// Returns the carts that are sold only in part. [`RecoveryPlan::doubts`] describes them.
     pub(crate) fn broken_carts(&self) -> &[BrokenCart] {
         &self.broken_carts
     }

@@ -49,8 +49,8 @@ impl SourceDirectory {
                 ReadOnlyLog::open_to_the_damage(disk.as_ref(), &at, uuid)
             }
             Err(error @ LogError::Damaged { .. }) => {
-                let words = "to read it up to the damage, pass --damaged-log";
-                return Err(in_dir(&format!("{error}; {words}")));
+                let advice = "to read it up to the damage, pass --damaged-log";
+                return Err(in_dir(&format!("{error}; {advice}")));
             }
             read => read,
         };

@@ -348,8 +348,8 @@ mod tests {
             let payload = builder.finish(UnixMs(5));
             let batch = payload.decode().expect("a batch");
             let batch = batch.whole();
-            let asked: Vec<_> = batch.commands.iter().filter_map(Command::placing).collect();
-            assert_eq!(asked, [placing().borrowed(), other.borrowed()]);
+            let placements: Vec<_> = batch.commands.iter().filter_map(Command::placing).collect();
+            assert_eq!(placements, [placing().borrowed(), other.borrowed()]);
         }
     }
 

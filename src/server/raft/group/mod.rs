@@ -244,8 +244,8 @@ impl Group {
             return Ok(());
         }
         // Boxed so that this large, rarely used future does not enlarge every request's future.
-        let asked = Box::pin(self.raft.ensure_linearizable(ReadPolicy::ReadIndex));
-        match runtime::timeout_at(deadline, asked).await {
+        let read_index = Box::pin(self.raft.ensure_linearizable(ReadPolicy::ReadIndex));
+        match runtime::timeout_at(deadline, read_index).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(elapsed) => Err(elapsed.to_string()),

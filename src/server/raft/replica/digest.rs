@@ -46,7 +46,7 @@ impl Group {
     /// cannot supply it by `deadline`.
     pub async fn digests_at(&self, index: LogIndex, deadline: Instant) -> BTreeMap<NodeId, u128> {
         let own = self.context.options.node;
-        let asked = self.state().voters.into_iter().map(|voter| async move {
+        let polls = self.state().voters.into_iter().map(|voter| async move {
             let digest = if voter == own {
                 self.replica.read().digest_at(index)
             } else {
@@ -54,7 +54,7 @@ impl Group {
             };
             Some((voter, digest?))
         });
-        futures_util::future::join_all(asked).await.into_iter().flatten().collect_tree()
+        futures_util::future::join_all(polls).await.into_iter().flatten().collect_tree()
     }
 
     async fn digest_of(&self, node: NodeId, index: LogIndex, deadline: Instant) -> Option<u128> {

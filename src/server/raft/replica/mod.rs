@@ -551,13 +551,13 @@ mod tests {
             let ago = |ms| runtime::now() - Duration::from_millis(ms);
             follower.replica.leader_contact.note(ago(300), LogIndex(2), LogIndex(2));
             follower.append(&entries[2..=2]).await;
-            let told = follower.apply(&entries[2]).map(|(stamp, _)| stamp);
-            assert_eq!(told, Some(UnixMs(2_000)), "it follows from moment to moment");
+            let time_base = follower.apply(&entries[2]).map(|(stamp, _)| stamp);
+            assert_eq!(time_base, Some(UnixMs(2_000)), "it follows from moment to moment");
             // Entries inherited from the previous leader were stamped before the election.
             let next = entry(2, 4);
             follower.append(&[entries[3].clone(), next.clone()]).await;
-            let told = follower.apply(&entries[3]).map(|(stamp, _)| stamp);
-            assert_eq!(told, Some(UnixMs(2_000)), "it was passed on");
+            let time_base = follower.apply(&entries[3]).map(|(stamp, _)| stamp);
+            assert_eq!(time_base, Some(UnixMs(2_000)), "it was passed on");
             assert_eq!(follower.apply(&next).map(|(stamp, _)| stamp), Some(UnixMs(4_000)));
             opened.close().await;
         });

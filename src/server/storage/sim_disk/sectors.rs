@@ -126,8 +126,8 @@ pub(super) fn survive(
         if number * SECTOR_BYTES as u64 >= length {
             continue;
         }
-        let asked = UnsyncedChange::Sector(path.to_path_buf(), number);
-        if let Some(version) = choose(&asked, versions.len()) {
+        let change = UnsyncedChange::Sector(path.to_path_buf(), number);
+        if let Some(version) = choose(&change, versions.len()) {
             file.persist(number, &versions[version]);
         }
     }

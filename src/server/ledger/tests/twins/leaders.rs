@@ -41,10 +41,10 @@ impl Market {
                 }
             }
             Duty::Configure { shard, configure } => {
-                self.tell_copy(configure.item, shard, Command::Configure(configure));
+                self.send_to_copy(configure.item, shard, Command::Configure(configure));
             }
             Duty::Erase { shard, erase } => {
-                self.tell_copy(erase.item, shard, Command::EraseCopy(erase))
+                self.send_to_copy(erase.item, shard, Command::EraseCopy(erase))
             }
             Duty::Lower { item, begun, earmarked, needed } => {
                 let end = LowerEnd { name: begun.name, item: item.item, key: begun.key };
@@ -60,7 +60,7 @@ impl Market {
         }
     }
 
-    fn tell_copy(&mut self, item: ItemRef, shard: ShardId, command: Command) {
+    fn send_to_copy(&mut self, item: ItemRef, shard: ShardId, command: Command) {
         if let Answer::Copy(state) = self.send(shard, command) {
             self.send(item.home, Command::CopyAnswered(CopyAnswered { item, shard, state }));
         }
@@ -71,7 +71,7 @@ impl Market {
         let item = ItemRef { home: view.home, item: view.number };
         for shard in view.copies.iter().map(|copy| copy.shard) {
             let configure = self.ledger(item.home).desired_copy(item, shard).expect("a copy");
-            self.tell_copy(item, shard, Command::Configure(Box::new(configure)));
+            self.send_to_copy(item, shard, Command::Configure(Box::new(configure)));
         }
     }
 

@@ -43,8 +43,8 @@ impl Twins {
 
     /// Compares a query. A new variant belongs into the function that its arm names.
     #[track_caller]
-    fn ask(&self, query: Query) {
-        let asked_by = match query {
+    fn compare_query(&self, query: Query) {
+        let compared_in = match query {
             Query::Duties { .. } | Query::Roster => "compare_shard",
             Query::Items { .. } | Query::SoldOut { .. } => "compare_tenant",
             Query::Item(_)
@@ -57,12 +57,12 @@ impl Twins {
             Query::Hold { .. } => "compare_hold",
             Query::Receipt(_) => "compare_retries",
         };
-        self.agree((asked_by, &query), |it| it.run_query(&query));
+        self.agree((compared_in, &query), |it| it.run_query(&query));
     }
 
     fn compare_shard(&self) {
-        self.ask(Query::Roster);
-        self.ask(Query::Duties { after: None, limit: 100 });
+        self.compare_query(Query::Roster);
+        self.compare_query(Query::Duties { after: None, limit: 100 });
         self.agree("position", |it| (it.now(), it.applied(), it.digest(), it.cluster_key()));
         self.agree("versions", |it| (it.schema(), it.has_v4_rules(), it.roster()));
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
@@ -84,8 +84,8 @@ impl Twins {
     }
 
     fn compare_tenant(&self, tenant: &str) {
-        self.ask(Query::Items { tenant: tenant.into(), after: None, limit: 100 });
-        self.ask(Query::SoldOut { tenant: tenant.into(), after: None, limit: 100 });
+        self.compare_query(Query::Items { tenant: tenant.into(), after: None, limit: 100 });
+        self.compare_query(Query::SoldOut { tenant: tenant.into(), after: None, limit: 100 });
         self.agree(tenant, |it| {
             (it.remembered_holds(tenant), it.names_at_home(tenant, "", None, 99))
         });
@@ -106,9 +106,9 @@ impl Twins {
             return;
         }
         for query in [Query::Item, Query::Availability, Query::Audit, Query::Sums] {
-            self.ask(query(owned.clone()));
+            self.compare_query(query(owned.clone()));
         }
-        self.ask(Query::Recount { name: owned.clone(), from: None });
+        self.compare_query(Query::Recount { name: owned.clone(), from: None });
         let holds = |buyer, limit| Query::Holds {
             name: owned.clone(),
             buyer,
@@ -120,7 +120,7 @@ impl Twins {
         let waiting = Query::Holds { name: name_of, buyer: None, state, after: None, limit: 100 };
         [holds(None, 8), holds(Some("b1".into()), 8), waiting]
             .into_iter()
-            .for_each(|it| self.ask(it));
+            .for_each(|it| self.compare_query(it));
         self.agree(name, |it| (it.has_unfinished_carts(name), it.are_units_alike(name)));
         self.agree(name, |it| (it.waiting_for(name), it.adjustments(owned, u64::MAX, 100)));
         self.agree(name, |it| it.draw_named(name).map(|draw| draw.item));
@@ -136,10 +136,10 @@ impl Twins {
         let of_buyers = buyers.iter().map(|buyer| PlaceRef { buyer: Some(buyer), ..nobody });
         let places = Vec::from_iter(of_buyers.chain([nobody]));
         self.agree(name, |it| {
-            let (mut prefetched, mut precheck) = (Vec::new(), Vec::new());
+            let (mut prefetched, mut prechecks) = (Vec::new(), Vec::new());
             it.prefetch_places(places.iter().copied().map(Some), &mut prefetched);
-            it.precheck_all(places.iter().copied().map(Some), &prefetched, &mut precheck);
-            (precheck, it.precheck_place(places[0], prefetched[0]))
+            it.precheck_all(places.iter().copied().map(Some), &prefetched, &mut prechecks);
+            (prechecks, it.precheck_place(places[0], prefetched[0]))
         });
         let line = places[0].owned();
         self.agree(name, |it| (it.site_of(&line), format!("{:?}", it.attainable(places[0], None))));
@@ -147,8 +147,8 @@ impl Twins {
 
     /// Compares an item or a copy by its number, even a deleted one.
     fn compare_item(&self, item: ItemRef) {
-        self.ask(Query::Levels(item));
-        self.ask(Query::Copy { item, shard: ShardId((item.home.0 + 1) % SHARDS) });
+        self.compare_query(Query::Levels(item));
+        self.compare_query(Query::Copy { item, shard: ShardId((item.home.0 + 1) % SHARDS) });
         self.agree(item, |it| (it.item_by_number(item.home, item.item), it.copy_pause(item)));
         self.agree(item, |it| (it.use_of(item), it.draw_of(item).map(facts_of_draw)));
         let stored = self.running.items.get(&(item.home, item.item)).expect("a listed item");
@@ -181,7 +181,7 @@ impl Twins {
 
     fn compare_hold(&self, hold: &HoldView) {
         let (id, tenant) = (hold.id, &hold.name.tenant);
-        self.ask(Query::Hold { id, tenant: tenant.clone() });
+        self.compare_query(Query::Hold { id, tenant: tenant.clone() });
         let extend = Extend { hold: id, tenant: tenant.clone(), key: "new".into(), ttl_ms: None };
         self.agree(id, |it| (it.is_cart(&id, tenant), it.lowered_extensions_max(&extend)));
         for key in (0..3).map(|number| operation_key(hold, number)) {
@@ -196,7 +196,7 @@ impl Twins {
         for command in self.past.iter().rev().take(RECENT).chain(old) {
             self.agree(command, |it| it.precheck(command));
             if let Some(place) = command.placing() {
-                self.ask(Query::Receipt(place.key_scope().owned()));
+                self.compare_query(Query::Receipt(place.key_scope().owned()));
             }
         }
     }

@@ -82,8 +82,8 @@ fn no_new_cluster_is_made_before_the_old_directories_are_marked() {
         // A directory of that name makes writing the marker fail.
         std::fs::create_dir(old.join(RETIRED_FILE)).expect("made");
         let refused = read().expect("it reads").write(&new, &WallClock::system(), OVERRIDES).await;
-        let words = refused.expect_err("it cannot be marked").to_string();
-        assert!(words.contains("cannot be marked"), "{words}");
+        let message = refused.expect_err("it cannot be marked").to_string();
+        assert!(message.contains("cannot be marked"), "{message}");
         let names = std::fs::read_dir(files.path()).expect("listed");
         let names: Vec<_> = names.map(|entry| entry.expect("listed").file_name()).collect();
         assert!(!names.iter().any(|name| name.to_string_lossy().starts_with("new")), "{names:?}");
@@ -114,8 +114,8 @@ fn directory_that_was_given_up_makes_no_second_cluster() {
         assert_eq!((given_up.to.as_ref(), given_up.made), (Some(&new), true));
         for to in [&other, &new] {
             let refused = recover(to, false).await.expect_err("a second one").to_string();
-            for words in [&made.cluster_id, &new.display().to_string(), "--again"] {
-                assert!(refused.contains(words), "{words}: {refused}");
+            for part in [&made.cluster_id, &new.display().to_string(), "--again"] {
+                assert!(refused.contains(part), "{part}: {refused}");
             }
             assert!(!other.exists());
         }
@@ -141,8 +141,8 @@ fn recovery_that_was_interrupted_is_done_by_the_same_command_and_by_no_other() {
         assert!(!recovery.left().voters.is_majority, "no node starts there any more");
         let elsewhere = files.path().join("elsewhere");
         let refused = recovery.write(&elsewhere, &WallClock::system(), OVERRIDES).await;
-        let words = refused.expect_err("another place").to_string();
-        assert!(words.contains(&format!("--to {}", new.display())), "{words}");
+        let message = refused.expect_err("another place").to_string();
+        assert!(message.contains(&format!("--to {}", new.display())), "{message}");
         let recovery = read().expect("it reads again");
         let made = recovery.write(&new, &WallClock::system(), OVERRIDES).await;
         assert!(new.exists(), "{made:?}");
@@ -172,8 +172,8 @@ fn majority_that_is_here_is_to_be_started_and_not_recovered() {
         assert_eq!((voters.sound.len(), voters.all.len(), voters.is_majority), (2, 3, true));
         let new = files.path().join("new");
         let refused = both.write(&new, &WallClock::system(), RecoverOverrides::default()).await;
-        let words = refused.expect_err("nothing is lost").to_string();
-        assert!(words.contains("start these nodes") && !new.exists(), "{words}");
+        let message = refused.expect_err("nothing is lost").to_string();
+        assert!(message.contains("start these nodes") && !new.exists(), "{message}");
         assert_eq!(RetiredDirectory::read(&dirs[0]), None);
     });
 }
@@ -252,8 +252,8 @@ fn entries_behind_a_missing_segment_are_not_applied() {
         replace_log(&dir, 1, 15..=20).await;
         let read =
             |damaged| ClusterRecovery::read(std::slice::from_ref(&dir), files.path(), damaged);
-        let words = read(false).expect_err("a hole is no end").to_string();
-        assert!(words.contains("no entry 11"), "{words}");
+        let message = read(false).expect_err("a hole is no end").to_string();
+        assert!(message.contains("no entry 11"), "{message}");
         let recovery = read(true).expect("what is before the hole is taken");
         assert_eq!(recovery.left().shards[0].last, 10);
     });

@@ -215,13 +215,13 @@ fn receipt_query_reports_a_key_in_flight() {
         let mut harness = Harness::open(limits(), 5).await;
         let placed = harness.take(place("k", 1)).await;
         let scope = KeyScope { name: item(1), region: None, buyer: None, key: "k".to_owned() };
-        let ask = || Statement::query(Query::Receipt(scope.clone()), None);
-        let early = harness.send(vec![ask()], LONG);
+        let receipt_query = || Statement::query(Query::Receipt(scope.clone()), None);
+        let early = harness.send(vec![receipt_query()], LONG);
         harness.deliver().await;
         assert_eq!(one(early).await, Outcome::InFlight);
         harness.commit().await;
         let (hold, _) = held(one(placed).await);
-        let late = harness.send(vec![ask()], LONG);
+        let late = harness.send(vec![receipt_query()], LONG);
         harness.deliver().await;
         match one(late).await {
             Outcome::Found(Found::Receipt(Receipt::Committed(found))) => {

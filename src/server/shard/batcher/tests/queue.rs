@@ -158,7 +158,7 @@ fn one_event_loop_turn_sends_one_message() {
             })
             .collect();
         let delivery = harness.deliveries.recv().await.expect("a message");
-        assert_eq!(delivery.asks.len(), 10);
+        assert_eq!(delivery.statements.len(), 10);
         assert!(harness.deliveries.try_recv().is_err(), "and no other");
         harness.batcher.receive(delivery);
         harness.commit().await;
@@ -203,15 +203,15 @@ fn memory_refuses_nothing_when_a_deadline_has_passed_that_it_does_not_know_of() 
 }
 
 #[test]
-fn envelope_is_not_queued_before_its_schema_version_is_active() {
+fn command_is_not_queued_before_its_schema_version_is_active() {
     run(async {
         let mut harness = Harness::open(limits(), 1).await;
-        let envelope = Command::SetAccess(SetAccess::Found);
+        let command = Command::SetAccess(SetAccess::Found);
         harness.handle.write_as(SchemaVersion(4));
-        let early = one(harness.take(envelope.clone()).await).await;
+        let early = one(harness.take(command.clone()).await).await;
         assert!(matches!(early, Outcome::NotServing(_)) && harness.is_idle(), "{early:?}");
         harness.handle.write_as(SchemaVersion::FIFTH);
-        let _answers = harness.take(envelope).await;
+        let _answers = harness.take(command).await;
         assert_eq!(harness.queued(), 1);
     });
 }

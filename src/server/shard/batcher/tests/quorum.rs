@@ -107,8 +107,8 @@ fn watchdog_answers_callers_of_a_stuck_shard_without_quorum() {
         let deadline = runtime::now() + LONG;
         let (statement, consistency) = (Statement::from(place("k", 1)), Consistency::Leader);
         let request = Request { statement, deadline, consistency, hop: Hop::Forward };
-        let told = runtime::timeout(LONG / 2, service.serve(request)).await;
-        let told = told.expect("long before its deadline").outcome;
-        assert_eq!(told, Outcome::Paused(PauseReason::QuorumLost));
+        let reply = runtime::timeout(LONG / 2, service.serve(request)).await;
+        let outcome = reply.expect("long before its deadline").outcome;
+        assert_eq!(outcome, Outcome::Paused(PauseReason::QuorumLost));
     });
 }

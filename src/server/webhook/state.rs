@@ -5,7 +5,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::NodeWebhooks;
-use crate::server::ledger::webhooks::{WebhookProgress, WebhookTrouble};
+use crate::server::ledger::webhooks::{WebhookFailure, WebhookProgress};
 
 /// Explains why every `https` delivery of a node fails.
 pub(crate) const NO_AUTHORITIES: &str = "This node has no certificate authorities, so it trusts no \
@@ -25,8 +25,8 @@ pub(crate) enum WebhookState {
 
 impl WebhookState {
     pub(crate) fn of(progress: &WebhookProgress) -> WebhookState {
-        use WebhookTrouble::*;
-        match progress.trouble {
+        use WebhookFailure::*;
+        match progress.failure {
             None => WebhookState::Active,
             Some(BadStatus | Redirect | NoConnection | Tls | NoResponse | EventsUnavailable) => {
                 WebhookState::Retrying
@@ -39,9 +39,9 @@ impl WebhookState {
 impl WebhookProgress {
     /// Returns the `reason` and the `detail` that the API shows, unless the webhook is active.
     pub(crate) fn describe(&self, node: &NodeWebhooks) -> Option<(&'static str, &'static str)> {
-        use WebhookTrouble::*;
+        use WebhookFailure::*;
         let is_too_large = self.last_status == Some(StatusCode::PAYLOAD_TOO_LARGE.into());
-        Some(match self.trouble? {
+        Some(match self.failure? {
             BadStatus if is_too_large => ("bad-status", EVENT_TOO_LARGE),
             BadStatus => ("bad-status", "The receiver's status was not 2xx."),
             Redirect => ("redirect", "Redirects are not followed. Set the final URL."),

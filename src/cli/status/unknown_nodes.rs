@@ -1,4 +1,4 @@
-//! Detects strays: nodes that respond but are empty or belong to another cluster.
+//! Detects unknown nodes, which respond but are empty or belong to another cluster.
 //!
 //! A wiped node has forgotten its cluster and advises creating one. This module sees both sides and
 //! advises a replacement instead: a second cluster at a member's address would report the first
@@ -43,13 +43,13 @@ impl NodeReply {
         urls: &[String],
         patience: Duration,
     ) -> Vec<Result<NodeReply, CallError>> {
-        let asked = urls.iter().map(|url| async move {
+        let polls = urls.iter().map(|url| async move {
             let global = global.with_timeout_ms(VIEW_TIMEOUT_MS);
             let client = global.impatient_client(std::slice::from_ref(url), patience)?;
             let view = client.get("/admin/v1/cluster").await?.body;
             Ok(NodeReply { at: address_of(url).to_owned(), view })
         });
-        futures_util::future::join_all(asked).await
+        futures_util::future::join_all(polls).await
     }
 
     /// Returns a placeholder for a node that has not responded.
@@ -105,8 +105,8 @@ pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String])
     others
 }
 
-/// Splits the replies into this cluster's views, taken from `members`, and the distinct strays
-/// among `members` and `named`.
+/// Splits the replies into this cluster's views, taken from `members`, and the distinct unknown
+/// nodes among `members` and `named`.
 pub(super) fn partition(
     cluster: &Value,
     members: Vec<NodeReply>,
@@ -114,39 +114,40 @@ pub(super) fn partition(
 ) -> (Vec<Value>, Vec<Value>) {
     let id = |view: &Value| view["cluster_id"].as_str().map(str::to_owned);
     let own = id(cluster);
-    let is_stray =
+    let is_unknown =
         |one: &&NodeReply| own.is_some() && id(&one.view) != own && !one.view.has("stopped");
-    let strays = members.iter().chain(named).filter(is_stray).map(|one| {
-        let stray = json!({
+    let unknown = members.iter().chain(named).filter(is_unknown).map(|one| {
+        let unknown_node = json!({
             "http_addr": one.at,
             "cluster_id": id(&one.view),
             "data_dir": one.view.get("data_dir"),
             "in_place_of": one.member_of(cluster),
         });
-        (one.at.as_str(), stray)
+        (one.at.as_str(), unknown_node)
     });
-    let strays: BTreeMap<&str, Value> = strays.collect_tree();
-    let strays = strays.into_values().collect();
+    let unknown: BTreeMap<&str, Value> = unknown.collect_tree();
+    let unknown = unknown.into_values().collect();
     // Keep a node that stopped before it knew its cluster: its view has the reason.
     let ours = members.into_iter().map(|one| one.view);
     let ours = ours.filter(|view| id(view) == own || id(view).is_none() && view.has("stopped"));
-    (ours.collect(), strays)
+    (ours.collect(), unknown)
 }
 
-/// Returns the troubles caused by the strays in a cluster view.
-pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
+/// Returns the alerts about the unknown nodes that a cluster view lists as `strays`.
+pub(super) fn alerts(cluster: &Value) -> Vec<Value> {
     let (own, id) = (cluster.text("http_addr"), cluster.text("cluster_id"));
     let replace = |node: u64| format!("holdfast node replace {node} --url http://{own}");
     let mut found = Vec::new();
-    let is_wiped = |stray: &&Value| !stray.has("cluster_id") && stray.has("in_place_of");
+    let is_wiped =
+        |unknown_node: &&Value| !unknown_node.has("cluster_id") && unknown_node.has("in_place_of");
     let (members, wiped) =
         (cluster.list("nodes").len(), cluster.list("strays").iter().filter(is_wiped).count());
     let has_majority = 2 * members.saturating_sub(wiped) > members;
     let mut others: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
-    for stray in cluster.list("strays") {
-        let at = stray.text("http_addr");
-        match (stray["cluster_id"].as_str(), stray["in_place_of"].as_u64()) {
-            (Some(other), _) => others.entry(other.to_owned()).or_default().push(stray),
+    for unknown_node in cluster.list("strays") {
+        let at = unknown_node.text("http_addr");
+        match (unknown_node["cluster_id"].as_str(), unknown_node["in_place_of"].as_u64()) {
+            (Some(other), _) => others.entry(other.to_owned()).or_default().push(unknown_node),
             (None, Some(node)) => {
                 let (why, act) = if has_majority {
                     let why = "the cluster runs without this node (check that the directory is \
@@ -161,7 +162,7 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
                                recover --help";
                     (why, act.to_owned())
                 };
-                let dir = stray.text("data_dir");
+                let dir = unknown_node.text("data_dir");
                 let what = format!("node {node} ({at}) has lost its data: {dir} is empty");
                 found.push(warning(&what, why, &act));
             }
@@ -172,10 +173,11 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
             )),
         }
     }
-    for (other, strays) in others {
-        let addresses: Vec<&str> = strays.iter().map(|stray| stray.text("http_addr")).collect();
+    for (other, unknown) in others {
+        let addresses: Vec<&str> =
+            unknown.iter().map(|unknown_node| unknown_node.text("http_addr")).collect();
         let first = addresses.first().copied().unwrap_or_default();
-        let lost = strays.iter().filter_map(|stray| stray["in_place_of"].as_u64());
+        let lost = unknown.iter().filter_map(|unknown_node| unknown_node["in_place_of"].as_u64());
         let lost: String =
             lost.map(|node| format!(". Then, for its machine: {}", replace(node))).collect();
         found.push(json!({
@@ -196,9 +198,9 @@ pub(super) fn troubles(cluster: &Value) -> Vec<Value> {
     found
 }
 
-/// Returns whether a cluster view lists strays of a second cluster.
+/// Returns whether a cluster view lists nodes of a second cluster.
 pub(super) fn are_two_clusters(cluster: &Value) -> bool {
-    cluster.list("strays").iter().any(|stray| stray.has("cluster_id"))
+    cluster.list("strays").iter().any(|unknown_node| unknown_node.has("cluster_id"))
 }
 
 #[cfg(test)]
@@ -221,10 +223,10 @@ mod tests {
         let mut seen = cluster();
         let wiped = reply("h:2", json!({"node": 0, "nodes": []}));
         let members = vec![reply("h:1", cluster()), wiped.clone()];
-        let (ours, strays) = partition(&seen, members, &[wiped]);
-        assert_eq!((ours.len(), strays.len()), (1, 1));
-        seen["strays"] = json!(strays);
-        let found = troubles(&seen);
+        let (ours, unknown) = partition(&seen, members, &[wiped]);
+        assert_eq!((ours.len(), unknown.len()), (1, 1));
+        seen["strays"] = json!(unknown);
+        let found = alerts(&seen);
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(found[0]["act"], "holdfast node replace 2 --url http://h:1");
         assert!(!found[0].to_string().contains("cluster init"), "{found:?}");
@@ -236,10 +238,10 @@ mod tests {
     fn no_command_for_nodes_is_advised_when_a_majority_is_empty() {
         let mut seen = cluster();
         let wiped = |at| reply(at, json!({"node": 0, "nodes": [], "data_dir": "/oops/n"}));
-        let (_, strays) =
+        let (_, unknown) =
             partition(&seen, vec![reply("h:1", cluster()), wiped("h:2"), wiped("h:3")], &[]);
-        seen["strays"] = json!(strays);
-        let found = troubles(&seen);
+        seen["strays"] = json!(unknown);
+        let found = alerts(&seen);
         assert_eq!(found.len(), 2, "{found:?}");
         for one in found {
             let (what, act) = (one["what"].to_string(), one["act"].to_string());
@@ -253,9 +255,10 @@ mod tests {
     fn nodes_of_two_clusters_are_called_so() {
         let mut seen = cluster();
         let other = |node: u64| json!({"cluster_id": "d", "node": node, "nodes": []});
-        let (_, strays) = partition(&seen, vec![reply("h:2", other(1))], &[reply("h:9", other(4))]);
-        seen["strays"] = json!(strays);
-        let found = troubles(&seen);
+        let (_, unknown) =
+            partition(&seen, vec![reply("h:2", other(1))], &[reply("h:9", other(4))]);
+        seen["strays"] = json!(unknown);
+        let found = alerts(&seen);
         assert_eq!((found.len(), &found[0]["severity"]), (1, &json!("broken")));
         let message = found[0].to_string();
         for partition in ["TWO CLUSTERS", "c at h:1", "d at h:2, h:9", "node replace 2"] {
@@ -265,12 +268,12 @@ mod tests {
     }
 
     #[test]
-    fn node_that_was_removed_is_no_stray() {
+    fn node_that_was_removed_is_not_reported_as_unknown() {
         let removed = json!({"cluster_id": "c", "node": 3, "stopped": "removed"});
         let foreign = json!({"cluster_id": "d", "node": 3, "stopped": "removed"});
-        let (_, strays) =
+        let (_, unknown) =
             partition(&cluster(), vec![], &[reply("h:3", removed), reply("h:4", foreign)]);
-        assert!(strays.is_empty(), "{strays:?}");
+        assert!(unknown.is_empty(), "{unknown:?}");
     }
 
     #[test]

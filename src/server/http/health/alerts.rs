@@ -1,6 +1,6 @@
-//! Trouble reports: the symptom, the impact and the remedy of each fault that a node sees.
+//! Alerts: the symptom, the impact and the remedy of each fault that a node sees.
 //!
-//! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` all show these reports.
+//! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` all show these alerts.
 
 use super::BEHIND_ENTRIES_MAX;
 use crate::api::{Severity, Trouble};
@@ -39,8 +39,8 @@ fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> Trou
     Trouble { severity: Severity::Warning, ..broken(what, why, act) }
 }
 
-/// Returns all current troubles, the most severe first.
-pub(crate) fn troubles(status: &NodeStatus, abstention: Option<&Abstention>) -> Vec<Trouble> {
+/// Returns all current alerts, the most severe first.
+pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Vec<Trouble> {
     let mut found = Vec::new();
     let own = status.node;
     if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
@@ -65,19 +65,19 @@ pub(crate) fn troubles(status: &NodeStatus, abstention: Option<&Abstention>) -> 
              holdfast node replace ID on another node",
         ));
     }
-    found.extend(disk_troubles(status));
-    found.extend(clock_troubles(status));
-    found.extend(abstention.and_then(|it| abstention_finding(status, it)));
-    found.extend(peer_troubles(status));
+    found.extend(disk_alerts(status));
+    found.extend(clock_alerts(status));
+    found.extend(abstention.and_then(|it| abstention_alert(status, it)));
+    found.extend(peer_alerts(status));
     for shard in &status.shards {
-        found.extend(replica_troubles(status, shard));
+        found.extend(replica_alerts(status, shard));
     }
-    found.extend(pause_troubles(status));
+    found.extend(pause_alerts(status));
     found.sort_by_key(|one| std::cmp::Reverse(one.severity));
     found
 }
 
-fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
+fn disk_alerts(status: &NodeStatus) -> Vec<Trouble> {
     let (log, own) = (&status.log, status.node);
     let mib = |bytes: u64| bytes >> 20;
     let (free, floor) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
@@ -120,7 +120,7 @@ fn disk_troubles(status: &NodeStatus) -> Vec<Trouble> {
     found
 }
 
-fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
+fn clock_alerts(status: &NodeStatus) -> Vec<Trouble> {
     let (clocks, own) = (&status.clocks, status.node);
     let bound = clocks.offset_ms_max;
     if clocks.wild {
@@ -142,7 +142,7 @@ fn clock_troubles(status: &NodeStatus) -> Vec<Trouble> {
 }
 
 /// Reports why the node does not lead, unless the finding about its clock or full disk does.
-fn abstention_finding(status: &NodeStatus, abstention: &Abstention) -> Option<Trouble> {
+fn abstention_alert(status: &NodeStatus, abstention: &Abstention) -> Option<Trouble> {
     if status.clocks.wild {
         return None;
     }
@@ -173,7 +173,7 @@ fn silent(status: &NodeStatus) -> impl Iterator<Item = &MemberSpec> {
     status.members.iter().filter(|member| status.clocks.silent.contains(&member.node))
 }
 
-fn peer_troubles(status: &NodeStatus) -> Vec<Trouble> {
+fn peer_alerts(status: &NodeStatus) -> Vec<Trouble> {
     let reports = silent(status).map(|member| {
         let (node, http) = (member.node, &member.http_addr);
         warning(
@@ -188,7 +188,7 @@ fn peer_troubles(status: &NodeStatus) -> Vec<Trouble> {
     reports.collect()
 }
 
-fn replica_troubles(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
+fn replica_alerts(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
     let (name, own) = (format!("shard {}", shard.shard), status.node);
     let mut found = Vec::new();
     if let Some(why) = &shard.failed {
@@ -230,7 +230,7 @@ fn replica_troubles(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
 }
 
 /// Reports paused and leaderless shards, grouped by cause.
-fn pause_troubles(status: &NodeStatus) -> Vec<Trouble> {
+fn pause_alerts(status: &NodeStatus) -> Vec<Trouble> {
     let mut kinds: Vec<(Option<PauseReason>, Vec<String>)> = Vec::new();
     for shard in &status.shards {
         let kind = match (shard.leader, shard.paused) {
@@ -245,12 +245,12 @@ fn pause_troubles(status: &NodeStatus) -> Vec<Trouble> {
     }
     let reports = kinds.into_iter().map(|(kind, shards)| {
         let which = if shards.len() == 1 { "shard" } else { "shards" };
-        pause_trouble(status, kind, &format!("{which} {}", shards.join(", ")))
+        pause_alert(status, kind, &format!("{which} {}", shards.join(", ")))
     });
     reports.collect()
 }
 
-fn pause_trouble(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Trouble {
+fn pause_alert(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Trouble {
     let away: Vec<String> = silent(status).map(|member| member.node.to_string()).collect();
     let restore_quorum = if away.is_empty() {
         "wait a second and check again; then check the network between the nodes".to_owned()
