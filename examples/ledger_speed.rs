@@ -15,7 +15,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
+use holdfast::server::raft::{EntryBuilder, PackedCommand, PackedPlace};
 
 /// The allocator of the binary.
 #[global_allocator]
@@ -99,11 +100,9 @@ fn define(item: &str, total: u64) -> Command {
                 lifetime_ms_max: 2 * TTL_MS,
             },
             limit_per_buyer: Some(4),
-            opens_at: None,
-            closes_at: None,
-            metadata: BTreeMap::new(),
-        }
-        .requiring_buyer(),
+            buyer_required: true,
+            ..Definition::default()
+        },
         if_revision: None,
     })
 }
@@ -125,12 +124,10 @@ fn place(item: &str, n: u64, quantity: u64) -> Command {
     );
     Command::Place(Place {
         name: name(item),
-        region: None,
         buyer: Some(format!("b{:011}", n)),
         key,
         quantity,
-        ttl_ms: None,
-        reference: None,
+        ..Place::default()
     })
 }
 
@@ -157,7 +154,7 @@ impl Shard {
         self.index += 1;
         let (index, units) = (LogIndex(self.index), commands.len() as u64);
         let batch = Batch { stamp: UnixMs(self.now), commands };
-        clock.time(units, || self.ledger.apply(index, &batch))
+        clock.time(units, || self.ledger.apply_entry(index, &batch))
     }
 }
 
@@ -216,26 +213,26 @@ fn places(holds: u64) -> (Shard, Vec<HoldId>) {
 }
 
 fn foresee(shard: &Shard, holds: u64) {
-    let ask = |what: &str, command: &dyn Fn(u64) -> Command, right: &dyn Fn(&Foreseen) -> bool| {
+    let ask = |what: &str, command: &dyn Fn(u64) -> Command, right: &dyn Fn(&Precheck) -> bool| {
         let mut clock = Clock::default();
         for first in (0..100_000_u64).step_by(100) {
             let commands: Vec<Command> = (first..first + 100).map(command).collect();
-            let foreseen: Vec<Foreseen> = clock.time(100, || {
-                commands.iter().map(|command| shard.ledger.foresee(command)).collect()
+            let foreseen: Vec<Precheck> = clock.time(100, || {
+                commands.iter().map(|command| shard.ledger.precheck(command)).collect()
             });
             assert!(foreseen.iter().all(right), "{what}: {:?}", foreseen[0]);
         }
         clock.print(what);
     };
     ask("foresee, admitted", &|n| place("hot", holds + n, 1), &|foreseen| {
-        matches!(foreseen, Foreseen::Admit(_))
+        matches!(foreseen, Precheck::Admit(_))
     });
     ask("foresee, sold out", &|n| place("last", holds + n, 1), &|foreseen| {
-        let Foreseen::Answer(answer) = foreseen else { return false };
+        let Precheck::Answer(answer) = foreseen else { return false };
         matches!(answer, Answer::Refused(Refusal::SoldOut { .. }))
     });
     ask("foresee, replayed", &|n| place("hot", scattered(n) % holds, 1), &|foreseen| {
-        let Foreseen::Answer(answer) = foreseen else { return false };
+        let Precheck::Answer(answer) = foreseen else { return false };
         matches!(answer, Answer::Hold { replayed: true, .. })
     });
 }
@@ -331,7 +328,7 @@ fn ends(shard: &mut Shard, ids: &[HoldId]) {
 /// Times an audit, which recounts every hold.
 fn audit(shard: &Shard) {
     let mut clock = Clock::default();
-    let found = clock.time(1, || shard.ledger.query(&Query::Audit(name("hot"))));
+    let found = clock.time(1, || shard.ledger.run_query(&Query::Audit(name("hot"))));
     let Found::Audit(audit) = found else { panic!("an audit, not {found:?}") };
     assert!(audit.buckets.iter().all(|bucket| bucket.holds));
     clock.print("query of an audit");
@@ -391,8 +388,8 @@ fn bench_texts(from: u64, until: u64) -> Vec<(String, String)> {
 }
 
 /// Returns a placement as `holdfast bench` sends it: one unit with an explicit lifetime.
-fn bench_place((key, buyer): &(String, String)) -> CommandOf<PlaceRef<'_>> {
-    CommandOf::Place(PlaceRef {
+fn bench_place((key, buyer): &(String, String)) -> PlaceRef<'_> {
+    PlaceRef {
         name: NameRef { tenant: "shop", item: "bench-0123abcd" },
         region: None,
         buyer: Some(buyer),
@@ -400,7 +397,8 @@ fn bench_place((key, buyer): &(String, String)) -> CommandOf<PlaceRef<'_>> {
         quantity: 1,
         ttl_ms: Some(TTL_MS),
         reference: None,
-    })
+        options: PlaceOptions::none(),
+    }
 }
 
 /// Places `most` holds, `entry` at a time, with or without answers. Prints the cost of a placement
@@ -409,7 +407,8 @@ fn bench_places(most: u64, entry: u64, answered: bool) {
     let ledger = Ledger::new(ShardId(0), settings());
     let mut shard = Shard { ledger, index: 0, now: BEGIN_MS };
     let Command::Define(define) = define("bench-0123abcd", 1 << 40) else { unreachable!() };
-    let definition = Definition { limit_per_buyer: None, ..define.definition };
+    let definition =
+        Definition { limit_per_buyer: None, buyer_required: false, ..define.definition };
     shard.untimed(vec![Command::Define(Define { definition, ..define })]);
     let how = if answered { "apply" } else { "apply_unanswered" };
     let before = resident_bytes();
@@ -425,17 +424,22 @@ fn bench_places(most: u64, entry: u64, answered: bool) {
             let (mut cpu, first) = (0, placed);
             while placed < until {
                 let texts = bench_texts(placed, until.min(placed + entry));
-                let commands = texts.iter().map(bench_place).collect();
-                let batch = BatchRef { stamp: UnixMs(shard.now), commands };
+                // An entry of version 3 has no budget, like those of the other measurements.
+                let mut builder = EntryBuilder::new(usize::MAX, SchemaVersion(3));
+                for place in texts.iter().map(bench_place) {
+                    assert!(builder.push(&PackedCommand::Place(PackedPlace::of(place))));
+                }
+                let payload = builder.finish(UnixMs(shard.now));
+                let batch = payload.decode().expect("a batch");
                 let units = texts.len() as u64;
                 shard.now += 1;
                 shard.index += 1;
                 let index = LogIndex(shard.index);
                 let start = cpu_ns();
                 if answered {
-                    drop(clock.time(units, || shard.ledger.apply(index, &batch)));
+                    drop(clock.time(units, || shard.ledger.apply_entry(index, &batch)));
                 } else {
-                    clock.time(units, || shard.ledger.apply_unanswered(index, &batch));
+                    clock.time(units, || shard.ledger.apply_without_answers(index, &batch));
                 }
                 cpu += cpu_ns() - start;
                 placed += units;

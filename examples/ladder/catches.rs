@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast::planted::table::NamedFault;
+use holdfast::server::planted::Fault;
 
 use crate::known::KnownTest;
 use crate::report::{Catch, Row};
@@ -49,7 +49,7 @@ impl<'a> Ladder<'a> {
     }
 
     /// Tries the fault's known tests, then every suite from the lowest rung.
-    pub(crate) fn catch(&mut self, fault: NamedFault) -> Result<Row, String> {
+    pub(crate) fn catch(&mut self, fault: Fault) -> Result<Row, String> {
         let began = Instant::now();
         let mut catch = self.try_known(fault)?;
         for suite in self.suites.clone() {
@@ -60,7 +60,7 @@ impl<'a> Ladder<'a> {
         Ok(Row { fault, catch, took: began.elapsed() })
     }
 
-    fn try_known(&mut self, fault: NamedFault) -> Result<Option<Catch>, String> {
+    fn try_known(&mut self, fault: Fault) -> Result<Option<Catch>, String> {
         let known: Vec<_> = self.known.iter().copied().filter(|it| it.fault == fault).collect();
         for KnownTest { suite, function, .. } in known {
             // libtest matches substrings, so the function's name selects it in any module.
@@ -75,7 +75,7 @@ impl<'a> Ladder<'a> {
     /// Runs a suite, or `only` one of its tests, with the fault.
     fn attempt(
         &mut self,
-        fault: NamedFault,
+        fault: Fault,
         suite: Suite,
         only: Option<&str>,
     ) -> Result<Option<Catch>, String> {

@@ -1,6 +1,6 @@
 //! The tests that are known to catch each fault, from `known.txt`.
 
-use holdfast::planted::table::{self, NamedFault};
+use holdfast::server::planted::Fault;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -10,7 +10,7 @@ use crate::rungs::{Build, SUITES, Suite};
 /// One line of `known.txt`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KnownTest {
-    pub(crate) fault: NamedFault,
+    pub(crate) fault: Fault,
     pub(crate) suite: Suite,
     /// The test function; the partition suite has none.
     pub(crate) function: Option<&'static str>,
@@ -23,7 +23,7 @@ pub(crate) fn tests() -> Result<Vec<KnownTest>, String> {
     let tests = lines
         .map(|line| parse(line).ok_or(format!("known.txt: unknown fault or suite in `{line}`")))
         .collect::<Result<Vec<_>, _>>()?;
-    match table::all().find(|fault| tests.iter().all(|test| test.fault != *fault)) {
+    match Fault::ALL.iter().copied().find(|fault| tests.iter().all(|test| test.fault != *fault)) {
         Some(fault) => Err(format!("known.txt names no test for `{fault}`; add a line")),
         None => Ok(tests),
     }
@@ -33,7 +33,7 @@ fn parse(line: &'static str) -> Option<KnownTest> {
     let mut columns = line.split_whitespace();
     let (fault, suite) = (columns.next()?, columns.next()?);
     Some(KnownTest {
-        fault: table::all().find(|it| it.name == fault)?,
+        fault: Fault::ALL.iter().copied().find(|it| it.name() == fault)?,
         suite: *SUITES.iter().find(|it| it.name == suite)?,
         function: columns.next(),
     })
@@ -41,8 +41,10 @@ fn parse(line: &'static str) -> Option<KnownTest> {
 
 /// Draws up to `count` faults whose first known tests are in one unoptimised test binary, because
 /// a build takes far longer than the tests.
-pub(crate) fn sample(tests: &[KnownTest], count: usize, seed: u64) -> Vec<NamedFault> {
-    let mut first: Vec<&KnownTest> = table::all()
+pub(crate) fn sample(tests: &[KnownTest], count: usize, seed: u64) -> Vec<Fault> {
+    let mut first: Vec<&KnownTest> = Fault::ALL
+        .iter()
+        .copied()
         .filter_map(|fault| tests.iter().find(|test| test.fault == fault))
         .filter(|test| matches!(test.suite.build, Build::Units | Build::Test(_)))
         .collect();

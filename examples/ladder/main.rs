@@ -26,8 +26,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use holdfast::planted::VARIABLE;
-use holdfast::planted::table::{self, NamedFault};
+use holdfast::server::planted::{Fault, VARIABLE};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use catches::Ladder;
@@ -103,12 +102,12 @@ impl Progress {
     }
 }
 
-fn chosen(names: &[String]) -> Result<Vec<NamedFault>, String> {
+fn chosen(names: &[String]) -> Result<Vec<Fault>, String> {
     if names.is_empty() {
-        return Ok(table::all().collect());
+        return Ok(Fault::ALL.to_vec());
     }
     let find = |name: &String| {
-        let found = table::all().find(|fault| fault.name == name);
+        let found = Fault::ALL.iter().copied().find(|fault| fault.name() == name);
         found.ok_or_else(|| format!("`{name}` is not a fault; --list names them"))
     };
     names.iter().map(find).collect()
@@ -118,8 +117,8 @@ fn list() {
     for suite in rungs::SUITES {
         println!("rung {}  {:16} {}", suite.rung, suite.name, suite.args);
     }
-    for fault in table::all() {
-        println!("{:24} {}", fault.name, fault.rule);
+    for fault in Fault::ALL {
+        println!("{:24} {}", fault.name(), fault.rule());
     }
 }
 

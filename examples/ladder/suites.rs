@@ -7,8 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-use holdfast::planted::VARIABLE;
-use holdfast::planted::table::NamedFault;
+use holdfast::server::planted::{Fault, VARIABLE};
 
 use crate::OUT;
 use crate::rungs::{Build, Suite};
@@ -75,7 +74,7 @@ impl Runner {
     pub(crate) fn run(
         &mut self,
         suite: Suite,
-        fault: Option<NamedFault>,
+        fault: Option<Fault>,
         only: Option<&str>,
         within: Duration,
     ) -> Result<Outcome, String> {
@@ -84,13 +83,13 @@ impl Runner {
         }
         let mut command = Command::new(self.build(suite.build)?);
         command.env("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR"));
-        command.envs(fault.map(|fault| (VARIABLE, fault.name))).stdin(Stdio::null());
+        command.envs(fault.map(|fault| (VARIABLE, fault.name()))).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         if !suite.is_partition() {
             command.args(only.unwrap_or(suite.args).split_whitespace());
             return watch(command, within);
         }
-        let out = format!("{OUT}/{}-{}", suite.name, fault.map_or("none", |fault| fault.name));
+        let out = format!("{OUT}/{}-{}", suite.name, fault.map_or("none", Fault::name));
         command
             .args(["run", "--quiet", "--json", "--seed", "1", "--out", &out])
             .args(suite.args.split_whitespace());

@@ -89,29 +89,3 @@ pub const fn carried() -> Option<Fault> {
 pub fn carried() -> Option<Fault> {
     Fault::ALL.iter().copied().find(|fault| planted(*fault))
 }
-
-/// Lists the engine's faults for the ladder, and promises nothing.
-#[doc(hidden)]
-pub mod table {
-    use super::{engine, fmt};
-
-    /// A fault of the engine's table.
-    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct NamedFault {
-        /// The name that selects the fault.
-        pub name: &'static str,
-        /// The number of the broken law and a description of the bug.
-        pub rule: &'static str,
-    }
-
-    impl fmt::Display for NamedFault {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.pad(self.name)
-        }
-    }
-
-    /// Lists every fault, also those that [`Fault`](super::Fault) lacks.
-    pub fn all() -> impl Iterator<Item = NamedFault> {
-        engine::Fault::ALL.iter().map(|fault| NamedFault { name: fault.name(), rule: fault.rule() })
-    }
-}

@@ -9,7 +9,7 @@ use crate::scripted::{Scripted, Step, hold, json, problem};
 use holdfast::client::{
     CallError, Changed, Client, ClientConfig, Joining, NewHold, Placing, Step as Change, Voiding,
 };
-use holdfast::runtime::now;
+use holdfast::server::runtime::now;
 use http::Method;
 
 fn client_of(nodes: &[String]) -> Client {

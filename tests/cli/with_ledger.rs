@@ -6,14 +6,14 @@ use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
-use holdfast::http::{Connections, Front, Limits, router, serve};
-use holdfast::ledger::{
-    BatchOf, CommandOf, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, SchemaVersion, Settings,
-    ShardId, UnixMs,
+use holdfast::server::http::{Connections, HttpState, Limits, router, serve};
+use holdfast::server::ledger::{
+    CommitPoint, LeaderId, Ledger, LogIndex, NodeId, SchemaVersion, Settings, ShardId, UnixMs,
 };
-use holdfast::routing::MemberSpec;
-use holdfast::service::{Adopt, Adopted, NodeApi, NodeStatus, SchemaStatus};
-use holdfast::shard::{Outcome, Question, Reply, Request, ShardStatus};
+use holdfast::server::raft::EntryBuilder;
+use holdfast::server::routing::MemberSpec;
+use holdfast::server::service::{Adopt, Adopted, NodeApi, NodeStatus, SchemaStatus};
+use holdfast::server::shard::{Outcome, Reply, Request, ShardStatus, Statement};
 use serde_json::Value;
 
 /// 2026-05-01T09:30:00Z
@@ -25,14 +25,17 @@ struct LedgerDesk(Mutex<(Ledger, u64)>);
 impl LedgerDesk {
     fn reply(&self, request: Request) -> Reply {
         let mut state = self.0.lock().expect("nobody panics while it answers");
-        let outcome = match request.question {
-            Question::Command(command) => {
+        let outcome = match request.statement {
+            Statement::Command(command) => {
                 state.1 += 1;
                 let index = LogIndex(state.1);
-                let batch = BatchOf { stamp: START, commands: vec![CommandOf::from(command)] };
-                Outcome::Answered(state.0.apply(index, &batch).remove(0))
+                let mut entry = EntryBuilder::new(usize::MAX, SchemaVersion::NEWEST);
+                assert!(entry.push(&command));
+                let payload = entry.finish(START);
+                let batch = payload.decode().expect("a batch");
+                Outcome::Answered(state.0.apply_entry(index, &batch).remove(0))
             }
-            Question::Query { query, .. } => Outcome::Found(state.0.query(&query)),
+            Statement::Query { query, .. } => Outcome::Found(state.0.run_query(&query)),
         };
         let commit = CommitPoint { shard: ShardId(0), leader: LEADER, index: LogIndex(state.1) };
         Reply { outcome, commit: Some(Arc::new(commit)), leader: Some(LEADER.node) }
@@ -84,7 +87,8 @@ pub(crate) fn shop() -> String {
         sold_retention_ms: 86_400_000,
     };
     let ledger = Ledger::new(ShardId(0), settings);
-    let front = Front::new(Arc::new(LedgerDesk(Mutex::new((ledger, 0)))), Limits::default());
+    let front =
+        HttpState::of_node(Arc::new(LedgerDesk(Mutex::new((ledger, 0)))), Limits::default());
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     std::thread::spawn(move || {

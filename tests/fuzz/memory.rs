@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::config::Config;
-use holdfast::ledger::{Answer, Command, Define, Definition, HoldRules, ItemName, Place};
-use holdfast::node::{NodeController, NodeHandle};
-use holdfast::service::NodeApi;
-use holdfast::shard::{Consistency, Hop, Outcome, Request};
-use holdfast::storage::RealDisk;
+use holdfast::server::config::NodeConfig;
+use holdfast::server::ledger::{Answer, Command, Define, Definition, ItemName, Place};
+use holdfast::server::node::{NodeController, NodeHandle};
+use holdfast::server::service::NodeApi;
+use holdfast::server::shard::{Consistency, Hop, Outcome, Request};
+use holdfast::server::storage::RealDisk;
 
 use crate::campaign::{MEMORY, TURN};
 use crate::node_parts::{adopt, eventually, free_address, parts, spawner};
@@ -24,13 +24,7 @@ fn name(number: usize) -> ItemName {
 }
 
 fn define(number: usize) -> Command {
-    let definition = Definition {
-        rules: HoldRules::default(),
-        limit_per_buyer: Some(4),
-        opens_at: None,
-        closes_at: None,
-        metadata: BTreeMap::new(),
-    };
+    let definition = Definition { limit_per_buyer: Some(4), ..Definition::default() };
     let (name, regions) = (name(number), BTreeMap::new());
     Command::Define(Define { name, total: Some(100), regions, definition, if_revision: None })
 }
@@ -39,12 +33,10 @@ fn define(number: usize) -> Command {
 fn place(number: usize) -> Command {
     Command::Place(Place {
         name: name(number / 4),
-        region: None,
         buyer: Some(format!("buyer-{number}")),
         key: format!("order-{number}"),
         quantity: 1,
-        ttl_ms: None,
-        reference: None,
+        ..Place::default()
     })
 }
 
@@ -52,8 +44,8 @@ fn place(number: usize) -> Command {
 async fn cost(node: &NodeHandle, numbers: Range<usize>, command: fn(usize) -> Command) -> usize {
     let before = MEMORY.current_usage();
     let request = |number| Request {
-        question: command(number).into(),
-        deadline: holdfast::runtime::now() + Duration::from_secs(30),
+        statement: command(number).into(),
+        deadline: holdfast::server::runtime::now() + Duration::from_secs(30),
         consistency: Consistency::Leader,
         hop: Hop::Forward,
     };
@@ -75,7 +67,7 @@ async fn cost(node: &NodeHandle, numbers: Range<usize>, command: fn(usize) -> Co
 fn item_costs_a_node_at_most_a_kilobyte_and_its_first_holds_less() {
     let _turn = TURN.lock();
     let dir = tempfile::tempdir().expect("a directory");
-    let mut config = Config::for_test(dir.path());
+    let mut config = NodeConfig::for_test(dir.path());
     config.cluster.shards = 1;
     config.peer.listen = free_address();
     // No checkpoint is due, so every page stays dirty and every entry stays in the log's cache.
@@ -84,7 +76,7 @@ fn item_costs_a_node_at_most_a_kilobyte_and_its_first_holds_less() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let parts = parts(Arc::new(RealDisk), &Arc::default());
-        let node = NodeController::open(config, parts, spawner()).await.expect("it opens");
+        let node = NodeController::open_with(config, parts, spawner()).await.expect("it opens");
         let node = NodeHandle(node);
         node.begin(vec![adopt(&node, "c1", 1).await]).await.expect("it begins");
         // The first half fills the node's buffers. In the second, every table doubles once.

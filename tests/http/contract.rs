@@ -8,8 +8,8 @@
 
 use crate::http_desk::{self, JSON, Shop};
 use axum::http::StatusCode;
-use holdfast::ledger::{LogIndex, NodeId, PauseReason, SchemaVersion};
-use holdfast::shard::{Consistency, Hop, Outcome};
+use holdfast::server::ledger::{LogIndex, NodeId, PauseReason, SchemaVersion};
+use holdfast::server::shard::{Consistency, Hop, Outcome};
 
 #[tokio::test]
 async fn a_hold_is_placed_extended_confirmed_and_returned() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::http_desk::Shop;
 use axum::http::StatusCode;
-use holdfast::http::{Route, document_json};
+use holdfast::server::http::{Route, document_json};
 use serde_json::Value;
 
 /// `make generated` regenerates the document.

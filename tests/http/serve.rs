@@ -13,8 +13,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::http_desk::LedgerDesk;
-use holdfast::http::{
-    Connections, Front, Limits, bind, empty_handler_router, listen, router, serve,
+use holdfast::server::http::{
+    Connections, HttpState, Limits, bind, empty_handler_router, listen, router, serve,
 };
 use tokio::sync::oneshot;
 
@@ -36,7 +36,7 @@ fn open() -> std::io::Result<TcpListener> {
 impl Server {
     fn start(limits: Limits) -> Server {
         let desk = LedgerDesk::new();
-        let front = Front::new(desk.clone(), limits.clone());
+        let front = HttpState::of_node(desk.clone(), limits.clone());
         let connections = front.connections();
         let listener = open().expect("a free port");
         let address = listener.local_addr().expect("it is bound");

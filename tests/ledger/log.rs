@@ -1,4 +1,5 @@
-//! A ledger fed with encoded log entries of a chosen schema version.
+//! A ledger fed with encoded log entries of a chosen schema version. It uses the released paths,
+//! so its tests also check their conversions.
 
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 //! The notation has every field that a rule decides. It omits message texts, the log index of a
 //! hold's last change, and the bits of a hold's id.
 
-use holdfast::ledger::{
+use holdfast::server::ledger::{
     Answer, Audit, Availability, BucketAudit, Configure, CopyState, Demand, Duty, Found, HoldId,
     HoldState, HoldView, ItemView, Levels, Mode, Precheck, Receipt, Refusal, SoldOutItem, UnixMs,
 };
@@ -12,6 +12,7 @@ use holdfast::ledger::{
 pub(crate) type Naming<'a> = &'a dyn Fn(&HoldId) -> String;
 
 /// Returns an answer as a script writes it.
+#[expect(clippy::wildcard_enum_match_arm, reason = "no script has a later command")]
 pub(crate) fn answer(answer: &Answer, name: Naming) -> String {
     match answer {
         Answer::Placed(_) => unreachable!("shown with its placement"),
@@ -37,6 +38,7 @@ pub(crate) fn answer(answer: &Answer, name: Naming) -> String {
         }
         Answer::Noted => "noted".to_string(),
         Answer::Refused(refusal) => format!("refused {}", refused(refusal, name)),
+        other => panic!("the scripts have no notation for {other:?}"),
     }
 }
 
@@ -44,6 +46,7 @@ fn replay_mark(replayed: bool) -> &'static str {
     if replayed { " replayed" } else { "" }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "no script has a later feature")]
 fn refused(refusal: &Refusal, name: Naming) -> String {
     let moment = |at: &Option<UnixMs>| at.map_or("-".to_string(), |at| at.to_string());
     match refusal {
@@ -90,6 +93,7 @@ fn refused(refusal: &Refusal, name: Naming) -> String {
             format!("not-answered shards={}", shards.join(","))
         }
         Refusal::LowerInSteps => "lower-in-steps".to_string(),
+        other => panic!("the scripts have no notation for {other:?}"),
     }
 }
 

@@ -1,10 +1,14 @@
 //! The configuration: precedence, bounds, unknown keys, and the files that ship with it.
 //!
+//! Only the released `Config` has public methods for the derived values, so their tests use it.
 //! `make generated` regenerates `config/holdfast.toml`.
 
 use std::path::Path;
 
-use holdfast::config::{Config, ConfigError, ConfigFault, ConfigSource, LogFormat, LogLevel};
+use holdfast::config::Config;
+use holdfast::server::config::{
+    ConfigError, ConfigFault, ConfigSource, LogFormat, LogLevel, NodeConfig,
+};
 
 type Pairs = Vec<(String, String)>;
 
@@ -12,19 +16,19 @@ fn pairs(of: &[(&str, &str)]) -> Pairs {
     of.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-fn from_file(text: &str) -> Result<Config, ConfigError> {
-    Config::from_parts(Some(text), Pairs::new(), Pairs::new())
+fn from_file(text: &str) -> Result<NodeConfig, ConfigError> {
+    NodeConfig::from_parts(Some(text), Pairs::new(), Pairs::new())
 }
 
-fn from_env(of: &[(&str, &str)]) -> Result<Config, ConfigError> {
-    Config::from_parts(None, pairs(of), Pairs::new())
+fn from_env(of: &[(&str, &str)]) -> Result<NodeConfig, ConfigError> {
+    NodeConfig::from_parts(None, pairs(of), Pairs::new())
 }
 
-fn from_flags(of: &[(&str, &str)]) -> Result<Config, ConfigError> {
-    Config::from_parts(None, Pairs::new(), pairs(of))
+fn from_flags(of: &[(&str, &str)]) -> Result<NodeConfig, ConfigError> {
+    NodeConfig::from_parts(None, Pairs::new(), pairs(of))
 }
 
-fn refusal(result: Result<Config, ConfigError>) -> String {
+fn refusal(result: Result<NodeConfig, ConfigError>) -> String {
     result.expect_err("this configuration must be refused").to_string()
 }
 
@@ -37,7 +41,7 @@ fn shipped(path: &str) -> String {
 fn documented_keys() -> Vec<(String, String, String, String)> {
     let mut keys = Vec::new();
     let (mut section, mut comment) = (String::new(), String::new());
-    for line in Config::default().to_toml_documented().lines() {
+    for line in NodeConfig::default().to_toml_documented().lines() {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             section = name.to_owned();
         } else if let Some(words) = line.strip_prefix('#') {
@@ -63,35 +67,35 @@ fn bounds(comment: &str) -> Option<(u64, u64)> {
 
 #[test]
 fn defaults_satisfy_every_rule() {
-    Config::default().validate().expect("the defaults are valid");
-    assert_eq!(from_file("").expect("an empty file changes nothing"), Config::default());
+    NodeConfig::default().validate().expect("the defaults are valid");
+    assert_eq!(from_file("").expect("an empty file changes nothing"), NodeConfig::default());
     assert!(Config::default().http.thread_count() >= 1);
 }
 
 #[test]
 fn test_configuration_satisfies_every_rule() {
-    let config = Config::for_test("some/dir");
+    let config = NodeConfig::for_test("some/dir");
     config.validate().expect("it is valid");
     assert_eq!(config.node.data_dir, Path::new("some/dir"));
     assert_eq!((config.http.listen.port(), config.peer.listen.port()), (0, 0));
-    assert_eq!(config.http.thread_count(), 1);
+    assert_eq!(Config::for_test("some/dir").http.thread_count(), 1);
 }
 
 #[test]
 fn shipped_file_is_equal_to_the_code() {
-    let made = Config::default().to_toml_documented();
+    let made = NodeConfig::default().to_toml_documented();
     if std::env::var_os("REGENERATE").is_some() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/holdfast.toml");
         std::fs::write(path, &made).expect("the file can be written");
     }
     let file = shipped("config/holdfast.toml");
     assert!(file == made, "config/holdfast.toml differs from the code; run `make generated`");
-    assert_eq!(from_file(&file).expect("it parses"), Config::default());
+    assert_eq!(from_file(&file).expect("it parses"), NodeConfig::default());
 }
 
 #[test]
 fn documented_file_reads_back_as_the_configuration_it_was_made_from() {
-    let mut config = Config::for_test("with \"quotes\" and \\ in it");
+    let mut config = NodeConfig::for_test("with \"quotes\" and \\ in it");
     config.node.name = Some("n1".to_owned());
     config.peer.advertise = Some("n1.example:7201".to_owned());
     config.log_output.format = LogFormat::Json;
@@ -121,10 +125,10 @@ fn every_key_of_the_file_takes_its_value_from_each_source() {
         let short = format!("HOLDFAST_{section}_{name}").to_uppercase();
         for variable in [&long, &short] {
             let config = from_env(&[(variable.as_str(), text)]);
-            assert_eq!(config.unwrap_or_else(|e| panic!("{variable}: {e}")), Config::default());
+            assert_eq!(config.unwrap_or_else(|e| panic!("{variable}: {e}")), NodeConfig::default());
         }
         let config = from_flags(&[(path.as_str(), text)]);
-        assert_eq!(config.unwrap_or_else(|e| panic!("{path}: {e}")), Config::default());
+        assert_eq!(config.unwrap_or_else(|e| panic!("{path}: {e}")), NodeConfig::default());
     }
 }
 
@@ -142,7 +146,7 @@ fn flag_beats_environment_beats_file_beats_default() {
     let file = "[cluster]\nshards = 5\nslots = 5\nsweep_max = 5\n";
     let env = pairs(&[("HOLDFAST_CLUSTER__SLOTS", "6"), ("HOLDFAST_CLUSTER_SWEEP_MAX", "6")]);
     let flags = pairs(&[("cluster.sweep_max", "7")]);
-    let config = Config::from_parts(Some(file), env, flags).expect("it is valid");
+    let config = NodeConfig::from_parts(Some(file), env, flags).expect("it is valid");
     let cluster = &config.cluster;
     assert_eq!((cluster.shards, cluster.slots, cluster.sweep_max), (5, 6, 7));
     assert_eq!(cluster.receipt_retention_ms, 86_400_000, "the default stays");
@@ -155,16 +159,12 @@ fn a_value_at_each_bound_is_taken_and_one_beyond_is_refused() {
         let Some((min, max)) = bounds(&comment) else { continue };
         checked += 1;
         let path = format!("{section}.{name}");
-        // A value at its bound can be refused only by a rule between keys, or if `Config` lacks it.
+        // A value at its bound can be refused only by a rule between keys.
         for inside in [min, max] {
             if let Err(error) = from_flags(&[(path.as_str(), &inside.to_string())]) {
                 let own =
                     error.faults.iter().any(|f| !matches!(f, ConfigFault::Contradiction { .. }));
-                let is_for_serve = error.to_string().contains("only `holdfast serve` applies");
-                assert!(
-                    !own || (section == "events" && is_for_serve),
-                    "{path} = {inside}: {error}"
-                );
+                assert!(!own, "{path} = {inside}: {error}");
             }
         }
         for outside in [min.checked_sub(1), Some(max + 1), Some(u64::MAX)].into_iter().flatten() {
@@ -223,14 +223,14 @@ fn text_is_refused_where_it_breaks_its_rule() {
 
 #[test]
 fn text_is_taken_where_it_keeps_its_rule() {
-    let config = from_flags(&[
+    let flags = pairs(&[
         ("http.listen", "[::1]:80"),
         ("http.advertise", "[::1]:8080"),
         ("peer.listen", "0.0.0.0:7201"),
         ("peer.advertise", "n-1.example.com:7201"),
         ("log_output.level", "debug"),
-    ])
-    .expect("it is valid");
+    ]);
+    let config = Config::from_parts(None, [], flags).expect("it is valid");
     assert_eq!(config.http.advertised(), "[::1]:8080");
     assert_eq!(config.peer.advertised(), "n-1.example.com:7201");
     assert_eq!(config.log_output.level, LogLevel::Debug);
@@ -270,7 +270,7 @@ fn variables_of_others_are_passed_over() {
         ("HOLDFAST_PORT", "tcp://10.0.0.1:7101"),
         ("HOLDFAST_PORT_7101_TCP_ADDR", "10.0.0.1"),
     ]);
-    assert_eq!(config.expect("none of them is a key of ours"), Config::default());
+    assert_eq!(config.expect("none of them is a key of ours"), NodeConfig::default());
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn key_named_twice_by_one_source_is_refused() {
 
 #[test]
 fn all_faults_are_told_at_once_with_their_origin() {
-    let error = Config::from_parts(
+    let error = NodeConfig::from_parts(
         Some("[cluster]\nshards = 0\ncolour = 1\n"),
         pairs(&[("HOLDFAST_LOG__HUNG_MS", "no")]),
         pairs(&[("peer.listen", "no")]),
@@ -321,7 +321,7 @@ fn values_that_contradict_each_other_are_refused() {
 
 #[test]
 fn configuration_changed_by_hand_is_checked_too() {
-    let mut config = Config::default();
+    let mut config = NodeConfig::default();
     config.cluster.shards = 65;
     config.node.region = String::new();
     config.raft.pause_after_ms = 1_000;
@@ -332,11 +332,11 @@ fn configuration_changed_by_hand_is_checked_too() {
 #[test]
 fn missing_file_is_named() {
     let missing = Path::new("no/such/file.toml");
-    let words = refusal(Config::load(Some(missing), Pairs::new(), Pairs::new()));
+    let words = refusal(NodeConfig::load(Some(missing), Pairs::new(), Pairs::new()));
     assert!(words.contains("cannot read no/such/file.toml"), "{words}");
     assert_eq!(
-        Config::load(None, Pairs::new(), Pairs::new()).expect("no file is needed"),
-        Config::default()
+        NodeConfig::load(None, Pairs::new(), Pairs::new()).expect("no file is needed"),
+        NodeConfig::default()
     );
 }
 
@@ -350,8 +350,8 @@ fn shipped_cluster_files_make_three_nodes_that_do_not_collide() {
         assert_eq!(config.http.listen.to_string(), format!("127.0.0.1:{}", 7100 + n));
         assert_eq!(config.peer.listen.to_string(), format!("127.0.0.1:{}", 7200 + n));
         assert!(taken.insert(config.node.data_dir.clone()), "two nodes share a directory");
-        assert_eq!(config.cluster, Config::default().cluster, "cluster-wide keys are shared");
-        assert_eq!(config.raft, Config::default().raft, "the timers are shared");
+        assert_eq!(config.cluster, NodeConfig::default().cluster, "cluster-wide keys are shared");
+        assert_eq!(config.raft, NodeConfig::default().raft, "the timers are shared");
     }
 }
 
@@ -366,18 +366,18 @@ fn finish_lane_is_a_part_of_the_queue() {
 fn environment_of_the_process_holds_only_what_is_ours() {
     // Cargo sets this unrelated variable for every test.
     assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some());
-    let environment = holdfast::config::environment();
+    let environment = holdfast::server::config::environment();
     assert!(environment.iter().all(|(name, _)| name.starts_with("HOLDFAST_")));
 }
 
 #[test]
 fn idle_connections_outlast_the_60_seconds_of_common_balancers() {
-    assert_eq!(Config::default().http.idle_timeout_ms, 75_000);
+    assert_eq!(NodeConfig::default().http.idle_timeout_ms, 75_000);
 }
 
 #[test]
 fn variables_of_the_serve_command_are_not_taken_for_keys() {
     let env = ["HOLDFAST_JOIN_TOKEN", "HOLDFAST_STOP_DELAY_MS"];
     let env = env.map(|name| (name.to_owned(), "1".to_owned()));
-    assert_eq!(Config::from_parts(None, env, []), Ok(Config::default()));
+    assert_eq!(NodeConfig::from_parts(None, env, []), Ok(NodeConfig::default()));
 }

@@ -16,16 +16,16 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use crate::node_parts::{adopt, eventually, free_address, parts, spawner};
-use holdfast::config::Config;
-use holdfast::ledger::{
+use holdfast::server::config::NodeConfig;
+use holdfast::server::ledger::{
     Answer, Command, Define, Definition, Found, HoldId, HoldRules, HoldState, HoldView, ItemName,
     Place, Query,
 };
-use holdfast::node::{NodeController, NodeHandle};
-use holdfast::runtime::timeout;
-use holdfast::service::{NodeApi, NodeStatus};
-use holdfast::shard::{Consistency, Hop, Outcome, Question, Request, Role};
-use holdfast::storage::{Disk, DiskFault, RealDisk, SimDisk};
+use holdfast::server::node::{NodeController, NodeHandle};
+use holdfast::server::runtime::timeout;
+use holdfast::server::service::{NodeApi, NodeStatus};
+use holdfast::server::shard::{Consistency, Hop, Outcome, Request, Role, Statement};
+use holdfast::server::storage::{Disk, DiskFault, RealDisk, SimDisk};
 use tempfile::TempDir;
 
 const EXITS_WITHIN: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ struct Plan {
     nodes: u64,
     /// The logs are on simulated disks.
     simulated_disks: bool,
-    tune: fn(&mut Config),
+    tune: fn(&mut NodeConfig),
 }
 
 impl Plan {
@@ -58,7 +58,7 @@ impl Plan {
             let (clock, disk) = (Arc::new(AtomicI64::new(0)), SimDisk::new());
             let real: Arc<dyn Disk> = Arc::new(RealDisk);
             let parts = parts(if self.simulated_disks { disk.mount() } else { real }, &clock);
-            let mut config = Config::for_test(PathBuf::from(dir.path()));
+            let mut config = NodeConfig::for_test(PathBuf::from(dir.path()));
             config.cluster.shards = 1;
             config.peer.listen = free_address();
             // Every node of this test runs on one thread, and other tests run beside it.
@@ -68,7 +68,8 @@ impl Plan {
             config.raft.pause_after_ms = 1_000;
             (self.tune)(&mut config);
             config.validate().expect("a valid configuration");
-            let office = NodeController::open(config, parts, spawner()).await.expect("it opens");
+            let office =
+                NodeController::open_with(config, parts, spawner()).await.expect("it opens");
             let desk = NodeHandle(office);
             members.push(adopt(&desk, "c0", node).await);
             nodes.push(TestNode { desk, clock, disk });
@@ -106,16 +107,16 @@ impl Cluster {
         eventually("a leader", async || self.leader_now()).await
     }
 
-    async fn ask(&self, node: usize, question: Question) -> Outcome {
-        let deadline = holdfast::runtime::now() + Duration::from_secs(5);
+    async fn ask(&self, node: usize, statement: Statement) -> Outcome {
+        let deadline = holdfast::server::runtime::now() + Duration::from_secs(5);
         let (consistency, hop) = (Consistency::Leader, Hop::Forward);
-        self.nodes[node].desk.ask(Request { question, deadline, consistency, hop }).await.outcome
+        self.nodes[node].desk.ask(Request { statement, deadline, consistency, hop }).await.outcome
     }
 
     /// Submits a command, retrying pauses with the same key.
     async fn answer(&self, node: usize, command: Command) -> Answer {
         eventually("an answer", async || {
-            match self.ask(node, Question::from(command.clone())).await {
+            match self.ask(node, Statement::from(command.clone())).await {
                 Outcome::Answered(answer) => Some(answer),
                 other => {
                     let status = self.status(node);
@@ -130,10 +131,7 @@ impl Cluster {
     async fn open_item(&self) {
         let definition = Definition {
             rules: HoldRules { ttl_ms: 600_000, ..HoldRules::default() },
-            limit_per_buyer: None,
-            opens_at: None,
-            closes_at: None,
-            metadata: BTreeMap::new(),
+            ..Definition::default()
         };
         let define = Command::Define(Define {
             name: show(),
@@ -148,7 +146,7 @@ impl Cluster {
 
     async fn place(&self, node: usize, key: &str, ttl_ms: u64) -> HoldView {
         let command = placing(key, ttl_ms);
-        match self.answer(node, command.clone()).await.shown_to(&command) {
+        match self.answer(node, command.clone()).await.expanded_for(&command) {
             Answer::Hold { hold, .. } => *hold,
             other => panic!("{key}: {other:?}"),
         }
@@ -157,7 +155,7 @@ impl Cluster {
     async fn hold(&self, node: usize, id: HoldId) -> HoldView {
         eventually("a read of the hold", async || {
             let query = Query::Hold { id, tenant: "default".to_owned() };
-            match self.ask(node, Question::query(query, None)).await {
+            match self.ask(node, Statement::query(query, None)).await {
                 Outcome::Found(Found::Hold(hold)) => Some(*hold),
                 _ => None,
             }
@@ -169,12 +167,10 @@ impl Cluster {
 fn placing(key: &str, ttl_ms: u64) -> Command {
     Command::Place(Place {
         name: show(),
-        region: None,
-        buyer: None,
         key: key.to_owned(),
         quantity: 1,
         ttl_ms: Some(ttl_ms),
-        reference: None,
+        ..Place::default()
     })
 }
 
@@ -227,7 +223,7 @@ async fn a_tampered_leader_hands_over_and_is_built_anew() {
 
 async fn tampered(leads: bool) {
     // Frequent checkpoints purge the log, so the repair needs a peer's checkpoint.
-    let tune = |config: &mut Config| config.checkpoint.interval_ms = 200;
+    let tune = |config: &mut NodeConfig| config.checkpoint.interval_ms = 200;
     let cluster = Plan { nodes: 3, simulated_disks: false, tune }.start().await;
     cluster.open_item().await;
     let leader = cluster.leader().await;
@@ -247,8 +243,8 @@ async fn tampered(leads: bool) {
     eventually("it is built anew", async || {
         key += 1;
         // A corrupted leader's answer is unpredictable: its ledger may have detected the damage.
-        let question = Question::from(placing(&format!("after {key}"), 600_000));
-        drop(cluster.ask((victim + 1) % 3, question).await);
+        let statement = Statement::from(placing(&format!("after {key}"), 600_000));
+        drop(cluster.ask((victim + 1) % 3, statement).await);
         let digests = &cluster.status(victim).shards[0].digests;
         (digests.rebuilt == 1 && digests.trouble.is_none()).then_some(())
     })
@@ -278,8 +274,8 @@ async fn tampered(leads: bool) {
 
 /// Returns the body of a node's response.
 async fn get(node: &NodeHandle, path: &str) -> String {
-    use holdfast::http::{Front, Limits, router};
-    let router = router(&Front::new(Arc::new(node.clone()), Limits::default()));
+    use holdfast::server::http::{HttpState, Limits, router};
+    let router = router(&HttpState::of_node(Arc::new(node.clone()), Limits::default()));
     let request = http::Request::get(path).header("holdfast-tenant", show().tenant);
     let request = request.body(axum::body::Body::empty()).expect("a request");
     let Ok(response) = tower::ServiceExt::oneshot(router, request).await;
@@ -311,7 +307,7 @@ async fn replicas_of_which_no_majority_is_alike_pause_their_shard() {
 /// C17.
 #[tokio::test]
 async fn a_leader_with_a_hung_disk_hands_over_and_in_the_end_stops() {
-    let tune = |config: &mut Config| {
+    let tune = |config: &mut NodeConfig| {
         config.log.hung_ms = 200;
         config.log.dead_ms = 8_000;
     };
@@ -323,7 +319,7 @@ async fn a_leader_with_a_hung_disk_hands_over_and_in_the_end_stops() {
     let mut key = 0;
     let heir = eventually("another leader", async || {
         key += 1;
-        let asked = cluster.ask(other, Question::from(placing(&format!("{key}"), 600_000)));
+        let asked = cluster.ask(other, Statement::from(placing(&format!("{key}"), 600_000)));
         drop(asked.await);
         cluster.leader_now().filter(|heir| *heir != leader)
     })
@@ -352,8 +348,8 @@ async fn a_failed_sync_ends_the_nodes_part_and_loses_nothing_that_was_acknowledg
     let mut key = 0;
     let why = eventually("the end of its part", async || {
         key += 1;
-        let question = Question::from(placing(&format!("during {key}"), 600_000));
-        if let Outcome::Answered(Answer::Placed(placed)) = cluster.ask(other, question).await {
+        let statement = Statement::from(placing(&format!("during {key}"), 600_000));
+        if let Outcome::Answered(Answer::Placed(placed)) = cluster.ask(other, statement).await {
             granted.push(placed.id);
         }
         cluster.status(leader).stopped
@@ -378,7 +374,8 @@ async fn node_that_cannot_open_its_shards_at_init_asks_the_process_to_exit() {
     let dir = TempDir::new().expect("a directory");
     let mut parts = parts(Arc::new(RealDisk), &Arc::default());
     parts.pages = Arc::new(|_, _| Err(std::io::Error::other("no pages")));
-    let office = NodeController::open(Config::for_test(dir.path()), parts, spawner()).await;
+    let office =
+        NodeController::open_with(NodeConfig::for_test(dir.path()), parts, spawner()).await;
     let desk = NodeHandle(office.expect("an empty node opens"));
     let members = vec![adopt(&desk, "c0", 1).await];
     desk.begin(members).await.expect_err("its shard does not open");
@@ -388,7 +385,7 @@ async fn node_that_cannot_open_its_shards_at_init_asks_the_process_to_exit() {
 
 #[tokio::test]
 async fn a_full_disk_sheds_placements_until_there_is_room_again() {
-    let tune = |config: &mut Config| config.log.ballast_bytes = 2 << 20;
+    let tune = |config: &mut NodeConfig| config.log.ballast_bytes = 2 << 20;
     let cluster = Plan { nodes: 1, simulated_disks: true, tune }.start().await;
     cluster.open_item().await;
     let hold = cluster.place(0, "before", 600_000).await;
@@ -399,9 +396,9 @@ async fn a_full_disk_sheds_placements_until_there_is_room_again() {
     .await;
     disk.set_capacity(Some(disk.used_bytes() + (3 << 20)));
     eventually("it is full", async || cluster.status(0).log.disk_full.then_some(())).await;
-    let shed = cluster.ask(0, Question::from(placing("during", 600_000))).await;
+    let shed = cluster.ask(0, Statement::from(placing("during", 600_000))).await;
     assert_eq!(shed, Outcome::Overloaded);
-    let confirm = Command::Confirm(holdfast::ledger::Confirm {
+    let confirm = Command::Confirm(holdfast::server::ledger::Confirm {
         hold: hold.id,
         tenant: "default".to_owned(),
         key: "paid".to_owned(),
@@ -426,7 +423,7 @@ async fn a_full_disk_sheds_placements_until_there_is_room_again() {
 
 #[tokio::test]
 async fn wait_for_a_replica_ends_with_its_entry_its_deadline_or_its_node() {
-    use holdfast::ledger::{CommitPoint, LeaderId, LogIndex, ShardId};
+    use holdfast::server::ledger::{CommitPoint, LeaderId, LogIndex, ShardId};
     use holdfast::server::service as engine;
     const LONG: Duration = Duration::from_secs(3_600);
 
@@ -436,7 +433,7 @@ async fn wait_for_a_replica_ends_with_its_entry_its_deadline_or_its_node() {
     let (follower, shard) = (&cluster.nodes[(leader + 1) % 3].desk, ShardId(0));
     let wait = |shard, index, limit| {
         let commit = CommitPoint { shard, leader: LeaderId::default(), index: LogIndex(index) };
-        let deadline = holdfast::runtime::now() + limit;
+        let deadline = holdfast::server::runtime::now() + limit;
         timeout(EXITS_WITHIN, engine::NodeApi::wait_for_replica(follower, commit, deadline))
     };
     let mut next = 0;

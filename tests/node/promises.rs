@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use crate::node_parts::{adopt, eventually, free_address, parts, spawner};
-use holdfast::config::Config;
-use holdfast::node::{NodeController, NodeHandle};
-use holdfast::service::NodeApi;
-use holdfast::shard::Role;
-use holdfast::storage::RealDisk;
+use holdfast::server::config::NodeConfig;
+use holdfast::server::node::{NodeController, NodeHandle};
+use holdfast::server::service::NodeApi;
+use holdfast::server::shard::Role;
+use holdfast::server::storage::RealDisk;
 use tempfile::TempDir;
 
-async fn open(config: &Config) -> NodeHandle {
+async fn open(config: &NodeConfig) -> NodeHandle {
     let parts = parts(Arc::new(RealDisk), &Arc::new(AtomicI64::new(0)));
-    NodeHandle(NodeController::open(config.clone(), parts, spawner()).await.expect("it opens"))
+    NodeHandle(NodeController::open_with(config.clone(), parts, spawner()).await.expect("it opens"))
 }
 
 async fn leads(node: &NodeHandle) {
@@ -31,7 +31,7 @@ async fn leads(node: &NodeHandle) {
 #[tokio::test]
 async fn a_restarted_node_stands_for_election_only_when_its_peer_port_opens() {
     let dir = TempDir::new().expect("a directory");
-    let mut config = Config::for_test(PathBuf::from(dir.path()));
+    let mut config = NodeConfig::for_test(PathBuf::from(dir.path()));
     config.cluster.shards = 1;
     config.peer.listen = free_address();
     let node = open(&config).await;

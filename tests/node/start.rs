@@ -11,26 +11,26 @@ use std::sync::atomic::AtomicI64;
 use std::time::{Duration, Instant};
 
 use crate::node_parts::{adopt, eventually, free_address, offer, parts, spawner};
-use holdfast::config::Config;
-use holdfast::ledger::{Command, Define, Definition, HoldRules, ItemName, NodeId, ShardId};
-use holdfast::node::{NodeController, NodeHandle};
-use holdfast::peer::{Address, Lane, LocalIdentity, Network, PeerId, PeerLimits};
-use holdfast::routing::MemberSpec;
-use holdfast::service::NodeApi;
-use holdfast::shard::{Consistency, Hop, Outcome, Question, Request};
-use holdfast::storage::RealDisk;
+use holdfast::server::config::NodeConfig;
+use holdfast::server::ledger::{Command, Define, Definition, HoldRules, ItemName, NodeId, ShardId};
+use holdfast::server::node::{NodeController, NodeHandle};
+use holdfast::server::peer::{Address, Lane, LocalIdentity, Network, PeerId, PeerLimits};
+use holdfast::server::routing::MemberSpec;
+use holdfast::server::service::NodeApi;
+use holdfast::server::shard::{Consistency, Hop, Outcome, Request, Statement};
+use holdfast::server::storage::RealDisk;
 use tempfile::TempDir;
 
 /// A node's directory and configuration, which outlive its runs.
 struct Place {
     dir: TempDir,
-    config: Config,
+    config: NodeConfig,
 }
 
 impl Place {
     fn new() -> Place {
         let dir = TempDir::new().expect("a directory");
-        let mut config = Config::for_test(PathBuf::from(dir.path()));
+        let mut config = NodeConfig::for_test(PathBuf::from(dir.path()));
         config.cluster.shards = 1;
         config.log.ballast_bytes = 0;
         config.checkpoint.interval_ms = 100;
@@ -45,7 +45,7 @@ impl Place {
 
     async fn try_open(&self) -> Result<NodeHandle, String> {
         let parts = parts(Arc::new(RealDisk), &Arc::new(AtomicI64::new(0)));
-        let opened = NodeController::open(self.config.clone(), parts, spawner()).await;
+        let opened = NodeController::open_with(self.config.clone(), parts, spawner()).await;
         opened.map(NodeHandle).map_err(|error| error.to_string())
     }
 
@@ -112,10 +112,7 @@ impl Place {
 async fn define(desk: &NodeHandle, item: &str) {
     let definition = Definition {
         rules: HoldRules { ttl_ms: 600_000, ..HoldRules::default() },
-        limit_per_buyer: None,
-        opens_at: None,
-        closes_at: None,
-        metadata: BTreeMap::new(),
+        ..Definition::default()
     };
     let define = Command::Define(Define {
         name: ItemName { tenant: "default".to_owned(), item: item.to_owned() },
@@ -125,10 +122,10 @@ async fn define(desk: &NodeHandle, item: &str) {
         if_revision: None,
     });
     eventually("an answer", async || {
-        let deadline = holdfast::runtime::now() + Duration::from_secs(5);
-        let question = Question::from(define.clone());
+        let deadline = holdfast::server::runtime::now() + Duration::from_secs(5);
+        let statement = Statement::from(define.clone());
         let (consistency, hop) = (Consistency::Leader, Hop::Forward);
-        let asked = desk.ask(Request { question, deadline, consistency, hop }).await.outcome;
+        let asked = desk.ask(Request { statement, deadline, consistency, hop }).await.outcome;
         matches!(asked, Outcome::Answered(_)).then_some(())
     })
     .await;
@@ -213,7 +210,7 @@ async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
         let to = Address { node: NodeId(1), log_uuid, addr: own.peer_addr.clone() };
         let shard = (lane != Lane::Forward).then_some(ShardId(0));
         let link = caller.link(to, shard, lane);
-        let deadline = holdfast::runtime::now() + Duration::from_secs(20);
+        let deadline = holdfast::server::runtime::now() + Duration::from_secs(20);
         // No lane knows this kind of call, so an admitted peer gets an error or is disconnected.
         let answer = link.send(u16::MAX, Vec::new().into(), deadline).await;
         println!("cluster {cluster:x}, node {node}, log {log:x}, {lane:?}: {answer:?}");

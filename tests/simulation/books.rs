@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast::api::{Hold, HoldState};
-use holdfast::runtime::now;
+use holdfast::server::runtime::now;
 
 use super::call::{Answer, Told};
 use super::plan::{ItemPlan, Plan};

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::Body;
-use holdfast::runtime::life;
-use holdfast::runtime::{self, now};
+use holdfast::server::runtime::life;
+use holdfast::server::runtime::{self, now};
 use http_body_util::BodyExt as _;
 use tokio::sync::oneshot;
 use tower::ServiceExt as _;

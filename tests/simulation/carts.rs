@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, try_join_all};
-use holdfast::ledger::SchemaVersion;
-use holdfast::runtime;
+use holdfast::server::ledger::SchemaVersion;
+use holdfast::server::runtime;
 use serde_json::{Value, json};
 
 use super::call::{Answer, Ask, Told};

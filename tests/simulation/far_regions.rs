@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast::config::Config;
-use holdfast::peer::SimDefaults;
-use holdfast::runtime;
+use holdfast::server::config::NodeConfig;
+use holdfast::server::peer::SimDefaults;
+use holdfast::server::runtime;
 use serde_json::json;
 
 use super::call::{Ask, Told};
@@ -22,7 +22,7 @@ const ONE_WAY: Duration = Duration::from_millis(75);
 /// The pause before each buyer, in which transfers settle and verdicts expire.
 const IDLE: Duration = Duration::from_secs(2);
 
-fn tune(config: &mut Config) {
+fn tune(config: &mut NodeConfig) {
     config.raft.heartbeat_ms = 250;
     config.raft.election_min_ms = 2_000;
     config.raft.election_max_ms = 3_000;

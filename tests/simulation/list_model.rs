@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast::ledger::{Found, HoldId, HoldState, HoldView, Ledger, Mode, Query};
+use holdfast::server::ledger::{Found, HoldId, HoldState, HoldView, Ledger, Mode, Query};
 
 use super::side_sale::{holds_in, name_of};
 use super::world::World;
@@ -25,7 +25,6 @@ const RESUME_MS_MAX: u64 = 400;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct HoldPicture {
     state: HoldState,
-    is_waiting: bool,
     quantity: u64,
     /// The units that the hold keeps from others.
     units: u64,
@@ -34,9 +33,9 @@ struct HoldPicture {
 
 impl HoldPicture {
     fn of(hold: &HoldView) -> HoldPicture {
-        let (state, is_waiting, quantity) = (hold.state, hold.is_waiting(), hold.quantity);
-        let units = if state == HoldState::Held && !is_waiting { quantity } else { hold.sold };
-        HoldPicture { state, is_waiting, quantity, units, expires_at: hold.expires_at.0 }
+        let (state, quantity) = (hold.state, hold.quantity);
+        let units = if state == HoldState::Held { quantity } else { hold.sold };
+        HoldPicture { state, quantity, units, expires_at: hold.expires_at.0 }
     }
 }
 
@@ -87,7 +86,8 @@ impl ListModel {
         if ledger.applied().0 <= self.index {
             return Ok(());
         }
-        let Found::Availability(stock) = ledger.query(&Query::Availability(name_of(LAMP))) else {
+        let Found::Availability(stock) = ledger.run_query(&Query::Availability(name_of(LAMP)))
+        else {
             return Ok(());
         };
         self.index = ledger.applied().0;
@@ -130,7 +130,7 @@ impl ListModel {
             if !self.buyers.insert(buyer.to_owned()) {
                 return Err(format!("a retry made a second hold: {buyer}"));
             }
-            if after.is_waiting {
+            if after.state == HoldState::Waiting {
                 let (joined, quantity) = (self.index, after.quantity);
                 self.places.insert(hold.id, ListPlace { joined, left: u64::MAX, quantity });
             } else {
@@ -141,14 +141,15 @@ impl ListModel {
         };
         let is_due = before.expires_at <= hold.now.0 && !buyer.starts_with(CART_BUYER);
         let broken = |law: &str| Err(format!("{law}: {buyer}, {before:?} to {after:?}"));
+        let has_waited = before.state == HoldState::Waiting;
         if after == before {
             return Ok(());
-        } else if after.is_waiting {
+        } else if after.state == HoldState::Waiting {
             return broken("a wait changes or begins again");
-        } else if before.state != HoldState::Held && after.state == HoldState::Held {
+        } else if !has_waited && before.state != HoldState::Held && after.state == HoldState::Held {
             return broken("an ended hold gets units");
         }
-        let Some(place) = self.places.get_mut(&hold.id).filter(|_| before.is_waiting) else {
+        let Some(place) = self.places.get_mut(&hold.id).filter(|_| has_waited) else {
             let has_run_out = is_due && before.state == HoldState::Held;
             let kept = if has_run_out { 0 } else { before.units };
             entry.has_due_units |= has_run_out;
@@ -171,6 +172,7 @@ impl ListModel {
             HoldState::Released | HoldState::Returned => entry.gains.push(after.quantity),
             HoldState::Expired if is_due || mode == Mode::Closed => {}
             HoldState::Expired => return broken("a wait ends early"),
+            HoldState::Waiting => unreachable!("handled above"),
         }
         entry.lapses += u64::from(is_due);
         entry.steps += if is_due { 0 } else { 1 + after.quantity };
@@ -215,10 +217,9 @@ impl ListModel {
         self.open_places().map(|place| place.quantity).sum()
     }
 
-    /// Lists the holds in a state. The state of a waiting hold is `Held`.
-    pub(super) fn holds(&self, state: HoldState, is_waiting: bool) -> Vec<HoldId> {
-        let is_wanted = |hold: &HoldPicture| (hold.state, hold.is_waiting) == (state, is_waiting);
-        self.holds.iter().filter(|(_, hold)| is_wanted(hold)).map(|(id, _)| *id).collect()
+    /// Lists the holds in a state.
+    pub(super) fn holds(&self, state: HoldState) -> Vec<HoldId> {
+        self.holds.iter().filter(|(_, hold)| hold.state == state).map(|(id, _)| *id).collect()
     }
 
     pub(super) fn has_joined(&self, id: &HoldId) -> bool {

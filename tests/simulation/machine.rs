@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use holdfast::clock::WallClock;
-use holdfast::config::Config;
-use holdfast::http::{self, Front};
-use holdfast::ledger::{NodeId, Turn};
-use holdfast::node::{NodeController, NodeError, NodeHandle, Parts};
-use holdfast::peer::{Network, PeerLimits, Spawner};
-use holdfast::runtime;
-use holdfast::runtime::life::{self, Life};
-use holdfast::shard::Role;
-use holdfast::storage::pages::sim_store::{SimDamage, SimPages};
-use holdfast::storage::{LogError, PageWorker, SimDisk};
+use holdfast::server::clock::WallClock;
+use holdfast::server::config::NodeConfig;
+use holdfast::server::http::{self, HttpState};
+use holdfast::server::ledger::{NodeId, Turn};
+use holdfast::server::node::{NodeController, NodeError, NodeHandle, Parts};
+use holdfast::server::peer::{Network, PeerLimits, Spawner};
+use holdfast::server::runtime;
+use holdfast::server::runtime::life::{self, Life};
+use holdfast::server::shard::Role;
+use holdfast::server::storage::pages::sim_store::{SimDamage, SimPages};
+use holdfast::server::storage::{LogError, PageWorker, SimDisk};
 use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::sync::oneshot;
@@ -91,8 +91,8 @@ impl World {
         self.machines[at].node.lock().life.clone()
     }
 
-    fn config(&self, machine: &Machine) -> Config {
-        let mut config = Config::for_test(format!("/n{}", machine.id));
+    fn config(&self, machine: &Machine) -> NodeConfig {
+        let mut config = NodeConfig::for_test(format!("/n{}", machine.id));
         let id = u16::try_from(machine.id).expect("a few nodes");
         config.http.listen.set_port(7_100 + id);
         config.peer.listen.set_port(7_200 + id);
@@ -153,15 +153,17 @@ impl World {
         let (config, parts) = (self.config(machine), self.parts(machine, number));
         let (done, opened) = oneshot::channel();
         drop(life.spawn(async move {
-            done.send(NodeController::open(config, parts, here()).await).ok();
+            done.send(NodeController::open_with(config, parts, here()).await).ok();
         }));
         // The node was killed while it opened, and another start will follow.
         let Ok(opened) = opened.await else { return true };
         match opened {
             Ok(office) => {
                 self.trace.say_of(machine.id, format!("is open (life {number})"));
-                let front =
-                    Front::new(Arc::new(NodeHandle(Arc::clone(&office))), http::Limits::default());
+                let front = HttpState::of_node(
+                    Arc::new(NodeHandle(Arc::clone(&office))),
+                    http::Limits::default(),
+                );
                 if self.plan.sends_webhooks {
                     self.send_webhooks(at, &life, &office, &front);
                 }
@@ -441,8 +443,8 @@ impl World {
     }
 
     /// Returns a node's status, if the node is open.
-    pub(crate) fn status(&self, at: usize) -> Option<holdfast::service::NodeStatus> {
-        use holdfast::service::NodeApi as _;
+    pub(crate) fn status(&self, at: usize) -> Option<holdfast::server::service::NodeStatus> {
+        use holdfast::server::service::NodeApi as _;
         let office = {
             let node = self.machines[at].node.lock();
             node.open.as_ref().map(|(office, _)| Arc::clone(office))?
@@ -452,7 +454,7 @@ impl World {
 
     /// Returns the number of shards that a node believes it leads.
     pub(crate) fn leads(&self, at: usize) -> usize {
-        let is_leader = |shard: &&holdfast::shard::ShardStatus| shard.role == Role::Leader;
+        let is_leader = |shard: &&holdfast::server::shard::ShardStatus| shard.role == Role::Leader;
         self.status(at).map_or(0, |status| status.shards.iter().filter(is_leader).count())
     }
 
@@ -465,8 +467,10 @@ impl World {
     #[cfg(test)]
     pub(crate) fn conjure(&self, at: usize, shard: usize, item: &str, units: u64) {
         let office = self.machines[at].node.lock().open.as_ref().map(|(one, _)| Arc::clone(one));
-        let name =
-            holdfast::ledger::ItemName { tenant: "default".to_owned(), item: item.to_owned() };
+        let name = holdfast::server::ledger::ItemName {
+            tenant: "default".to_owned(),
+            item: item.to_owned(),
+        };
         if let Some(office) = office {
             office.corrupt_for_test(shard, |ledger| ledger.corrupt_for_test(&name, units));
         }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use holdfast::ledger::NodeId;
-use holdfast::peer::SimDefaults;
-use holdfast::runtime::{self, life};
-use holdfast::service::LogStatus;
-use holdfast::storage::DiskFault;
+use holdfast::server::ledger::NodeId;
+use holdfast::server::peer::SimDefaults;
+use holdfast::server::runtime::{self, life};
+use holdfast::server::service::LogStatus;
+use holdfast::server::storage::DiskFault;
 
 use super::plan::{FaultPlan, Kind, NODES};
 use super::world::World;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast::config::Config;
-use holdfast::ledger::SchemaVersion;
-use holdfast::peer::SimDefaults;
+use holdfast::server::config::NodeConfig;
+use holdfast::server::ledger::SchemaVersion;
+use holdfast::server::peer::SimDefaults;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt, SeedableRng};
@@ -151,7 +151,7 @@ pub(crate) struct Plan {
     /// The number of machines. Random clients and faults use only the first [`NODES`].
     pub(crate) nodes: usize,
     /// Changes every node's configuration, after all other settings.
-    pub(crate) tune: fn(&mut Config),
+    pub(crate) tune: fn(&mut NodeConfig),
     pub(crate) shards: u16,
     pub(crate) items: Vec<ItemPlan>,
     pub(crate) buyers: u32,
@@ -255,7 +255,7 @@ impl Plan {
             victim: rng.random_range(0..NODES),
             pause_after_ms: one_of(rng, &[300, 300, 150, 399]),
             segment_bytes: one_of(rng, &[1 << 20, 64 << 10]),
-            log_queue_max: Config::default().log.queue_max,
+            log_queue_max: NodeConfig::default().log.queue_max,
             schema: first_schema(seed),
             sends_webhooks: false,
         };
@@ -295,7 +295,7 @@ impl Plan {
             victim: 0,
             pause_after_ms: 300,
             segment_bytes: 1 << 20,
-            log_queue_max: Config::default().log.queue_max,
+            log_queue_max: NodeConfig::default().log.queue_max,
             schema: first_schema(seed),
             sends_webhooks: false,
         }

@@ -9,9 +9,9 @@ use axum::http::{Request, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use holdfast::http::Front;
-use holdfast::node::NodeController;
-use holdfast::runtime::life::{self, Life};
+use holdfast::server::http::HttpState;
+use holdfast::server::node::NodeController;
+use holdfast::server::runtime::life::{self, Life};
 use ring::hmac;
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -140,7 +140,7 @@ impl World {
         at: usize,
         life: &Life,
         node: &Arc<NodeController>,
-        front: &Front,
+        front: &HttpState,
     ) {
         let world = Arc::clone(self);
         let receiver = Arc::new(move |request: Request<Bytes>| world.receive(at, &request));

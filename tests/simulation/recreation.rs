@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use holdfast::api::Hold;
-use holdfast::ledger::SchemaVersion;
-use holdfast::runtime;
+use holdfast::server::ledger::SchemaVersion;
+use holdfast::server::runtime;
 use serde_json::json;
 
 use super::call::{Ask, Told};

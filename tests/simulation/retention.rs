@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::api::BatchResults;
-use holdfast::runtime;
+use holdfast::server::runtime;
 use serde_json::json;
 
 use super::call::Ask;

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join;
-use holdfast::ledger::{Found, HoldView, ItemName, Ledger, Query, SchemaVersion, ShardId};
-use holdfast::raft::{ApplyObserver, set_apply_observer};
-use holdfast::runtime::{self, now};
+use holdfast::server::ledger::{Found, HoldView, ItemName, Ledger, Query, SchemaVersion, ShardId};
+use holdfast::server::raft::{ApplyObserver, set_apply_observer};
+use holdfast::server::runtime::{self, now};
 
 use super::call::{Answer, Ask, Told};
 use super::cut::Cut;
@@ -69,7 +69,7 @@ pub(super) fn name_of(item: &str) -> ItemName {
 pub(super) fn holds_in(ledger: &Ledger, item: &str) -> Vec<HoldView> {
     let name = name_of(item);
     let query = Query::Holds { name, buyer: None, state: None, after: None, limit: 10_000 };
-    let Found::Holds { holds, .. } = ledger.query(&query) else { return Vec::new() };
+    let Found::Holds { holds, .. } = ledger.run_query(&query) else { return Vec::new() };
     holds
 }
 

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::ledger::{
+use holdfast::server::ledger::{
     BucketId, Found, ItemName, ItemRef, Ledger, Levels, PairLevel, Query, ShardId,
 };
 
@@ -88,7 +88,9 @@ impl ItemStock {
             return Ok(false);
         };
         self.number = Some(number);
-        let Found::Levels(levels) = ledger.query(&Query::Levels(number)) else { return Ok(false) };
+        let Found::Levels(levels) = ledger.run_query(&Query::Levels(number)) else {
+            return Ok(false);
+        };
         let told = levels.clone();
         self.shards.insert(shard, *levels);
         self.check(shard, &told).map_err(|law| {
@@ -159,6 +161,6 @@ fn note(
 }
 
 fn find(ledger: &Ledger, name: &ItemName) -> Option<ItemRef> {
-    let Found::Item(item) = ledger.query(&Query::Item(name.clone())) else { return None };
+    let Found::Item(item) = ledger.run_query(&Query::Item(name.clone())) else { return None };
     Some(ItemRef { home: item.home, item: item.number })
 }

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all, try_join, try_join_all};
-use holdfast::ledger::{HoldId, HoldState, SchemaVersion};
-use holdfast::runtime;
+use holdfast::server::ledger::{HoldId, HoldState, SchemaVersion};
+use holdfast::server::runtime;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -188,13 +188,13 @@ impl<'a> ListSale<'a> {
         Err(format!("an acknowledged wait is in no list: {}", answer.body))
     }
 
-    fn any_hold(&self, state: HoldState, is_waiting: bool) -> Option<HoldId> {
-        let holds = self.model.lock().holds(state, is_waiting);
+    fn any_hold(&self, state: HoldState) -> Option<HoldId> {
+        let holds = self.model.lock().holds(state);
         holds.get(self.world.pick(holds.len().max(1))).copied()
     }
 
     async fn read(&self) -> Result<(), String> {
-        let Some(id) = self.any_hold(HoldState::Held, true) else { return Ok(()) };
+        let Some(id) = self.any_hold(HoldState::Waiting) else { return Ok(()) };
         let read = attempt(self.world, Ask::get(format!("/v1/holds/{id}"))).await;
         let Some(Answer { status: 200, commit: Some(commit), body, .. }) = read else {
             return Ok(());
@@ -204,16 +204,16 @@ impl<'a> ListSale<'a> {
     }
 
     async fn act(&self) {
-        let (state, is_waiting, verb, body) = match self.world.pick(10) {
-            0 => (HoldState::Held, true, "release", json!({})),
-            1 => (HoldState::Held, true, "confirm", json!({})),
-            2..4 => (HoldState::Held, false, "release", json!({})),
-            4 => (HoldState::Held, false, "confirm", json!({})),
-            5 => (HoldState::Held, false, "extend", json!({})),
-            6 => (HoldState::Expired, false, "confirm", json!({"reacquire": true})),
-            _ => (HoldState::Sold, false, "return", json!({})),
+        let (state, verb, body) = match self.world.pick(10) {
+            0 => (HoldState::Waiting, "release", json!({})),
+            1 => (HoldState::Waiting, "confirm", json!({})),
+            2..4 => (HoldState::Held, "release", json!({})),
+            4 => (HoldState::Held, "confirm", json!({})),
+            5 => (HoldState::Held, "extend", json!({})),
+            6 => (HoldState::Expired, "confirm", json!({"reacquire": true})),
+            _ => (HoldState::Sold, "return", json!({})),
         };
-        let Some(id) = self.any_hold(state, is_waiting) else { return };
+        let Some(id) = self.any_hold(state) else { return };
         if verb == "release" {
             self.model.lock().released.insert(id);
         }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join;
-use holdfast::ledger::SchemaVersion;
-use holdfast::runtime::{self, now};
+use holdfast::server::ledger::SchemaVersion;
+use holdfast::server::runtime::{self, now};
 use ring::hmac;
 use serde_json::{Value, json};
 

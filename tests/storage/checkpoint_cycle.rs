@@ -7,9 +7,9 @@
 use crate::checkpoint_site::{
     self, Book, Dice, Pages, Site, at, digest, key, position, run, settings, start,
 };
-use holdfast::ledger::{PageKey, ShardId, Turn};
-use holdfast::storage::checkpoint::{CheckpointError, CheckpointOrigin, DatabaseState};
-use holdfast::storage::pages::{PAGE_BYTES_MAX, STEP_PAGES_MAX};
+use holdfast::server::ledger::{PageKey, ShardId, Turn};
+use holdfast::server::storage::checkpoint::{CheckpointError, CheckpointOrigin, DatabaseState};
+use holdfast::server::storage::pages::{PAGE_BYTES_MAX, STEP_PAGES_MAX};
 
 macro_rules! on_both {
     ($($rule:ident)*) => {

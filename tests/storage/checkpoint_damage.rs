@@ -8,9 +8,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use crate::checkpoint_site::{self, Book, Dice, Pages, Site, run, start};
-use holdfast::ledger::Turn;
-use holdfast::storage::checkpoint::{CheckpointHeader, DatabaseState};
-use holdfast::storage::pages::seal::Seal;
+use holdfast::server::ledger::Turn;
+use holdfast::server::storage::checkpoint::{CheckpointHeader, DatabaseState};
+use holdfast::server::storage::pages::seal::Seal;
 
 /// Two good databases: A at an older index, B the current one.
 struct Sound {

@@ -8,8 +8,8 @@ use std::process::Command;
 
 use crate::checkpoint_site::{Book, Dice, Site, origin, run, start};
 use crate::skip::skip;
-use holdfast::storage::checkpoint::{Checkpoints, DatabaseState, PageWorker};
-use holdfast::storage::pages::SledPages;
+use holdfast::server::storage::checkpoint::{Checkpoints, DatabaseState, PageWorker};
+use holdfast::server::storage::pages::SledPages;
 
 fn call(program: &str, arguments: &[&str]) {
     let status = Command::new(program).args(arguments).status().expect("starts");

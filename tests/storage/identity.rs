@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast::codec;
-use holdfast::ledger::{NodeId, Settings, ShardId, UnixMs};
-use holdfast::storage::data_dir::{Ballast, DataDir, DataDirError};
-use holdfast::storage::identity::{FORMAT, IDENTITY_FILE, Identity, IdentityError};
-use holdfast::storage::{Disk, DiskFault, RealDisk, SimDisk};
+use holdfast::server::codec;
+use holdfast::server::ledger::{NodeId, Settings, ShardId, UnixMs};
+use holdfast::server::storage::data_dir::{Ballast, DataDir, DataDirError};
+use holdfast::server::storage::identity::{FORMAT, IDENTITY_FILE, Identity, IdentityError};
+use holdfast::server::storage::{Disk, DiskFault, RealDisk, SimDisk};
 
 const DIR: &str = "/data";
 

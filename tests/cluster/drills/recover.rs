@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use crate::harness::{Answer, Fleet, Plan, SOON, Sluices, holdfast, pass, wait_for};
-use holdfast::ledger::{ItemName, home_shard};
+use holdfast::server::ledger::{ItemName, home_shard};
 use serde_json::{Value, json};
 
 async fn place(fleet: &Fleet, node: usize, item: &str, key: &str) -> Answer {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use holdfast::peer::Hello;
+use holdfast::server::peer::Hello;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -109,7 +109,7 @@ async fn carry(
     let body = HEADER_BYTES..HEADER_BYTES + usize::try_from(length).expect("a small frame");
     hello.resize(body.end + TRAILER_BYTES, 0);
     caller.read_exact(&mut hello[HEADER_BYTES..]).await?;
-    let said: Hello = holdfast::codec::decode(&hello[body]).expect("a hello");
+    let said: Hello = holdfast::server::codec::decode(&hello[body]).expect("a hello");
     let mut callee = TcpStream::connect(node).await?;
     caller.set_nodelay(true)?;
     callee.set_nodelay(true)?;

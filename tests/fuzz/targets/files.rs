@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use holdfast::codec;
-use holdfast::ledger::{LogIndex, NodeId, ShardId, UnixMs};
-use holdfast::storage::checkpoint::{CheckpointHeader, CheckpointOrigin, CheckpointState};
-use holdfast::storage::log::LogRecord;
-use holdfast::storage::{Identity, SimDisk};
+use holdfast::server::codec;
+use holdfast::server::ledger::{LogIndex, NodeId, ShardId, UnixMs};
+use holdfast::server::storage::checkpoint::{CheckpointHeader, CheckpointOrigin, CheckpointState};
+use holdfast::server::storage::log::LogRecord;
+use holdfast::server::storage::{Identity, SimDisk};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 

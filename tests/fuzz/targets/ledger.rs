@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::codec;
-use holdfast::ledger::{
-    Adjust, Answer, Batch, BatchOf, Change, Command, Confirm, Define, Definition, Extend, HoldId,
-    HoldRules, ItemName, Ledger, LogIndex, Mode, PageKey, Place, Release, Return, SetMode, ShardId,
-    Turn, UnixMs, Void,
+use holdfast::server::codec;
+use holdfast::server::ledger::{
+    Adjust, Answer, Batch, Change, Command, Confirm, Define, Definition, Extend, HoldId, HoldRules,
+    ItemName, Ledger, LogIndex, Mode, PageKey, Place, Release, Return, SetMode, ShardId, Turn,
+    UnixMs, Void,
 };
-use holdfast::ledger::{KeyScope, RegionPlan};
-use holdfast::raft::PackedPlace;
+use holdfast::server::ledger::{KeyScope, RegionPlan};
+use holdfast::server::raft::{PackedCommand, Payload};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -31,8 +31,7 @@ fn define(rng: &mut SmallRng) -> Define {
     let limit_per_buyer = rng.random_bool(0.5).then_some(3);
     let rules = HoldRules::default();
     let metadata = BTreeMap::from([("words".to_owned(), "kept".to_owned())]);
-    let definition =
-        Definition { rules, limit_per_buyer, opens_at: None, closes_at: None, metadata };
+    let definition = Definition { rules, limit_per_buyer, metadata, ..Definition::default() };
     Define { name: name(rng), total: Some(60), regions, definition, if_revision: None }
 }
 
@@ -45,6 +44,7 @@ fn placement(rng: &mut SmallRng) -> Place {
         quantity: rng.random_range(1..4),
         ttl_ms: rng.random_bool(0.3).then_some(60_000),
         reference: rng.random_bool(0.3).then(|| "cart".to_owned()),
+        ..Place::default()
     }
 }
 
@@ -104,7 +104,7 @@ fn lived(rng: &mut SmallRng, entries: u64) -> (Ledger, Vec<Batch>) {
             _ => (0..rng.random_range(1..12)).map(|_| command(rng, &holds)).collect(),
         };
         let batch = Batch { stamp: UnixMs(now), commands };
-        for answer in ledger.apply(LogIndex(index), &batch) {
+        for answer in ledger.apply_entry(LogIndex(index), &batch) {
             if let Answer::Placed(placed) = answer {
                 holds.push(placed.id);
             }
@@ -128,32 +128,43 @@ fn pages_of(ledger: &mut Ledger) -> Vec<(PageKey, Vec<u8>)> {
     pages
 }
 
-/// The plain and the packed decoder agree on any bytes, and their entries have the same effect.
+/// Returns the log entry whose body is a stamp and a list of commands.
+fn entry_of(body: &[u8]) -> Payload {
+    const KIND: u8 = 1;
+    Payload([&[KIND], body].concat().into())
+}
+
+/// The decoders of commands, of packed commands and of log entries agree on any bytes, and their
+/// results have the same effect.
 #[test]
-fn log_entries_are_read_alike_in_both_forms_or_refused() {
+fn log_entries_are_read_alike_in_every_form_or_refused() {
     campaign("log_entries", |rng| {
         let (mut plain, batches) = lived(rng, 12);
         let (mut packed, index) =
             (Ledger::new(ShardId(0), settings()), LogIndex(batches.len() as u64));
         for (batch, index) in batches.iter().zip(1..) {
-            packed.apply_unanswered(LogIndex(index), batch);
+            packed.apply_without_answers(LogIndex(index), batch);
         }
         assert_eq!(plain.digest(), packed.digest());
-        let all: Vec<Vec<u8>> =
-            batches.iter().map(|batch| codec::encode(batch).expect("small")).collect();
+        let encode = |batch: &Batch| codec::encode(&(batch.stamp, &batch.commands)).expect("small");
+        let all: Vec<Vec<u8>> = batches.iter().map(encode).collect();
         for turn in 0..60 {
             let mut bytes = all[place(rng, all.len())].clone();
             bend(rng, &mut bytes, &all);
             let bound = bytes.len() * 64 + (4 << 20);
-            let one = bounded(bound, || codec::decode::<Batch>(&bytes).ok());
-            let two = bounded(bound, || codec::decode::<BatchOf<PackedPlace>>(&bytes).ok());
+            let one = bounded(bound, || codec::decode::<(UnixMs, Vec<Command>)>(&bytes).ok());
+            let two = bounded(bound, || codec::decode::<(UnixMs, Vec<PackedCommand>)>(&bytes).ok());
             assert_eq!(one.is_some(), two.is_some(), "one form reads what the other refuses");
-            let (Some(one), Some(two)) = (one, two) else { continue };
+            let entry = entry_of(&bytes);
+            let is_entry = bounded(bound, || entry.decode().is_ok());
+            assert_eq!(one.is_some(), is_entry, "the log and a frame read different bytes");
+            let (Some((stamp, commands)), Some((_, two))) = (one, two) else { continue };
             let index = LogIndex(index.0 + 1 + turn);
             // Bound the stamp, since an extreme one would just expire everything.
-            let stamp = UnixMs(one.stamp.0.min(START.0 + (1 << 40)));
-            plain.apply(index, &Batch { stamp, ..one });
-            packed.apply(index, &BatchOf { stamp, ..two });
+            let stamp = UnixMs(stamp.0.min(START.0 + (1 << 40)));
+            plain.apply_entry(index, &Batch { stamp, commands });
+            let entry = entry_of(&codec::encode(&(stamp, two)).expect("small"));
+            packed.apply_entry(index, &entry.decode().expect("its own encoding"));
             assert_eq!(plain.digest(), packed.digest(), "the two forms are applied alike");
         }
     });

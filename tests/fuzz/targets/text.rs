@@ -1,6 +1,6 @@
 //! Fuzzes the configuration file.
 
-use holdfast::config::Config;
+use holdfast::server::config::NodeConfig;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -46,7 +46,7 @@ fn text_of(rng: &mut SmallRng, whole: &str) -> String {
 /// An invalid configuration reports every fault; a valid one can be written and read again.
 #[test]
 fn configurations_are_valid_or_their_faults_are_told() {
-    let whole = Config::default().to_toml_documented();
+    let whole = NodeConfig::default().to_toml_documented();
     let keys: Vec<String> = whole
         .lines()
         .filter_map(|line| line.trim_start_matches("# ").split_once(" = "))
@@ -61,11 +61,11 @@ fn configurations_are_valid_or_their_faults_are_told() {
         let flags = [(format!("http.{}", keys[place(rng, keys.len())]), words(rng))];
         let flags = flags.into_iter().filter(|_| rng.random_bool(0.2)).collect::<Vec<_>>();
         let bound = text.len() * 256 + (8 << 20);
-        let made = bounded(bound, || Config::from_parts(Some(&text), env, flags));
+        let made = bounded(bound, || NodeConfig::from_parts(Some(&text), env, flags));
         match made {
             Ok(config) => {
                 config.validate().expect("what was read is valid");
-                let again = Config::from_parts(Some(&config.to_toml_documented()), [], []);
+                let again = NodeConfig::from_parts(Some(&config.to_toml_documented()), [], []);
                 assert_eq!(again.expect("what was written is valid"), config);
             }
             Err(error) => assert!(error.to_string().len() > 40, "{error}"),

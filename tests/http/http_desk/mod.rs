@@ -9,15 +9,17 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Request as HttpRequest, StatusCode};
 use axum::{Router, http};
 use futures_util::future::BoxFuture;
-use holdfast::http::{Front, Limits, router};
-use holdfast::ledger::{
+use holdfast::server::http::{HttpState, Limits, router};
+use holdfast::server::ledger::{
     Answer, Command, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, SchemaVersion, Settings,
     ShardId, UnixMs,
 };
-use holdfast::raft::{EntryBuilder, PackedCommand, packed};
-use holdfast::routing::MemberSpec;
-use holdfast::service::{Adopt, Adopted, ClockStatus, NodeApi, NodeStatus, SchemaStatus};
-use holdfast::shard::{Consistency, Hop, Outcome, Question, Reply, Request, Role, ShardStatus};
+use holdfast::server::raft::{EntryBuilder, PackedCommand, packed};
+use holdfast::server::routing::MemberSpec;
+use holdfast::server::service::{Adopt, Adopted, ClockStatus, NodeApi, NodeStatus, SchemaStatus};
+use holdfast::server::shard::{
+    Consistency, Hop, Outcome, Reply, Request, Role, ShardStatus, Statement,
+};
 use http_body_util::BodyExt;
 use tower::ServiceExt;
 
@@ -170,8 +172,8 @@ impl State {
         let mut entry = EntryBuilder::new(usize::MAX, self.status.schema.active);
         assert!(entry.push(command));
         let payload = entry.finish(self.now);
-        let batch = payload.batch().expect("a batch");
-        let mut answers = self.ledger.apply(LogIndex(self.index), &batch);
+        let batch = payload.decode().expect("a batch");
+        let mut answers = self.ledger.apply_entry(LogIndex(self.index), &batch);
         assert_eq!(answers.len(), 1, "one answer for each command");
         answers.remove(0)
     }
@@ -179,10 +181,10 @@ impl State {
     fn reply(&mut self, request: Request) -> Reply {
         self.asked.push((request.consistency, request.hop));
         let leader = LeaderId { term: 7, node: NodeId(2) };
-        let outcome = match (self.forced.take(), request.question) {
+        let outcome = match (self.forced.take(), request.statement) {
             (Some(forced), _) => forced,
-            (None, Question::Command(command)) => Outcome::Answered(self.apply(&command)),
-            (None, Question::Query { query, .. }) => Outcome::Found(self.ledger.query(&query)),
+            (None, Statement::Command(command)) => Outcome::Answered(self.apply(&command)),
+            (None, Statement::Query { query, .. }) => Outcome::Found(self.ledger.run_query(&query)),
         };
         let commit = match outcome {
             Outcome::Answered(_) | Outcome::Found(_) => {
@@ -194,7 +196,8 @@ impl State {
             | Outcome::Late
             | Outcome::Unknown
             | Outcome::Elsewhere { .. }
-            | Outcome::NotServing(_) => None,
+            | Outcome::NotServing(_)
+            | Outcome::Unsupported => None,
         };
         Reply { outcome, commit: commit.map(Arc::new), leader: Some(NodeId(2)) }
     }
@@ -296,7 +299,7 @@ impl Shop {
 
     pub fn with(limits: Limits) -> Shop {
         let desk = LedgerDesk::new();
-        let router = router(&Front::new(desk.clone(), limits));
+        let router = router(&HttpState::of_node(desk.clone(), limits));
         Shop { desk, router }
     }
 

@@ -58,7 +58,7 @@ impl Shelf {
     /// Reads one incarnation of the item from a ledger.
     pub(super) fn read_ledger(&self, shard: usize, ledger: &Ledger, life: u8) -> Reading {
         let small = |units: u64| u8::try_from(units).expect("a small model");
-        let Found::Levels(levels) = ledger.query(&Query::Levels(self.item(life))) else {
+        let Found::Levels(levels) = ledger.run_query(&Query::Levels(self.item(life))) else {
             return Reading { law_holds: true, ..Reading::default() };
         };
         let level = levels.buckets.iter().find(|level| level.bucket == BucketId(shard as u16));
@@ -96,7 +96,8 @@ impl Shelf {
             reading.total.is_none_or(|total| total + reading.written_off == reading.received);
         let sums = came == went + u64::from(reading.units());
         reading.law_holds = sums && total_holds && !levels.invariant_broken;
-        if let Found::Availability(stock) = ledger.query(&Query::Availability(self.name.clone()))
+        if let Found::Availability(stock) =
+            ledger.run_query(&Query::Availability(self.name.clone()))
             && stock.number == self.item(life).item
         {
             self.read_more(shard, ledger, &mut reading);
@@ -107,12 +108,12 @@ impl Shelf {
     /// Adds the fields that are queried by the item's name.
     fn read_more(&self, shard: usize, ledger: &Ledger, reading: &mut Reading) {
         let small = |units: u64| u8::try_from(units).expect("a small model");
-        if let Found::Audit(audit) = ledger.query(&Query::Audit(self.name.clone())) {
+        if let Found::Audit(audit) = ledger.run_query(&Query::Audit(self.name.clone())) {
             let mine = audit.buckets.iter().find(|b| b.bucket == BucketId(shard as u16));
             reading.due = mine.map_or(0, |bucket| small(bucket.due));
             reading.law_holds &= audit.buckets.iter().all(|bucket| bucket.holds);
         }
-        if let Found::Item(item) = ledger.query(&Query::Item(self.name.clone())) {
+        if let Found::Item(item) = ledger.run_query(&Query::Item(self.name.clone())) {
             reading.deleting = item.deleting;
             reading.lowering = item.lowering.is_some();
         }
@@ -120,7 +121,7 @@ impl Shelf {
         let keys = 0..self.plan.keys.len() as u8;
         reading.keys = keys
             .map(|key| {
-                let found = here(&key).then(|| ledger.query(&Query::Receipt(self.scope(key))));
+                let found = here(&key).then(|| ledger.run_query(&Query::Receipt(self.scope(key))));
                 match found {
                     Some(Found::Receipt(Receipt::Committed(hold))) => match hold.state {
                         HoldState::Held => Key::Live,

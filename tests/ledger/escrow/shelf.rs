@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 
 use crate::model::laws;
 
@@ -250,7 +250,7 @@ impl Shelf {
         let mut home = Ledger::new(self.shard_id(0), self.settings.clone());
         let define = vec![Command::DefineSpread(self.define())];
         let batch = Batch { stamp: UnixMs(0), commands: define };
-        let view = match home.apply(LogIndex(1), &batch).remove(0) {
+        let view = match home.apply_entry(LogIndex(1), &batch).remove(0) {
             Answer::Item { item, .. } => *item,
             other => panic!("not created: {other:?}"),
         };
@@ -315,7 +315,7 @@ impl Shelf {
     /// `None` if that shard has no copy.
     pub(crate) fn image_of(&mut self, home: u32, bucket: usize) -> Option<(u8, u8)> {
         let query = Query::Copy { item: self.item(1), shard: self.shard_id(bucket) };
-        let Found::Copy(image) = self.load(home).query(&query) else { return None };
+        let Found::Copy(image) = self.load(home).run_query(&query) else { return None };
         let revision = image.revision as u8;
         let known = self.images.iter().position(|known| *known == *image);
         let at = known.unwrap_or(self.images.len());
@@ -398,8 +398,8 @@ impl Shelf {
             Some(command) => {
                 let batch = Batch { stamp, commands: vec![command] };
                 let mut follower = self.load(id);
-                let answers = ledger.apply(LogIndex(1), &batch);
-                follower.apply_unanswered(LogIndex(1), &batch);
+                let answers = ledger.apply_entry(LogIndex(1), &batch);
+                follower.apply_without_answers(LogIndex(1), &batch);
                 assert_eq!(follower.digest(), ledger.digest(), "a follower differs: {step:?}");
                 (self.keep(shard, ledger), said(&answers[0]))
             }
@@ -423,6 +423,7 @@ impl Shelf {
                     quantity,
                     ttl_ms,
                     reference,
+                    ..Place::default()
                 })
             }
             Step::Void { key } => Command::Void(Void { scope: self.scope(key) }),
@@ -526,7 +527,9 @@ impl Shelf {
     }
 
     fn set_layout(&self, ledger: &Ledger, charter: u8) -> Option<Command> {
-        let Found::Item(item) = ledger.query(&Query::Item(self.name.clone())) else { return None };
+        let Found::Item(item) = ledger.run_query(&Query::Item(self.name.clone())) else {
+            return None;
+        };
         let mut regions = BTreeMap::new();
         let mut shards = BTreeMap::new();
         let charter = &self.plan.charters[usize::from(charter)];
@@ -544,7 +547,7 @@ impl Shelf {
     }
 
     fn hold(&self, ledger: &Ledger, key: u8) -> Option<HoldId> {
-        match ledger.query(&Query::Receipt(self.scope(key))) {
+        match ledger.run_query(&Query::Receipt(self.scope(key))) {
             Found::Receipt(Receipt::Committed(hold)) => Some(hold.id),
             _ => None,
         }
@@ -584,10 +587,7 @@ fn region_info(region: usize, floor: u64) -> RegionInfo {
 fn definition() -> Definition {
     Definition {
         rules: HoldRules { ttl_ms: TTL_MS, ..HoldRules::default() },
-        limit_per_buyer: None,
-        opens_at: None,
-        closes_at: None,
-        metadata: BTreeMap::new(),
+        ..Definition::default()
     }
 }
 

@@ -23,7 +23,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 
 use crate::model::laws;
 use crate::words;
@@ -188,7 +188,7 @@ impl World {
             "foresee" => {
                 let (_, rest) = text.split_once("foresee").ok_or("unreachable")?;
                 let command = self.command(&Line::parse(rest)?)?;
-                let foreseen = self.shards[self.on].ledger.foresee(&command);
+                let foreseen = self.shards[self.on].ledger.precheck(&command);
                 return Ok(vec![words::foreseen(&foreseen, &self.naming())]);
             }
             "now" => return Ok(vec![self.shards[self.on].ledger.now().to_string()]),
@@ -201,7 +201,7 @@ impl World {
             "hold" | "receipt" | "item" | "items" | "availability" | "audit" | "holds"
             | "sold_out" | "levels" | "duties" => {
                 let query = self.query(&line)?;
-                let found = self.shards[self.on].ledger.query(&query);
+                let found = self.shards[self.on].ledger.run_query(&query);
                 return Ok(words::found(&found, &self.naming()));
             }
             _ => {
@@ -262,19 +262,19 @@ impl World {
         let (commands, names): (Vec<_>, Vec<_>) = commands.into_iter().unzip();
         let shard = &mut self.shards[self.on];
         let foreseen = match commands.as_slice() {
-            [only] if self.at <= shard.ledger.now() => Some(shard.ledger.foresee(only)),
+            [only] if self.at <= shard.ledger.now() => Some(shard.ledger.precheck(only)),
             _ => None,
         };
         shard.index += 1;
         let batch = Batch { stamp: self.at, commands };
-        let answers = batch.shown(shard.ledger.apply(LogIndex(shard.index), &batch));
+        let answers = batch.expand(shard.ledger.apply_entry(LogIndex(shard.index), &batch));
         assert_eq!(answers.len(), batch.commands.len(), "answered one for one");
         match &foreseen {
-            Some(Foreseen::Answer(known)) => {
+            Some(Precheck::Answer(known)) => {
                 let is_right = laws::is_as_foreseen(&batch.commands[0], known, &answers[0]);
                 assert!(is_right, "foreseen otherwise: {known:?}, {:?}", answers[0]);
             }
-            Some(Foreseen::Admit(_)) => {
+            Some(Precheck::Admit(_)) => {
                 assert!(!words::is_about_stock(&answers[0]), "admitted, then {:?}", answers[0]);
             }
             None => {}
@@ -416,6 +416,7 @@ impl World {
                 quantity: line.number_or("qty", 1)?,
                 ttl_ms: line.number("ttl")?,
                 reference: line.text("ref"),
+                ..Place::default()
             }),
             "extend" => {
                 let (hold, ttl_ms) = (self.hold(line)?, line.number("ttl")?);
@@ -485,13 +486,14 @@ impl World {
             opens_at: line.number("opens")?.map(UnixMs),
             closes_at: line.number("closes")?.map(UnixMs),
             metadata: metadata.collect(),
+            ..Definition::default()
         })
     }
 
     /// Parses `if_rev=now` or `if_rev=stale` into the item's current or an outdated revision.
     fn revision(&self, line: &Line, name: &ItemName) -> Result<Option<u64>, String> {
         let Some(word) = line.values.get("if_rev") else { return Ok(None) };
-        let found = self.shards[self.on].ledger.query(&Query::Item(name.clone()));
+        let found = self.shards[self.on].ledger.run_query(&Query::Item(name.clone()));
         let Found::Item(item) = found else { return Err(format!("if_rev of {name}: {found:?}")) };
         let now = item.revision;
         match *word {

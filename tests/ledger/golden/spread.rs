@@ -89,7 +89,7 @@ impl World {
 
     fn image_now(&self, item: ItemRef, shard: ShardId) -> Result<Configure, String> {
         let home = &self.shards[usize::from(item.home.0)].ledger;
-        match home.query(&Query::Copy { item, shard }) {
+        match home.run_query(&Query::Copy { item, shard }) {
             Found::Copy(image) => Ok(*image),
             other => Err(format!("home has no image for that shard: {other:?}")),
         }
@@ -132,12 +132,12 @@ impl World {
     pub(super) fn check_floors(&self, name: &ItemName) {
         let Some((home, item)) = self.numbers.get(name).copied() else { return };
         let ledger = &self.shards[usize::from(home.0)].ledger;
-        let Found::Item(view) = ledger.query(&Query::Item(name.clone())) else { return };
+        let Found::Item(view) = ledger.run_query(&Query::Item(name.clone())) else { return };
         if view.number != item || view.buckets.len() == 1 {
             return;
         }
         let levels = self.shards.iter().filter_map(|shard| {
-            match shard.ledger.query(&Query::Levels(ItemRef { home, item })) {
+            match shard.ledger.run_query(&Query::Levels(ItemRef { home, item })) {
                 Found::Levels(levels) => Some(*levels),
                 _ => None,
             }

@@ -3,9 +3,7 @@
 // These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
 
-use std::collections::BTreeMap;
-
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 
 use super::laws;
 
@@ -30,7 +28,7 @@ impl Halves {
     fn ask(&mut self, command: Command) -> Answer {
         self.index += 1;
         let batch = Batch { stamp: UnixMs(1_000), commands: vec![command] };
-        let mut answers = self.ledger.apply(LogIndex(self.index), &batch);
+        let mut answers = self.ledger.apply_entry(LogIndex(self.index), &batch);
         assert_eq!(answers.len(), 1);
         answers.remove(0)
     }
@@ -42,13 +40,7 @@ impl Halves {
 
     /// Opens the bucket in this half of the region, and gives it stock.
     fn open(&mut self, number: u16, half: u16, stock: u64) {
-        let definition = Definition {
-            rules: HoldRules::default(),
-            limit_per_buyer: Some(2),
-            opens_at: None,
-            closes_at: None,
-            metadata: BTreeMap::new(),
-        };
+        let definition = Definition { limit_per_buyer: Some(2), ..Definition::default() };
         let opened = self.ask(Command::OpenBucket(OpenBucket {
             bucket: self.bucket(number),
             name: self.name.clone(),
@@ -68,12 +60,10 @@ impl Halves {
     fn place(&mut self, buyer: usize, key: &str) -> Answer {
         self.ask(Command::Place(Place {
             name: self.name.clone(),
-            region: None,
             buyer: Some(format!("buyer-{buyer}")),
             key: key.into(),
             quantity: 1,
-            ttl_ms: None,
-            reference: None,
+            ..Place::default()
         }))
     }
 

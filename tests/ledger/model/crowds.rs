@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 
 use super::laws;
 
@@ -33,13 +33,7 @@ impl Crowd {
             name: crowd.name.clone(),
             total: Some(total),
             regions: BTreeMap::new(),
-            definition: Definition {
-                rules,
-                limit_per_buyer: None,
-                opens_at: None,
-                closes_at: None,
-                metadata: BTreeMap::new(),
-            },
+            definition: Definition { rules, ..Definition::default() },
             if_revision: None,
         });
         crowd.entry(0, vec![define]);
@@ -49,18 +43,16 @@ impl Crowd {
     fn entry(&mut self, at: u64, commands: Vec<Command>) -> Vec<Answer> {
         self.index += 1;
         let batch = Batch { stamp: UnixMs(at), commands };
-        batch.shown(self.ledger.apply(LogIndex(self.index), &batch))
+        batch.expand(self.ledger.apply_entry(LogIndex(self.index), &batch))
     }
 
     fn place(&self, key: String, quantity: u64, ttl: u64) -> Command {
         Command::Place(Place {
             name: self.name.clone(),
-            region: None,
-            buyer: None,
             key,
             quantity,
             ttl_ms: Some(ttl),
-            reference: None,
+            ..Place::default()
         })
     }
 
@@ -185,7 +177,7 @@ pub(crate) fn a_key_is_found_among_thousands_until_its_retention_ends() {
             key: "K".into(),
         });
         crowd.entry(at, vec![Command::Advance]);
-        let found = crowd.ledger.query(&receipt);
+        let found = crowd.ledger.run_query(&receipt);
         let known =
             matches!(&found, Found::Receipt(Receipt::Committed(hold)) if hold.id == first[0]);
         assert!(known, "at {at}: {found:?}");

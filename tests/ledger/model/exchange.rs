@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -91,10 +91,7 @@ impl Exchange {
         };
         let definition = Definition {
             rules: HoldRules { ttl_ms: 1_000, ..HoldRules::default() },
-            limit_per_buyer: None,
-            opens_at: None,
-            closes_at: None,
-            metadata: BTreeMap::new(),
+            ..Definition::default()
         };
         let created = exchange.ask(
             0,
@@ -133,7 +130,7 @@ impl Exchange {
     fn ask(&mut self, shard: usize, command: Command) -> Answer {
         self.index += 1;
         let batch = Batch { stamp: UnixMs(self.now), commands: vec![command] };
-        let mut answers = self.shards[shard].1.apply(LogIndex(self.index), &batch);
+        let mut answers = self.shards[shard].1.apply_entry(LogIndex(self.index), &batch);
         assert_eq!(answers.len(), 1);
         answers.remove(0)
     }
@@ -228,11 +225,9 @@ impl Exchange {
             Command::Place(Place {
                 name: self.name.clone(),
                 region: Some(REGIONS[usize::from(bucket)].into()),
-                buyer: None,
                 key: format!("k{}", self.keys),
                 quantity,
-                ttl_ms: None,
-                reference: None,
+                ..Place::default()
             }),
         );
         if let Answer::Placed(placed) = answer {
@@ -323,7 +318,8 @@ impl Exchange {
             audits.iter().flat_map(|a| &a.buckets).map(|b| b.available + b.held + b.sold).sum();
         assert_eq!(Some(units), audits.iter().find_map(|a| a.total), "all is where it can be seen");
         for (_, ledger) in &self.shards {
-            let Found::Availability(stock) = ledger.query(&Query::Availability(self.name.clone()))
+            let Found::Availability(stock) =
+                ledger.run_query(&Query::Availability(self.name.clone()))
             else {
                 panic!("the item is there");
             };

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -106,6 +106,7 @@ pub(super) fn definition() -> BoxedStrategy<Definition> {
             opens_at,
             closes_at,
             metadata: word.map(|word| (word.clone(), word)).into_iter().collect(),
+            ..Definition::default()
         })
         .boxed()
 }
@@ -149,7 +150,16 @@ fn command() -> BoxedStrategy<Command> {
     let buyer = || prop::option::weighted(0.6, text());
     let place = (item_name(), region(), buyer(), text(), units(), ttl(), region()).prop_map(
         |(name, region, buyer, key, quantity, ttl_ms, reference)| {
-            Command::Place(Place { name, region, buyer, key, quantity, ttl_ms, reference })
+            Command::Place(Place {
+                name,
+                region,
+                buyer,
+                key,
+                quantity,
+                ttl_ms,
+                reference,
+                ..Place::default()
+            })
         },
     );
     let extend = (tenant(), text(), ttl()).prop_map(move |(tenant, key, ttl_ms)| {
@@ -271,36 +281,13 @@ fn aim(command: &mut Command, guess: &Guess, holds: &[HoldId]) {
         }
         Guess::Any(id) => *id,
     };
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other generated command names a hold")]
     match command {
         Command::Extend(extend) => extend.hold = id,
         Command::Confirm(confirm) => confirm.hold = id,
         Command::Release(release) => release.hold = id,
         Command::Return(back) => back.hold = id,
-        Command::Define(_)
-        | Command::Adjust(_)
-        | Command::SetMode(_)
-        | Command::Retire(_)
-        | Command::Place(_)
-        | Command::Void(_)
-        | Command::Advance
-        | Command::OpenBucket(_)
-        | Command::SendStock(_)
-        | Command::AcceptStock(_)
-        | Command::SettleStock(_)
-        | Command::DefineSpread(_)
-        | Command::SetLayout(_)
-        | Command::Configure(_)
-        | Command::CopyAnswered(_)
-        | Command::EraseCopy(_)
-        | Command::LowerBegin(_)
-        | Command::LowerCommit(_)
-        | Command::LowerAbort(_)
-        | Command::DeleteBegin(_)
-        | Command::DeleteAbort(_)
-        | Command::DeleteCommit(_)
-        | Command::MoveStock(_)
-        | Command::SetRoster(_)
-        | Command::SetSchema(_) => {}
+        _ => {}
     }
 }
 
@@ -322,14 +309,14 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
         let stamp = UnixMs(ledger.now().0.saturating_add(shot.wait));
         // At the maximum time every record expires at once, even between entries with one stamp.
         let time_goes_on = stamp.0 < 1 << 63;
-        let foreseen = (shot.wait == 0 && time_goes_on).then(|| ledger.foresee(&command));
+        let foreseen = (shot.wait == 0 && time_goes_on).then(|| ledger.precheck(&command));
         let batch = Batch { stamp, commands: vec![command] };
         let index = LogIndex(at as u64 + 1);
-        let answers = batch.shown(ledger.apply(index, &batch));
-        assert_eq!(batch.shown(never_loaded.apply(index, &batch)), answers, "{batch:?}");
+        let answers = batch.expand(ledger.apply_entry(index, &batch));
+        assert_eq!(batch.expand(never_loaded.apply_entry(index, &batch)), answers, "{batch:?}");
         assert_eq!(never_loaded.digest(), ledger.digest(), "{batch:?}");
         assert_eq!(answers.len(), 1);
-        if let Some(Foreseen::Answer(known)) = foreseen {
+        if let Some(Precheck::Answer(known)) = foreseen {
             let is_right = laws::is_as_foreseen(&batch.commands[0], &known, &answers[0]);
             assert!(is_right, "foreseen otherwise: {known:?}, {:?}: {batch:?}", answers[0]);
         }
@@ -365,13 +352,7 @@ pub(crate) fn break_a_law_and_resume() {
     let settings = laws::settings(1);
     let mut ledger = Ledger::new(shard, settings.clone());
     let name = ItemName { tenant: "t".into(), item: "x".into() };
-    let definition = Definition {
-        rules: HoldRules::default(),
-        limit_per_buyer: None,
-        opens_at: None,
-        closes_at: None,
-        metadata: BTreeMap::new(),
-    };
+    let definition = Definition::default();
     let to = BucketRef { home: shard, item: ItemNumber(1), bucket: BucketId(0) };
     let (from, change) = (BucketId(1), Change::Lower(3));
     let (key, reason) = ("a".to_string(), String::new());
@@ -387,23 +368,21 @@ pub(crate) fn break_a_law_and_resume() {
         Command::Adjust(Adjust { name: name.clone(), key, change, reason: reason.clone() }),
         Command::Place(Place {
             name: name.clone(),
-            region: None,
-            buyer: None,
             key: "k".into(),
             quantity: 4,
-            ttl_ms: None,
-            reference: None,
+            ..Place::default()
         }),
     ];
     let broken = |ledger: &Ledger| {
-        let found = ledger.query(&Query::Item(name.clone()));
+        let found = ledger.run_query(&Query::Item(name.clone()));
         let Found::Item(item) = found else { panic!("the item is there, not {found:?}") };
         item.invariant_broken
     };
     let mut index = 0;
     let mut entry = |ledger: &mut Ledger, commands: Vec<Command>| {
         index += 1;
-        let answers = ledger.apply(LogIndex(index), &Batch { stamp: UnixMs(index), commands });
+        let answers =
+            ledger.apply_entry(LogIndex(index), &Batch { stamp: UnixMs(index), commands });
         *ledger = laws::reload(shard, &settings, ledger);
         answers
     };

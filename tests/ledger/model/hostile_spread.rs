@@ -1,6 +1,6 @@
 //! Arbitrary commands about items of several buckets, with extreme values.
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 

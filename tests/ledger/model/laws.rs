@@ -3,7 +3,7 @@
 //! The checks use only the public API, recompute every sum, and panic with the figures. They change
 //! nothing in the ledger except to cut its pages.
 
-use holdfast::ledger::{
+use holdfast::server::ledger::{
     Answer, Audit, BucketAudit, Command, Found, ItemName, ItemView, Ledger, Levels, LogIndex,
     PageKey, Query, Refusal, SchemaVersion, Settings, ShardId, Turn, UnixMs,
 };
@@ -69,7 +69,7 @@ pub(crate) fn audit(ledger: &Ledger, name: &ItemName) -> Option<Audit> {
 
 /// Returns an item's audit, after checking each bucket's own sums, whatever the total is.
 pub(crate) fn equations(ledger: &Ledger, name: &ItemName) -> Option<Audit> {
-    let found = ledger.query(&Query::Audit(name.clone()));
+    let found = ledger.run_query(&Query::Audit(name.clone()));
     if found == Found::NotFound {
         return None;
     }
@@ -77,11 +77,11 @@ pub(crate) fn equations(ledger: &Ledger, name: &ItemName) -> Option<Audit> {
     for bucket in &audit.buckets {
         equation_of(bucket);
     }
-    let sums = ledger.query(&Query::Sums(name.clone()));
+    let sums = ledger.run_query(&Query::Sums(name.clone()));
     assert_eq!(sums, Found::Audit(audit.clone()), "what slots keep is what their holds add up to");
     let (mut from, mut more) = (None, true);
     while more {
-        let found = ledger.query(&Query::Recount { name: name.clone(), from });
+        let found = ledger.run_query(&Query::Recount { name: name.clone(), from });
         let Found::Recount(recount) = found else { panic!("a recount, not {found:?}") };
         assert_eq!(recount.astray, [], "a slot's holds add up to its sums");
         (from, more) = (recount.next, recount.next.is_some());
@@ -100,7 +100,7 @@ fn equation_of(b: &BucketAudit) {
 }
 
 fn availability_agrees(ledger: &Ledger, name: &ItemName, audit: &Audit) {
-    let found = ledger.query(&Query::Availability(name.clone()));
+    let found = ledger.run_query(&Query::Availability(name.clone()));
     let Found::Availability(stock) = found else {
         panic!("an item with an audit has an availability, not {found:?}");
     };
@@ -159,7 +159,7 @@ pub(crate) fn floors_add_up(item: &ItemView, levels: &[Levels]) {
 /// Returns an empty ledger that follows the rules of this schema version.
 pub(crate) fn ledger_of(shard: ShardId, settings: &Settings, schema: SchemaVersion) -> Ledger {
     let mut ledger = Ledger::new(shard, settings.clone());
-    let empty = holdfast::raft::EntryBuilder::new(usize::MAX, schema).finish(UnixMs(0));
-    ledger.apply(LogIndex(0), &empty.batch().expect("a batch"));
+    let empty = holdfast::server::raft::EntryBuilder::new(usize::MAX, schema).finish(UnixMs(0));
+    ledger.apply_entry(LogIndex(0), &empty.decode().expect("a batch"));
     ledger
 }

@@ -5,7 +5,7 @@
 //! sweeps: a hold is expired from its deadline on. Golden scripts cover retention, sale windows,
 //! references and transfers instead.
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 
 pub(crate) mod buckets;
 pub(crate) mod crowds;
@@ -72,6 +72,10 @@ fn no<T>(why: &str) -> Result<T, String> {
 
 impl Model {
     /// Answers one command.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the model has only one bucket and plain holds"
+    )]
     pub(crate) fn answer(&mut self, command: &Command) -> String {
         let said = match command {
             Command::Define(define) => self.define(define),
@@ -85,24 +89,7 @@ impl Model {
             Command::Return(back) => self.bring_back(back),
             Command::Void(void) => self.void(&void.scope),
             Command::Advance => Ok("advanced".into()),
-            Command::OpenBucket(_)
-            | Command::SendStock(_)
-            | Command::AcceptStock(_)
-            | Command::SettleStock(_)
-            | Command::DefineSpread(_)
-            | Command::SetLayout(_)
-            | Command::Configure(_)
-            | Command::CopyAnswered(_)
-            | Command::EraseCopy(_)
-            | Command::LowerBegin(_)
-            | Command::LowerCommit(_)
-            | Command::LowerAbort(_)
-            | Command::DeleteBegin(_)
-            | Command::DeleteAbort(_)
-            | Command::DeleteCommit(_)
-            | Command::MoveStock(_)
-            | Command::SetRoster(_)
-            | Command::SetSchema(_) => unreachable!("not modelled"),
+            _ => unreachable!("not modelled"),
         };
         said.unwrap_or_else(|refused| refused)
     }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -126,7 +126,7 @@ impl World {
     }
 
     fn tenant_is_u(&self, id: &HoldId) -> bool {
-        let found = self.first.query(&Query::Item(names()[2].clone()));
+        let found = self.first.run_query(&Query::Item(names()[2].clone()));
         matches!(found, Found::Item(item) if item.number == id.item)
     }
 
@@ -148,19 +148,13 @@ impl World {
             }
             None => (drawn, Some(3 + u64::from(pick[2] % 8))),
         };
-        let definition = Definition {
-            rules,
-            limit_per_buyer: limit,
-            opens_at: None,
-            closes_at: None,
-            metadata: BTreeMap::new(),
-        };
+        let definition = Definition { rules, limit_per_buyer: limit, ..Definition::default() };
         Define { name, total, regions: BTreeMap::new(), definition, if_revision: None }
     }
 
     fn adjust(&self, pick: &[u8; 5], name: ItemName) -> Adjust {
         let stock = self.model.stock(&name).unwrap_or((0, 0, 0, 10));
-        let found = self.first.query(&Query::Item(name.clone()));
+        let found = self.first.run_query(&Query::Item(name.clone()));
         let revision = if let Found::Item(item) = found { item.revision } else { 0 };
         let some = u64::from(pick[1] % 3) + 1;
         let change = match pick[3] % 5 {
@@ -191,7 +185,16 @@ impl World {
                     if pick[3].is_multiple_of(32) { 60 } else { u64::from(pick[3] % 4) + 1 };
                 let reference = None;
                 let region = None;
-                Command::Place(Place { name, region, buyer, key, quantity, ttl_ms, reference })
+                Command::Place(Place {
+                    name,
+                    region,
+                    buyer,
+                    key,
+                    quantity,
+                    ttl_ms,
+                    reference,
+                    ..Place::default()
+                })
             }
             32..=42 => {
                 Command::Extend(Extend { hold, tenant, key: few('e'), ttl_ms: ttl_ms.or(Some(2)) })
@@ -237,22 +240,22 @@ impl World {
     /// Applies one entry to both ledgers and to the model, and compares everything.
     fn entry(&mut self, batch: &Batch) {
         for name in names() {
-            if let Found::Item(item) = self.first.query(&Query::Item(name.clone())) {
+            if let Found::Item(item) = self.first.run_query(&Query::Item(name.clone())) {
                 self.model.learn_revision(&name, item.revision);
             }
         }
         let lone = (batch.commands.len() == 1 && batch.stamp <= self.first.now())
-            .then(|| self.first.foresee(&batch.commands[0]));
+            .then(|| self.first.precheck(&batch.commands[0]));
         self.index += 1;
-        let answers = self.first.apply(LogIndex(self.index), batch);
-        let again = self.second.apply(LogIndex(self.index), batch);
+        let answers = self.first.apply_entry(LogIndex(self.index), batch);
+        let again = self.second.apply_entry(LogIndex(self.index), batch);
         assert_eq!(answers, again, "two ledgers answer one entry alike");
         assert_eq!(self.first.digest(), self.second.digest(), "and have one digest");
         assert_eq!(answers.len(), batch.commands.len());
-        let answers = batch.shown(answers);
+        let answers = batch.expand(answers);
         match lone {
-            Some(Foreseen::Answer(known)) => assert_eq!(known, answers[0], "foreseen otherwise"),
-            Some(Foreseen::Admit(_)) => {
+            Some(Precheck::Answer(known)) => assert_eq!(known, answers[0], "foreseen otherwise"),
+            Some(Precheck::Admit(_)) => {
                 assert!(!words::is_about_stock(&answers[0]), "admitted, then {:?}", answers[0]);
             }
             None => {}
@@ -303,7 +306,7 @@ impl World {
         for (id, expected) in self.model.holds() {
             let tenant = if self.tenant_is_u(&id) { "u" } else { "t" };
             let naming = |id: &HoldId| self.model.name_of(id);
-            let found = self.second.query(&Query::Hold { id, tenant: tenant.into() });
+            let found = self.second.run_query(&Query::Hold { id, tenant: tenant.into() });
             let got = words::found(&found, &naming).join("; ");
             let expected = expected.unwrap_or("not-found".into());
             assert_eq!(got, expected, "entry {}: {id:?}", self.index);
@@ -314,16 +317,14 @@ impl World {
     fn compare_buyers(&self) {
         for name in names() {
             for buyer in ["b0", "b1", "b2", "b3"] {
-                let foreseen = self.first.foresee(&Command::Place(Place {
+                let foreseen = self.first.precheck(&Command::Place(Place {
                     name: name.clone(),
-                    region: None,
                     buyer: Some(buyer.into()),
                     key: "a key that nobody used".into(),
                     quantity: 1,
-                    ttl_ms: None,
-                    reference: None,
+                    ..Place::default()
                 }));
-                let Foreseen::Admit(demand) = foreseen else { continue };
+                let Precheck::Admit(demand) = foreseen else { continue };
                 let (limit, held, sold) = self.model.buyer(&name, (true, buyer));
                 assert_eq!(demand.buyer.map(|(_, left)| left), limit.map(|l| l - held - sold));
                 assert_eq!(Some(demand.free), self.model.stock(&name).map(|stock| stock.0));

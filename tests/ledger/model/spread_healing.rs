@@ -9,7 +9,7 @@ impl World {
             let mut quiet = true;
             for shard in 0..SHARDS {
                 let query = Query::Duties { after: None, limit: 100 };
-                let Found::Duties(duties) = self.shards[shard].query(&query) else {
+                let Found::Duties(duties) = self.shards[shard].run_query(&query) else {
                     panic!("duties are answered with duties");
                 };
                 for duty in duties {
@@ -70,7 +70,7 @@ impl World {
         }
         let item = self.item(self.life());
         for shard in 0..SHARDS {
-            let Found::Levels(levels) = self.shards[shard].query(&Query::Levels(item)) else {
+            let Found::Levels(levels) = self.shards[shard].run_query(&Query::Levels(item)) else {
                 panic!("every copy is there");
             };
             assert!(levels.buckets.iter().all(Level::is_settled), "{levels:?}");

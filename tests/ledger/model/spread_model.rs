@@ -4,7 +4,7 @@
 //! A negative floor share is a debt, which the ledger must show as zero. Time does not pass; other
 //! models cover expiry. The driver assigns keys to buckets.
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 
 /// An answer in short notation.
 type Said = String;

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::ledger::*;
+use holdfast::server::ledger::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -119,10 +119,10 @@ impl World {
     fn ask(&mut self, shard: usize, command: Command, expected: &str) -> Answer {
         self.index += 1;
         let ledger = &mut self.shards[shard];
-        let foreseen = ledger.foresee(&command);
+        let foreseen = ledger.precheck(&command);
         let batch = Batch { stamp: UnixMs(1), commands: vec![command] };
-        let answer = batch.shown(ledger.apply(LogIndex(self.index), &batch)).remove(0);
-        if let Foreseen::Answer(known) = foreseen {
+        let answer = batch.expand(ledger.apply_entry(LogIndex(self.index), &batch)).remove(0);
+        if let Precheck::Answer(known) = foreseen {
             let is_right = laws::is_as_foreseen(&batch.commands[0], &known, &answer);
             assert!(is_right, "foreseen otherwise: {known:?}, {answer:?}: {batch:?}");
         }
@@ -149,13 +149,7 @@ impl World {
             ("eu".to_string(), vec![self.shard(0), self.shard(1)]),
             ("us".to_string(), vec![self.shard(2)]),
         ]);
-        let definition = Definition {
-            rules: HoldRules::default(),
-            limit_per_buyer: None,
-            opens_at: None,
-            closes_at: None,
-            metadata: BTreeMap::new(),
-        };
+        let definition = Definition::default();
         let define = Define {
             name: self.name.clone(),
             total: Some(TOTAL),
@@ -270,15 +264,8 @@ impl World {
         };
         let quantity = u64::from(d % 3) + 1;
         let name = self.name.clone();
-        let place = Place {
-            name,
-            region: Some(region),
-            buyer: None,
-            key: key.clone(),
-            quantity,
-            ttl_ms: None,
-            reference: None,
-        };
+        let place =
+            Place { name, region: Some(region), key: key.clone(), quantity, ..Place::default() };
         let expected = self.now().place(bucket, &key, quantity as i64);
         let answer = self.ask(shard, Command::Place(place), &expected);
         if let Answer::Hold { hold, .. } = answer {
@@ -329,7 +316,7 @@ impl World {
             bound: BOUND,
         };
         let shard = self.now().buckets[from].shard;
-        let lendable = match self.shards[shard].query(&Query::Levels(self.item(life))) {
+        let lendable = match self.shards[shard].run_query(&Query::Levels(self.item(life))) {
             Found::Levels(levels) => levels.buckets.into_iter().find(|b| b.bucket.0 == from as u16),
             _ => None,
         };
@@ -345,7 +332,7 @@ impl World {
     fn image(&mut self, shard: usize) {
         let (life, item) = (self.life(), self.item(self.life()));
         let query = Query::Copy { item, shard: self.shard(shard) };
-        let Found::Copy(configure) = self.shards[0].query(&query) else {
+        let Found::Copy(configure) = self.shards[0].run_query(&query) else {
             panic!("home makes the images of its copies");
         };
         let means = Box::new(self.now().image(life));
@@ -509,7 +496,7 @@ impl World {
         let levels: Vec<Levels> = self
             .shards
             .iter()
-            .filter_map(|ledger| match ledger.query(&Query::Levels(item)) {
+            .filter_map(|ledger| match ledger.run_query(&Query::Levels(item)) {
                 Found::Levels(levels) => Some(*levels),
                 _ => None,
             })
@@ -534,7 +521,7 @@ impl World {
         laws::item_adds_up(&audits);
         let taken: u64 = levels.iter().flat_map(|l| &l.buckets).map(|b| b.held + b.sold).sum();
         assert!(taken as i64 <= model.total, "law 2: {taken} of {}", model.total);
-        let Found::Item(view) = self.shards[0].query(&Query::Item(self.name.clone())) else {
+        let Found::Item(view) = self.shards[0].run_query(&Query::Item(self.name.clone())) else {
             panic!("the item is there");
         };
         laws::floors_add_up(&view, &levels);

@@ -1,6 +1,6 @@
 //! The model's queries and answer notation, and the ids that it learns from the ledger.
 
-use holdfast::ledger::{HoldId, ItemName, Mode, Place};
+use holdfast::server::ledger::{HoldId, ItemName, Mode, Place};
 
 use super::{Model, State, no};
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast::clock::WallClock;
-use holdfast::ledger::{NodeId, Settings};
-use holdfast::node::{NodeHandle, Parts, sled_pages};
-use holdfast::peer::{Network, PeerLimits, Spawner};
-use holdfast::routing::MemberSpec;
-use holdfast::service::{Adopt, NodeApi};
-use holdfast::storage::{Disk, PageWorker};
+use holdfast::server::clock::WallClock;
+use holdfast::server::ledger::{NodeId, Settings};
+use holdfast::server::node::{NodeHandle, Parts, sled_pages};
+use holdfast::server::peer::{Network, PeerLimits, Spawner};
+use holdfast::server::routing::MemberSpec;
+use holdfast::server::service::{Adopt, NodeApi};
+use holdfast::server::storage::{Disk, PageWorker};
 
 /// The deadline of every wait, sized for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -83,6 +83,6 @@ pub(crate) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Opt
             return found;
         }
         assert!(Instant::now() < deadline, "it did not happen: {what}");
-        holdfast::runtime::sleep(LOOK_EVERY).await;
+        holdfast::server::runtime::sleep(LOOK_EVERY).await;
     }
 }

@@ -7,13 +7,15 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use holdfast::ledger::{LeaderId, LogIndex, NodeId, PageKey, Settings, ShardId, Turn, UnixMs};
-use holdfast::runtime::Rt;
-use holdfast::storage::checkpoint::{
+use holdfast::server::ledger::{
+    LeaderId, LogIndex, NodeId, PageKey, Settings, ShardId, Turn, UnixMs,
+};
+use holdfast::server::runtime::Rt;
+use holdfast::server::storage::checkpoint::{
     CheckpointError, CheckpointHeader, CheckpointOrigin, CheckpointState, Checkpoints, PageWorker,
 };
-use holdfast::storage::log::LogPosition;
-use holdfast::storage::pages::{PageChange, PageStore, SimPages, SledPages};
+use holdfast::server::storage::log::LogPosition;
+use holdfast::server::storage::pages::{PageChange, PageStore, SimPages, SledPages};
 use openraft_rt::AsyncRuntime;
 use xxhash_rust::xxh3::xxh3_128;
 

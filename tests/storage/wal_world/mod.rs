@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use holdfast::ledger::{LeaderId, LogIndex, NodeId, ShardId};
-use holdfast::storage::SimDisk;
-use holdfast::storage::log::{
+use holdfast::server::ledger::{LeaderId, LogIndex, NodeId, ShardId};
+use holdfast::server::storage::SimDisk;
+use holdfast::server::storage::log::{
     Log, LogEntry, LogError, LogOptions, LogPosition, LogRecord, ShardIndex, ShardLogState,
 };
 use rand::rngs::SmallRng;
