@@ -6,4 +6,5 @@ mod health;
 mod node_parts;
 mod peer_tcp;
 mod promises;
+mod released_api;
 mod start;
