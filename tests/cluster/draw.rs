@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::access::{Call, PLACE, batch, call, everywhere, place, run, secured, token};
+use crate::draw_number::draw_number;
 use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
 
 pub(crate) const RANGE: u64 = 1 << 52;
@@ -39,8 +40,8 @@ pub(crate) async fn draw(fleet: &Fleet, token: &str) -> (u64, Vec<(u64, String)>
     let key: [u8; 32] = std::array::from_fn(|at| byte(at).expect("hexadecimal"));
     let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &key);
     let numbered = |n| {
-        let mac = ring::hmac::sign(&key, format!("5f0c\0b{n}").as_bytes());
-        (u64::from_be_bytes(*mac.as_ref().first_chunk().expect("32 bytes")) >> 12, format!("b{n}"))
+        let buyer = format!("b{n}");
+        (draw_number(&key, "5f0c", &buyer), buyer)
     };
     let mut buyers: Vec<_> = (0..100_000).map(numbered).collect();
     buyers.sort_unstable_by_key(|buyer| buyer.0);

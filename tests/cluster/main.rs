@@ -7,6 +7,8 @@ mod carts;
 #[path = "../dice/mod.rs"]
 mod dice;
 mod draw;
+#[path = "../draw_number/mod.rs"]
+mod draw_number;
 mod drills;
 mod events;
 mod formats;

@@ -19,3 +19,15 @@ impl Dice {
         self.roll() % bound.max(1)
     }
 }
+
+#[allow(dead_code, reason = "the storage tests use neither")]
+impl Dice {
+    /// Returns true in `percent` of a hundred cases.
+    pub(crate) fn chance(&mut self, percent: u64) -> bool {
+        self.below(100) < percent
+    }
+
+    pub(crate) fn pick<'a, T>(&mut self, among: &'a [T]) -> &'a T {
+        &among[self.below(among.len() as u64) as usize]
+    }
+}

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Ask, Told};
 use super::cut::Cut;
+use super::draw_number::draw_number;
 use super::finale::decided;
 use super::plan::Plan;
 use super::side_sale::{self, attempt, holds_in, insist, name_of, pause, within};
@@ -53,8 +54,7 @@ impl DrawModel {
     }
 
     fn number(&self, buyer: &str) -> Option<u64> {
-        let tag = hmac::sign(self.key.as_ref()?, format!("{VALUE}\0{buyer}").as_bytes());
-        Some(u64::from_be_bytes(*tag.as_ref().first_chunk()?) >> 12)
+        Some(draw_number(self.key.as_ref()?, VALUE, buyer))
     }
 
     fn admits(&self, buyer: &str) -> bool {

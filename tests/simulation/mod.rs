@@ -11,6 +11,8 @@ pub(crate) mod buyers;
 pub(crate) mod call;
 pub(crate) mod carts;
 pub(crate) mod cut;
+#[path = "../draw_number/mod.rs"]
+mod draw_number;
 pub(crate) mod draws;
 pub(crate) mod events;
 pub(crate) mod far_regions;

@@ -10,6 +10,7 @@ use super::link::{Ask, Link};
 use super::record::{HoldPhase, SeenHold};
 use super::{Market, SHARDS};
 use crate::draw::RANGE;
+use crate::draw_number::draw_number;
 use crate::harness::{SOON, wait_for};
 
 pub(super) const PAST: &str = "2000-01-01T00:00:00.000Z";
@@ -111,8 +112,7 @@ impl Ware {
 
     /// Computes a buyer's number in the item's draw, if it has one.
     pub(super) fn number(&self, buyer: &str) -> Option<u64> {
-        let mac = hmac::sign(self.draw_key.as_ref()?, format!("{DRAW_VALUE}\0{buyer}").as_bytes());
-        Some(u64::from_be_bytes(*mac.as_ref().first_chunk()?) >> 12)
+        Some(draw_number(self.draw_key.as_ref()?, DRAW_VALUE, buyer))
     }
 
     /// Returns the `PUT` of the item's present rules with this sale window.

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
+use super::Market;
 use super::catalog::{PLAIN_WARES, SECTIONS, Shape};
 use super::link::{Ask, DEADLINE_MS, Link};
 use super::record::{Effect, Fate, HoldPhase, Order, SeenHold};
-use super::{Market, chance, pick};
 use crate::harness::{Answer, Dice};
 
 /// The most orders that a customer attends to at once.
@@ -32,10 +32,10 @@ impl Customer {
         let link = &mut market.link();
         while market.is_open.get() {
             let has_room = self.open.len() < OPEN_ORDERS_MAX;
-            if self.open.is_empty() || (has_room && chance(&mut self.dice, 55)) {
+            if self.open.is_empty() || (has_room && self.dice.chance(55)) {
                 let order = self.invent(market);
                 Box::pin(self.place(market, link, order)).await;
-            } else if chance(&mut self.dice, 12) {
+            } else if self.dice.chance(12) {
                 Box::pin(self.repeat(market, link)).await;
             } else {
                 Box::pin(self.attend(market, link)).await;
@@ -59,33 +59,33 @@ impl Customer {
     }
 
     fn invent(&mut self, market: &Market) -> Order {
-        if chance(&mut self.dice, 5) {
+        if self.dice.chance(5) {
             return self.greedy_cart(market);
         }
         let (dice, all) = (&mut self.dice, market.wares.len() as u64);
-        let own = if chance(dice, 40) { market.spotlight.get() } else { dice.below(all) as usize };
+        let own = if dice.chance(40) { market.spotlight.get() } else { dice.below(all) as usize };
         let mut wares = vec![own];
         let may_wait = market.wares[own].borrow().shape == Shape::Waiting;
-        if chance(dice, if may_wait { 15 } else { 50 }) {
+        if dice.chance(if may_wait { 15 } else { 50 }) {
             for _ in 0..=dice.below(2) {
-                let among = if chance(dice, 40) { PLAIN_WARES as u64 } else { all };
-                wares.push(if chance(dice, 25) { own } else { dice.below(among) as usize });
+                let among = if dice.chance(40) { PLAIN_WARES as u64 } else { all };
+                wares.push(if dice.chance(25) { own } else { dice.below(among) as usize });
             }
             wares.rotate_left(dice.below(2) as usize);
         }
         // All customers serve the same few buyers, who are slowly replaced.
         let mut buyer = format!("b{}", market.steps.get() / 60 + dice.below(5));
         let drawn = wares.iter().map(|at| market.wares[*at].borrow()).find(|ware| ware.has_draw);
-        if let Some(ware) = drawn.filter(|_| chance(dice, 80)) {
-            buyer.clone_from(pick(dice, &ware.insiders));
+        if let Some(ware) = drawn.filter(|_| dice.chance(80)) {
+            buyer.clone_from(dice.pick(&ware.insiders));
         }
         let mut order = self.order(market, &wares, &buyer);
         let (dice, body) = (&mut self.dice, order.ask.body.as_mut().expect("a placement"));
-        if chance(dice, 25) {
+        if dice.chance(25) {
             body["ttl_ms"] = json!(50 + dice.below(300));
         }
-        if may_wait && wares.len() == 1 && chance(dice, 80) {
-            body["wait_ms"] = json!(if chance(dice, 80) { 600_000 } else { 50 + dice.below(300) });
+        if may_wait && wares.len() == 1 && dice.chance(80) {
+            body["wait_ms"] = json!(if dice.chance(80) { 600_000 } else { 50 + dice.below(300) });
         }
         order
     }
@@ -136,15 +136,15 @@ impl Customer {
             if shape == Shape::Waiting { 1 + dice.below(2) } else { 1 + dice.below(5) / 2 };
         let mut part = json!({"quantity": quantity, "reference": reference});
         if shape == Shape::Regions {
-            part["region"] = json!(pick(dice, &["eu", "eu", "us"]));
-        } else if shape == Shape::Seats && chance(dice, 40) {
-            let (section, rows, seats) = pick(dice, &SECTIONS[..2]);
+            part["region"] = json!(dice.pick(&["eu", "eu", "us"]));
+        } else if shape == Shape::Seats && dice.chance(40) {
+            let (section, rows, seats) = dice.pick(&SECTIONS[..2]);
             let (row, first) = (1 + dice.below(*rows), 1 + dice.below(seats - quantity + 1));
             let seat = |seat| format!("{section}.{row}.{seat}");
             part["units"] = (first..first + quantity).map(seat).collect();
         } else if shape == Shape::Seats {
-            part["adjacent"] = json!(chance(dice, 30));
-            part["section"] = json!(pick(dice, &[None, Some("a"), Some("a"), Some("b")]));
+            part["adjacent"] = json!(dice.chance(30));
+            part["section"] = json!(dice.pick(&[None, Some("a"), Some("a"), Some("b")]));
         }
         part
     }
@@ -153,7 +153,7 @@ impl Customer {
     async fn place(&mut self, market: &Market, link: &mut Link, order: Order) -> Option<SeenHold> {
         let (key, mut ask) = (order.ask.key.clone(), order.ask.clone());
         if let [Some(ware)] = order.wares[..]
-            && chance(&mut self.dice, 25)
+            && self.dice.chance(25)
         {
             ask = ask.in_batch(&[("op", "place"), ("item", &market.name(ware))]);
         }
@@ -174,7 +174,7 @@ impl Customer {
             }
             _ => {
                 answers.push(link.insist(&ask).await);
-                is_settled = !link.was_unknown && chance(&mut self.dice, 90);
+                is_settled = !link.was_unknown && self.dice.chance(90);
             }
         }
         let mut fate = Fate::Refused;
@@ -200,14 +200,14 @@ impl Customer {
 
     /// Repeats an old request under its key. It must have no effect.
     async fn repeat(&mut self, market: &Market, link: &mut Link) {
-        if !self.done.is_empty() && chance(&mut self.dice, 50) {
-            let (id, ask) = pick(&mut self.dice, &self.done);
+        if !self.done.is_empty() && self.dice.chance(50) {
+            let (id, ask) = self.dice.pick(&self.done);
             if market.record.borrow().holds.contains_key(id) {
                 market.operate(link, id, ask, &Effect::Nothing).await;
                 market.note("retry of an operation");
             }
         } else {
-            let key = pick(&mut self.dice, &self.keys);
+            let key = self.dice.pick(&self.keys);
             market.replay(link, key).await;
         }
     }
@@ -230,7 +230,7 @@ impl Customer {
             return;
         }
         if !sold.is_empty() && roll < 75 {
-            let part = *pick(&mut self.dice, &sold);
+            let part = *self.dice.pick(&sold);
             return self.give_back(market, link, part).await;
         }
         match self.dice.below(100) {
@@ -238,12 +238,12 @@ impl Customer {
             80..90 if own.state == HoldPhase::Waiting => self.confirm(market, link, own).await,
             0..60 => self.confirm(market, link, own).await,
             60..75 => {
-                let body = json!({"ttl_ms": *pick(&mut self.dice, &[200, 700_000])});
+                let body = json!({"ttl_ms": *self.dice.pick(&[200, 700_000])});
                 self.change(market, link, own, ("extend", body), &Effect::Nothing).await;
             }
             _ => {
                 // Sometimes the release goes to a line, which must refuse it.
-                let hold = if roll.is_multiple_of(8) { pick(&mut self.dice, &parts) } else { own };
+                let hold = if roll.is_multiple_of(8) { self.dice.pick(&parts) } else { own };
                 let effect = if hold.is_line() { Effect::Nothing } else { Effect::Release };
                 self.change(market, link, hold, ("release", json!({})), &effect).await;
             }
@@ -252,9 +252,8 @@ impl Customer {
 
     async fn confirm(&mut self, market: &Market, link: &mut Link, hold: &SeenHold) {
         let is_cart = market.record.borrow().orders[hold.origin().0].wares.len() > 1;
-        let is_partial = hold.quantity > 1 && chance(&mut self.dice, if is_cart { 5 } else { 40 });
-        let (quantity, reacquire) =
-            (hold.quantity - u64::from(is_partial), chance(&mut self.dice, 60));
+        let is_partial = hold.quantity > 1 && self.dice.chance(if is_cart { 5 } else { 40 });
+        let (quantity, reacquire) = (hold.quantity - u64::from(is_partial), self.dice.chance(60));
         let seats = hold.units.as_ref().filter(|_| is_partial).map(|seats| seats[1..].to_vec());
         let seats = seats.filter(|seats| seats.len() as u64 == quantity);
         let asked = is_partial.then_some(quantity);
@@ -269,7 +268,7 @@ impl Customer {
     }
 
     async fn give_back(&mut self, market: &Market, link: &mut Link, hold: &SeenHold) {
-        let quantity = if chance(&mut self.dice, 30) { 1 } else { hold.taken() };
+        let quantity = if self.dice.chance(30) { 1 } else { hold.taken() };
         let seats: Vec<_> = hold.seats().iter().take(quantity as usize).cloned().collect();
         let body = json!({"quantity": quantity, "units": (!seats.is_empty()).then_some(&seats)});
         let effect = Effect::Return { quantity, seats };
@@ -289,7 +288,7 @@ impl Customer {
     ) -> bool {
         let key = market.record.borrow_mut().fresh_key();
         let mut ask = Ask::post(format!("/v1/holds/{}/{verb}", hold.id), &key, body);
-        if chance(&mut self.dice, 20) {
+        if self.dice.chance(20) {
             ask = ask.in_batch(&[("op", verb), ("hold", &hold.id)]);
         }
         let is_done = market.operate(link, &hold.id, &ask, effect).await;

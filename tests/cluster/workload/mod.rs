@@ -189,12 +189,3 @@ impl Drop for Workload {
         println!("{} steps reached {:?}", steps.get(), record.borrow().reached);
     }
 }
-
-/// Returns true in `percent` of a hundred cases.
-fn chance(dice: &mut Dice, percent: u64) -> bool {
-    dice.below(100) < percent
-}
-
-fn pick<'a, T>(dice: &mut Dice, among: &'a [T]) -> &'a T {
-    &among[dice.below(among.len() as u64) as usize]
-}

@@ -13,7 +13,7 @@ use super::catalog::{FUTURE, PAST, SECTIONS, Shape, Ware};
 use super::laws::Restrictions;
 use super::link::{Ask, Link};
 use super::record::HoldPhase;
-use super::{Market, SHARDS, pick};
+use super::{Market, SHARDS};
 use crate::harness::{Answer, Dice};
 
 /// The steps that the customers get while a restriction holds, and again after each verb.
@@ -82,7 +82,7 @@ impl Operator {
     fn deal(&mut self, market: &Market) {
         for (verb, fits) in DECK {
             let wares = (0..market.wares.len()).filter(|at| fits(&market.wares[*at].borrow()));
-            self.deck.push((verb, *pick(&mut self.dice, &wares.collect::<Vec<_>>())));
+            self.deck.push((verb, *self.dice.pick(&wares.collect::<Vec<_>>())));
         }
     }
 
@@ -114,7 +114,7 @@ impl Operator {
                 market.watch(link, at, "change of the limit", &market.rules(at)).await;
             }
             Verb::Adjust => {
-                market.adjust(link, at, *pick(&mut self.dice, &[-3, -2, -1, -1, 2])).await;
+                market.adjust(link, at, *self.dice.pick(&[-3, -2, -1, -1, 2])).await;
             }
             Verb::Block => self.block(market, link, at).await,
             Verb::MoveStock => self.move_stock(market, link, &item).await,
@@ -177,7 +177,7 @@ impl Operator {
             return;
         }
         let path = format!("/admin/v1/shards/{}/leader", self.dice.below(SHARDS.into()));
-        let body = json!({"node": pick(&mut self.dice, &leaders)});
+        let body = json!({"node": self.dice.pick(&leaders)});
         if link.insist(&Ask::post(path, "lead", body)).await.status == 200 {
             market.note("handover");
         }
