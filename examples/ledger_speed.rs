@@ -212,27 +212,27 @@ fn places(holds: u64) -> (Shard, Vec<HoldId>) {
     (shard, ids)
 }
 
-fn foresee(shard: &Shard, holds: u64) {
+fn time_prechecks(shard: &Shard, holds: u64) {
     let ask = |what: &str, command: &dyn Fn(u64) -> Command, right: &dyn Fn(&Precheck) -> bool| {
         let mut clock = Clock::default();
         for first in (0..100_000_u64).step_by(100) {
             let commands: Vec<Command> = (first..first + 100).map(command).collect();
-            let foreseen: Vec<Precheck> = clock.time(100, || {
+            let precheck: Vec<Precheck> = clock.time(100, || {
                 commands.iter().map(|command| shard.ledger.precheck(command)).collect()
             });
-            assert!(foreseen.iter().all(right), "{what}: {:?}", foreseen[0]);
+            assert!(precheck.iter().all(right), "{what}: {:?}", precheck[0]);
         }
         clock.print(what);
     };
-    ask("foresee, admitted", &|n| place("hot", holds + n, 1), &|foreseen| {
-        matches!(foreseen, Precheck::Admit(_))
+    ask("precheck, admitted", &|n| place("hot", holds + n, 1), &|precheck| {
+        matches!(precheck, Precheck::Admit(_))
     });
-    ask("foresee, sold out", &|n| place("last", holds + n, 1), &|foreseen| {
-        let Precheck::Answer(answer) = foreseen else { return false };
+    ask("precheck, sold out", &|n| place("last", holds + n, 1), &|precheck| {
+        let Precheck::Answer(answer) = precheck else { return false };
         matches!(answer, Answer::Refused(Refusal::SoldOut { .. }))
     });
-    ask("foresee, replayed", &|n| place("hot", scattered(n) % holds, 1), &|foreseen| {
-        let Precheck::Answer(answer) = foreseen else { return false };
+    ask("precheck, replayed", &|n| place("hot", scattered(n) % holds, 1), &|precheck| {
+        let Precheck::Answer(answer) = precheck else { return false };
         matches!(answer, Answer::Hold { replayed: true, .. })
     });
 }
@@ -469,7 +469,7 @@ fn main() {
     }
     let holds = argument.map_or(1_000_000, |text| text.parse().expect("how many holds"));
     let (mut shard, ids) = places(holds);
-    foresee(&shard, holds);
+    time_prechecks(&shard, holds);
     checkpoint(&mut shard);
     let some = (holds / 5) as usize;
     audit(&shard);

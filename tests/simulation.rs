@@ -146,10 +146,10 @@ fn play_seeds(name: &str, seeds: u64) -> Vec<Verdict> {
 }
 
 /// Checks that the runs together counted each of these events at least ten times.
-fn assert_reached(runs: &[Verdict], words: &[&str]) {
-    for word in words {
-        let times: u32 = runs.iter().filter_map(|run| run.orders.get(*word)).map(|it| it.1).sum();
-        assert!(times >= 10, "`{word}` occurred only {times} times");
+fn assert_reached(runs: &[Verdict], labels: &[&str]) {
+    for label in labels {
+        let times: u32 = runs.iter().filter_map(|run| run.orders.get(*label)).map(|it| it.1).sum();
+        assert!(times >= 10, "`{label}` occurred only {times} times");
     }
 }
 
@@ -157,7 +157,8 @@ fn assert_reached(runs: &[Verdict], words: &[&str]) {
 fn assert_disturbed(runs: &[Verdict]) {
     let kinds: BTreeSet<_> = runs.iter().flat_map(|run| run.effects.keys()).collect();
     assert!(kinds.len() >= 20, "only these faults took effect: {kinds:?}");
-    let took = |word: &str| runs.iter().any(|run| run.orders.get(word).is_some_and(|it| it.1 > 0));
+    let took =
+        |label: &str| runs.iter().any(|run| run.orders.get(label).is_some_and(|it| it.1 > 0));
     assert!(took("leader") && ["drain", "demote", "replace"].into_iter().any(took));
 }
 
@@ -335,13 +336,13 @@ fn units_from_nowhere_are_seen_at_once() {
     assert!(one.iter().any(|law| law.contains("another digest")), "{one:?}");
     let all = stage::units_from_nowhere(3).broken;
     let sums = ["are not", "the equation", "broken law"];
-    assert!(all.iter().any(|law| sums.iter().any(|word| law.contains(word))), "{all:?}");
+    assert!(all.iter().any(|law| sums.iter().any(|label| law.contains(label))), "{all:?}");
 }
 
 /// Uses the cost model that `simulate scale-out` describes.
 #[test]
 fn eight_buckets_sell_six_times_what_one_sells_and_seldom_trade() {
     let figures = scale::measure();
-    println!("{}", figures.words());
+    println!("{}", figures.report());
     assert!(figures.is_good(), "{figures:?}");
 }

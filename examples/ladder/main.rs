@@ -92,13 +92,13 @@ impl Progress {
     }
 
     /// Shows the current step.
-    pub(crate) fn show(&self, words: &str) {
-        self.0.set_message(words.to_owned());
+    pub(crate) fn show(&self, message: &str) {
+        self.0.set_message(message.to_owned());
     }
 
     /// Prints a permanent line.
-    pub(crate) fn print(&self, words: &str) {
-        if self.0.is_hidden() { eprintln!("{words}") } else { self.0.println(words) }
+    pub(crate) fn print(&self, message: &str) {
+        if self.0.is_hidden() { eprintln!("{message}") } else { self.0.println(message) }
     }
 }
 

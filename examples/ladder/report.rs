@@ -89,7 +89,7 @@ pub(crate) fn write(path: &Path, rows: &[Row], broken: &[(String, String)]) -> R
     std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn short(words: &str, most: usize) -> String {
-    let cut = words.chars().take(most).collect::<String>();
-    if cut.len() < words.len() { format!("{cut}…") } else { cut }
+fn short(message: &str, most: usize) -> String {
+    let cut = message.chars().take(most).collect::<String>();
+    if cut.len() < message.len() { format!("{cut}…") } else { cut }
 }

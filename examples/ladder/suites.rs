@@ -205,20 +205,20 @@ fn why_of(output: &str, test: &str) -> String {
     let said = output.split_once(&head).map_or(output, |(_, rest)| rest);
     let said = said.split_once("\n---- ").map_or(said, |(own, _)| own);
     let said = said.split_once("\nfailures:\n").map_or(said, |(own, _)| own);
-    let words = last_panic(said).unwrap_or_else(|| said.trim().lines().take(2).collect());
+    let message = last_panic(said).unwrap_or_else(|| said.trim().lines().take(2).collect());
     let seed = said.lines().find(|line| line.contains("seed ") && line.contains("breaks"));
     let breaks = said.split_once("breaks:\n").map(|(_, rest)| rest.lines().next());
     match (seed, breaks) {
         (Some(seed), Some(Some(law))) => format!("{} {}", seed.trim(), law.trim()),
-        (_, _) => words,
+        (_, _) => message,
     }
 }
 
 /// Extracts the message of the last panic.
 fn last_panic(output: &str) -> Option<String> {
     let at = output.rfind("panicked at ")?;
-    let words = output[at..].split_once('\n')?.1;
-    let line: Vec<&str> = words.lines().take(2).map(str::trim).collect();
+    let message = output[at..].split_once('\n')?.1;
+    let line: Vec<&str> = message.lines().take(2).map(str::trim).collect();
     Some(line.join(" "))
 }
 

@@ -162,7 +162,7 @@ impl Shrink {
         // Shrinking repeats a panic many times, and the verdict already reports it.
         std::panic::set_hook(Box::new(|_| ()));
         let limit = Duration::from_secs(self.minutes * 60);
-        let mut told = |cut: &Cut, verdict: &Verdict| {
+        let mut on_smaller = |cut: &Cut, verdict: &Verdict| {
             let (decisions, faults) = (&cut.decisions, &cut.faults);
             eprintln!(
                 "still fails with {} calls, faults {faults}, decisions {decisions}",
@@ -170,7 +170,7 @@ impl Shrink {
             );
         };
         let mut attempt = |cut: &Cut| run(self.seed, cut, Trace::new(false));
-        let (cut, verdict) = shrink::shrink(&mut attempt, Cut::default(), limit, &mut told);
+        let (cut, verdict) = shrink::shrink(&mut attempt, Cut::default(), limit, &mut on_smaller);
         let replay = replay_command(self.seed, &cut);
         if self.json {
             let value = serde_json::json!({"replay": replay, "verdict": verdict});
@@ -200,7 +200,7 @@ impl ScaleOut {
         if self.json {
             println!("{}", to_json(&figures));
         } else {
-            println!("{}", figures.words());
+            println!("{}", figures.report());
         }
         figures.is_good()
     }

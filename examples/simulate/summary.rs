@@ -13,7 +13,7 @@ pub(crate) struct Summary {
     /// Seeds that were run in a second process, too.
     pub(crate) repeated: u64,
     /// Errors of the command itself.
-    pub(crate) trouble: Vec<String>,
+    pub(crate) errors: Vec<String>,
     failed: Vec<Verdict>,
     calls: Vec<u64>,
     faults: Vec<u32>,
@@ -103,8 +103,8 @@ impl Summary {
             let effects = verdict.effects.get(kind).copied().unwrap_or_default();
             self.kinds.entry(kind.clone()).or_default().add(*times, effects);
         }
-        for (word, (sent, taken)) in &verdict.orders {
-            self.orders.entry(word.clone()).or_default().add(*sent, *taken);
+        for (label, (sent, taken)) in &verdict.orders {
+            self.orders.entry(label.clone()).or_default().add(*sent, *taken);
         }
         self.joins += u64::from(verdict.joins);
         self.entries += verdict.entries;
@@ -119,7 +119,7 @@ impl Summary {
 
     /// Returns whether every law was kept.
     pub(crate) fn is_clean(&self) -> bool {
-        self.failed.is_empty() && self.trouble.is_empty()
+        self.failed.is_empty() && self.errors.is_empty()
     }
 
     /// Returns the progress line.
@@ -146,7 +146,7 @@ impl Summary {
             calls: Spread::of(self.calls),
             failed: self.failed,
             repeated_in_another_process: self.repeated,
-            trouble: self.trouble,
+            trouble: self.errors,
             processes,
             seconds: took.as_secs_f64(),
             seeds_per_hour: per_hour(self.seeds, took),
@@ -162,17 +162,17 @@ impl Summary {
     }
 
     /// Returns the final report.
-    pub(crate) fn words(&self, from: u64, processes: usize, took: Duration) -> String {
+    pub(crate) fn report(&self, from: u64, processes: usize, took: Duration) -> String {
         let hurt = self.faults.iter().filter(|one| **one > 0).map(|one| u64::from(*one));
         let (calls, faults) = (Spread::of(self.calls.clone()), Spread::of(hurt.collect()));
-        let mut words = String::new();
+        let mut message = String::new();
         // One failure is printed in full. The sweep has printed a line for each.
         if let Some(verdict) = self.failed.iter().min_by_key(|one| one.seed) {
-            writeln!(words, "{}", verdict.report()).expect("a string takes everything");
+            writeln!(message, "{}", verdict.report()).expect("a string takes everything");
         }
         let (kinds, orders) = (table("fault", &self.kinds), table("order", &self.orders));
         write!(
-            words,
+            message,
             "{} seeds from {from} in {:.0} s on {processes} processes: {:.0} seeds/h\n\
              {} failed; {} were run in a second process too and left the same trace\n\
              calls: {} in all, {} at least, {} in the median\n\
@@ -200,18 +200,18 @@ impl Summary {
             self.virtual_ms / 1_000,
         )
         .expect("a string takes everything");
-        words
+        message
     }
 }
 
 /// Formats the coverage, one line for each kind.
 fn table(of: &str, rows: &BTreeMap<String, Coverage>) -> String {
-    let mut words = format!("{of:<16} {:>8} {:>12} {:>8}\n", "drawn", "took effect", "seeds");
+    let mut message = format!("{of:<16} {:>8} {:>12} {:>8}\n", "drawn", "took effect", "seeds");
     for (name, Coverage { drawn, took_effect, seeds }) in rows {
-        writeln!(words, "{name:<16} {drawn:>8} {took_effect:>12} {seeds:>8}")
+        writeln!(message, "{name:<16} {drawn:>8} {took_effect:>12} {seeds:>8}")
             .expect("a string takes everything");
     }
-    words
+    message
 }
 
 /// Prints the verdict of a single run.

@@ -80,7 +80,7 @@ pub(crate) fn run(options: &Options) -> bool {
     if options.json {
         println!("{}", crate::to_json(&summary.figures(options.from, jobs, took)));
     } else {
-        println!("{}", summary.words(options.from, jobs, took));
+        println!("{}", summary.report(options.from, jobs, took));
     }
     is_clean
 }
@@ -122,14 +122,14 @@ impl Sweep<'_> {
         };
         self.summary().repeated += 1;
         if again.hash != verdict.hash {
-            let words = format!("another trace in another process: {}", again.hash);
-            verdict.broken.push(words);
+            let message = format!("another trace in another process: {}", again.hash);
+            verdict.broken.push(message);
         }
     }
 
-    fn give_up(&self, words: &str) {
-        eprintln!("{words}");
-        self.summary().trouble.push(words.to_owned());
+    fn give_up(&self, message: &str) {
+        eprintln!("{message}");
+        self.summary().errors.push(message.to_owned());
         self.stop.store(true, Ordering::Relaxed);
     }
 
@@ -139,19 +139,20 @@ impl Sweep<'_> {
                 self.stop.store(true, Ordering::Relaxed);
             }
             let replay = verdict.replay_command();
-            let words = format!("seed {} breaks: {}\n  {replay}", verdict.seed, verdict.broken[0]);
-            self.bar.suspend(|| eprintln!("{words}"));
+            let message =
+                format!("seed {} breaks: {}\n  {replay}", verdict.seed, verdict.broken[0]);
+            self.bar.suspend(|| eprintln!("{message}"));
         }
         let mut summary = self.summary();
         summary.add(verdict);
-        let words = summary.progress(self.began.elapsed());
-        self.bar.set_message(words.clone());
+        let message = summary.progress(self.began.elapsed());
+        self.bar.set_message(message.clone());
         self.bar.set_position(summary.seeds);
         if !self.options.json && !std::io::stderr().is_terminal() {
             let mut last = self.last_line.lock().unwrap_or_else(PoisonError::into_inner);
             if last.elapsed() >= LINE_EVERY {
                 *last = Instant::now();
-                eprintln!("{}/{} seeds  {words}", summary.seeds, self.options.seeds);
+                eprintln!("{}/{} seeds  {message}", summary.seeds, self.options.seeds);
             }
         }
     }

@@ -47,10 +47,10 @@ impl Worker {
         let broken = || std::io::Error::other("a pipe of the worker is missing");
         let seeds = process.stdin.take().ok_or_else(broken)?;
         let output = BufReader::new(process.stdout.take().ok_or_else(broken)?);
-        let (told, verdicts) = mpsc::channel();
+        let (sender, verdicts) = mpsc::channel();
         std::thread::spawn(move || {
             for line in output.lines().map_while(Result::ok) {
-                if told.send(line).is_err() {
+                if sender.send(line).is_err() {
                     return;
                 }
             }

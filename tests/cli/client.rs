@@ -56,7 +56,7 @@ async fn a_pause_is_retried_with_the_same_key_and_leaves_nothing_unknown() {
 }
 
 #[tokio::test]
-async fn a_refusal_after_an_unanswered_attempt_is_told_only_after_a_void() {
+async fn a_refusal_after_an_unanswered_attempt_is_reported_only_after_a_void() {
     let server = Scripted::start(vec![
         Step::Break,
         problem(409, "sold-out"),
@@ -301,7 +301,7 @@ async fn a_silent_cluster_costs_no_more_than_the_deadline() {
 #[tokio::test]
 async fn a_confirm_refused_after_an_unanswered_attempt_is_unresolved_unless_it_is_final() {
     let confirm = |reacquire| Change::Confirm { quantity: None, reacquire, reference: None };
-    for (reacquire, status, slug, final_word) in [
+    for (reacquire, status, slug, final_state) in [
         (false, 410, "hold-expired", true),
         (true, 410, "hold-expired", false),
         (true, 409, "sold-out", false),
@@ -310,7 +310,7 @@ async fn a_confirm_refused_after_an_unanswered_attempt_is_unresolved_unless_it_i
         let server = Scripted::start(vec![Step::Break, problem(status, slug)]);
         let client = client_of(&[server.url()]);
         let changed = client.change("hld_1", &confirm(reacquire), "key-2", now() + SECONDS).await;
-        match (&changed, final_word) {
+        match (&changed, final_state) {
             (Changed::Refused(_), true) | (Changed::Unresolved { .. }, false) => {}
             (other, _) => panic!("{slug} with reacquire {reacquire}: {other:?}"),
         }

@@ -1,4 +1,4 @@
-//! The command line as an operator meets it: on a terminal, and with nodes in trouble.
+//! The command line as an operator meets it: on a terminal, and with unhealthy nodes.
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -143,10 +143,10 @@ fn status_through_a_stale_node_shows_the_view_of_the_others() {
     let node = |id: u64, shard: Value, known: Option<&Scripted>| {
         let mut nodes: Vec<Value> = (1..=id).map(|id| json!({"id": id})).collect();
         nodes.extend(known.map(|next| json!({"id": id + 1, "http_addr": next.address})));
-        let troubles =
+        let findings =
             Vec::from_iter((id == 1).then(|| json!({"what": "shard 0: no leader is known"})));
         let view = json!({"cluster_id": "c", "node": id, "name": format!("rack-{id}"),
-            "nodes": nodes, "shards": [shard], "troubles": troubles});
+            "nodes": nodes, "shards": [shard], "troubles": findings});
         Scripted::start((0..2).map(|_| json(200, &view.to_string())).collect())
     };
     let third = node(3, json!({"shard": 0, "leader": 3}), None);

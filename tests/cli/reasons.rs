@@ -1,4 +1,4 @@
-//! The command line decides by a problem's `reason`, and by its words only if it has none.
+//! The command line decides by a problem's `reason`, and by its message only if it has none.
 
 use serde_json::json;
 

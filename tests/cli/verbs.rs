@@ -85,24 +85,27 @@ fn placing_without_a_quorum_says_one_thing() {
     {
         let server = Scripted::start((0..2_000).map(|_| pause()).collect());
         let output = holdfast(&server.url(), &["--timeout-ms=300", "hold", "place", "x", key]);
-        let words = stderr(&output);
-        assert_eq!(code(&output), 3, "{words}");
-        assert!(words.contains("no fresh quorum") && words.contains(says), "{words}");
-        assert!(!words.contains("outcome is unknown"), "{words}");
-        assert!(!words.contains("Nothing was taken"), "{words}");
+        let message = stderr(&output);
+        assert_eq!(code(&output), 3, "{message}");
+        assert!(message.contains("no fresh quorum") && message.contains(says), "{message}");
+        assert!(!message.contains("outcome is unknown"), "{message}");
+        assert!(!message.contains("Nothing was taken"), "{message}");
     }
 }
 
 #[test]
-fn every_field_that_breaks_a_rule_is_told() {
+fn every_field_that_breaks_a_rule_is_reported() {
     let errors = r#"[{"field":"hold.ttl_ms","rule":"is less"},{"field":"total","rule":"is more"}]"#;
     let kind = r#""type":"/problems/validation","status":422"#;
     let broken = format!(r#"{{{kind},"detail":"see `errors`","errors":{errors}}}"#);
     let server = Scripted::start(vec![problem(404, "not-found"), json(422, &broken)]);
     let output = holdfast(&server.url(), &["item", "create", "x", "--total", "1"]);
     assert_eq!(code(&output), 1);
-    let words = stderr(&output);
-    assert!(words.contains("hold.ttl_ms: is less") && words.contains("total: is more"), "{words}");
+    let message = stderr(&output);
+    assert!(
+        message.contains("hold.ttl_ms: is less") && message.contains("total: is more"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -244,10 +247,10 @@ fn status_of_a_node_without_a_cluster_says_so_and_exits_3() {
 
 /// For a second after a node restarts, its peers still report it as missing.
 #[test]
-fn status_looks_again_before_it_tells_of_trouble() {
-    let view = |troubles: &str| {
+fn status_looks_again_before_it_reports_a_finding() {
+    let view = |findings: &str| {
         let head = r#"{"node":1,"cluster_id":"c","nodes":[],"shards":[]"#;
-        json(200, &format!(r#"{head},"troubles":[{troubles}]}}"#))
+        json(200, &format!(r#"{head},"troubles":[{findings}]}}"#))
     };
     let missed = r#"{"severity":"warning","what":"node 2 is away","why":"w","act":"a"}"#;
     for (after, exit) in [("", 0), (missed, 4)] {
@@ -273,8 +276,8 @@ fn a_node_whose_port_is_taken_does_not_start_and_names_the_key() {
         let line = ["serve", "--set", &data_dir, "--set", &taken, "--set", &free];
         let output = holdfast("http://127.0.0.1:9", &line);
         assert_eq!(code(&output), 3, "{}", stderr(&output));
-        for words in ["in use", key, &address] {
-            assert!(stderr(&output).contains(words), "{words}: {}", stderr(&output));
+        for message in ["in use", key, &address] {
+            assert!(stderr(&output).contains(message), "{message}: {}", stderr(&output));
         }
     }
 }
@@ -330,7 +333,7 @@ fn a_wrong_command_line_exits_2() {
 
 #[test]
 fn a_wrong_command_line_is_one_json_object_on_stdout_for_programs() {
-    for (line, word) in [
+    for (line, phrase) in [
         (&["--json"][..], "subcommand"),
         (&["item", "--json"], "subcommand"),
         (&["--json", "frobnicate"], "frobnicate"),
@@ -347,12 +350,12 @@ fn a_wrong_command_line_is_one_json_object_on_stdout_for_programs() {
     ] {
         let output = holdfast("http://127.0.0.1:9", line);
         assert_eq!(code(&output), 2, "{line:?}: {}", stderr(&output));
-        let told = stdout_json(&output);
-        assert_eq!(told["exit_code"], 2, "{line:?}: {told}");
-        let error = told["error"].as_str().expect("words");
-        assert!(error.contains(word), "{line:?}: {error}");
+        let report = stdout_json(&output);
+        assert_eq!(report["exit_code"], 2, "{line:?}: {report}");
+        let error = report["error"].as_str().expect("a message");
+        assert!(error.contains(phrase), "{line:?}: {error}");
         assert!(!error.contains("Usage:") && !error.contains('\u{1b}'), "{line:?}: {error}");
-        assert_eq!(told.as_object().map(serde_json::Map::len), Some(2), "{line:?}: {told}");
+        assert_eq!(report.as_object().map(serde_json::Map::len), Some(2), "{line:?}: {report}");
         assert_eq!(stdout(&output).lines().count(), 1, "{line:?}");
         assert!(!stderr(&output).is_empty(), "people are told too: {line:?}");
     }

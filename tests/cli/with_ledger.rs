@@ -20,9 +20,9 @@ use serde_json::Value;
 const START: UnixMs = UnixMs(1_777_627_800_000);
 const LEADER: LeaderId = LeaderId { term: 1, node: NodeId(1) };
 
-struct LedgerDesk(Mutex<(Ledger, u64)>);
+struct LedgerBackend(Mutex<(Ledger, u64)>);
 
-impl LedgerDesk {
+impl LedgerBackend {
     fn reply(&self, request: Request) -> Reply {
         let mut state = self.0.lock().expect("nobody panics while it answers");
         let outcome = match request.statement {
@@ -42,7 +42,7 @@ impl LedgerDesk {
     }
 }
 
-impl NodeApi for LedgerDesk {
+impl NodeApi for LedgerBackend {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
         Box::pin(std::future::ready(self.reply(request)))
     }
@@ -87,8 +87,8 @@ pub(crate) fn shop() -> String {
         sold_retention_ms: 86_400_000,
     };
     let ledger = Ledger::new(ShardId(0), settings);
-    let front =
-        HttpState::of_node(Arc::new(LedgerDesk(Mutex::new((ledger, 0)))), Limits::default());
+    let http_state =
+        HttpState::of_node(Arc::new(LedgerBackend(Mutex::new((ledger, 0)))), Limits::default());
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     std::thread::spawn(move || {
@@ -97,7 +97,8 @@ pub(crate) fn shop() -> String {
             .build()
             .expect("an event loop");
         let (limits, connections) = (Limits::default(), Connections::default());
-        let served = serve(listener, router(&front), limits, connections, std::future::pending());
+        let served =
+            serve(listener, router(&http_state), limits, connections, std::future::pending());
         runtime.block_on(served)
     });
     url
@@ -115,11 +116,11 @@ pub(crate) fn holdfast(url: &str, line: &str) -> Output {
 /// Runs a command line, checks its exit code and returns its JSON output.
 pub(crate) fn json(url: &str, line: &str, code: i32) -> Value {
     let output = holdfast(url, &format!("{line} --json"));
-    let words = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{line}: {words}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{line}: {message}");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let first = text.lines().next().unwrap_or_default();
-    serde_json::from_str(first).unwrap_or_else(|e| panic!("{line}: {e}: {text} {words}"))
+    serde_json::from_str(first).unwrap_or_else(|e| panic!("{line}: {e}: {text} {message}"))
 }
 
 /// Places and confirms a hold.
@@ -207,16 +208,16 @@ fn every_mode_of_the_bench_passes_its_own_verdict() {
         ("life-cycle --connections 3", "granted"),
         ("sold-out --connections 2 --compare-empty", "refused"),
     ] {
-        let told = json(&url, &format!("bench {mode} --duration 0.3 --warm-up 0.1"), 0);
-        assert!(told["decisions"].as_u64() > Some(0), "{mode}: {told}");
-        assert_eq!(told["audit"]["conserved"], true, "{mode}");
+        let report = json(&url, &format!("bench {mode} --duration 0.3 --warm-up 0.1"), 0);
+        assert!(report["decisions"].as_u64() > Some(0), "{mode}: {report}");
+        assert_eq!(report["audit"]["conserved"], true, "{mode}");
         if decided == "granted" {
-            assert!(told["granted"].as_u64() > Some(0), "{mode}: {told}");
-            assert!(told["holds_looked_up"].as_u64() > Some(0), "{mode}: {told}");
+            assert!(report["granted"].as_u64() > Some(0), "{mode}: {report}");
+            assert!(report["holds_looked_up"].as_u64() > Some(0), "{mode}: {report}");
         } else {
-            assert!(told["refused"]["sold-out"].as_u64() > Some(0), "{mode}: {told}");
-            assert!(told["of_empty_handler"].as_f64() > Some(0.0), "{mode}: {told}");
+            assert!(report["refused"]["sold-out"].as_u64() > Some(0), "{mode}: {report}");
+            assert!(report["of_empty_handler"].as_f64() > Some(0.0), "{mode}: {report}");
         }
-        assert_eq!(told["unknown"], 0, "{mode}");
+        assert_eq!(report["unknown"], 0, "{mode}");
     }
 }

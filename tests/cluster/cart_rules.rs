@@ -78,8 +78,8 @@ async fn cart_is_not_extended_while_a_line_is_paused(fleet: &Fleet) {
     call("", "POST /v1/items/ticket/pause").gets(200, fleet, 1).await;
     for node in 1..=3 {
         let refused = act(&placed, "extend", "during").on(&mut fleet.caller(node)).await.body;
-        let shown = ["status", "reason", "line", "item"].map(|member| refused[member].clone());
-        assert_eq!(json!(shown), json!([503, "operator", 1, "ticket"]), "{refused}");
+        let view = ["status", "reason", "line", "item"].map(|member| refused[member].clone());
+        assert_eq!(json!(view), json!([503, "operator", 1, "ticket"]), "{refused}");
         let extend = json!({"op": "extend", "key": "during", "hold": placed["id"]});
         assert_eq!(in_batch(fleet, node, extend).await["problem"]["reason"], "operator");
         act(&placed, "extend", "before").gets(200, fleet, node).await;

@@ -144,8 +144,8 @@ async fn refusal_that_admission_would_not_lift_is_shown_to_every_buyer() {
     run(&fleet, &format!("hold confirm {}", hold.text_of("id")));
     assert_eq!(slug().await, "sold-out");
     let key = run(&fleet, "item draw ticket --key").stdout;
-    let shown = run(&fleet, &format!("item draw ticket --buyer {late}")).stdout;
-    assert!(shown.contains(&number.to_string()) && !shown.contains(key.trim()), "{shown}");
+    let printed = run(&fleet, &format!("item draw ticket --buyer {late}")).stdout;
+    assert!(printed.contains(&number.to_string()) && !printed.contains(key.trim()), "{printed}");
     run(&fleet, "item draw ticket --value \u{feff}5f0c\r");
     run(&fleet, "item close ticket");
     assert_eq!(slug().await, "item-closed");

@@ -148,7 +148,7 @@ async fn stream_resumes_inside_an_entry_and_ends_when_its_node_stops() {
     fleet.terminate(1);
     assert_eq!(resumed.data()["type"], "/problems/not-serving");
     assert!(fleet.wait_exit(1, SOON).await.success());
-    assert!(!fleet.words(1).contains("did not end in time"));
+    assert!(!fleet.stderr_of(1).contains("did not end in time"));
 }
 
 #[tokio::test]

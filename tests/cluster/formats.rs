@@ -117,7 +117,7 @@ fn contents(data: &Path) -> Value {
     let doctor: Value = serde_json::from_str(&doctor.stdout).expect("JSON");
     let left = holdfast(&["recover", "--json", &dir]);
     let left: Value = serde_json::from_str(&left.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {}", left.words()));
+        .unwrap_or_else(|error| panic!("{error}: {}", left.output()));
     let mut shards = left["left"]["shards"].clone();
     for shard in shards.as_array_mut().expect("shards") {
         shard.as_object_mut().expect("a shard").remove("from");
@@ -130,14 +130,14 @@ fn contents(data: &Path) -> Value {
         };
         both.iter().map(one).collect::<Vec<_>>()
     };
-    let told = doctor["shards"].as_array().expect("shards");
+    let report = doctor["shards"].as_array().expect("shards");
     json!({
         "identity": doctor["identity"],
         "members": doctor["members"],
         "log": {"verdict": doctor["log"]["verdict"], "frames": doctor["log"]["frames"]},
-        "votes": told.iter().map(|shard| shard["vote"].clone()).collect::<Vec<_>>(),
-        "purged": told.iter().map(|shard| shard["purged"].clone()).collect::<Vec<_>>(),
-        "databases": told.iter().map(databases).collect::<Vec<_>>(),
+        "votes": report.iter().map(|shard| shard["vote"].clone()).collect::<Vec<_>>(),
+        "purged": report.iter().map(|shard| shard["purged"].clone()).collect::<Vec<_>>(),
+        "databases": report.iter().map(databases).collect::<Vec<_>>(),
         "replayed": shards,
     })
 }
@@ -224,14 +224,14 @@ async fn make(name: &str) {
     fleet.terminate(1);
     fleet.wait_exit(1, Duration::from_secs(10)).await;
     let data = fleet.data_dir(1);
-    let mut told = contents(&data);
-    told["sold"] = json!(sold);
-    told["sales"] = sales;
-    told["tokens"] = json!(tokens);
+    let mut report = contents(&data);
+    report["sold"] = json!(sold);
+    report["sales"] = sales;
+    report["tokens"] = json!(tokens);
     fs::remove_file(data.join("operator-token")).expect("removed");
     fs::create_dir_all(formats()).expect("a directory");
     fs::write(formats().join(format!("{name}.bin")), pack(&data)).expect("written");
-    let text = serde_json::to_string_pretty(&told).expect("JSON") + "\n";
+    let text = serde_json::to_string_pretty(&report).expect("JSON") + "\n";
     fs::write(formats().join(format!("{name}.json")), text).expect("written");
 }
 
@@ -282,8 +282,8 @@ fn kept(name: &str) -> (tempfile::TempDir, Value) {
         &fs::read(formats().join(format!("{name}.bin"))).expect("it is kept"),
         &dir.path().join("data"),
     );
-    let told = fs::read_to_string(formats().join(format!("{name}.json"))).expect("it is kept");
-    (dir, serde_json::from_str(&told).expect("JSON"))
+    let report = fs::read_to_string(formats().join(format!("{name}.json"))).expect("it is kept");
+    (dir, serde_json::from_str(&report).expect("JSON"))
 }
 
 #[tokio::test]
@@ -297,12 +297,12 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
 }
 
 async fn goes_on(name: &str, schema: u16) {
-    let (dir, mut told) = kept(name);
-    let sold = told.as_object_mut().expect("an object").remove("sold").expect("sold holds");
-    let tokens = told.as_object_mut().expect("an object").remove("tokens").unwrap_or_default();
-    let sales = told.as_object_mut().expect("an object").remove("sales");
+    let (dir, mut report) = kept(name);
+    let sold = report.as_object_mut().expect("an object").remove("sold").expect("sold holds");
+    let tokens = report.as_object_mut().expect("an object").remove("tokens").unwrap_or_default();
+    let sales = report.as_object_mut().expect("an object").remove("sales");
     let data = dir.path().join("data");
-    assert_eq!(contents(&data), told, "{name}");
+    assert_eq!(contents(&data), report, "{name}");
     let doctor = holdfast(&["doctor", "--json", &data.display().to_string()]);
     let doctor: Value = serde_json::from_str(&doctor.stdout).expect("JSON");
     assert_eq!(doctor["schema_version"], json!(schema), "{name}");
@@ -311,9 +311,9 @@ async fn goes_on(name: &str, schema: u16) {
     fleet.set_on(1, "node.data_dir", data.display());
     if schema > 1 {
         fleet.set_on(1, "node.schema_max", schema - 1);
-        let (status, words) = fleet.start_refused(1).await;
-        assert!(!status.success(), "{words}");
-        assert!(words.contains(&format!("schema version is {schema}")), "{words}");
+        let (status, output) = fleet.start_refused(1).await;
+        assert!(!status.success(), "{output}");
+        assert!(output.contains(&format!("schema version is {schema}")), "{output}");
         fleet.set_on(1, "node.schema_max", NEWEST);
     }
     fleet.start_node(1);
@@ -331,7 +331,7 @@ async fn goes_on(name: &str, schema: u16) {
     }
     let audit = fleet.audit("ticket").await;
     assert_eq!(audit.number_of("total"), 110);
-    let replayed = &told["replayed"][0];
+    let replayed = &report["replayed"][0];
     let mut units_sold = audit.number_of("sold");
     if let Some(sales) = sales {
         assert_eq!(sales::read_back(&fleet).await, sales, "{name}");
@@ -360,7 +360,7 @@ async fn goes_on(name: &str, schema: u16) {
 }
 
 #[tokio::test]
-async fn data_of_a_later_version_is_refused_in_clear_words_and_left_as_it_is() {
+async fn data_of_a_later_version_is_refused_with_a_clear_message_and_left_as_it_is() {
     let (dir, _) = kept("v1");
     let data = dir.path().join("data");
     let file = data.join("identity");
@@ -371,11 +371,11 @@ async fn data_of_a_later_version_is_refused_in_clear_words_and_left_as_it_is() {
     fs::write(&file, &identity).expect("written");
     let mut fleet = Fleet::prepare(Plan::new(1, 1));
     fleet.set_on(1, "node.data_dir", data.display());
-    let (status, words) = fleet.start_refused(1).await;
-    assert!(!status.success(), "{words}");
-    assert!(words.contains("has format 2, and this build reads format 1 only"), "{words}");
+    let (status, output) = fleet.start_refused(1).await;
+    assert!(!status.success(), "{output}");
+    assert!(output.contains("has format 2, and this build reads format 1 only"), "{output}");
     assert_eq!(fs::read(&file).expect("it is there"), identity);
     let doctor = holdfast(&["doctor", &data.display().to_string()]);
-    assert_eq!(doctor.code, Some(1), "{}", doctor.words());
-    assert!(doctor.stdout.contains("another version of holdfast wrote it"), "{}", doctor.words());
+    assert_eq!(doctor.code, Some(1), "{}", doctor.output());
+    assert!(doctor.stdout.contains("another version of holdfast wrote it"), "{}", doctor.output());
 }

@@ -48,13 +48,13 @@ async fn node_whose_log_is_gone_does_not_start_and_names_the_page_that_helps() {
     sell(&fleet, 1, 20).await;
     fleet.kill(3);
     fs::remove_dir_all(fleet.data_dir(3).join("log")).expect("the log goes");
-    let (status, words) = fleet.start_refused(3).await;
-    assert!(!status.success(), "{words}");
-    assert!(words.contains("docs/operations.md"), "{words}");
-    assert!(!words.contains("panicked"), "{words}");
+    let (status, output) = fleet.start_refused(3).await;
+    assert!(!status.success(), "{output}");
+    assert!(output.contains("docs/operations.md"), "{output}");
+    assert!(!output.contains("panicked"), "{output}");
     // The first attempt must leave nothing behind that lets the second succeed.
-    let (status, words) = fleet.start_refused(3).await;
-    assert!(!status.success() && words.contains("docs/operations.md"), "{words}");
+    let (status, output) = fleet.start_refused(3).await;
+    assert!(!status.success() && output.contains("docs/operations.md"), "{output}");
     sell(&fleet, 2, 20).await;
     fleet.settle().await;
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 40);
@@ -95,13 +95,13 @@ async fn node_whose_log_is_damaged_does_not_start_and_the_others_go_on() {
     let first = segments(&log).remove(0);
     let sound = fs::read(&first).expect("a segment");
     damage(&first);
-    let (status, words) = fleet.start_refused(3).await;
-    assert!(!status.success(), "{words}");
-    assert!(words.contains("docs/operations.md"), "{words}");
-    assert!(!words.contains("panicked"), "{words}");
+    let (status, output) = fleet.start_refused(3).await;
+    assert!(!status.success(), "{output}");
+    assert!(output.contains("docs/operations.md"), "{output}");
+    assert!(!output.contains("panicked"), "{output}");
     fs::write(&first, &sound[..sound.len() / 64]).expect("cut short");
-    let (status, words) = fleet.start_refused(3).await;
-    assert!(!status.success() && words.contains("docs/operations.md"), "{words}");
+    let (status, output) = fleet.start_refused(3).await;
+    assert!(!status.success() && output.contains("docs/operations.md"), "{output}");
     sell(&fleet, 2, 10).await;
     // With its file restored, the node rejoins.
     fs::write(&first, &sound).expect("put back");
@@ -128,8 +128,8 @@ async fn wiped_node_gives_no_vote_whoever_adopts_it() {
     assert!(blank.text.contains("holdfast cluster init"), "{}", blank.text);
     // `cluster init` treats neither the node nor the cluster as new.
     let init = fleet.init("second-plan.json");
-    assert_eq!(init.code, Some(2), "{}", init.words());
-    assert!(init.words().contains("docs/operations.md"), "{}", init.words());
+    assert_eq!(init.code, Some(2), "{}", init.output());
+    assert!(init.output().contains("docs/operations.md"), "{}", init.output());
     sell(&fleet, 2, 5).await;
 
     let settings = json!({"shards": 2, "tag_key": "00".repeat(16), "slots": 256, "sweep_max": 512,
@@ -167,7 +167,7 @@ async fn node_of_another_cluster_is_not_let_in() {
         let plan = fleet.dir().join(name).display().to_string();
         let made =
             holdfast(&["cluster", "init", "--nodes", &nodes, "--shards", "1", "--plan", &plan]);
-        assert_eq!(made.code, Some(0), "{}", made.words());
+        assert_eq!(made.code, Some(0), "{}", made.output());
     }
     fleet.put_units("ticket", 1_000).await;
     sell(&fleet, 1, 10).await;
@@ -200,9 +200,9 @@ async fn second_process_on_a_data_directory_is_turned_away() {
     let mut line = vec!["serve"];
     line.extend(set);
     let second = command(&line).output().expect("the binary runs");
-    let words = String::from_utf8_lossy(&second.stderr).into_owned();
-    assert!(!second.status.success(), "{words}");
-    assert!(words.contains("another process"), "{words}");
+    let output = String::from_utf8_lossy(&second.stderr).into_owned();
+    assert!(!second.status.success(), "{output}");
+    assert!(output.contains("another process"), "{output}");
     fleet.put_units("ticket", 5).await;
     sell(&fleet, 1, 5).await;
 }
@@ -222,16 +222,16 @@ async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
     let runs = [3, 4].map(|id| format!("node 3 runs already, at {}", fleet.peer(id)));
     fleet.start_node(3);
     fleet.wait_ready().await;
-    let (status, words) = fleet.start_refused(4).await;
-    assert!(!status.success() && words.contains(&runs[0]), "{words}");
+    let (status, output) = fleet.start_refused(4).await;
+    assert!(!status.success() && output.contains(&runs[0]), "{output}");
     // While the original is down, the copy counts as the same node at a new address.
     fleet.kill(3);
     fleet.start_node(4);
     fleet.wait_ready().await;
     fleet.kill(2);
     sell(&fleet, 4, 10).await;
-    let (status, words) = fleet.start_refused(3).await;
-    assert!(!status.success() && words.contains(&runs[1]), "{words}");
+    let (status, output) = fleet.start_refused(3).await;
+    assert!(!status.success() && output.contains(&runs[1]), "{output}");
     // With no peer to ask, the original starts, and stops as soon as it learns of the copy.
     fleet.kill(1);
     fleet.start_node(3);
@@ -258,8 +258,8 @@ async fn cluster_init_on_a_living_cluster_changes_nothing() {
     sell(&fleet, 1, 10).await;
     let before = fleet.view(1).await.expect("it answers").cluster_id;
     let again = fleet.init("another-plan.json");
-    assert_eq!(again.code, Some(0), "{}", again.words());
-    assert!(again.words().contains(before.as_deref().expect("a cluster")), "{}", again.words());
+    assert_eq!(again.code, Some(0), "{}", again.output());
+    assert!(again.output().contains(before.as_deref().expect("a cluster")), "{}", again.output());
     // Two of the three, and another number of shards: still no second cluster.
     let plan = fleet.dir().join("third").display().to_string();
     let some = [fleet.url(1), fleet.url(2)].join(",");
@@ -286,7 +286,7 @@ async fn old_plan_does_not_found_a_second_cluster_beside_the_survivor() {
     let leave_plan = || fs::write(&file, plan.to_string()).expect("written");
     leave_plan();
     let made = fleet.init("plan");
-    assert_eq!(made.code, Some(0), "{}", made.words());
+    assert_eq!(made.code, Some(0), "{}", made.output());
     fleet.put_units("ticket", 5).await;
     sell(&fleet, 1, 5).await;
     fleet.kill_all(&[1, 2]);
@@ -297,8 +297,8 @@ async fn old_plan_does_not_found_a_second_cluster_beside_the_survivor() {
     }
     leave_plan();
     let again = fleet.init("plan");
-    assert_eq!(again.code, Some(2), "{}", again.words());
-    assert!(again.words().contains("Nothing was founded"), "{}", again.words());
+    assert_eq!(again.code, Some(2), "{}", again.output());
+    assert!(again.output().contains("Nothing was founded"), "{}", again.output());
     for id in [1, 2] {
         let answer = place(&fleet, id, "the last unit").await;
         assert_eq!(answer.status, 503, "{answer:?}");
@@ -356,6 +356,6 @@ async fn copy_that_advertises_the_address_of_its_original_does_not_start() {
     fleet.wait_ready().await;
     let original = fleet.peer(1);
     fleet.set_on(2, "peer.advertise", original);
-    let (status, words) = fleet.start_refused(2).await;
-    assert!(!status.success() && words.contains("node 1 runs already"), "{words}");
+    let (status, output) = fleet.start_refused(2).await;
+    assert!(!status.success() && output.contains("node 1 runs already"), "{output}");
 }

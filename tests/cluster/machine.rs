@@ -19,8 +19,8 @@ async fn running_empty_node_is_added_once_and_becomes_ready() {
     let (cluster, machine) = (fleet.url(1), fleet.url(2));
     let expect = |line: &str, code| {
         let done = holdfast(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(done.code, Some(code), "{line}: {}", done.words());
-        done.words()
+        assert_eq!(done.code, Some(code), "{line}: {}", done.output());
+        done.output()
     };
     let add = format!("node add --url {cluster} --machine {machine}");
     let ready = format!("ready --url {cluster},{machine}");

@@ -11,10 +11,10 @@ async fn status_finds_the_members_in_a_directory_and_compares_their_timings() {
     fleet.set_on(3, "raft.heartbeat_ms", 41);
     fleet.start_node(3);
     let alone = holdfast(&["status", "--url", &fleet.url(1)]);
-    assert!(alone.code == Some(3) && alone.stderr.contains("--data-dir"), "{}", alone.words());
+    assert!(alone.code == Some(3) && alone.stderr.contains("--data-dir"), "{}", alone.output());
     fleet.wait_ready().await;
     let dir = fleet.data_dir(1).display().to_string();
-    let text = holdfast(&["status", "--data-dir", &dir]).words();
+    let text = holdfast(&["status", "--data-dir", &dir]).output();
     for expected in ["2 of 3 nodes answer", "DOWN", "raft.heartbeat_ms", "41 on node 3"] {
         assert!(text.contains(expected), "{expected}: {text}");
     }
@@ -48,7 +48,7 @@ async fn start_calls_a_checkpoint_damaged_only_when_it_was_finished() {
         }
         fleet.start_node(1);
         fleet.wait_ready().await;
-        let log = fleet.words(1);
+        let log = fleet.stderr_of(1);
         assert_eq!(log.contains("damaged"), is_sealed, "{log}");
         assert!(is_sealed || log.contains("unfinished checkpoint"), "{log}");
     }

@@ -29,26 +29,26 @@ async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> BTree
         tasks.spawn(async move {
             caller.connected().await.expect("the nodes are up");
             barrier.wait().await;
-            let mut told: BTreeMap<String, usize> = BTreeMap::new();
+            let mut counts: BTreeMap<String, usize> = BTreeMap::new();
             loop {
                 let buyer = next.fetch_add(1, Ordering::AcqRel);
                 if buyer >= buyers {
-                    return told;
+                    return counts;
                 }
                 let body = json!({"quantity": 1, "buyer": format!("buyer-{buyer}")});
                 let key = format!("key-{buyer}");
                 let answer = caller.post(&path, &key, &body).await.expect("an answer");
-                *told.entry(format!("{} {}", answer.status, answer.slug())).or_default() += 1;
+                *counts.entry(format!("{} {}", answer.status, answer.slug())).or_default() += 1;
             }
         });
     }
-    let mut told: BTreeMap<String, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     while let Some(one) = tasks.join_next().await {
         for (what, count) in one.expect("a buyer does not fall over") {
-            *told.entry(what).or_default() += count;
+            *counts.entry(what).or_default() += count;
         }
     }
-    told
+    counts
 }
 
 fn expected(granted: usize, buyers: usize) -> BTreeMap<String, usize> {
@@ -62,14 +62,14 @@ async fn ten_thousand_buyers_for_a_hundred_units_get_exactly_a_hundred() {
     fleet.put_units("ticket", 100).await;
     let buyers = rounds(10_000);
     let from = std::time::Instant::now();
-    let told = race(&fleet, "ticket", buyers, 96).await;
-    println!("{buyers} buyers in {:?}: {told:?}", from.elapsed());
-    assert_eq!(told, expected(100, buyers));
+    let counts = race(&fleet, "ticket", buyers, 96).await;
+    println!("{buyers} buyers in {:?}: {counts:?}", from.elapsed());
+    assert_eq!(counts, expected(100, buyers));
     fleet.settle().await;
     let audit = fleet.audit("ticket").await;
     assert_eq!((audit.number_of("held"), audit.number_of("available")), (100, 0));
     let verdict = holdfast(&["audit", "--item", "ticket", "--url", &fleet.url(2)]);
-    assert_eq!(verdict.code, Some(0), "{}", verdict.words());
+    assert_eq!(verdict.code, Some(0), "{}", verdict.output());
 }
 
 /// Case L01.
@@ -79,8 +79,8 @@ async fn last_unit_is_granted_once_to_two_hundred_who_ask_at_the_same_moment() {
     for round in 0..rounds(10) {
         let item = format!("last-{round}");
         fleet.put_units(&item, 1).await;
-        let told = race(&fleet, &item, 200, 200).await;
-        assert_eq!(told, expected(1, 200), "round {round}");
+        let counts = race(&fleet, &item, 200, 200).await;
+        assert_eq!(counts, expected(1, 200), "round {round}");
     }
     fleet.settle().await;
     for round in 0..rounds(10) {
@@ -132,7 +132,7 @@ async fn figures_are_the_sums_of_what_was_acknowledged_under_any_interleaving() 
     let audit = fleet.audit("ticket").await;
     assert_eq!((audit.number_of("held"), audit.number_of("sold")), (held, sold));
     let states = harness::all_holds(&fleet, 3, "ticket").await;
-    let count = |word: &str| states.iter().filter(|hold| hold["state"] == word).count() as u64;
+    let count = |label: &str| states.iter().filter(|hold| hold["state"] == label).count() as u64;
     assert_eq!((count("held"), count("sold")), (held, sold));
 }
 

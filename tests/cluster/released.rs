@@ -162,8 +162,8 @@ impl MixedCluster {
 
     fn assert_none_differed(&self) {
         for node in self.fleet.ids() {
-            let words = self.fleet.words(node);
-            assert_eq!(words.lines().find(|line| line.contains(DIFFERS)), None, "node {node}");
+            let output = self.fleet.stderr_of(node);
+            assert_eq!(output.lines().find(|line| line.contains(DIFFERS)), None, "node {node}");
         }
     }
 
@@ -172,7 +172,7 @@ impl MixedCluster {
         self.wait_purged(node, &self.first_indexes[node - 1]).await;
         let MixedCluster { fleet, workload, .. } = self;
         workload.round_with(0, async { fleet.terminate(node) }).await;
-        assert!(fleet.wait_exit(node, SOON).await.success(), "{}", fleet.words(node));
+        assert!(fleet.wait_exit(node, SOON).await.success(), "{}", fleet.stderr_of(node));
         self.start_as(node, build).await;
     }
 
@@ -180,17 +180,17 @@ impl MixedCluster {
     /// gets a checkpoint of each shard from the old build.
     async fn replace_behind_the_purge(&mut self, node: usize, build: Build) {
         self.fleet.terminate(node);
-        assert!(self.fleet.wait_exit(node, SOON).await.success(), "{}", self.fleet.words(node));
+        assert!(self.fleet.wait_exit(node, SOON).await.success(), "{}", self.fleet.stderr_of(node));
         let had = self.last_indexes().await;
         self.workload.place_plain_carts().await;
         self.workload.round(VERBS_PER_ROUND).await;
         for other in self.fleet.running() {
             self.wait_purged(other, &had).await;
         }
-        let installed = |fleet: &Fleet| fleet.words(node).matches(INSTALLED).count();
+        let installed = |fleet: &Fleet| fleet.stderr_of(node).matches(INSTALLED).count();
         let wanted = installed(&self.fleet) + usize::from(SHARDS);
         self.start_as(node, build).await;
-        assert!(installed(&self.fleet) >= wanted, "{}", self.fleet.words(node));
+        assert!(installed(&self.fleet) >= wanted, "{}", self.fleet.stderr_of(node));
     }
 
     async fn last_indexes(&self) -> Vec<u64> {

@@ -67,13 +67,13 @@ async fn leader_killed_under_load_loses_nothing_and_the_sale_goes_on() {
         fleet.wait_ready().await;
     }
     buying.wait_grants(60).await;
-    let books = buying.finish().await;
+    let records = buying.finish().await;
     for kill in kills {
-        let outage = books.outage_after(kill);
+        let outage = records.outage_after(kill);
         println!("leader killed -> next grant: {outage:?}");
     }
-    println!("{} holds; {:?}; longest {:?}", books.kept.len(), books.told, books.longest);
-    books.verify(&fleet, "ticket").await;
+    println!("{} holds; {:?}; longest {:?}", records.kept.len(), records.problems, records.longest);
+    records.verify(&fleet, "ticket").await;
 }
 
 /// Case I07: the answer to the first attempt is thrown away, its leader dies, and the retry goes to

@@ -26,12 +26,12 @@ async fn cluster_is_founded_grown_and_used_by_https() {
     for id in [2, 3] {
         fleet.wait_logged(id, "reloaded the http certificate", 1).await;
     }
-    let status = fleet.run_tls("status").words().split_whitespace().collect::<Vec<_>>().join(" ");
+    let status = fleet.run_tls("status").output().split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(status.contains("valid only for elsewhere") && !status.contains("expires"), "{status}");
     // The connection's reset can overtake the alert.
     wait_for("the peer port's refusal", SOON, async || {
-        let words = fleet.run_tls(&format!("ready --url https://{}", fleet.peer(1))).words();
-        if words.contains("as a peer port does") { Ok(()) } else { Err(words) }
+        let output = fleet.run_tls(&format!("ready --url https://{}", fleet.peer(1))).output();
+        if output.contains("as a peer port does") { Ok(()) } else { Err(output) }
     })
     .await;
 
@@ -46,7 +46,7 @@ async fn cluster_is_founded_grown_and_used_by_https() {
     fleet.kill(2);
     let recovery = fleet.run_tls("recover n2/data --ca system --to new --accept-loss");
     assert_eq!(recovery.code, Some(2), "{recovery:?}");
-    assert!(recovery.words().contains("node 1 runs"), "{recovery:?}");
+    assert!(recovery.output().contains("node 1 runs"), "{recovery:?}");
 }
 
 #[tokio::test]
@@ -65,12 +65,12 @@ async fn api_refuses_plain_clients_and_clients_refuse_a_foreign_ca() {
 
     fleet.succeed("tls ca other").await;
     let distrusted = fleet.run_tls("item list --ca other/ca.pem");
-    assert!(distrusted.words().contains("not signed by a trusted CA"), "{distrusted:?}");
+    assert!(distrusted.output().contains("not signed by a trusted CA"), "{distrusted:?}");
 
     std::fs::write(fleet.dir().join("token"), "hft_secret").unwrap();
     let withheld =
         fleet.run_tls(&format!("cluster init --token-file token --nodes {}", fleet.url(1)));
-    assert!(withheld.words().contains("the token is not sent"), "{withheld:?}");
+    assert!(withheld.output().contains("the token is not sent"), "{withheld:?}");
 
     let mut stalled = tokio::net::TcpStream::connect(fleet.http(1)).await.unwrap();
     stalled.write_all(&[0x16, 3, 1]).await.unwrap();

@@ -180,7 +180,7 @@ async fn command_line_sets_up_joins_lists_and_leaves_a_waiting_list() {
     let run = |line: &str, code: i32| {
         let line = format!("{line} --json --url {}", fleet.url(1));
         let done = holdfast(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(done.code, Some(code), "{line}: {}", done.words());
+        assert_eq!(done.code, Some(code), "{line}: {}", done.output());
         serde_json::from_str::<Value>(&done.stdout).unwrap_or_default()
     };
     run("item create lamp --total 0 --limit-per-buyer 2 --waiting-max 7", 0);

@@ -145,7 +145,7 @@ async fn last_two_secrets_sign_and_a_new_webhook_has_a_new_one() {
     let events = posted.respond("202 Accepted").await;
     assert_eq!(events.len(), 2);
     let hook = await_webhook(&fleet, "", "last_status", json!(202)).await;
-    assert!(!format!("{hook}{}", fleet.words(1)).contains("whsec_"));
+    assert!(!format!("{hook}{}", fleet.stderr_of(1)).contains("whsec_"));
     assert_eq!(fleet.metrics(1).await.sum("holdfast_webhook_events_total", &[]), 2.0);
 
     assert_eq!(run(&fleet, "webhook set orders --after oldest").stdout, secrets[2]);

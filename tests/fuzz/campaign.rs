@@ -36,10 +36,10 @@ pub(crate) fn campaign(name: &str, mut round: impl FnMut(&mut SmallRng)) {
     if let Some(seed) = number("FUZZ_SEED") {
         return once(seed);
     }
-    let asked = number("FUZZ_SECONDS");
-    let time = Duration::from_secs(asked.unwrap_or(SECONDS));
+    let requested = number("FUZZ_SECONDS");
+    let time = Duration::from_secs(requested.unwrap_or(SECONDS));
     // The default run is reproducible; a long run explores new seeds.
-    let first: u64 = if asked.is_some() { rand::random::<u64>() >> 16 } else { 1 };
+    let first: u64 = if requested.is_some() { rand::random::<u64>() >> 16 } else { 1 };
     let (began, mut rounds) = (Instant::now(), 0);
     while began.elapsed() < time {
         once(first + rounds);

@@ -7,9 +7,9 @@
 #![cfg(not(feature = "sim"))]
 #![allow(missing_docs)]
 
+#[path = "../http/backend/mod.rs"]
+mod backend;
 mod campaign;
-#[path = "../http/http_desk/mod.rs"]
-mod http_desk;
 mod memory;
 #[path = "../node/node_parts/mod.rs"]
 mod node_parts;

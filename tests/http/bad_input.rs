@@ -17,13 +17,13 @@
 // These tests expect one variant and treat all others alike, including future ones.
 #![allow(clippy::wildcard_enum_match_arm)]
 
-use crate::http_desk::{JSON, Shop};
+use crate::backend::{JSON, Shop};
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 
 /// Checks that a request is refused with this slug and field, and writes no log entry.
 async fn refused(shop: &Shop, path: &str, body: &str, slug: &str, field: &str) {
-    let before = shop.desk.entries();
+    let before = shop.backend.entries();
     let method = if path.matches('/').count() == 3 { "PUT" } else { "POST" };
     let headers = [JSON, ("Idempotency-Key", "refused")];
     let read = shop.call(method, path, &headers, body.to_owned()).await;
@@ -39,7 +39,7 @@ async fn refused(shop: &Shop, path: &str, body: &str, slug: &str, field: &str) {
             read.text
         );
     }
-    assert_eq!(shop.desk.entries(), before, "{path} {body} left an entry");
+    assert_eq!(shop.backend.entries(), before, "{path} {body} left an entry");
 }
 
 /// Valid JSON values that are not an integer from 1 to 2^53 − 1.
@@ -110,10 +110,10 @@ async fn h01_h05_h06_a_number_is_a_plain_integer_in_range_or_the_field_is_named(
         let body = format!(
             r#"{{"operations":[{{"op":"place","key":"b","item":"shirt","quantity":{number}}}]}}"#
         );
-        let before = shop.desk.entries();
+        let before = shop.backend.entries();
         let read = shop.call("POST", "/v1/holds:batch", &[JSON], body).await.json();
         assert_eq!(read["results"][0]["problem"]["errors"][0]["field"], "quantity");
-        assert_eq!(shop.desk.entries(), before);
+        assert_eq!(shop.backend.entries(), before);
     }
     for spelling in ["01", "+1", "0x1", "1_000", "NaN", "Infinity", "1.", ".5"] {
         refused(&shop, &holds, &format!(r#"{{"quantity":{spelling}}}"#), "malformed", "").await;
@@ -239,8 +239,8 @@ async fn unknown_fields_and_null_and_wrong_kinds_are_refused_by_name() {
     ] {
         refused(&shop, "/v1/items/new", body, "validation", field).await;
     }
-    let words = "x".repeat(4_096);
-    let body = format!(r#"{{"total":1,"metadata":{{"a":"{words}"}}}}"#);
+    let text = "x".repeat(4_096);
+    let body = format!(r#"{{"total":1,"metadata":{{"a":"{text}"}}}}"#);
     refused(&shop, "/v1/items/new", &body, "validation", "metadata").await;
     for (body, field) in [
         (r#"{"delta":1}"#, "reason"),
@@ -326,14 +326,14 @@ async fn h09_ids_are_percent_decoded_exactly_once_and_never_escape_their_segment
         "a%",
         "%u0061",
     ] {
-        let before = shop.desk.entries();
+        let before = shop.backend.entries();
         assert_eq!(shop.put(wrong, r#"{"total":1}"#).await.slug(), "malformed", "{wrong}");
         assert_eq!(shop.get(&format!("/v1/items/{wrong}")).await.slug(), "malformed", "{wrong}");
         let read = shop.get(&format!("/v1/receipts/{wrong}?item=a")).await;
         assert_eq!(read.slug(), "malformed", "{wrong}");
         let read = shop.get(&format!("/v1/holds?item={wrong}")).await;
         assert_eq!(read.slug(), "malformed", "{wrong}");
-        assert_eq!(shop.desk.entries(), before);
+        assert_eq!(shop.backend.entries(), before);
     }
     // An item name cannot be empty.
     assert_eq!(shop.place("", "k", r#"{"quantity":1}"#).await.slug(), "malformed");
@@ -512,7 +512,7 @@ async fn h03_every_number_in_an_answer_is_exact_in_a_double_and_ids_are_strings(
 }
 
 #[tokio::test]
-async fn a_bare_list_is_told_the_shape_of_a_batch() {
+async fn a_bare_list_gets_an_error_with_the_shape_of_a_batch() {
     let shop = Shop::selling("shirt", 5).await;
     let read = shop.call("POST", "/v1/holds:batch", &[JSON], "  [{\"op\":\"place\"}]").await;
     assert_eq!(read.slug(), "validation");
@@ -573,7 +573,7 @@ async fn every_call_that_needs_a_key_says_so_and_no_other_asks_for_one() {
     let document: serde_json::Value =
         serde_json::from_str(&holdfast::server::http::document_json())
             .expect("the document is JSON");
-    let mut asked = Vec::new();
+    let mut tried = Vec::new();
     for (path, operations) in document["paths"].as_object().expect("paths") {
         for (method, operation) in operations.as_object().expect("operations") {
             if !path.starts_with("/v1/") || method == "get" {
@@ -586,10 +586,10 @@ async fn every_call_that_needs_a_key_says_so_and_no_other_asks_for_one() {
                 shop.call(&method.to_uppercase(), &path.replace("{key}", "k"), &[], "").await;
             let missing = read.text.contains("idempotency-key-missing");
             assert_eq!(missing, keyed, "{method} {path}: {read:?}");
-            asked.push(format!("{method} {path}"));
+            tried.push(format!("{method} {path}"));
         }
     }
-    assert!(asked.len() >= 15, "{asked:?}");
+    assert!(tried.len() >= 15, "{tried:?}");
 }
 
 /// Ignoring the condition would replace the definition that it protects.

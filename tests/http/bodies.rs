@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use crate::http_desk::{Read, Shop};
+use crate::backend::{Read, Shop};
 
 fn schemas() -> Value {
     let mut document: Value = serde_json::from_str(&document_json()).expect("the document is JSON");

@@ -6,7 +6,7 @@
 //! - Case L38: One failing line does not stop the others (saleor/saleor #8931).
 //! - Case I11: A timeout is an unknown outcome (ietf-wg-httpapi/idempotency #41).
 
-use crate::http_desk::{self, JSON, Shop};
+use crate::backend::{self, JSON, Shop};
 use axum::http::StatusCode;
 use holdfast::server::ledger::{LogIndex, NodeId, PauseReason, SchemaVersion};
 use holdfast::server::shard::{Consistency, Hop, Outcome};
@@ -47,7 +47,7 @@ async fn a_hold_is_placed_extended_confirmed_and_returned() {
     }
     assert_eq!(shop.stock("shirt").await, (8, 2, 0));
 
-    shop.desk.pass(60_000);
+    shop.backend.pass(60_000);
     let extended = shop.post(&format!("/v1/holds/{id}/extend"), "k2", "").await;
     assert_eq!(extended.status, StatusCode::OK);
     assert_eq!(extended.json()["expires_at"], "2026-05-01T09:41:00.000Z");
@@ -73,9 +73,9 @@ async fn a_hold_is_placed_extended_confirmed_and_returned() {
     assert_eq!(shop.stock("shirt").await, (10, 0, 0));
     let read = shop.get(&format!("/v1/holds/{id}")).await;
     assert_eq!(read.json()["state"], "returned");
-    assert_eq!(shop.desk.last_asked().0, Consistency::Leader);
+    assert_eq!(shop.backend.last_options().0, Consistency::Leader);
     shop.get(&format!("/v1/holds/{id}?consistency=local")).await;
-    assert_eq!(shop.desk.last_asked().0, Consistency::Local);
+    assert_eq!(shop.backend.last_options().0, Consistency::Local);
 }
 
 #[tokio::test]
@@ -128,7 +128,7 @@ async fn i09_a_replay_says_so_and_tells_the_truth_of_now() {
     let body = r#"{"quantity":1,"buyer":"b","ttl_ms":1000}"#;
     let first = shop.place("shirt", "k", body).await;
     let id = first.json()["id"].clone();
-    shop.desk.pass(400);
+    shop.backend.pass(400);
     let replay = shop.place("shirt", "k", body).await;
     assert_eq!(replay.status, StatusCode::OK);
     assert_eq!(replay.header("idempotent-replayed"), Some("true"));
@@ -136,7 +136,7 @@ async fn i09_a_replay_says_so_and_tells_the_truth_of_now() {
     assert_eq!(replay.json()["expires_at"], first.json()["expires_at"]);
     assert_eq!(replay.json()["expires_in_ms"], 600);
 
-    shop.desk.pass(600);
+    shop.backend.pass(600);
     let expired = shop.place("shirt", "k", body).await;
     assert_eq!(expired.status, StatusCode::GONE);
     assert_eq!(expired.slug(), "hold-expired");
@@ -201,7 +201,7 @@ async fn l08_what_was_never_reserved_cannot_be_released_confirmed_or_extended() 
 async fn l17_a_late_confirm_is_410_and_the_hold_is_still_found() {
     let shop = Shop::selling("shirt", 1).await;
     let id = shop.placed("shirt", "a", r#"{"quantity":1,"ttl_ms":1000}"#).await;
-    shop.desk.pass(1_000);
+    shop.backend.pass(1_000);
     let late = shop.post(&format!("/v1/holds/{id}/confirm"), "c", "").await;
     assert_eq!(late.status, StatusCode::GONE);
     assert_eq!(late.slug(), "hold-expired");
@@ -221,7 +221,7 @@ async fn l11_what_an_absent_or_edge_lifetime_means() {
     let default = shop.place("shirt", "k0", r#"{"quantity":1}"#).await;
     assert_eq!(default.json()["expires_in_ms"], 600_000);
     let short = shop.placed("shirt", "k1", r#"{"quantity":1,"ttl_ms":1}"#).await;
-    shop.desk.pass(1);
+    shop.backend.pass(1);
     assert_eq!(shop.get(&format!("/v1/holds/{short}")).await.json()["state"], "expired");
     let longest = shop.place("shirt", "k2", r#"{"quantity":1,"ttl_ms":3600000}"#).await;
     assert_eq!(longest.status, StatusCode::CREATED);
@@ -419,13 +419,13 @@ async fn a_long_list_of_items_is_asked_for_in_parts_and_is_whole_and_in_order() 
     for name in &names {
         shop.put(name, r#"{"total":1}"#).await;
     }
-    for (limit, told) in [(199, 199), (200, 200), (449, 449), (450, 450), (1_000, 450)] {
+    for (limit, count) in [(199, 199), (200, 200), (449, 449), (450, 450), (1_000, 450)] {
         let page = shop.get(&format!("/v1/items?limit={limit}")).await.json();
         let items = page["items"].as_array().expect("a list");
         let listed: Vec<_> =
             items.iter().map(|item| item["item"].as_str().expect("text")).collect();
-        assert_eq!(listed, names[..told], "{limit}");
-        let next = (told < names.len()).then(|| names[told - 1].as_str());
+        assert_eq!(listed, names[..count], "{limit}");
+        let next = (count < names.len()).then(|| names[count - 1].as_str());
         assert_eq!(page["next_cursor"].as_str(), next, "{limit}");
     }
     let rest = shop.get("/v1/items?limit=1000&cursor=i100").await.json();
@@ -438,7 +438,7 @@ async fn the_sold_out_list_is_cached_by_its_tag_and_is_a_tenants_own() {
     shop.put("left", r#"{"total":2}"#).await;
     shop.placed("gone", "k", r#"{"quantity":1}"#).await;
     let list = shop.get("/v1/sold-out").await;
-    assert_eq!(shop.desk.last_asked().0, Consistency::Local);
+    assert_eq!(shop.backend.last_options().0, Consistency::Local);
     assert_eq!(list.json()["items"][0]["item"], "gone");
     assert_eq!(list.json()["items"][0]["may_return"], true);
     assert_eq!(list.json()["items"].as_array().map(Vec::len), Some(1));
@@ -469,7 +469,7 @@ async fn availability_is_local_unless_asked_and_shows_buckets_when_asked() {
     let shop = Shop::selling("shirt", 10).await;
     shop.placed("shirt", "k", r#"{"quantity":4}"#).await;
     let stock = shop.get("/v1/items/shirt/availability").await;
-    assert_eq!(shop.desk.last_asked().0, Consistency::Local);
+    assert_eq!(shop.backend.last_options().0, Consistency::Local);
     let json = stock.json();
     assert_eq!(json["state"], "on-sale");
     for (field, value) in
@@ -481,7 +481,7 @@ async fn availability_is_local_unless_asked_and_shows_buckets_when_asked() {
     assert!(json.get("buckets").is_none());
     let path = "/v1/items/shirt/availability?consistency=linearizable&detail=buckets";
     let json = shop.get(path).await.json();
-    assert_eq!(shop.desk.last_asked().0, Consistency::Linearizable);
+    assert_eq!(shop.backend.last_options().0, Consistency::Linearizable);
     assert_eq!(json["buckets"][0]["available"], 6);
     assert_eq!(json["regions"]["default"]["held"], 4);
     let audit = shop.get("/v1/items/shirt/audit").await.json();
@@ -493,7 +493,7 @@ async fn receipts_tell_what_became_of_a_key_and_a_void_is_for_good() {
     let shop = Shop::selling("shirt", 10).await;
     let of = |key: &str| format!("/v1/receipts/{key}?item=shirt&buyer=b");
     assert_eq!(shop.get(&of("k")).await.json()["state"], "not_found");
-    assert_eq!(shop.desk.last_asked().0, Consistency::Linearizable);
+    assert_eq!(shop.backend.last_options().0, Consistency::Linearizable);
     let id = shop.placed("shirt", "k", r#"{"quantity":1,"buyer":"b"}"#).await;
     let receipt = shop.get(&of("k")).await.json();
     assert_eq!(
@@ -501,7 +501,7 @@ async fn receipts_tell_what_became_of_a_key_and_a_void_is_for_good() {
         (&"committed".into(), &id.clone().into())
     );
     assert_eq!(shop.get("/v1/receipts/k?item=shirt&buyer=c").await.json()["state"], "not_found");
-    shop.desk.force(Outcome::InFlight);
+    shop.backend.force(Outcome::InFlight);
     assert_eq!(shop.get(&of("k")).await.json()["state"], "in_flight");
 
     let scope = r#"{"item":"shirt","buyer":"b"}"#;
@@ -576,7 +576,7 @@ async fn l38_each_operation_of_a_batch_is_its_own_decision_in_order() {
 }
 
 fn shop_of(shop: &Shop) -> Shop {
-    Shop { desk: shop.desk.clone(), router: shop.router.clone() }
+    Shop { backend: shop.backend.clone(), router: shop.router.clone() }
 }
 
 #[tokio::test]
@@ -604,7 +604,7 @@ async fn a_batch_takes_1000_operations_and_not_one_more() {
 #[tokio::test]
 async fn i11_every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
     let shop = Shop::selling("shirt", 1).await;
-    let before = shop.desk.entries();
+    let before = shop.backend.entries();
     for (outcome, status, slug, retry_after) in [
         (Outcome::Paused(PauseReason::QuorumLost), 503, "item-paused", Some("1")),
         (Outcome::Overloaded, 503, "overloaded", Some("1")),
@@ -612,7 +612,7 @@ async fn i11_every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
         (Outcome::Unknown, 504, "outcome-unknown", Some("1")),
         (Outcome::NotServing("Stopped by its operator.".to_owned()), 503, "not-serving", Some("5")),
     ] {
-        shop.desk.force(outcome.clone());
+        shop.backend.force(outcome.clone());
         let read = shop.place("shirt", "k", r#"{"quantity":1}"#).await;
         assert_eq!((read.status.as_u16(), read.slug().as_str()), (status, slug), "{outcome:?}");
         assert_eq!(read.header("retry-after"), retry_after);
@@ -620,12 +620,12 @@ async fn i11_every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
         assert_eq!(read.json()["retry_same_key"], true);
         assert_eq!(read.header("holdfast-leader"), Some("2"));
         let body = r#"{"operations":[{"op":"place","key":"k","item":"shirt","quantity":1}]}"#;
-        shop.desk.force(outcome);
+        shop.backend.force(outcome);
         let read = shop.call("POST", "/v1/holds:batch", &[JSON], body).await.json();
         assert_eq!(read["results"][0]["status"], status);
         assert_eq!(read["results"][0]["problem"]["type"], format!("/problems/{slug}"));
     }
-    assert_eq!(shop.desk.entries(), before);
+    assert_eq!(shop.backend.entries(), before);
 }
 
 /// A read changes nothing, so its timeout is not an unknown outcome.
@@ -633,7 +633,7 @@ async fn i11_every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
 async fn a_read_without_an_answer_is_late_and_never_of_unknown_outcome() {
     let shop = Shop::selling("shirt", 1).await;
     for path in ["/v1/items/shirt", "/v1/items", "/v1/items/shirt/transfers", "/v1/sold-out"] {
-        shop.desk.force(Outcome::Unknown);
+        shop.backend.force(Outcome::Unknown);
         let read = shop.get(path).await;
         assert_eq!(
             (read.status.as_u16(), read.slug().as_str()),
@@ -647,38 +647,38 @@ async fn a_read_without_an_answer_is_late_and_never_of_unknown_outcome() {
 /// The home shard finishes a lowering that has begun, even after a brief outage. The response must
 /// therefore not claim that nothing was taken.
 #[tokio::test]
-async fn a_change_that_has_begun_is_never_told_as_not_taken() {
+async fn a_change_that_has_begun_is_never_reported_as_not_taken() {
     let shop = Shop::new();
     let two = r#"{"total":10,"regions":{"eu":{"quota":6},"us":{"quota":4}}}"#;
     assert_eq!(shop.put("shirt", two).await.status, StatusCode::CREATED);
-    let before = shop.desk.entries();
+    let before = shop.backend.entries();
     let lower = r#"{"delta":-2,"region":"eu","reason":"recount"}"#;
     let short = ("holdfast-deadline-ms", "700");
     let headers = [JSON, ("idempotency-key", "k"), short];
     let call = shop.call("POST", "/v1/items/shirt/adjustments", &headers, lower);
     let cut_off = async {
         // Wait until the first step is applied; the home shard then loses its quorum.
-        while shop.desk.entries() < before + 2 {
+        while shop.backend.entries() < before + 2 {
             tokio::task::yield_now().await;
         }
-        shop.desk.force(Outcome::Paused(PauseReason::QuorumLost));
+        shop.backend.force(Outcome::Paused(PauseReason::QuorumLost));
     };
     let both = async { tokio::join!(call, cut_off) };
     let limit = std::time::Duration::from_secs(20);
-    let (told, ()) = tokio::time::timeout(limit, both).await.expect("it is answered");
-    assert_eq!((told.status.as_u16(), told.slug().as_str()), (504, "outcome-unknown"));
+    let (response, ()) = tokio::time::timeout(limit, both).await.expect("it is answered");
+    assert_eq!((response.status.as_u16(), response.slug().as_str()), (504, "outcome-unknown"));
 }
 
 #[tokio::test]
 async fn prefer_redirect_asks_for_a_307_to_the_leader_with_the_whole_path() {
     let shop = Shop::selling("shirt", 1).await;
     shop.placed("shirt", "k", r#"{"quantity":1}"#).await;
-    assert_eq!(shop.desk.last_asked().1, Hop::Forward);
+    assert_eq!(shop.backend.last_options().1, Hop::Forward);
     let elsewhere = Outcome::Elsewhere { node: NodeId(3), http: "10.0.0.3:7101".to_owned() };
-    shop.desk.force(elsewhere);
+    shop.backend.force(elsewhere);
     let headers = [("Prefer", "respond-async, Redirect; x=1")];
     let read = shop.call("GET", "/v1/items/shirt?consistency=leader", &headers, "").await;
-    assert_eq!(shop.desk.last_asked().1, Hop::Redirect);
+    assert_eq!(shop.backend.last_options().1, Hop::Redirect);
     assert_eq!(read.status, StatusCode::TEMPORARY_REDIRECT);
     let target = "http://10.0.0.3:7101/v1/items/shirt?consistency=leader";
     assert_eq!(read.header("location"), Some(target));
@@ -694,19 +694,19 @@ async fn readyz_says_why_not_and_what_to_do() {
     assert_eq!((ready.status, ready.text.as_str()), (StatusCode::OK, "ready\n"));
     let table = shop.get("/readyz?verbose").await;
     assert!(table.text.contains("leader") && table.text.contains("node 2"), "{}", table.text);
-    shop.desk.set_status(|status| {
+    shop.backend.set_status(|status| {
         status.log.failed = Some("No space left on device".to_owned());
         status.shards[0].paused = Some(PauseReason::QuorumLost);
         status.shards[0].leader = None;
     });
     let sick = shop.get("/readyz?verbose=true").await;
     assert_eq!(sick.status, StatusCode::SERVICE_UNAVAILABLE);
-    for words in ["No space left on device", "quorum-lost", "no leader is known"] {
-        assert!(sick.text.contains(words), "{}", sick.text);
+    for phrase in ["No space left on device", "quorum-lost", "no leader is known"] {
+        assert!(sick.text.contains(phrase), "{}", sick.text);
     }
     let metrics = shop.get("/metrics").await.text;
     assert!(metrics.contains("holdfast_log_failed 1"), "{metrics}");
-    shop.desk.set_status(|status| *status = Default::default());
+    shop.backend.set_status(|status| *status = Default::default());
     let empty = shop.get("/readyz").await;
     assert_eq!(empty.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(empty.text.contains("holdfast cluster init"), "{}", empty.text);
@@ -724,16 +724,16 @@ async fn readyz_for_any_shard_needs_a_sound_node_and_one_ready_shard() {
         (all, shop.get("/readyz?shards=any").await.status.as_u16())
     };
     assert_eq!(statuses().await, (200, 200));
-    shop.desk.set_status(|status| {
+    shop.backend.set_status(|status| {
         status.shards = vec![status.shards[0].clone(); 2];
         status.shards[0].paused = Some(PauseReason::QuorumLost);
     });
     assert_eq!(statuses().await, (503, 200));
     let listed = shop.get("/readyz?shards=any").await.text;
     assert_eq!(listed, "ready\n- shard 0: paused (quorum-lost)\n");
-    shop.desk.set_status(|status| status.log.disk_full = true);
+    shop.backend.set_status(|status| status.log.disk_full = true);
     assert_eq!(statuses().await, (503, 503), "a fault of the whole node");
-    shop.desk.set_status(|status| {
+    shop.backend.set_status(|status| {
         status.log.disk_full = false;
         status.shards[1].leader = None;
     });
@@ -749,17 +749,17 @@ async fn move_by_hand_waits_for_the_schema_version_that_has_it() {
     let regions = r#"{"eu":{"quota":5,"buckets":1},"us":{"quota":5,"buckets":1}}"#;
     let made = shop.put("shirt", &format!(r#"{{"total":10,"regions":{regions}}}"#)).await;
     assert_eq!(made.status, StatusCode::CREATED, "{made:?}");
-    shop.desk.set_status(|status| status.schema.active = SchemaVersion::FIRST);
-    let entries = shop.desk.entries();
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion::FIRST);
+    let entries = shop.backend.entries();
     let body = r#"{"from":0,"to":1,"quantity":1}"#;
     let refused = shop.post("/v1/items/shirt/transfers", "m", body).await;
     assert_eq!((refused.status.as_u16(), refused.slug().as_str()), (409, "cluster-refused"));
     assert_eq!(refused.json()["reason"], "schema-version");
-    for words in ["needs schema version 2", "writes 1", "holdfast cluster upgrade"] {
-        assert!(refused.text.contains(words), "{}", refused.text);
+    for phrase in ["needs schema version 2", "writes 1", "holdfast cluster upgrade"] {
+        assert!(refused.text.contains(phrase), "{}", refused.text);
     }
-    assert_eq!(shop.desk.entries(), entries, "nothing was proposed");
-    shop.desk.set_status(|status| status.schema.active = SchemaVersion::MOVE_BY_HAND);
+    assert_eq!(shop.backend.entries(), entries, "nothing was proposed");
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion::MOVE_BY_HAND);
     let moved = shop.post("/v1/items/shirt/transfers", "m", body).await;
     assert_eq!(moved.status, StatusCode::OK, "{moved:?}");
 }
@@ -768,7 +768,7 @@ async fn move_by_hand_waits_for_the_schema_version_that_has_it() {
 #[tokio::test]
 async fn a_removed_node_says_so_on_every_path_and_advises_no_new_cluster() {
     let shop = Shop::new();
-    shop.desk.set_status(|status| {
+    shop.backend.set_status(|status| {
         let node = status.node;
         *status = Default::default();
         (status.node, status.cluster_id) = (node, Some("c0".repeat(16)));
@@ -791,15 +791,18 @@ async fn a_removed_node_says_so_on_every_path_and_advises_no_new_cluster() {
 #[tokio::test]
 async fn an_empty_node_says_which_it_is() {
     let shop = Shop::new();
-    shop.desk.set_status(|status| {
+    shop.backend.set_status(|status| {
         *status = Default::default();
         (status.name, status.http_addr) = (Some("n3".to_owned()), "10.0.0.3:7101".to_owned());
     });
     let cluster = shop.get("/admin/v1/cluster").await.json();
     assert_eq!((&cluster["name"], &cluster["http_addr"]), (&"n3".into(), &"10.0.0.3:7101".into()));
     for path in ["/readyz?verbose", "/v1/sold-out"] {
-        let told = shop.get(path).await.text;
-        assert!(told.contains("This node (n3, at 10.0.0.3:7101) belongs to no cluster"), "{told}");
+        let response = shop.get(path).await.text;
+        assert!(
+            response.contains("This node (n3, at 10.0.0.3:7101) belongs to no cluster"),
+            "{response}"
+        );
     }
 }
 
@@ -809,7 +812,7 @@ async fn metrics_follow_the_conventions_and_never_name_an_item_or_a_buyer() {
     shop.placed("secret-item", "k", r#"{"quantity":1,"buyer":"secret-buyer"}"#).await;
     shop.place("secret-item", "l", r#"{"quantity":2,"buyer":"secret-buyer"}"#).await;
     shop.get("/nowhere").await;
-    shop.desk.set_status(|status| {
+    shop.backend.set_status(|status| {
         let traffic = &mut status.shards[0].traffic;
         traffic.granted = 41;
         traffic.refused = vec![("sold-out".to_owned(), 3)];
@@ -886,7 +889,7 @@ async fn the_cluster_and_its_digests_are_shown_and_founded() {
     let begin = format!(r#"{{"members":[{},{}]}}"#, member(1), member(2));
     let begun = shop.call("POST", "/admin/v1/begin", &[JSON], begin).await;
     assert_eq!((begun.status, &begun.json()["members"]), (StatusCode::OK, &2.into()));
-    assert_eq!(shop.desk.begun()[1].log_uuid, id);
+    assert_eq!(shop.backend.begun()[1].log_uuid, id);
     for body in [
         format!(r#"{{"members":[{},{}]}}"#, member(1), member(1)),
         r#"{"members":[]}"#.to_owned(),
@@ -897,7 +900,7 @@ async fn the_cluster_and_its_digests_are_shown_and_founded() {
 }
 
 #[tokio::test]
-async fn one_unit_is_told_as_one_unit() {
+async fn message_about_one_unit_uses_the_singular() {
     let shop = Shop::selling("shirt", 2).await;
     let id = shop.placed("shirt", "k", r#"{"quantity":1,"buyer":"b"}"#).await;
     let path = |step: &str| format!("/v1/holds/{id}/{step}");
@@ -907,14 +910,14 @@ async fn one_unit_is_told_as_one_unit() {
     shop.post(&path("confirm"), "k4", "").await;
     let otherwise = shop.post(&path("confirm"), "k5", r#"{"quantity":2}"#).await;
     let back = shop.post(&path("return"), "k6", r#"{"quantity":2}"#).await;
-    for (told, words) in [
+    for (response, phrase) in [
         (short, "1 unit is available"),
         (open, "1 unit is held"),
         (more, "the hold is for 1 unit\""),
         (otherwise, "the hold is confirmed for 1 unit\""),
         (back, "only 1 unit is sold"),
     ] {
-        assert!(told.text.contains(words), "{words}: {}", told.text);
+        assert!(response.text.contains(phrase), "{phrase}: {}", response.text);
     }
 }
 
@@ -927,7 +930,7 @@ async fn a_layout_keeps_what_its_body_leaves_out() {
     let put = async |revision: &str, body: &str| {
         shop.call("PUT", path, &[JSON, ("If-Match", revision)], body.to_owned()).await
     };
-    let eu = |read: &http_desk::Read| {
+    let eu = |read: &backend::Read| {
         let eu = &read.json()["regions"]["eu"];
         ["quota", "floor", "buckets"].map(|name| eu[name].as_u64().expect("a number"))
     };
@@ -1043,11 +1046,11 @@ async fn a_read_is_never_told_to_retry_with_its_key() {
         Outcome::Unknown,
     ] {
         for path in ["/v1/items/shirt", "/v1/items", "/v1/holds?item=shirt"] {
-            shop.desk.force(outcome.clone());
+            shop.backend.force(outcome.clone());
             let read = shop.get(path).await;
             assert!(read.status.is_server_error(), "{path}: {}", read.text);
             let problem = read.json();
-            let detail = problem["detail"].as_str().expect("words");
+            let detail = problem["detail"].as_str().expect("a message");
             assert!(!detail.contains("key") && !detail.contains("taken"), "{path}: {detail}");
             assert_eq!(problem["retry_same_key"], false);
         }
@@ -1066,14 +1069,14 @@ async fn a_rule_of_the_ledger_reads_as_a_sentence() {
         "`quantity` must be at most the units sold; got 3, but only 2 units are sold."
     );
     let read = shop.post(&path, "s", r#"{"quantity":0}"#).await.json();
-    let detail = read["detail"].as_str().expect("words");
+    let detail = read["detail"].as_str().expect("a message");
     assert!(detail.starts_with("`quantity` must be an integer"), "{detail}");
 }
 
 #[tokio::test]
 async fn readyz_and_metrics_report_failed_checkpoints_log_and_lag() {
     let shop = Shop::new();
-    shop.desk.set_status(|status| {
+    shop.backend.set_status(|status| {
         let shard = &mut status.shards[0];
         shard.checkpoint_failures = 3;
         shard.checkpoint_trouble = Some("no space".to_owned());
@@ -1086,12 +1089,12 @@ async fn readyz_and_metrics_report_failed_checkpoints_log_and_lag() {
     let metrics = shop.get("/metrics").await.text;
     assert!(metrics.contains("holdfast_checkpoint_failures_total{shard=\"0\"} 3"), "{metrics}");
 
-    shop.desk.set_status(|status| status.shards[0].last_log = LogIndex(10_008));
+    shop.backend.set_status(|status| status.shards[0].last_log = LogIndex(10_008));
     let behind = shop.get("/readyz").await;
     assert_eq!(behind.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(behind.text.contains("10001 entries of its log are not applied yet"), "{behind:?}");
 
-    shop.desk.set_status(|status| status.log.failed = Some("EIO".to_owned()));
+    shop.backend.set_status(|status| status.log.failed = Some("EIO".to_owned()));
     let failed = shop.get("/readyz").await;
     assert!(failed.text.contains("restart this node"), "{failed:?}");
 }

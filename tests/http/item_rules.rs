@@ -4,7 +4,7 @@ use holdfast::api::{AdjustmentList, BatchResults};
 use holdfast::server::ledger::SchemaVersion;
 use serde_json::{Value, json};
 
-use crate::http_desk::{JSON, Read, Shop};
+use crate::backend::{JSON, Read, Shop};
 
 const ITEM: &str = "/v1/items/gig";
 const ADJUSTMENTS: &str = "/v1/items/gig/adjustments";
@@ -43,10 +43,10 @@ async fn buyer_required_refuses_a_placement_without_a_buyer_and_names_the_field(
 #[tokio::test]
 async fn before_version_4_buyer_required_is_refused_and_if_match_still_guards() {
     let shop = Shop::new();
-    shop.desk.set_status(|status| status.schema.active = SchemaVersion(3));
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion(3));
     let refused = shop.put("gig", r#"{"total":9,"buyer_required":true}"#).await;
     assert_eq!(refused.json()["reason"], "schema-version");
-    assert_eq!(shop.desk.entries(), 0);
+    assert_eq!(shop.backend.entries(), 0);
     assert_eq!(shop.put("gig", r#"{"total":9,"buyer_required":false}"#).await.status, 201);
     assert_eq!(delete_if(&shop, "\"2\"").await.status, 412);
     assert_eq!(delete_if(&shop, "\"1\"").await.status, 200);
@@ -66,7 +66,7 @@ async fn etag_of_a_deleted_item_does_not_match_its_successor() {
 async fn shortage_is_retryable_only_if_ending_holds_can_cover_it() {
     let shop = Shop::selling("gig", 100).await;
     let expired = shop.placed("gig", "old", r#"{"quantity":90,"ttl_ms":1}"#).await;
-    shop.desk.pass(1);
+    shop.backend.pass(1);
     let sold = shop.placed("gig", "sold", r#"{"quantity":40}"#).await;
     shop.post(&format!("/v1/holds/{sold}/confirm"), "pay", "{}").await;
     for slug in ["insufficient-stock", "sold-out"] {
@@ -133,7 +133,7 @@ async fn hold_without_a_reference_takes_the_confirms_but_not_a_release_reason() 
 async fn adjustments_are_listed_newest_first_with_time_delta_and_reason() {
     let shop = Shop::selling("gig", 10).await;
     shop.post(ADJUSTMENTS, "a", r#"{"delta":5,"reason":"found"}"#).await;
-    shop.desk.pass(3 * 86_400_000);
+    shop.backend.pass(3 * 86_400_000);
     let headers = [JSON, ("Idempotency-Key", "b"), ("If-Match", "\"2\"")];
     shop.call("POST", ADJUSTMENTS, &headers, r#"{"set_total":12,"reason":"count"}"#).await;
     let expected = json!({"adjustments": [
@@ -155,7 +155,7 @@ async fn newest_1000_adjustments_outlive_their_receipts() {
     for delta in 1..=1_005 {
         let body = json!({"delta": delta, "reason": "daily"}).to_string();
         shop.post(ADJUSTMENTS, &format!("k{delta}"), &body).await;
-        shop.desk.pass(86_400_000);
+        shop.backend.pass(86_400_000);
     }
     let all = page(&shop, "?limit=1000").await;
     assert_eq!((all.adjustments[999].delta, all.next_cursor), (Some(6), None));

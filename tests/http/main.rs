@@ -1,9 +1,9 @@
 //! The HTTP interface: its contract, bad input, sockets and the OpenAPI document.
 
+mod backend;
 mod bad_input;
 mod bodies;
 mod contract;
-mod http_desk;
 mod item_rules;
 mod messages;
 mod names_and_keys;

@@ -1,6 +1,6 @@
 //! Messages that are chosen by the kind of a broken rule, or by the reason of an abstention.
 
-use crate::http_desk::Shop;
+use crate::backend::Shop;
 
 #[tokio::test]
 async fn only_a_requirement_is_followed_by_the_value_sent() {
@@ -22,7 +22,7 @@ async fn node_that_reports_only_a_status_gets_the_remedy_of_its_abstention() {
         ("it is being removed from the cluster", "no action is needed"),
         ("the disk hangs", "check the disk"),
     ] {
-        shop.desk.set_status(|status| status.abstains = Some(why.to_owned()));
+        shop.backend.set_status(|status| status.abstains = Some(why.to_owned()));
         let ready = shop.get("/readyz?verbose").await.text;
         assert!(ready.contains(remedy), "{ready}");
     }

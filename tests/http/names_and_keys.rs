@@ -5,13 +5,13 @@ use holdfast::server::ledger::SchemaVersion;
 use holdfast::server::shard::Outcome;
 use serde_json::{Value, json};
 
-use crate::http_desk::{Read, Shop};
+use crate::backend::{Read, Shop};
 
 const ONE: &str = r#"{"quantity":1}"#;
 
 async fn shop_at(version: u16) -> Shop {
     let shop = Shop::new();
-    shop.desk.set_status(|status| status.schema.active = SchemaVersion(version));
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion(version));
     shop.put("gig", r#"{"total":20}"#).await;
     shop
 }
@@ -80,7 +80,7 @@ async fn slashes_do_not_join_different_scopes() {
 async fn wide_name_is_not_logged_before_schema_version_4() {
     let shop = shop_at(3).await;
     let id = shop.placed("gig", "k", ONE).await;
-    let before = shop.desk.entries();
+    let before = shop.backend.entries();
     for read in [
         shop.put("a%2Fb", r#"{"total":2,"regions":{"a":{"quota":1},"b":{"quota":1}}}"#).await,
         shop.place("gig", "a/b", ONE).await,
@@ -91,14 +91,14 @@ async fn wide_name_is_not_logged_before_schema_version_4() {
     ] {
         assert_eq!(read.json()["reason"], "schema-version", "{read:?}");
     }
-    assert_eq!(shop.desk.entries(), before);
+    assert_eq!(shop.backend.entries(), before);
     let place =
         |buyer| json!({"op": "place", "item": "gig", "key": "k", "buyer": buyer, "quantity": 1});
     let void = json!({"op": "void", "item": "gig", "key": "a/b"});
     let results = batch(&shop, json!([7, place("zoë"), place("ann"), void, place("bob")])).await;
     assert_eq!([0, 1, 2, 3, 4].map(|at| results[at]["status"].clone()), [422, 409, 201, 409, 201]);
     assert_eq!([2, 4].map(|at| results[at]["hold"]["buyer"].clone()), ["ann", "bob"]);
-    assert_eq!(shop.desk.entries(), before + 2);
+    assert_eq!(shop.backend.entries(), before + 2);
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn key_in_quotes_is_the_same_key_even_if_stored_before_the_upgrade() {
                 ids.push(shop.place("gig", key, &one_for(buyer)).await.json()["id"].clone());
                 shop.post(&format!("/v1/holds/{sold}/return"), key, ONE).await;
                 shop.post("/v1/items/gig/adjustments", key, r#"{"delta":9,"reason":"r"}"#).await;
-                shop.desk.set_status(|status| status.schema.active = SchemaVersion::NEWEST);
+                shop.backend.set_status(|status| status.schema.active = SchemaVersion::NEWEST);
             }
             assert_eq!(shop.stock("gig").await, (24, 1, 4), "{version} {buyer:?} {first}");
             assert_eq!(ids, vec![void(&shop, second, buyer).await.json()["hold"]["id"].clone(); 3]);
@@ -147,18 +147,19 @@ async fn key_in_quotes_is_the_same_key_even_if_stored_before_the_upgrade() {
 #[tokio::test]
 async fn void_and_receipt_cover_both_spellings_in_every_version() {
     for version in [3, 4] {
-        for (placed, asked) in [("\"k\"", "k"), ("k", "\"k\"")] {
+        for (placed, requested) in [("\"k\"", "k"), ("k", "\"k\"")] {
             let shop = shop_at(version).await;
             let id = shop.placed("gig", placed, ONE).await;
-            let path = format!("/v1/receipts/{}?item=gig", path_segment(asked));
+            let path = format!("/v1/receipts/{}?item=gig", path_segment(requested));
             assert_eq!(shop.get(&path).await.json()["hold"]["id"], id);
-            assert_eq!(void(&shop, asked, None).await.json()["hold"]["id"], id);
-            let results = batch(&shop, json!([{"op": "void", "item": "gig", "key": asked}])).await;
+            assert_eq!(void(&shop, requested, None).await.json()["hold"]["id"], id);
+            let results =
+                batch(&shop, json!([{"op": "void", "item": "gig", "key": requested}])).await;
             assert_eq!(results[0]["hold"]["id"], id);
-            assert_eq!(void(&shop, asked, Some("ann")).await.json()["state"], "voided");
+            assert_eq!(void(&shop, requested, Some("ann")).await.json()["state"], "voided");
             assert_eq!(shop.place("gig", placed, &one_for(Some("ann"))).await.slug(), "key-voided");
-            shop.desk.set_status(|status| status.schema.active = SchemaVersion::NEWEST);
-            assert_eq!(shop.place("gig", asked, ONE).await.json()["id"], id);
+            shop.backend.set_status(|status| status.schema.active = SchemaVersion::NEWEST);
+            assert_eq!(shop.place("gig", requested, ONE).await.json()["id"], id);
         }
     }
 }
@@ -168,19 +169,19 @@ async fn unknown_outcome_advises_a_void_for_placements_only() {
     let shop = shop_at(4).await;
     let id = shop.placed("gig", "k", ONE).await;
     for verb in ["extend", "confirm", "release", "return"] {
-        shop.desk.force(Outcome::Unknown);
+        shop.backend.force(Outcome::Unknown);
         let read = shop.post(&format!("/v1/holds/{id}/{verb}"), "pay-9", "{}").await;
         assert_eq!(read.json()["reason"], format!("{verb}-unanswered"));
         assert!(!read.text.contains("void"), "{read:?}");
         assert_eq!(read.text.contains("200, 409 or 410, and refund nothing"), verb == "confirm");
-        shop.desk.force(Outcome::Unknown);
+        shop.backend.force(Outcome::Unknown);
         let results = batch(&shop, json!([{"op": verb, "hold": id, "key": "pay-9"}])).await;
         assert_eq!(results[0]["problem"], read.json());
     }
-    shop.desk.force(Outcome::Unknown);
+    shop.backend.force(Outcome::Unknown);
     let adjust = shop.post("/v1/items/gig/adjustments", "a", r#"{"delta":1,"reason":"r"}"#).await;
     assert!(adjust.status == 504 && !adjust.text.contains("void"), "{adjust:?}");
-    shop.desk.force(Outcome::Unknown);
+    shop.backend.force(Outcome::Unknown);
     assert!(shop.place("gig", "p", ONE).await.text.contains("or void the key"));
 }
 
@@ -203,7 +204,7 @@ async fn void_of_a_confirms_key_says_that_the_sale_stands() {
         shop.post("/v1/items/gig/adjustments", "more", r#"{"delta":1,"reason":"r"}"#).await;
         assert_eq!(void(&shop, "more", None).await.json()["reason"], "not-a-placing-key");
         // The index forgets the key together with its receipt.
-        shop.desk.pass(10 * 86_400_000);
+        shop.backend.pass(10 * 86_400_000);
         assert_eq!(void(&shop, "pay-9", None).await.json()["state"], "voided");
     }
 }

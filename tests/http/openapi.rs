@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::http_desk::Shop;
+use crate::backend::Shop;
 use axum::http::StatusCode;
 use holdfast::server::http::{Route, document_json};
 use serde_json::Value;
@@ -190,7 +190,7 @@ fn only_optional_fields_of_requests_allow_null() {
         ("PlaceHold", "quantity", false),
         ("Hold", "buyer", false),
     ] {
-        let shown = document["components"]["schemas"][schema]["properties"][field].to_string();
-        assert_eq!(shown.contains("\"null\""), nullable, "{schema}.{field}: {shown}");
+        let printed = document["components"]["schemas"][schema]["properties"][field].to_string();
+        assert_eq!(printed.contains("\"null\""), nullable, "{schema}.{field}: {printed}");
     }
 }

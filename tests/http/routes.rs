@@ -12,8 +12,8 @@ fn the_document_describes_exactly_the_routes_of_the_server() {
     let mut described = BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
         for (method, operation) in item.as_object().expect("operations") {
-            let word = operation["operationId"].as_str().expect("an operation id");
-            described.insert((method.to_uppercase(), path.as_str(), word));
+            let id = operation["operationId"].as_str().expect("an operation id");
+            described.insert((method.to_uppercase(), path.as_str(), id));
         }
     }
     let routes = Route::ALL.iter().map(|it| (it.method().to_owned(), it.path(), it.word()));
@@ -21,7 +21,7 @@ fn the_document_describes_exactly_the_routes_of_the_server() {
 }
 
 #[test]
-fn each_released_route_has_the_path_method_and_word_of_the_server() {
+fn each_released_route_has_the_path_method_and_operation_id_of_the_server() {
     let served: Vec<_> = Route::ALL.iter().map(|it| (it.method(), it.path(), it.word())).collect();
     for route in ReleasedRoute::ALL {
         assert!(served.contains(&(route.method(), route.path(), route.word())), "{route:?}");

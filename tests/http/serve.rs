@@ -12,7 +12,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::http_desk::LedgerDesk;
+use crate::backend::LedgerBackend;
 use holdfast::server::http::{
     Connections, HttpState, Limits, bind, empty_handler_router, listen, router, serve,
 };
@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct Server {
-    desk: std::sync::Arc<LedgerDesk>,
+    backend: std::sync::Arc<LedgerBackend>,
     address: SocketAddr,
     connections: Connections,
     stop: Option<oneshot::Sender<()>>,
@@ -35,9 +35,9 @@ fn open() -> std::io::Result<TcpListener> {
 
 impl Server {
     fn start(limits: Limits) -> Server {
-        let desk = LedgerDesk::new();
-        let front = HttpState::of_node(desk.clone(), limits.clone());
-        let connections = front.connections();
+        let backend = LedgerBackend::new();
+        let http_state = HttpState::of_node(backend.clone(), limits.clone());
+        let connections = http_state.connections();
         let listener = open().expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let (stop, stopped) = oneshot::channel::<()>();
@@ -50,12 +50,13 @@ impl Server {
             let stopped = async {
                 let _ = stopped.await;
             };
-            let router = router(&front);
+            let router = router(&http_state);
             runtime
                 .block_on(serve(listener, router, limits, of_thread, stopped))
                 .expect("it serves until it is stopped");
         });
-        let server = Server { desk, address, connections, stop: Some(stop), thread: Some(thread) };
+        let server =
+            Server { backend, address, connections, stop: Some(stop), thread: Some(thread) };
         let mut client = server.connect();
         let made = client.ask(&put("shirt", r#"{"total":10}"#));
         assert!(made.starts_with("HTTP/1.1 201"), "{made}");
@@ -257,7 +258,7 @@ fn h17_a_message_whose_length_is_ambiguous_is_400_and_the_inner_request_never_ru
     let head = "POST /v1/items/shirt/holds HTTP/1.1\r\nhost: h\r\n\
                 content-type: application/json\r\nidempotency-key: outer\r\n";
     let chunks = format!("{:x}\r\n{}\r\n0\r\n\r\n", 14, r#"{"quantity":1}"#);
-    let before = server.desk.entries();
+    let before = server.backend.entries();
     for lengths in [
         "content-length: 6\r\ntransfer-encoding: chunked\r\n",
         "transfer-encoding: chunked\r\nContent-Length: 6\r\n",
@@ -286,7 +287,7 @@ fn h17_a_message_whose_length_is_ambiguous_is_400_and_the_inner_request_never_ru
         let refused = answer.starts_with("HTTP/1.1 400") && answer.matches("HTTP/1.1").count() == 1;
         assert!(refused, "{size}: {answer}");
     }
-    assert_eq!(server.desk.entries(), before, "nothing ran");
+    assert_eq!(server.backend.entries(), before, "nothing ran");
     // A plain chunked body is fine, also after one with a length on the same connection.
     let mut client = server.connect();
     assert!(client.ask(&place("first")).starts_with("HTTP/1.1 201"));
@@ -313,7 +314,7 @@ fn chunked_request_may_contain_the_text_content_length() {
 #[test]
 fn a_request_that_does_not_name_its_host_once_and_rightly_is_400_and_nothing_runs() {
     let server = Server::start(Limits::default());
-    let before = server.desk.entries();
+    let before = server.backend.entries();
     let body = r#"{"quantity":1}"#;
     let tail = "content-type: application/json\r\nidempotency-key: k\r\ncontent-length: 14\r\n\r\n";
     for hosts in [
@@ -338,7 +339,7 @@ fn a_request_that_does_not_name_its_host_once_and_rightly_is_400_and_nothing_run
         assert!(answer.contains("/problems/malformed") && answer.contains("Host"), "{answer}");
         assert_eq!(answer.matches("HTTP/1.1").count(), 1, "{hosts}{answer}");
     }
-    assert_eq!(server.desk.entries(), before, "nothing ran");
+    assert_eq!(server.backend.entries(), before, "nothing ran");
     let mut client = server.connect();
     for host in ["", "h", "h:7101", "[::1]:7101", "127.0.0.1", "a-b.example", "a%20b"] {
         let answer = client.ask(&format!("GET /livez HTTP/1.1\r\nHost: {host}\r\n\r\n"));
@@ -361,7 +362,7 @@ fn a_line_that_ends_in_lf_alone_is_read_and_hides_nothing() {
         let answer = client.ask(get);
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     }
-    let before = server.desk.entries();
+    let before = server.backend.entries();
     let head = "POST /v1/items/shirt/holds HTTP/1.1\r\nhost: h\r\n\
                 content-type: application/json\r\nidempotency-key: outer\r\n";
     let (inner, chunks) = (place("smuggled"), "e\r\n{\"quantity\":1}\r\n0\r\n\r\n");
@@ -387,7 +388,7 @@ fn a_line_that_ends_in_lf_alone_is_read_and_hides_nothing() {
     let answer = client.rest();
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
     assert_eq!(answer.matches("HTTP/1.1").count(), 1, "{answer}");
-    assert_eq!(server.desk.entries(), before, "nothing ran");
+    assert_eq!(server.backend.entries(), before, "nothing ran");
 }
 
 #[test]
@@ -432,16 +433,16 @@ fn what_cannot_be_read_as_a_request_is_told_why_in_a_problem() {
         ("GET / HTTP/1.1\r\nhost: h\r\na b: c\r\n\r\n".to_owned(), 400, "malformed"),
         ("GET / HTTP/9.9\r\nhost: h\r\n\r\n".to_owned(), 400, "malformed"),
     ] {
-        let shown = &head[..head.len().min(40)];
+        let printed = &head[..head.len().min(40)];
         let mut client = server.connect();
         client.send(head.as_bytes());
         client.stream.shutdown(std::net::Shutdown::Write).expect("it is connected");
         let answer = client.rest();
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{shown}: {answer}");
-        assert!(answer.contains("content-type: application/problem+json"), "{shown}: {answer}");
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{printed}: {answer}");
+        assert!(answer.contains("content-type: application/problem+json"), "{printed}: {answer}");
         let (_, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
         let problem: holdfast::api::Problem = serde_json::from_str(body).expect("a problem");
-        assert_eq!((problem.status, problem.slug()), (status, slug), "{shown}");
+        assert_eq!((problem.status, problem.slug()), (status, slug), "{printed}");
     }
     server.until_open(0);
 }
@@ -473,12 +474,12 @@ fn connection_over_the_limit_gets_503_until_one_closes() {
 #[test]
 fn a_client_that_disconnects_after_its_request_finds_its_hold_by_its_key() {
     let server = Server::start(Limits::default());
-    let before = server.desk.entries();
-    let held_back = server.desk.hold_back();
+    let before = server.backend.entries();
+    let held_back = server.backend.hold_back();
     let mut client = server.connect();
     client.send(place("gone").as_bytes());
     let began = Instant::now();
-    while server.desk.entries() == before {
+    while server.backend.entries() == before {
         assert!(began.elapsed() < PATIENCE, "the request arrives");
         std::thread::yield_now();
     }
@@ -487,7 +488,7 @@ fn a_client_that_disconnects_after_its_request_finds_its_hold_by_its_key() {
     let answer = server.connect().ask(&place("gone"));
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     assert!(answer.contains("idempotent-replayed: true"), "{answer}");
-    assert_eq!(server.desk.entries(), before + 2, "one hold, one replay");
+    assert_eq!(server.backend.entries(), before + 2, "one hold, one replay");
 }
 
 /// How a client disconnects right after sending its request.
@@ -507,8 +508,8 @@ fn a_request_sent_whole_is_done_however_its_client_goes_away() {
     assert!(made.starts_with("HTTP/1.1 201"), "{made}");
     let place = |key: &str| place(key).replace("/shirt/", "/scarf/");
     for leaving in [Leaving::Close, Leaving::Reset, Leaving::HalfClose] {
-        server.desk.take_up(false);
-        let before = server.desk.arrived();
+        server.backend.take_up(false);
+        let before = server.backend.arrived();
         let keys: Vec<String> = (0..100).map(|n| format!("{leaving:?}-{n}")).collect();
         let mut waiting = Vec::new();
         for key in &keys {
@@ -528,8 +529,8 @@ fn a_request_sent_whole_is_done_however_its_client_goes_away() {
             }
         }
         let began = Instant::now();
-        while server.desk.arrived() < before + 100 {
-            let arrived = server.desk.arrived() - before;
+        while server.backend.arrived() < before + 100 {
+            let arrived = server.backend.arrived() - before;
             assert!(began.elapsed() < PATIENCE, "{leaving:?}: {arrived} arrived");
             std::thread::yield_now();
         }
@@ -539,7 +540,7 @@ fn a_request_sent_whole_is_done_however_its_client_goes_away() {
                 server.connect().ask("GET /livez HTTP/1.1\r\nhost: h\r\n\r\n").contains("alive")
             );
         }
-        server.desk.take_up(true);
+        server.backend.take_up(true);
         for client in &mut waiting {
             let answer = client.rest();
             assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
@@ -556,7 +557,7 @@ fn a_request_sent_whole_is_done_however_its_client_goes_away() {
 #[test]
 fn a_body_cut_short_is_refused_and_nothing_of_it_is_done() {
     let server = Server::start(Limits::default());
-    let before = server.desk.arrived();
+    let before = server.backend.arrived();
     let whole = place("short");
     let chunked = whole.replace("content-length: 14", "transfer-encoding: chunked");
     let (head, body) = chunked.split_once("\r\n\r\n").expect("a head and a body");
@@ -570,26 +571,26 @@ fn a_body_cut_short_is_refused_and_nothing_of_it_is_done() {
         assert!(answer.starts_with("HTTP/1.1 400"), "{message}: {answer}");
     }
     server.until_open(0);
-    assert_eq!(server.desk.arrived(), before, "nothing was asked");
+    assert_eq!(server.backend.arrived(), before, "nothing was asked");
 }
 
 #[test]
 fn work_whose_client_is_gone_keeps_its_place_among_the_connections() {
     let server = Server::start(Limits { connections_max: 2, ..Limits::default() });
     server.until_open(0);
-    server.desk.take_up(false);
-    let before = server.desk.arrived();
+    server.backend.take_up(false);
+    let before = server.backend.arrived();
     for key in ["first", "second"] {
         let mut client = server.connect();
         client.send(place(key).as_bytes());
     }
     let began = Instant::now();
-    while server.desk.arrived() < before + 2 {
+    while server.backend.arrived() < before + 2 {
         assert!(began.elapsed() < PATIENCE, "both arrive");
         std::thread::yield_now();
     }
     assert!(server.connect().read().starts_with("HTTP/1.1 503"), "two are under way");
-    server.desk.take_up(true);
+    server.backend.take_up(true);
     server.until_open(0);
     assert!(server.connect().ask(GET).starts_with("HTTP/1.1 200"));
 }
@@ -605,12 +606,12 @@ fn h18_a_stop_answers_what_is_in_flight_and_waits_for_nobody_else() {
     for client in &mut idle {
         assert!(client.ask(GET).starts_with("HTTP/1.1 200"));
     }
-    let before = server.desk.entries();
-    let held_back = server.desk.hold_back();
+    let before = server.backend.entries();
+    let held_back = server.backend.hold_back();
     let mut busy = server.connect();
     busy.send(place("busy").as_bytes());
     let began = Instant::now();
-    while server.desk.entries() == before {
+    while server.backend.entries() == before {
         assert!(began.elapsed() < PATIENCE, "the request arrives");
         std::thread::yield_now();
     }
@@ -630,12 +631,12 @@ fn h18_a_stop_answers_what_is_in_flight_and_waits_for_nobody_else() {
 #[test]
 fn h18_a_stop_is_over_in_bounded_time_even_when_a_request_never_ends() {
     let mut server = Server::start(quick());
-    let before = server.desk.entries();
-    let _held_back = server.desk.hold_back();
+    let before = server.backend.entries();
+    let _held_back = server.backend.hold_back();
     let mut busy = server.connect();
     busy.send(place("stuck").as_bytes());
     let began = Instant::now();
-    while server.desk.entries() == before {
+    while server.backend.entries() == before {
         assert!(began.elapsed() < PATIENCE, "the request arrives");
         std::thread::yield_now();
     }

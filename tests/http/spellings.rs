@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::http_desk::{JSON, Shop};
+use crate::backend::{JSON, Shop};
 
 #[tokio::test]
 async fn null_for_an_optional_field_means_absent() {
@@ -151,7 +151,7 @@ async fn if_match_takes_a_star_lists_and_foreign_tags() {
 #[tokio::test]
 async fn if_match_star_holds_when_the_item_changes_meanwhile() {
     let shop = Shop::selling("gig", 9).await;
-    let (release, headers) = (shop.desk.hold_back(), [JSON, ("If-Match", "*")]);
+    let (release, headers) = (shop.backend.hold_back(), [JSON, ("If-Match", "*")]);
     let put = shop.call("PUT", "/v1/items/gig", &headers, r#"{"limit_per_buyer":2}"#);
     let other = async {
         shop.put("gig", r#"{"limit_per_buyer":1}"#).await;

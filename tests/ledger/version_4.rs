@@ -27,10 +27,10 @@ fn restart(log: &mut Log) {
 /// Applies a command after checking that the gate decides the same.
 fn decide(log: &mut Log, command: Command) -> Answer {
     log.append([]);
-    let foreseen = log.ledger.foresee(&command);
+    let precheck = log.ledger.foresee(&command);
     let answer = log.one(command);
-    match foreseen {
-        Precheck::Answer(foreseen) => assert_eq!(foreseen, answer),
+    match precheck {
+        Precheck::Answer(precheck) => assert_eq!(precheck, answer),
         Precheck::Admit(_) => assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}"),
     }
     answer

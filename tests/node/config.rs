@@ -44,8 +44,8 @@ fn documented_keys() -> Vec<(String, String, String, String)> {
     for line in NodeConfig::default().to_toml_documented().lines() {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             section = name.to_owned();
-        } else if let Some(words) = line.strip_prefix('#') {
-            comment += words;
+        } else if let Some(message) = line.strip_prefix('#') {
+            comment += message;
             comment.push('\n');
             continue;
         } else if let Some((name, value)) = line.split_once(" = ") {
@@ -112,7 +112,7 @@ fn every_key_is_documented_with_its_default_and_its_variable() {
         let variable = format!("HOLDFAST_{section}__{name}").to_uppercase();
         assert!(comment.contains(&format!("default {value}")), "{section}.{name}: no default");
         assert!(comment.contains(&variable), "{section}.{name}: no {variable}");
-        assert!(comment.lines().count() > 2, "{section}.{name}: no words on what it is for");
+        assert!(comment.lines().count() > 2, "{section}.{name}: no description");
     }
 }
 
@@ -168,11 +168,11 @@ fn a_value_at_each_bound_is_taken_and_one_beyond_is_refused() {
             }
         }
         for outside in [min.checked_sub(1), Some(max + 1), Some(u64::MAX)].into_iter().flatten() {
-            let words = refusal(from_flags(&[(path.as_str(), &outside.to_string())]));
-            assert!(words.contains(&path) && words.contains("a whole number"), "{words}");
+            let message = refusal(from_flags(&[(path.as_str(), &outside.to_string())]));
+            assert!(message.contains(&path) && message.contains("a whole number"), "{message}");
         }
-        let words = refusal(from_file(&format!("[{section}]\n{name} = -1\n")));
-        assert!(words.contains(&format!("`{path}` to -1")), "{words}");
+        let message = refusal(from_file(&format!("[{section}]\n{name} = -1\n")));
+        assert!(message.contains(&format!("`{path}` to -1")), "{message}");
     }
     assert!(checked > 40, "only {checked} keys have bounds");
 }
@@ -180,12 +180,12 @@ fn a_value_at_each_bound_is_taken_and_one_beyond_is_refused() {
 #[test]
 fn number_is_refused_in_every_other_type_and_spelling() {
     for value in ["\"4\"", "4.0", "true", "[4]", "{ a = 4 }", "1979-05-27", "1e3", "nan"] {
-        let words = refusal(from_file(&format!("[cluster]\nshards = {value}\n")));
-        assert!(words.contains("a whole number, 1 … 64"), "{value}: {words}");
+        let message = refusal(from_file(&format!("[cluster]\nshards = {value}\n")));
+        assert!(message.contains("a whole number, 1 … 64"), "{value}: {message}");
     }
     for text in ["", " ", "four", "4.0", "-4", "+4", "0x4", "1e1", "_4", "18446744073709551616"] {
-        let words = refusal(from_env(&[("HOLDFAST_CLUSTER__SHARDS", text)]));
-        assert!(words.contains("a whole number, 1 … 64"), "{text}: {words}");
+        let message = refusal(from_env(&[("HOLDFAST_CLUSTER__SHARDS", text)]));
+        assert!(message.contains("a whole number, 1 … 64"), "{text}: {message}");
     }
     let config = from_env(&[("HOLDFAST_BATCH__ENTRY_BYTES_MAX", "65_536")]).expect("as in TOML");
     assert_eq!(config.batch.entry_bytes_max, 65_536);
@@ -214,11 +214,11 @@ fn text_is_refused_where_it_breaks_its_rule() {
         ("log_output.level", "loud", "one of error, warn, info, debug, trace"),
         ("log_output.format", "JSON", "one of text, json"),
     ] {
-        let words = refusal(from_flags(&[(key, bad)]));
-        assert!(words.contains(rule) && words.contains(key), "{key} = {bad:?}: {words}");
+        let message = refusal(from_flags(&[(key, bad)]));
+        assert!(message.contains(rule) && message.contains(key), "{key} = {bad:?}: {message}");
     }
-    let words = refusal(from_file("[node]\nregion = 7\n"));
-    assert!(words.contains("`node.region` to 7"), "{words}");
+    let message = refusal(from_file("[node]\nregion = 7\n"));
+    assert!(message.contains("`node.region` to 7"), "{message}");
 }
 
 #[test]
@@ -253,8 +253,8 @@ fn unknown_key_is_refused_with_the_nearest_known_one() {
         ),
         (from_env(&[("HOLDFAST_", "x")]), "`HOLDFAST_`", "the nearest is"),
     ] {
-        let words = refusal(result);
-        assert!(words.contains(wrote) && words.contains(nearest), "{words}");
+        let message = refusal(result);
+        assert!(message.contains(wrote) && message.contains(nearest), "{message}");
     }
 }
 
@@ -281,7 +281,7 @@ fn key_named_twice_by_one_source_is_refused() {
 }
 
 #[test]
-fn all_faults_are_told_at_once_with_their_origin() {
+fn all_faults_are_reported_at_once_with_their_origin() {
     let error = NodeConfig::from_parts(
         Some("[cluster]\nshards = 0\ncolour = 1\n"),
         pairs(&[("HOLDFAST_LOG__HUNG_MS", "no")]),
@@ -314,8 +314,8 @@ fn values_that_contradict_each_other_are_refused() {
         (vec![("peer.listen", "[::]:7201")], "peer.advertise must be set"),
         (vec![("http.listen", "0.0.0.0:7101")], "http.advertise must be set"),
     ] {
-        let words = refusal(from_flags(&flags));
-        assert!(words.contains(rule), "{flags:?}: {words}");
+        let message = refusal(from_flags(&flags));
+        assert!(message.contains(rule), "{flags:?}: {message}");
     }
 }
 
@@ -332,8 +332,8 @@ fn configuration_changed_by_hand_is_checked_too() {
 #[test]
 fn missing_file_is_named() {
     let missing = Path::new("no/such/file.toml");
-    let words = refusal(NodeConfig::load(Some(missing), Pairs::new(), Pairs::new()));
-    assert!(words.contains("cannot read no/such/file.toml"), "{words}");
+    let message = refusal(NodeConfig::load(Some(missing), Pairs::new(), Pairs::new()));
+    assert!(message.contains("cannot read no/such/file.toml"), "{message}");
     assert_eq!(
         NodeConfig::load(None, Pairs::new(), Pairs::new()).expect("no file is needed"),
         NodeConfig::default()

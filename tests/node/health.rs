@@ -31,7 +31,7 @@ use tempfile::TempDir;
 const EXITS_WITHIN: Duration = Duration::from_secs(60);
 
 struct TestNode {
-    desk: NodeHandle,
+    handle: NodeHandle,
     /// Its wall clock minus the machine's, in ms.
     clock: Arc<AtomicI64>,
     disk: SimDisk,
@@ -68,14 +68,14 @@ impl Plan {
             config.raft.pause_after_ms = 1_000;
             (self.tune)(&mut config);
             config.validate().expect("a valid configuration");
-            let office =
+            let controller =
                 NodeController::open_with(config, parts, spawner()).await.expect("it opens");
-            let desk = NodeHandle(office);
-            members.push(adopt(&desk, "c0", node).await);
-            nodes.push(TestNode { desk, clock, disk });
+            let handle = NodeHandle(controller);
+            members.push(adopt(&handle, "c0", node).await);
+            nodes.push(TestNode { handle, clock, disk });
             dirs.push(dir);
         }
-        let begun = nodes.iter().map(|node| node.desk.begin(members.clone()));
+        let begun = nodes.iter().map(|node| node.handle.begin(members.clone()));
         for begun in futures_util::future::join_all(begun).await {
             begun.expect("it begins");
         }
@@ -91,7 +91,7 @@ fn show() -> ItemName {
 
 impl Cluster {
     fn status(&self, node: usize) -> NodeStatus {
-        self.nodes[node].desk.status()
+        self.nodes[node].handle.status()
     }
 
     /// Returns which node leads and may answer.
@@ -110,7 +110,7 @@ impl Cluster {
     async fn ask(&self, node: usize, statement: Statement) -> Outcome {
         let deadline = holdfast::server::runtime::now() + Duration::from_secs(5);
         let (consistency, hop) = (Consistency::Leader, Hop::Forward);
-        self.nodes[node].desk.ask(Request { statement, deadline, consistency, hop }).await.outcome
+        self.nodes[node].handle.ask(Request { statement, deadline, consistency, hop }).await.outcome
     }
 
     /// Submits a command, retrying pauses with the same key.
@@ -238,7 +238,10 @@ async fn tampered(leads: bool) {
     })
     .await;
     let victim = if leads { cluster.leader().await } else { (cluster.leader().await + 1) % 3 };
-    cluster.nodes[victim].desk.0.corrupt_for_test(0, |ledger| ledger.corrupt_for_test(&show(), 9));
+    cluster.nodes[victim]
+        .handle
+        .0
+        .corrupt_for_test(0, |ledger| ledger.corrupt_for_test(&show(), 9));
     let mut key = 0;
     eventually("it is built anew", async || {
         key += 1;
@@ -263,12 +266,12 @@ async fn tampered(leads: bool) {
     assert!(alike.iter().map(|shard| shard.digests.mismatches).sum::<u64>() > 0);
     cluster.place(cluster.leader().await, "after the rebuild", 600_000).await;
     eventually("the rebuilt node serves the events of a sound one", async || {
-        let own = get(&cluster.nodes[victim].desk, "/v1/events?limit=2000").await;
-        let sound = get(&cluster.nodes[(victim + 1) % 3].desk, "/v1/events?limit=2000").await;
+        let own = get(&cluster.nodes[victim].handle, "/v1/events?limit=2000").await;
+        let sound = get(&cluster.nodes[(victim + 1) % 3].handle, "/v1/events?limit=2000").await;
         (own == sound && own.contains("hold.placed")).then_some(())
     })
     .await;
-    let metrics = get(&cluster.nodes[victim].desk, "/metrics").await;
+    let metrics = get(&cluster.nodes[victim].handle, "/metrics").await;
     assert!(metrics.contains("events_discards_total{shard=\"0\"} 1"), "{metrics}");
 }
 
@@ -292,8 +295,8 @@ async fn replicas_of_which_no_majority_is_alike_pause_their_shard() {
         // Repeat the corruption, because a comparison between the two writes would repair each
         // replica separately.
         for (node, units) in [(0, 1), (1, 1 << 20)] {
-            let desk = &cluster.nodes[node].desk;
-            desk.0.corrupt_for_test(0, |ledger| ledger.corrupt_for_test(&show(), units));
+            let handle = &cluster.nodes[node].handle;
+            handle.0.corrupt_for_test(0, |ledger| ledger.corrupt_for_test(&show(), units));
         }
         (0..3).find(|node| {
             let shard = &cluster.status(*node).shards[0];
@@ -319,13 +322,13 @@ async fn a_leader_with_a_hung_disk_hands_over_and_in_the_end_stops() {
     let mut key = 0;
     let heir = eventually("another leader", async || {
         key += 1;
-        let asked = cluster.ask(other, Statement::from(placing(&format!("{key}"), 600_000)));
-        drop(asked.await);
+        let answer = cluster.ask(other, Statement::from(placing(&format!("{key}"), 600_000)));
+        drop(answer.await);
         cluster.leader_now().filter(|heir| *heir != leader)
     })
     .await;
     cluster.place(heir, "after", 600_000).await;
-    let ended = cluster.nodes[leader].desk.0.ended();
+    let ended = cluster.nodes[leader].handle.0.ended();
     let end = eventually("its end", async || ended.borrow().clone()).await;
     assert!(end.is_fatal, "{end:?}");
     assert!(cluster.status(leader).stopped.is_some());
@@ -358,14 +361,14 @@ async fn a_failed_sync_ends_the_nodes_part_and_loses_nothing_that_was_acknowledg
     assert!(why.contains("log"), "{why}");
     let status = cluster.status(leader);
     assert!(status.log.failed.is_some());
-    let ended = cluster.nodes[leader].desk.0.ended();
-    let end = eventually("its end is told", async || ended.borrow().clone()).await;
+    let ended = cluster.nodes[leader].handle.0.ended();
+    let end = eventually("its end is reported", async || ended.borrow().clone()).await;
     assert!(!end.is_fatal, "the process goes on to say why");
     for hold in granted {
         assert_eq!(cluster.hold(other, hold).await.state, HoldState::Held);
     }
     cluster.place(other, "after", 600_000).await;
-    let failed = timeout(EXITS_WITHIN, cluster.nodes[leader].desk.0.failed()).await;
+    let failed = timeout(EXITS_WITHIN, cluster.nodes[leader].handle.0.failed()).await;
     assert_eq!(failed.expect("the process is asked to exit").why, why);
 }
 
@@ -374,12 +377,12 @@ async fn node_that_cannot_open_its_shards_at_init_asks_the_process_to_exit() {
     let dir = TempDir::new().expect("a directory");
     let mut parts = parts(Arc::new(RealDisk), &Arc::default());
     parts.pages = Arc::new(|_, _| Err(std::io::Error::other("no pages")));
-    let office =
+    let controller =
         NodeController::open_with(NodeConfig::for_test(dir.path()), parts, spawner()).await;
-    let desk = NodeHandle(office.expect("an empty node opens"));
-    let members = vec![adopt(&desk, "c0", 1).await];
-    desk.begin(members).await.expect_err("its shard does not open");
-    let end = timeout(EXITS_WITHIN, desk.0.failed()).await.expect("the process is asked to exit");
+    let handle = NodeHandle(controller.expect("an empty node opens"));
+    let members = vec![adopt(&handle, "c0", 1).await];
+    handle.begin(members).await.expect_err("its shard does not open");
+    let end = timeout(EXITS_WITHIN, handle.0.failed()).await.expect("the process is asked to exit");
     assert!(end.is_fatal && end.why.contains("no pages"), "{end:?}");
 }
 
@@ -430,14 +433,14 @@ async fn wait_for_a_replica_ends_with_its_entry_its_deadline_or_its_node() {
     let cluster = Plan { nodes: 3, simulated_disks: true, tune: |_| {} }.start().await;
     cluster.open_item().await;
     let leader = cluster.leader().await;
-    let (follower, shard) = (&cluster.nodes[(leader + 1) % 3].desk, ShardId(0));
+    let (follower, shard) = (&cluster.nodes[(leader + 1) % 3].handle, ShardId(0));
     let wait = |shard, index, limit| {
         let commit = CommitPoint { shard, leader: LeaderId::default(), index: LogIndex(index) };
         let deadline = holdfast::server::runtime::now() + limit;
         timeout(EXITS_WITHIN, engine::NodeApi::wait_for_replica(follower, commit, deadline))
     };
     let mut next = 0;
-    cluster.nodes[leader].desk.read_replica(shard, &mut |_, applied| next = applied.0 + 1);
+    cluster.nodes[leader].handle.read_replica(shard, &mut |_, applied| next = applied.0 + 1);
 
     let (reached, _) = tokio::join!(wait(shard, next, LONG), cluster.place(leader, "k", 600_000));
     assert_eq!(reached.ok(), Some(true));

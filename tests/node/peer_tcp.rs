@@ -377,13 +377,13 @@ async fn a_stranger_is_told_why_and_turned_away() {
         ),
         (Hello { shard: None, ..hello() }, "does not exist"),
     ];
-    for (stranger, words) in &strangers {
+    for (stranger, phrase) in &strangers {
         let mut socket = TcpStream::connect(server.listener.local_addr()).await.expect("connects");
         socket.write_all(&hello_bytes(stranger)).await.expect("writes");
         let (role, _, reason) = read_frame(&mut socket).await.expect("a refusal");
-        let reason = String::from_utf8(reason).expect("words");
+        let reason = String::from_utf8(reason).expect("a message");
         assert_eq!(role, REFUSED);
-        assert!(reason.contains(words), "{reason:?} does not say {words:?}");
+        assert!(reason.contains(phrase), "{reason:?} does not say {phrase:?}");
         assert!(ends(&mut socket).await);
     }
     let counters = server.network.counters();
@@ -770,7 +770,7 @@ async fn a_conversation_is_held_where_its_service_says() {
     // Ending the shard's runtime closes its connections, and the conversation is notified.
     end_to.send(()).expect("the shard waits");
     shard.join().expect("ends");
-    server.closed.recv().await.expect("told");
+    server.closed.recv().await.expect("the close is reported");
 }
 
 /// Callers may use a network inside `catch_unwind`, whatever its private fields are.

@@ -56,29 +56,29 @@ impl Place {
     /// Creates a single-node cluster that has written, checkpointed and purged entries.
     async fn lived(cluster: &str) -> Place {
         let place = Place::new();
-        let desk = place.open().await;
-        let members = vec![adopt(&desk, cluster, 1).await];
-        desk.begin(members).await.expect("it begins");
+        let handle = place.open().await;
+        let members = vec![adopt(&handle, cluster, 1).await];
+        handle.begin(members).await.expect("it begins");
         let mut number = 0;
         eventually("a purged log", async || {
             number += 1;
-            define(&desk, &format!("item-{number}")).await;
-            (desk.status().shards[0].purged.0 > 0).then_some(())
+            define(&handle, &format!("item-{number}")).await;
+            (handle.status().shards[0].purged.0 > 0).then_some(())
         })
         .await;
-        desk.0.stop().await;
+        handle.0.stop().await;
         place
     }
 
     /// Asserts that the node refuses to start, twice, with these phrases and without changing a
     /// file.
-    async fn refuses(&self, words: &[&str]) {
+    async fn refuses(&self, expected: &[&str]) {
         let before = contents(self.dir.path());
         for _ in 0..2 {
             let said = self.try_open().await.map(drop).expect_err("it refuses to start");
             println!("{said}");
-            for word in words {
-                assert!(said.contains(word), "{word:?} is not in {said:?}");
+            for phrase in expected {
+                assert!(said.contains(phrase), "{phrase:?} is not in {said:?}");
             }
             let peers = std::net::TcpStream::connect(self.config.peer.listen);
             assert!(peers.is_err(), "nobody can ask it for a vote");
@@ -96,20 +96,20 @@ impl Place {
 
     /// Asserts that the node starts, leads its shard and still has its data.
     async fn starts(&self) {
-        let desk = self.open().await;
+        let handle = self.open().await;
         // A new leader may not have applied its log yet.
         eventually("it serves what it had", async || {
-            let shards = desk.status().shards;
+            let shards = handle.status().shards;
             let all = shards.iter().all(|one| one.paused.is_none() && one.figures.items > 0);
             all.then_some(())
         })
         .await;
-        desk.0.stop().await;
+        handle.0.stop().await;
     }
 }
 
 /// Defines an item, retrying until it is answered.
-async fn define(desk: &NodeHandle, item: &str) {
+async fn define(handle: &NodeHandle, item: &str) {
     let definition = Definition {
         rules: HoldRules { ttl_ms: 600_000, ..HoldRules::default() },
         ..Definition::default()
@@ -125,8 +125,8 @@ async fn define(desk: &NodeHandle, item: &str) {
         let deadline = holdfast::server::runtime::now() + Duration::from_secs(5);
         let statement = Statement::from(define.clone());
         let (consistency, hop) = (Consistency::Leader, Hop::Forward);
-        let asked = desk.ask(Request { statement, deadline, consistency, hop }).await.outcome;
-        matches!(asked, Outcome::Answered(_)).then_some(())
+        let answer = handle.ask(Request { statement, deadline, consistency, hop }).await.outcome;
+        matches!(answer, Outcome::Answered(_)).then_some(())
     })
     .await;
 }
@@ -158,42 +158,43 @@ fn copy_all(from: &Path, to: &Path) {
 #[tokio::test]
 async fn the_figures_of_the_disk_are_real_before_during_and_after_a_nodes_part() {
     let place = Place::new();
-    let desk = place.open().await;
+    let handle = place.open().await;
     let is_real = |when: &str| {
-        let log = desk.status().log;
+        let log = handle.status().log;
         let figures = (log.disk_total_bytes, log.disk_free_bytes, log.disk_floor_bytes);
         assert!(figures.0 > 0 && figures.1 > 0 && figures.2 > 0, "{when}: {figures:?}");
     };
     is_real("empty");
-    let members = vec![adopt(&desk, "c1", 1).await];
+    let members = vec![adopt(&handle, "c1", 1).await];
     is_real("adopted");
-    desk.begin(members).await.expect("it begins");
+    handle.begin(members).await.expect("it begins");
     is_real("running");
-    desk.0.stop().await;
+    handle.0.stop().await;
     is_real("stopped");
 }
 
 /// A joining machine must refuse a delayed adoption request. Otherwise it joins under one id and
 /// runs under another.
 #[tokio::test]
-async fn machine_that_asks_to_be_let_in_takes_no_other_word_of_who_it_is() {
+async fn machine_that_asks_to_join_accepts_no_other_identity() {
     let place = Place::new();
-    let desk = place.open().await;
-    assert!(desk.0.claim("hfj-1-00").expect("an empty machine may ask").is_some());
-    let refused = desk.adopt(offer("c1", 4)).await.expect_err("the cluster says which node it is");
+    let handle = place.open().await;
+    assert!(handle.0.claim("hfj-1-00").expect("an empty machine may ask").is_some());
+    let refused =
+        handle.adopt(offer("c1", 4)).await.expect_err("the cluster says which node it is");
     assert!(
         refused.contains("--join") && refused.contains("empty its data directory"),
         "{refused}"
     );
     assert!(!place.path("identity").exists());
-    desk.0.stop().await;
+    handle.0.stop().await;
 }
 
 #[tokio::test]
 async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
     let place = Place::new();
-    let desk = place.open().await;
-    let own = adopt(&desk, "c1", 1).await;
+    let handle = place.open().await;
+    let own = adopt(&handle, "c1", 1).await;
     let log_uuid = u128::from_str_radix(&own.log_uuid, 16).expect("hexadecimal").to_be_bytes();
     let second = MemberSpec {
         node: NodeId(2),
@@ -201,7 +202,7 @@ async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
         peer_addr: free_address().to_string(),
         ..own.clone()
     };
-    desk.begin(vec![own.clone(), second]).await.expect("it begins");
+    handle.begin(vec![own.clone(), second]).await.expect("it begins");
     let lanes = [Lane::Vote, Lane::Append, Lane::Snapshot, Lane::Forward];
     let ask = async |cluster: u8, node: u64, log: u8, lane: Lane| {
         let id = PeerId { node: NodeId(node), log_uuid: [log; 16] };
@@ -219,16 +220,19 @@ async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
     for lane in lanes {
         assert_eq!(ask(0xc1, 2, 2, lane).await.0, 0, "the member itself is let in: {lane:?}");
         for (cluster, node, log) in [(0xc1, 2, 3), (0xc1, 3, 2), (0xc1, 2, 0), (0xc2, 2, 2)] {
-            let (refusals, words) = ask(cluster, node, log, lane).await;
-            let words = words.expect("nobody answers a stranger");
+            let (refusals, message) = ask(cluster, node, log, lane).await;
+            let message = message.expect("nobody answers a stranger");
             // A non-member may connect, but only to ask for its own status.
             let is_heard = cluster == 0xc1 && lane == Lane::Forward;
             let at_the_door = u64::from(!is_heard);
-            assert_eq!(refusals, at_the_door, "node {node} with log {log} on {lane:?}: {words}");
-            assert!(words.contains("no member") || words.contains("foreign cluster"), "{words}");
+            assert_eq!(refusals, at_the_door, "node {node} with log {log} on {lane:?}: {message}");
+            assert!(
+                message.contains("no member") || message.contains("foreign cluster"),
+                "{message}"
+            );
         }
     }
-    desk.0.stop().await;
+    handle.0.stop().await;
 }
 
 /// Connects to a peer port until it opens. Returns the number of refused attempts.
@@ -252,26 +256,26 @@ async fn peer_port_with_a_log_opens_after_the_election_timeout() {
     let mut place = Place::lived("c1").await;
     place.config.raft.election_max_ms = 1_500;
     let started = Instant::now();
-    let (desk, refused) = tokio::join!(place.open(), refusals_before_it_opens(&place));
+    let (handle, refused) = tokio::join!(place.open(), refusals_before_it_opens(&place));
     let waited = started.elapsed();
     println!("open after {waited:?}, {refused} refused");
     assert!(waited >= Duration::from_millis(1_500), "open after {waited:?}");
     assert!(refused > 0, "nobody knocked before");
-    desk.0.stop().await;
+    handle.0.stop().await;
 }
 
 #[tokio::test]
 async fn the_peer_port_of_a_node_without_a_log_opens_at_once() {
     let mut place = Place::new();
     place.config.raft.election_max_ms = 30_000;
-    let desk = place.open().await;
-    let members = vec![adopt(&desk, "c1", 1).await];
+    let handle = place.open().await;
+    let members = vec![adopt(&handle, "c1", 1).await];
     let begun = Instant::now();
-    desk.begin(members).await.expect("it begins");
+    handle.begin(members).await.expect("it begins");
     assert_eq!(refusals_before_it_opens(&place).await, 0, "it opens before it says that it began");
     let waited = begun.elapsed();
     assert!(waited < Duration::from_millis(30_000), "it has nothing to wait for: {waited:?}");
-    desk.0.stop().await;
+    handle.0.stop().await;
 }
 
 const NEVER_VOTES: [&str; 2] = ["it must not vote under this id", "docs/operations.md"];
@@ -342,13 +346,13 @@ async fn a_node_that_lost_its_members_is_not_taken_for_a_new_one() {
 #[tokio::test]
 async fn a_node_that_was_adopted_and_never_began_starts_and_may_begin() {
     let place = Place::new();
-    let desk = place.open().await;
-    let members = vec![adopt(&desk, "c1", 1).await];
-    desk.0.stop().await;
-    let desk = place.open().await;
-    desk.begin(members).await.expect("it begins");
-    define(&desk, "shirt").await;
-    desk.0.stop().await;
+    let handle = place.open().await;
+    let members = vec![adopt(&handle, "c1", 1).await];
+    handle.0.stop().await;
+    let handle = place.open().await;
+    handle.begin(members).await.expect("it begins");
+    define(&handle, "shirt").await;
+    handle.0.stop().await;
     place.starts().await;
 }
 
@@ -356,21 +360,21 @@ async fn a_node_that_was_adopted_and_never_began_starts_and_may_begin() {
 #[tokio::test]
 async fn the_members_file_is_the_same_on_every_node() {
     let places = [Place::new(), Place::new(), Place::new()];
-    let (mut desks, mut members) = (Vec::new(), Vec::new());
+    let (mut handles, mut members) = (Vec::new(), Vec::new());
     for (place, node) in places.iter().zip(1..) {
-        let desk = place.open().await;
-        members.push(adopt(&desk, "c1", node).await);
-        desks.push(desk);
+        let handle = place.open().await;
+        members.push(adopt(&handle, "c1", node).await);
+        handles.push(handle);
     }
-    for (desk, turns) in desks.iter().zip(0..) {
+    for (handle, turns) in handles.iter().zip(0..) {
         let mut members = members.clone();
         members.rotate_left(turns);
-        desk.begin(members).await.expect("it begins");
+        handle.begin(members).await.expect("it begins");
     }
     let files: BTreeSet<_> =
         places.iter().map(|place| fs::read(place.path("members")).expect("a file")).collect();
     assert_eq!(files.len(), 1);
-    for desk in desks {
-        desk.0.stop().await;
+    for handle in handles {
+        handle.0.stop().await;
     }
 }

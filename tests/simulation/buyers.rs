@@ -11,10 +11,10 @@ use rand::RngExt as _;
 use rand::rngs::SmallRng;
 use serde_json::json;
 
-use super::books::{Books, HoldBook, hold_of, moment};
-use super::call::{Answer, Ask, Told};
+use super::call::{Answer, Ask, CallResult};
 use super::judge::parsed;
 use super::plan::{ItemPlan, NODES, decision_stream, stream};
+use super::records::{HoldRecord, SaleRecords, hold_of, moment};
 use super::world::World;
 
 /// Attempts before a client gives up on a decision.
@@ -23,7 +23,7 @@ const TRIES: u32 = 8;
 /// One client.
 pub(crate) struct Client {
     pub(super) world: Arc<World>,
-    pub(super) books: Arc<Mutex<Books>>,
+    pub(super) records: Arc<Mutex<SaleRecords>>,
     number: u64,
     /// The random stream of the current decision.
     pub(super) rng: SmallRng,
@@ -58,10 +58,14 @@ pub(super) fn in_region(item: &ItemPlan, buyer: &str, body: &mut serde_json::Val
 }
 
 impl Client {
-    pub(crate) fn new(world: &Arc<World>, books: &Arc<Mutex<Books>>, number: u64) -> Client {
+    pub(crate) fn new(
+        world: &Arc<World>,
+        records: &Arc<Mutex<SaleRecords>>,
+        number: u64,
+    ) -> Client {
         let rng = stream(world.plan.seed, 100 + number);
-        let (world, books) = (Arc::clone(world), Arc::clone(books));
-        Client { world, books, number, rng, decision: 0, made: 0 }
+        let (world, records) = (Arc::clone(world), Arc::clone(records));
+        Client { world, records, number, rng, decision: 0, made: 0 }
     }
 
     /// Works until the plan is fulfilled. Each decision has its own random stream, whichever client
@@ -126,11 +130,11 @@ impl Client {
         for attempt in 0..TRIES {
             let node = self.any_node();
             match self.world.call(node, ask.clone()).await {
-                Told::Refused => {}
-                Told::Lost => unknown = true,
-                Told::Answer(answer) if answer.status == 503 => {}
-                Told::Answer(answer) if !answer.is_definite() => unknown = true,
-                Told::Answer(answer) => return Outcome::Answer(answer, unknown),
+                CallResult::Refused => {}
+                CallResult::Lost => unknown = true,
+                CallResult::Answer(answer) if answer.status == 503 => {}
+                CallResult::Answer(answer) if !answer.is_definite() => unknown = true,
+                CallResult::Answer(answer) => return Outcome::Answer(answer, unknown),
             }
             self.rest(attempt).await;
         }
@@ -143,7 +147,7 @@ impl Client {
         let buyer = format!("b{}", self.rng.random_range(0..self.world.plan.buyers));
         let quantity = if self.rng.random_ratio(2, 3) { 1 } else { self.rng.random_range(1..=4) };
         let key = self.fresh_key();
-        self.books.lock().open_key(&key, item, &buyer, quantity);
+        self.records.lock().open_key(&key, item, &buyer, quantity);
         let ask = self.place_ask(item, &key, &buyer, quantity);
         if self.rng.random_ratio(1, 10) {
             self.echo(&key, &ask);
@@ -163,24 +167,24 @@ impl Client {
 
     /// Sends a second copy of a placement at the same time, to another node.
     fn echo(&mut self, key: &str, ask: &Ask) {
-        let (world, books) = (Arc::clone(&self.world), Arc::clone(&self.books));
+        let (world, records) = (Arc::clone(&self.world), Arc::clone(&self.records));
         let (node, key, ask) = (self.any_node(), key.to_owned(), ask.clone());
         // The copy counts as unknown until its response arrives.
         {
-            let mut books = books.lock();
-            let book = books.keys.get_mut(&key).expect("opened");
-            book.unknown += 1;
+            let mut records = records.lock();
+            let record = records.keys.get_mut(&key).expect("opened");
+            record.unknown += 1;
         }
         drop(runtime::life::spawn_in_the_world(async move {
             let sent = moment();
-            let told = world.call(node, ask).await;
-            if matches!(&told, Told::Lost) {
+            let result = world.call(node, ask).await;
+            if matches!(&result, CallResult::Lost) {
                 return;
             }
-            let mut books = books.lock();
-            books.keys.get_mut(&key).expect("opened").unknown -= 1;
-            let checked = books.place_told(&key, sent, &told);
-            drop(books);
+            let mut records = records.lock();
+            records.keys.get_mut(&key).expect("opened").unknown -= 1;
+            let checked = records.record_attempt(&key, sent, &result);
+            drop(records);
             if let Err(law) = checked {
                 world.broken(law);
             }
@@ -192,22 +196,22 @@ impl Client {
         for attempt in 0..TRIES {
             let node = self.any_node();
             let sent = moment();
-            let told = self.world.call(node, ask.clone()).await;
-            let checked = self.books.lock().place_told(key, sent, &told);
+            let result = self.world.call(node, ask.clone()).await;
+            let checked = self.records.lock().record_attempt(key, sent, &result);
             self.note(checked);
-            match told {
-                Told::Refused | Told::Lost => {}
-                Told::Answer(answer) => match answer.status {
+            match result {
+                CallResult::Refused | CallResult::Lost => {}
+                CallResult::Answer(answer) => match answer.status {
                     200 | 201 => return hold_of(&answer.body),
                     503 | 504 => {}
                     // A refused retry does not resolve an earlier attempt.
-                    _ if self.books.lock().keys[key].unknown > 0 => break,
+                    _ if self.records.lock().keys[key].unknown > 0 => break,
                     _ => return None,
                 },
             }
             self.rest(attempt).await;
         }
-        if self.books.lock().keys[key].unknown > 0 && self.rng.random_ratio(3, 4) {
+        if self.records.lock().keys[key].unknown > 0 && self.rng.random_ratio(3, 4) {
             self.void(key).await;
         }
         None
@@ -215,10 +219,10 @@ impl Client {
 
     async fn void(&mut self, key: &str) {
         let (item, buyer) = {
-            let mut books = self.books.lock();
-            let book = books.keys.get_mut(key).expect("opened");
-            book.void_sent = true;
-            (book.item, book.buyer.clone())
+            let mut records = self.records.lock();
+            let record = records.keys.get_mut(key).expect("opened");
+            record.void_sent = true;
+            (record.item, record.buyer.clone())
         };
         let plan = &self.world.plan.items[item];
         let mut body = json!({"item": plan.name, "buyer": buyer});
@@ -240,22 +244,22 @@ impl Client {
         is_void: bool,
     ) -> Result<(), String> {
         let receipt: holdfast::api::Receipt = parsed(answer)?;
-        let mut books = self.books.lock();
+        let mut records = self.records.lock();
         use holdfast::api::ReceiptState;
         match receipt.state {
             ReceiptState::Committed => {
                 let hold = receipt.hold.ok_or("a committed receipt without its hold")?;
-                books.see_hold(key, sent, &hold)
+                records.see_hold(key, sent, &hold)
             }
             ReceiptState::Voided => {
-                let book = books.keys.get_mut(key).expect("opened");
-                if book.hold.is_some() {
+                let record = records.keys.get_mut(key).expect("opened");
+                if record.hold.is_some() {
                     return Err(format!("key {key} has a hold and is reported as voided"));
                 }
-                if !book.void_sent {
+                if !record.void_sent {
                     return Err(format!("key {key} is reported as voided without a void"));
                 }
-                book.voided.get_or_insert_with(moment);
+                record.voided.get_or_insert_with(moment);
                 Ok(())
             }
             ReceiptState::InFlight if is_void => Err("a void is answered as in flight".to_owned()),
@@ -291,7 +295,7 @@ impl Client {
 
     /// Confirms and releases at once: one of the two wins.
     async fn both_ways(&mut self, hold: &Hold) {
-        let mut other = Client::new(&self.world, &self.books, self.number + 1_000);
+        let mut other = Client::new(&self.world, &self.records, self.number + 1_000);
         other.begin_decision(self.decision);
         let theirs = hold.clone();
         let racing = runtime::life::spawn_in_the_world(async move {
@@ -315,25 +319,25 @@ impl Client {
             Step::Return => ("return", json!({"quantity": fewer})),
             Step::Extend => ("extend", json!({})),
         };
-        self.with_book(hold, |book| match step {
-            Step::Confirm { reacquire, .. } => book.reacquire_sent |= reacquire,
+        self.with_record(hold, |record| match step {
+            Step::Confirm { reacquire, .. } => record.reacquire_sent |= reacquire,
             Step::Release | Step::Return | Step::Extend => {}
         });
         let ask = Ask::post(format!("/v1/holds/{}/{verb}", hold.id), &key, body);
         let sent = moment();
-        let maybe = |book: &mut HoldBook| match step {
-            Step::Confirm { .. } => book.confirm_maybe = true,
-            Step::Release => book.release_maybe = true,
-            Step::Return => book.return_maybe += fewer,
+        let maybe = |record: &mut HoldRecord| match step {
+            Step::Confirm { .. } => record.confirm_maybe = true,
+            Step::Release => record.release_maybe = true,
+            Step::Return => record.return_maybe += fewer,
             Step::Extend => {}
         };
         match self.insist(&ask).await {
             Outcome::NotTaken => {}
-            Outcome::Unknown => self.with_book(hold, maybe),
+            Outcome::Unknown => self.with_record(hold, maybe),
             Outcome::Answer(answer, unsure) => {
                 // A refused retry does not resolve an earlier attempt.
                 if answer.status != 200 && unsure {
-                    self.with_book(hold, maybe);
+                    self.with_record(hold, maybe);
                 }
                 let checked = self.hear_step(hold, step, (sent, fewer), &answer);
                 self.note(checked);
@@ -341,8 +345,8 @@ impl Client {
         }
     }
 
-    fn with_book(&self, hold: &Hold, change: impl FnOnce(&mut HoldBook)) {
-        change(self.books.lock().holds.entry(hold.id.clone()).or_default());
+    fn with_record(&self, hold: &Hold, change: impl FnOnce(&mut HoldRecord)) {
+        change(self.records.lock().holds.entry(hold.id.clone()).or_default());
     }
 
     fn hear_step(
@@ -359,40 +363,40 @@ impl Client {
         let at = answer.commit.map(|commit| (commit.shard, commit.index));
         if answer.status != 200 {
             if let Some(seen) = answer.body.get("hold").and_then(hold_of) {
-                self.books.lock().see_hold(&key, sent, &seen)?;
+                self.records.lock().see_hold(&key, sent, &seen)?;
             }
             let plain = matches!(step, Step::Confirm { reacquire: false, .. });
             if answer.slug() == "hold-expired" && plain {
-                self.with_book(hold, |book| book.refused_as_expired.extend(at));
+                self.with_record(hold, |record| record.refused_as_expired.extend(at));
             }
             return Ok(());
         }
         let seen = hold_of(&answer.body).ok_or_else(|| format!("no hold: {}", answer.body))?;
-        let mut books = self.books.lock();
-        let book = books.holds.entry(hold.id.clone()).or_default();
+        let mut records = self.records.lock();
+        let record = records.holds.entry(hold.id.clone()).or_default();
         match (step, seen.state) {
             (Step::Confirm { .. }, HoldState::Sold) => {
-                if book.confirmed.is_none() {
-                    (book.confirmed, book.confirmed_since) = (Some(seen.sold), moment());
+                if record.confirmed.is_none() {
+                    (record.confirmed, record.confirmed_since) = (Some(seen.sold), moment());
                 }
-                if !answer.replayed && book.confirmed_at.is_none() {
-                    book.confirmed_at = at;
+                if !answer.replayed && record.confirmed_at.is_none() {
+                    record.confirmed_at = at;
                 }
             }
             (Step::Release, HoldState::Released) => {
-                (book.released, book.released_since) = (true, moment());
+                (record.released, record.released_since) = (true, moment());
             }
-            (Step::Return, HoldState::Sold | HoldState::Returned) => book.returned += fewer,
+            (Step::Return, HoldState::Sold | HoldState::Returned) => record.returned += fewer,
             (Step::Extend, HoldState::Held) => {}
             (Step::Confirm { .. }, HoldState::Returned) => {}
             (step, state) => {
                 return Err(format!("{step:?} is answered 200 with {state:?}: {seen:?}"));
             }
         }
-        if book.released && book.confirmed.is_some() {
-            return Err(format!("a hold ended twice: {seen:?} {book:?}"));
+        if record.released && record.confirmed.is_some() {
+            return Err(format!("a hold ended twice: {seen:?} {record:?}"));
         }
-        books.see_hold(&key, sent, &seen)
+        records.see_hold(&key, sent, &seen)
     }
 
     /// Reads an acknowledged hold, which must exist.
@@ -401,13 +405,13 @@ impl Client {
         let query = if self.rng.random_ratio(1, 2) { "" } else { "?consistency=linearizable" };
         let ask = Ask::get(format!("/v1/holds/{}{query}", hold.id));
         let sent = moment();
-        let Told::Answer(answer) = self.world.call(node, ask).await else { return };
+        let CallResult::Answer(answer) = self.world.call(node, ask).await else { return };
         let key = hold.reference.clone().unwrap_or_default();
         match answer.status {
             404 => self.world.broken(format!("an acknowledged hold is lost: {}", hold.id)),
             200 => {
                 let seen = parsed::<Hold>(&answer);
-                let checked = seen.and_then(|seen| self.books.lock().see_hold(&key, sent, &seen));
+                let checked = seen.and_then(|seen| self.records.lock().see_hold(&key, sent, &seen));
                 self.note(checked);
             }
             _ => {}
@@ -422,7 +426,7 @@ impl Client {
             let item = self.rng.random_range(0..self.world.plan.items.len());
             let buyer = format!("b{}", self.rng.random_range(0..self.world.plan.buyers));
             let (key, quantity) = (self.fresh_key(), self.rng.random_range(1..=2));
-            self.books.lock().open_key(&key, item, &buyer, quantity);
+            self.records.lock().open_key(&key, item, &buyer, quantity);
             let plan = &self.world.plan.items[item];
             let mut place = json!({
                 "op": "place", "key": key, "item": plan.name,
@@ -437,20 +441,20 @@ impl Client {
             ..Ask::new("POST", "/v1/holds:batch")
         };
         let (node, sent) = (self.any_node(), moment());
-        let told = self.world.call(node, ask).await;
-        let checked = self.hear_batch(&keys, sent, &told);
+        let result = self.world.call(node, ask).await;
+        let checked = self.hear_batch(&keys, sent, &result);
         self.note(checked);
     }
 
-    fn hear_batch(&self, keys: &[String], sent: u64, told: &Told) -> Result<(), String> {
-        let mut books = self.books.lock();
-        let answer = match told {
-            Told::Answer(answer) if answer.status == 200 => answer,
-            Told::Answer(answer) if answer.is_definite() => return Ok(()),
-            Told::Refused => return Ok(()),
-            Told::Answer(_) | Told::Lost => {
+    fn hear_batch(&self, keys: &[String], sent: u64, outcome: &CallResult) -> Result<(), String> {
+        let mut records = self.records.lock();
+        let answer = match outcome {
+            CallResult::Answer(answer) if answer.status == 200 => answer,
+            CallResult::Answer(answer) if answer.is_definite() => return Ok(()),
+            CallResult::Refused => return Ok(()),
+            CallResult::Answer(_) | CallResult::Lost => {
                 for key in keys {
-                    books.place_told(key, sent, &Told::Lost)?;
+                    records.record_attempt(key, sent, &CallResult::Lost)?;
                 }
                 return Ok(());
             }
@@ -469,29 +473,29 @@ impl Client {
                 replayed: result.replayed,
                 body: body.map_err(|error| error.to_string())?,
             };
-            books.place_answered(key, sent, &one)?;
+            records.place_answered(key, sent, &one)?;
         }
         Ok(())
     }
 
     async fn ask_receipt(&mut self) {
         let (key, item, buyer, sure, sent) = {
-            let books = self.books.lock();
-            let count = books.keys.len();
+            let records = self.records.lock();
+            let count = records.keys.len();
             if count == 0 {
                 return;
             }
             let at = self.rng.random_range(0..count);
-            let (key, book) = books.keys.iter().nth(at).expect("counted");
-            let sure = book.hold.is_some();
-            (key.clone(), book.item, book.buyer.clone(), sure, moment())
+            let (key, record) = records.keys.iter().nth(at).expect("counted");
+            let sure = record.hold.is_some();
+            (key.clone(), record.item, record.buyer.clone(), sure, moment())
         };
         let name = &self.world.plan.items[item].name;
         let region = self.world.plan.items[item].region_of(&buyer);
         let region = region.map(|region| format!("&region={region}")).unwrap_or_default();
         let ask = Ask::get(format!("/v1/receipts/{key}?item={name}&buyer={buyer}{region}"));
         let node = self.any_node();
-        let Told::Answer(answer) = self.world.call(node, ask).await else { return };
+        let CallResult::Answer(answer) = self.world.call(node, ask).await else { return };
         if answer.status == 404 && sure {
             self.world.broken(format!("nobody knows the item of key {key}, which had made a hold"));
         }
@@ -500,8 +504,9 @@ impl Client {
         }
         let state = answer.body.get("state").and_then(|state| state.as_str()).unwrap_or_default();
         if sure && state != "committed" {
-            let words = format!("key {key} had made a hold at {sent}, and is reported as {state}");
-            self.world.broken(words);
+            let message =
+                format!("key {key} had made a hold at {sent}, and is reported as {state}");
+            self.world.broken(message);
         }
         let checked = self.hear_receipt(&key, sent, &answer, false);
         self.note(checked);

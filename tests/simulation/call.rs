@@ -49,7 +49,7 @@ impl Ask {
 
 /// The result of a call.
 #[derive(Debug, Clone)]
-pub(crate) enum Told {
+pub(crate) enum CallResult {
     /// No connection: nothing was sent.
     Refused,
     /// The request was sent, and no response arrived.
@@ -58,12 +58,12 @@ pub(crate) enum Told {
     Answer(Answer),
 }
 
-impl Told {
+impl CallResult {
     /// Returns the response's status, if a response arrived.
     pub(crate) fn status(&self) -> Option<u16> {
         match self {
-            Told::Answer(answer) => Some(answer.status),
-            Told::Refused | Told::Lost => None,
+            CallResult::Answer(answer) => Some(answer.status),
+            CallResult::Refused | CallResult::Lost => None,
         }
     }
 }
@@ -120,7 +120,7 @@ impl Answer {
 
 impl World {
     /// Sends a request to a node and waits until shortly after its deadline.
-    pub(crate) async fn call(self: &Arc<World>, at: usize, ask: Ask) -> Told {
+    pub(crate) async fn call(self: &Arc<World>, at: usize, ask: Ask) -> CallResult {
         self.tally.calls.fetch_add(1, Ordering::Relaxed);
         let patience = Duration::from_millis(ask.deadline_ms + 200);
         let (there, back) = (self.draw(50..3_000), self.draw(50..3_000));
@@ -128,27 +128,27 @@ impl World {
         // A late request may arrive after its client has stopped waiting.
         let there = if late { self.draw(1_000..6_000_000) } else { there };
         let lost = self.draw(0..1_000) < self.impatience() / 4;
-        let (world, asked) = (Arc::clone(self), ask);
-        let (done, told) = oneshot::channel();
+        let (world, request) = (Arc::clone(self), ask);
+        let (done, result) = oneshot::channel();
         drop(life::spawn_in_the_world(async move {
             runtime::sleep(Duration::from_micros(there)).await;
-            let told = world.carry_out(at, asked).await;
+            let result = world.carry_out(at, request).await;
             runtime::sleep(Duration::from_micros(back)).await;
-            done.send(if lost { Told::Lost } else { told }).ok();
+            done.send(if lost { CallResult::Lost } else { result }).ok();
         }));
-        match runtime::timeout(patience, told).await {
-            Ok(Ok(told)) => told,
-            Ok(Err(_)) | Err(runtime::Elapsed) => Told::Lost,
+        match runtime::timeout(patience, result).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) | Err(runtime::Elapsed) => CallResult::Lost,
         }
     }
 
     /// Delivers a request to a node without delay and checks the response.
-    pub(crate) async fn carry_out(self: &Arc<World>, at: usize, ask: Ask) -> Told {
+    pub(crate) async fn carry_out(self: &Arc<World>, at: usize, ask: Ask) -> CallResult {
         let (life, router) = {
             let node = self.machines[at].node.lock();
             match (&node.life, &node.open) {
                 (Some(life), Some((_, router))) => (life.clone(), router.clone()),
-                (Some(_) | None, _) => return Told::Refused,
+                (Some(_) | None, _) => return CallResult::Refused,
             }
         };
         let request = ask.request();
@@ -170,9 +170,9 @@ impl World {
                 let (at, method, path) = (at + 1, ask.method, &ask.path);
                 self.broken(format!("n{at} left {method} {path} unanswered past its deadline"));
             }
-            return Told::Lost;
+            return CallResult::Lost;
         };
-        let Ok((head, body)) = answered else { return Told::Lost };
+        let Ok((head, body)) = answered else { return CallResult::Lost };
         let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
         let commit = text("holdfast-commit").and_then(Commit::parse);
         let answer = Answer {
@@ -181,12 +181,12 @@ impl World {
             replayed: text("idempotent-replayed") == Some("true"),
             body: serde_json::from_slice(&body).unwrap_or_default(),
         };
-        let words = if answer.status < 400 { "" } else { answer.slug() };
+        let message = if answer.status < 400 { "" } else { answer.slug() };
         let took = now() - arrived;
         self.trace.say_of(
             at as u64 + 1,
             format!(
-                "{} {} key={} → {} {words} {} took={took:?} hash={:016x}",
+                "{} {} key={} → {} {message} {} took={took:?} hash={:016x}",
                 ask.method,
                 ask.path,
                 ask.key.as_deref().unwrap_or("-"),
@@ -201,7 +201,7 @@ impl World {
         if let Err(why) = self.judge.hear(&ask, &answer) {
             self.broken(why);
         }
-        Told::Answer(answer)
+        CallResult::Answer(answer)
     }
 }
 

@@ -13,7 +13,7 @@ use holdfast::server::ledger::SchemaVersion;
 use holdfast::server::runtime;
 use serde_json::{Value, json};
 
-use super::call::{Answer, Ask, Told};
+use super::call::{Answer, Ask, CallResult};
 use super::cut::Cut;
 use super::finale::{self, ask_until};
 use super::nemesis::Nemesis;
@@ -98,7 +98,7 @@ async fn ask(world: &Arc<World>, path: String, key: &str, body: Value) -> Option
     for _ in 0..world.draw(1..6) {
         let deadline_ms = [8, 30, 500, 2_000][world.pick(4)];
         let ask = Ask { deadline_ms, ..Ask::post(&path, key, body.clone()) };
-        if let Told::Answer(answer) = world.call(world.pick(NODES), ask).await
+        if let CallResult::Answer(answer) = world.call(world.pick(NODES), ask).await
             && answer.status < 500
         {
             return Some(answer);
@@ -120,7 +120,7 @@ async fn buy(world: &Arc<World>, buyer: &str) -> Result<Option<bool>, String> {
         Some(answer) => return Err(format!("a valid cart is refused: {answer:?}")),
         None => {
             let receipt = Ask::get(format!("/v1/receipts/k?item={}&buyer={buyer}", ITEMS[first]));
-            if let Told::Answer(answer) = world.call(world.pick(NODES), receipt).await
+            if let CallResult::Answer(answer) = world.call(world.pick(NODES), receipt).await
                 && answer.body["hold"]["gathering"] == true
             {
                 return Err(format!("a gathering cart has a receipt: {}", answer.body));

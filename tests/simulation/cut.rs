@@ -31,7 +31,7 @@ impl Unease {
     pub(crate) const ALL: [Unease; 5] =
         [Unease::Impatience, Unease::Wire, Unease::Unrest, Unease::Sync, Unease::Checkpoints];
 
-    fn word(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             Unease::Impatience => "impatience",
             Unease::Wire => "wire",
@@ -46,10 +46,10 @@ impl FromStr for Unease {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Unease, String> {
-        let found = Unease::ALL.into_iter().find(|one| one.word() == text);
+        let found = Unease::ALL.into_iter().find(|one| one.name() == text);
         found.ok_or_else(|| {
-            let words: Vec<_> = Unease::ALL.iter().map(|one| one.word()).collect();
-            format!("{text:?} is none of {}", words.join(", "))
+            let texts: Vec<_> = Unease::ALL.iter().map(|one| one.name()).collect();
+            format!("{text:?} is none of {}", texts.join(", "))
         })
     }
 }
@@ -99,11 +99,11 @@ impl fmt::Display for Keep {
                 Some(_) | None => ranges.push((*number, *number)),
             }
         }
-        let words = ranges.iter().map(|(first, last)| match first == last {
+        let texts = ranges.iter().map(|(first, last)| match first == last {
             true => first.to_string(),
             false => format!("{first}-{last}"),
         });
-        f.write_str(&words.collect::<Vec<_>>().join(","))
+        f.write_str(&texts.collect::<Vec<_>>().join(","))
     }
 }
 
@@ -141,8 +141,8 @@ impl fmt::Display for Cut {
             write!(f, " --clients {clients}")?;
         }
         if !self.calm.is_empty() {
-            let words: Vec<_> = self.calm.iter().map(|one| one.word()).collect();
-            write!(f, " --calm {}", words.join(","))?;
+            let texts: Vec<_> = self.calm.iter().map(|one| one.name()).collect();
+            write!(f, " --calm {}", texts.join(","))?;
         }
         if self.salt > 0 {
             write!(f, " --salt {}", self.salt)?;

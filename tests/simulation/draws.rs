@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use ring::{digest, hmac};
 use serde_json::{Value, json};
 
-use super::call::{Answer, Ask, Told};
+use super::call::{Answer, Ask, CallResult};
 use super::cut::Cut;
 use super::draw_number::draw_number;
 use super::finale::decided;
@@ -99,7 +99,7 @@ impl DrawModel {
     }
 
     /// Checks the `number` and `mark` of a response. A replica may lag, and then knows no number.
-    fn check_shown(&self, buyer: &str, body: &Value, least_mark: u64) -> Result<(), String> {
+    fn check_response(&self, buyer: &str, body: &Value, least_mark: u64) -> Result<(), String> {
         let (number, mark) = (body["number"].as_u64(), body["mark"].as_u64().unwrap_or(u64::MAX));
         let expected = self.number(buyer).filter(|_| mark > 0);
         let is_turned_away = body["admitted"] != true;
@@ -191,14 +191,14 @@ impl DrawSale<'_> {
             }
         }
         let reveal = Ask::new("POST", format!("/v1/items/{}/draw/key", self.item));
-        let shown = decided(self.world, &reveal, &[200]).await?.body;
-        let text = shown["key"].as_str().unwrap_or_default();
+        let view = decided(self.world, &reveal, &[200]).await?.body;
+        let text = view["key"].as_str().unwrap_or_default();
         let byte = |at: usize| u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok();
         let key: Vec<u8> = (0..32).filter_map(byte).collect();
         let hash = digest::digest(&digest::SHA256, &key);
         let hash: Vec<_> = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-        if shown["commitment"] != format!("sha256:{}", hash.concat()) {
-            return Err(format!("the commitment is not that of the key: {shown}"));
+        if view["commitment"] != format!("sha256:{}", hash.concat()) {
+            return Err(format!("the commitment is not that of the key: {view}"));
         }
         Ok(hmac::Key::new(hmac::HMAC_SHA256, &key))
     }
@@ -256,7 +256,7 @@ impl DrawSale<'_> {
             if problem["mark"] == 0 { "before the value" } else { "above the mark" },
             true,
         );
-        self.model.lock().check_shown(buyer, problem, 0)
+        self.model.lock().check_response(buyer, problem, 0)
     }
 
     async fn read(&self, buyer: &str) -> Result<(), String> {
@@ -266,7 +266,7 @@ impl DrawSale<'_> {
         };
         let path = format!("/v1/items/{}/draw?buyer={buyer}&consistency={consistency}", self.item);
         let read = attempt(self.world, Ask::get(path)).await.filter(|read| read.status == 200);
-        read.map_or(Ok(()), |read| self.model.lock().check_shown(buyer, &read.body, least_mark))
+        read.map_or(Ok(()), |read| self.model.lock().check_response(buyer, &read.body, least_mark))
     }
 
     /// Checks that every member serves admitted buyers, who are many enough to meet each bucket.
@@ -278,11 +278,13 @@ impl DrawSale<'_> {
                 // A damaged node may leave the members even after the healing.
                 let members = self.world.members_at();
                 match self.world.call(members[number % members.len()], ask.clone()).await {
-                    Told::Answer(answer) if answer.status < 300 => break,
-                    told if now() > until => {
-                        return Err(format!("an admitted buyer is not served: {ask:?}: {told:?}"));
+                    CallResult::Answer(answer) if answer.status < 300 => break,
+                    result if now() > until => {
+                        return Err(format!(
+                            "an admitted buyer is not served: {ask:?}: {result:?}"
+                        ));
                     }
-                    Told::Answer(_) | Told::Refused | Told::Lost => {
+                    CallResult::Answer(_) | CallResult::Refused | CallResult::Lost => {
                         pause(self.world, 50..100).await
                     }
                 }

@@ -12,7 +12,7 @@ use holdfast::server::runtime::{self, life, now};
 use serde_json::json;
 
 use self::consumer::Consumer;
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::cut::Cut;
 use super::finale::{self, ask_until, decided};
 use super::nemesis::Nemesis;
@@ -32,13 +32,13 @@ fn get(path: impl Into<String>) -> Ask {
 /// Sends a consumer's next request to a node. Small pages end inside entries.
 async fn step(world: &Arc<World>, consumer: &mut Consumer, at: usize) -> Result<(), String> {
     let limit = [1, 3, 20, 200][world.pick(4)];
-    let told = world.call(at, get(consumer.request(limit))).await;
+    let result = world.call(at, get(consumer.request(limit))).await;
     // The plan's number of calls is that of its buyers.
     world.tally.calls.fetch_sub(1, Ordering::Relaxed);
-    if told.status() != Some(200) {
+    if result.status() != Some(200) {
         runtime::sleep(Duration::from_millis(50)).await;
     }
-    let Told::Answer(answer) = told else { return Ok(()) };
+    let CallResult::Answer(answer) = result else { return Ok(()) };
     consumer.receive(answer.status, &answer.body)
 }
 
@@ -190,13 +190,13 @@ pub(super) fn lagging(seed: u64, trace: Trace) -> Verdict {
         world.machines[lead].disk.set_sync_delay(Duration::from_millis(200));
         let buyer = Arc::clone(&world);
         drop(life::spawn_in_the_world(async move { buyer.call(lead, place("a", "a", 900)).await }));
-        let shown = read(ahead, &after(&start), &[200]).await?.body;
+        let view = read(ahead, &after(&start), &[200]).await?.body;
         let walk = get(format!("/v1/holds?item={ITEM}&consistency=linearizable"));
         let walked = ask_until(&world, lead, walk, &[200]).await?.body;
         if walked["holds"][0]["id"].as_str()
-            != shown["events"][0]["data"]["id"].as_str().or(Some(""))
+            != view["events"][0]["data"]["id"].as_str().or(Some(""))
         {
-            return Err(format!("the walk has {walked} after {shown}"));
+            return Err(format!("the walk has {walked} after {view}"));
         }
         world.machines[lead].disk.set_sync_delay(world.plan.sync);
         let cut_off = if seed.is_multiple_of(2) { behind } else { lead };
@@ -205,7 +205,7 @@ pub(super) fn lagging(seed: u64, trace: Trace) -> Verdict {
             world.cut_link(other, cut_off, true);
         }
         ask_until(&world, ahead, place("b", "b", 500), &[200, 201]).await?;
-        let further = read(ahead, &after(&shown), &[200]).await?.body;
+        let further = read(ahead, &after(&view), &[200]).await?.body;
         let silent = read(cut_off, &after(&further), &[200, 410, 503]).await?;
         if silent.status != 503 {
             return Err(format!("a cut-off node answers {}", silent.body));

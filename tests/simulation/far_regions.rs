@@ -10,7 +10,7 @@ use holdfast::server::peer::SimDefaults;
 use holdfast::server::runtime;
 use serde_json::json;
 
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::finale::ask_until;
 use super::plan::{ItemPlan, NODES, Plan, RegionPlan};
 use super::stage::{ITEM, play_plan, ticket};
@@ -61,10 +61,10 @@ async fn play(world: Arc<World>) -> Result<(), String> {
         let body = json!({"quantity": 1, "region": region});
         let ask = Ask::post(format!("/v1/items/{ITEM}/holds"), &format!("k{number}"), body);
         match world.call(world.pick(NODES), ask).await {
-            Told::Answer(answer)
+            CallResult::Answer(answer)
                 if answer.slug() == expected || answer.body["state"] == expected => {}
-            told @ (Told::Answer(_) | Told::Refused | Told::Lost) => {
-                return Err(format!("buyer {number} in {region} expects {expected}: {told:?}"));
+            result @ (CallResult::Answer(_) | CallResult::Refused | CallResult::Lost) => {
+                return Err(format!("buyer {number} in {region} expects {expected}: {result:?}"));
             }
         }
     }

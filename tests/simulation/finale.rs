@@ -13,10 +13,10 @@ use serde_json::json;
 
 use parking_lot::Mutex;
 
-use super::books::{Books, Refusal, moment};
-use super::call::{Answer, Ask, Told};
+use super::call::{Answer, Ask, CallResult};
 use super::judge::parsed;
 use super::plan::{ItemPlan, NODES};
+use super::records::{Refusal, SaleRecords, moment};
 use super::world::World;
 
 /// Every shard must commit within this time after healing.
@@ -38,14 +38,14 @@ pub(super) async fn ask_until(
 ) -> Result<Answer, String> {
     let begun = now();
     loop {
-        let told = world.call(at, ask.clone()).await;
-        if let Told::Answer(answer) = &told
+        let result = world.call(at, ask.clone()).await;
+        if let CallResult::Answer(answer) = &result
             && status.contains(&answer.status)
         {
             return Ok(answer.clone());
         }
         if now() - begun > LEVEL_WITHIN {
-            return Err(format!("n{} gives no {status:?} to {ask:?}: {told:?}", at + 1));
+            return Err(format!("n{} gives no {status:?} to {ask:?}: {result:?}", at + 1));
         }
         runtime::sleep(Duration::from_millis(50)).await;
     }
@@ -60,11 +60,11 @@ pub(super) async fn decided(
     let begun = now();
     while now() - begun < LEVEL_WITHIN {
         match world.call(world.pick(NODES), ask.clone()).await {
-            Told::Answer(answer) if expected.contains(&answer.status) => return Ok(answer),
-            Told::Answer(answer) if answer.status < 500 => {
+            CallResult::Answer(answer) if expected.contains(&answer.status) => return Ok(answer),
+            CallResult::Answer(answer) if answer.status < 500 => {
                 return Err(format!("the status is not in {expected:?}: {ask:?}: {answer:?}"));
             }
-            Told::Answer(_) | Told::Refused | Told::Lost => {}
+            CallResult::Answer(_) | CallResult::Refused | CallResult::Lost => {}
         }
         runtime::sleep(Duration::from_millis(50)).await;
     }
@@ -171,12 +171,12 @@ pub(crate) async fn commit_everywhere(world: &Arc<World>) -> Result<(), String> 
             let key = format!("probe-{shard}");
             let ask = Ask::post(format!("/v1/items/{item}/holds"), &key, json!({"quantity": 1}));
             let members = world.members_at();
-            let told = world.call(members[tries % members.len()], ask).await;
-            if matches!(&told, Told::Answer(answer) if matches!(answer.status, 200 | 201)) {
+            let result = world.call(members[tries % members.len()], ask).await;
+            if matches!(&result, CallResult::Answer(answer) if matches!(answer.status, 200 | 201)) {
                 break;
             }
             if now() - healed > COMMIT_WITHIN {
-                return Err(format!("shard {shard} does not commit after healing: {told:?}"));
+                return Err(format!("shard {shard} does not commit after healing: {result:?}"));
             }
             tries += 1;
             runtime::sleep(Duration::from_millis(50)).await;
@@ -204,7 +204,7 @@ pub(super) async fn level(world: &Arc<World>) -> Result<(), String> {
         let mut applied = Vec::new();
         let members = world.members_at();
         for at in members.iter().copied() {
-            if let Told::Answer(answer) = world.call(at, Ask::get("/admin/v1/digest")).await
+            if let CallResult::Answer(answer) = world.call(at, Ask::get("/admin/v1/digest")).await
                 && answer.status == 200
             {
                 let digests: Digests = parsed(&answer)?;
@@ -229,7 +229,10 @@ const SELL_OUT_MAX: u64 = 60;
 const SELL_OUT_WITHIN: Duration = Duration::from_secs(20);
 
 /// Checks that no bucket strands stock: any buyers can take all free units, and then get sold-out.
-pub(crate) async fn sell_out(world: &Arc<World>, books: &Arc<Mutex<Books>>) -> Result<(), String> {
+pub(crate) async fn sell_out(
+    world: &Arc<World>,
+    records: &Arc<Mutex<SaleRecords>>,
+) -> Result<(), String> {
     // Short holds would expire and return their units before the item sells out.
     let open = |item: &ItemPlan| {
         item.regions.is_empty() && item.total <= SELL_OUT_MAX && item.ttl_ms >= 600_000
@@ -243,13 +246,13 @@ pub(crate) async fn sell_out(world: &Arc<World>, books: &Arc<Mutex<Books>>) -> R
         let (key, buyer) = (format!("last-{number}"), format!("last-{number}"));
         let body = json!({"quantity": 1, "buyer": buyer, "reference": key});
         let ask = Ask::post(format!("/v1/items/{}/holds", item.name), &key, body);
-        books.lock().open_key(&key, at, &buyer, 1);
+        records.lock().open_key(&key, at, &buyer, 1);
         loop {
             let members = world.members_at();
             let sent = moment();
-            let told = world.call(members[number % members.len()], ask.clone()).await;
-            books.lock().place_told(&key, sent, &told)?;
-            if let Told::Answer(answer) = &told {
+            let result = world.call(members[number % members.len()], ask.clone()).await;
+            records.lock().record_attempt(&key, sent, &result)?;
+            if let CallResult::Answer(answer) = &result {
                 if matches!(answer.status, 200 | 201) {
                     break;
                 }
@@ -258,7 +261,7 @@ pub(crate) async fn sell_out(world: &Arc<World>, books: &Arc<Mutex<Books>>) -> R
                 }
             }
             if now() - begun > SELL_OUT_WITHIN {
-                return Err(format!("{} is not sold to the last unit: {told:?}", item.name));
+                return Err(format!("{} is not sold to the last unit: {result:?}", item.name));
             }
             runtime::sleep(Duration::from_millis(20)).await;
         }
@@ -267,7 +270,7 @@ pub(crate) async fn sell_out(world: &Arc<World>, books: &Arc<Mutex<Books>>) -> R
 }
 
 /// Reads every hold and checks it against the clients' history.
-pub(crate) async fn read_back(world: &Arc<World>, books: &mut Books) -> Result<(), String> {
+pub(crate) async fn read_back(world: &Arc<World>, records: &mut SaleRecords) -> Result<(), String> {
     let mut found = BTreeMap::new();
     for at in 0..world.plan.items.len() {
         let holds = list(world, at).await?;
@@ -275,20 +278,20 @@ pub(crate) async fn read_back(world: &Arc<World>, books: &mut Books) -> Result<(
         check_limit(world, at, &holds)?;
         for hold in holds {
             let key = hold.reference.clone().ok_or("a hold without its reference")?;
-            books.see_hold(&key, moment(), &hold)?;
-            if books.keys[&key].item != at {
+            records.see_hold(&key, moment(), &hold)?;
+            if records.keys[&key].item != at {
                 return Err(format!("a hold of another item: {hold:?}"));
             }
-            books.holds[&hold.id].check_end(&hold)?;
-            check_time(world, books, &hold)?;
+            records.holds[&hold.id].check_end(&hold)?;
+            check_time(world, records, &hold)?;
             if found.insert(key.clone(), hold).is_some() {
                 return Err(format!("key {key} has two holds"));
             }
         }
     }
-    check_keys(books, &found)?;
-    check_pauses(books)?;
-    books.refusals.iter().try_for_each(|refusal| check_refusal(world, books, &found, refusal))
+    check_keys(records, &found)?;
+    check_pauses(records)?;
+    records.refusals.iter().try_for_each(|refusal| check_refusal(world, records, &found, refusal))
 }
 
 /// Lists every hold of an item.
@@ -349,17 +352,17 @@ fn check_limit(world: &World, at: usize, holds: &[Hold]) -> Result<(), String> {
 
 /// Checks by ledger time that a confirm without `reacquire` succeeded only before the deadline, and
 /// got `hold-expired` only after it.
-fn check_time(world: &World, books: &Books, hold: &Hold) -> Result<(), String> {
-    let book = &books.holds[&hold.id];
-    if let Some((shard, index)) = book.confirmed_at.filter(|_| !book.reacquire_sent)
+fn check_time(world: &World, records: &SaleRecords, hold: &Hold) -> Result<(), String> {
+    let record = &records.holds[&hold.id];
+    if let Some((shard, index)) = record.confirmed_at.filter(|_| !record.reacquire_sent)
         && let Some(time) = world.judge.time_before(shard, index)
         && time >= hold.expires_at.0
     {
         return Err(format!("sold after its end ({time} before {shard}:{index}): {hold:?}"));
     }
-    for (shard, index) in &book.refused_as_expired {
+    for (shard, index) in &record.refused_as_expired {
         let time = world.judge.time_from(*shard, *index);
-        if !book.reacquire_sent && time.is_some_and(|time| time < hold.expires_at.0) {
+        if !record.reacquire_sent && time.is_some_and(|time| time < hold.expires_at.0) {
             return Err(format!("refused as expired too early, at {shard}:{index}: {hold:?}"));
         }
     }
@@ -367,25 +370,25 @@ fn check_time(world: &World, books: &Books, hold: &Hold) -> Result<(), String> {
 }
 
 /// Checks that each key had exactly its reported effect and was not refused after its placement.
-fn check_keys(books: &Books, found: &BTreeMap<String, Hold>) -> Result<(), String> {
-    for (key, book) in &books.keys {
-        let blind = book.placed_at.and_then(|(shard, placed)| {
+fn check_keys(records: &SaleRecords, found: &BTreeMap<String, Hold>) -> Result<(), String> {
+    for (key, record) in &records.keys {
+        let blind = record.placed_at.and_then(|(shard, placed)| {
             let sees = |(at, index): &&(u16, u64)| *at == shard && *index >= placed;
-            book.refused_at.iter().find(sees)
+            record.refused_at.iter().find(sees)
         });
         if let Some(refused) = blind {
             return Err(format!(
-                "refused at {refused:?}, after its hold was placed: {key} {book:?}"
+                "refused at {refused:?}, after its hold was placed: {key} {record:?}"
             ));
         }
-        match (found.get(key), &book.hold) {
+        match (found.get(key), &record.hold) {
             (None, Some(hold)) => {
                 return Err(format!("an acknowledged hold is lost: {key} {hold}"));
             }
-            (Some(hold), None) if book.unknown == 0 => {
-                return Err(format!("a refusal had an effect: {key} {book:?} {hold:?}"));
+            (Some(hold), None) if record.unknown == 0 => {
+                return Err(format!("a refusal had an effect: {key} {record:?} {hold:?}"));
             }
-            (Some(hold), _) if book.voided.is_some() => {
+            (Some(hold), _) if record.voided.is_some() => {
                 return Err(format!("a voided key has a hold: {key} {hold:?}"));
             }
             (Some(_) | None, _) => {}
@@ -395,17 +398,16 @@ fn check_keys(books: &Books, found: &BTreeMap<String, Hold>) -> Result<(), Strin
 }
 
 /// Checks that nothing was granted while an item was certainly paused.
-fn check_pauses(books: &Books) -> Result<(), String> {
-    for pause in books.pauses.iter() {
+fn check_pauses(records: &SaleRecords) -> Result<(), String> {
+    for pause in records.pauses.iter() {
         let Some(until) = pause.until else { continue };
         // A delayed resume may have opened the item meanwhile.
-        if books.modes_unsure.contains_key(&pause.item) {
+        if records.modes_unsure.contains_key(&pause.item) {
             continue;
         }
-        let within = books
-            .grants
-            .iter()
-            .find(|(item, sent, told)| *item == pause.item && *sent > pause.from && *told < until);
+        let within = records.grants.iter().find(|(item, sent, result)| {
+            *item == pause.item && *sent > pause.from && *result < until
+        });
         if let Some(grant) = within {
             return Err(format!("granted while paused: {grant:?} {pause:?}"));
         }
@@ -417,7 +419,7 @@ fn check_pauses(books: &Books) -> Result<(), String> {
 /// counting every hold that may have been open then.
 fn check_refusal(
     world: &World,
-    books: &Books,
+    records: &SaleRecords,
     found: &BTreeMap<String, Hold>,
     refusal: &Refusal,
 ) -> Result<(), String> {
@@ -428,7 +430,7 @@ fn check_refusal(
     let sent = refusal.sent.saturating_sub(age_us);
     // A lowering of a spread item sets units aside until it is given up.
     let counts = |refused: u64| item.buckets > 1 && refused >= sent;
-    let of_item = books.adjustments.iter().filter(|one| one.item == refusal.item);
+    let of_item = records.adjustments.iter().filter(|one| one.item == refusal.item);
     for change in of_item.filter(|one| one.refused.is_none_or(counts)) {
         let surely_before = change.acked.is_some_and(|acked| acked < sent);
         if (change.delta < 0 && change.sent < refusal.answered)
@@ -440,16 +442,16 @@ fn check_refusal(
     let mut moments = BTreeSet::from([sent]);
     let mut spans = Vec::new();
     for (key, hold) in found {
-        let book = &books.keys[key];
-        if book.item != refusal.item || book.first_sent > refusal.answered {
+        let record = &records.keys[key];
+        if record.item != refusal.item || record.first_sent > refusal.answered {
             continue;
         }
         // An ended hold takes units again only through `reacquire`.
-        let held = &books.holds[&hold.id];
+        let held = &records.holds[&hold.id];
         let gone = held.gone_by.filter(|_| !held.reacquire_sent).unwrap_or(u64::MAX);
         if gone >= sent {
-            moments.insert(book.first_sent.max(sent));
-            spans.push((book.first_sent, gone, i128::from(hold.quantity)));
+            moments.insert(record.first_sent.max(sent));
+            spans.push((record.first_sent, gone, i128::from(hold.quantity)));
         }
     }
     let most_taken = moments.iter().map(|at| {

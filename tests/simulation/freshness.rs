@@ -14,7 +14,7 @@ use holdfast::server::shard::Role;
 use rand::RngExt as _;
 use serde_json::json;
 
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::judge::parsed;
 use super::plan::{NODES, Plan, stream};
 use super::stage::{ITEM, leader, place, play_plan, ticket};
@@ -70,7 +70,7 @@ async fn read(world: &Arc<World>, history: &History, at: usize) -> Result<(), St
     let (node, mut reads) = (at + 1, 0);
     while !history.is_over.load(Relaxed) {
         let least = history.observed.load(Relaxed);
-        let Told::Answer(answer) = world.call(at, ask.clone()).await else { continue };
+        let CallResult::Answer(answer) = world.call(at, ask.clone()).await else { continue };
         if answer.status != 200 {
             continue;
         }

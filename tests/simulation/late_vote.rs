@@ -12,7 +12,7 @@ use holdfast::server::runtime::{self, Instant, life, now};
 use holdfast::server::shard::{Role, ShardStatus};
 use serde_json::json;
 
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::plan::Plan;
 use super::stage::{hold_in, leader, place, play_plan, probe, released, ticket, until};
 use super::trace::Trace;
@@ -32,8 +32,8 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
 }
 
 async fn play(world: Arc<World>) -> Result<(), String> {
-    let told = until(&world, &place("a", "a", 2_000), 201).await?;
-    let hold = hold_in(&told).ok_or("a 201 without its hold")?;
+    let result = until(&world, &place("a", "a", 2_000), 201).await?;
+    let hold = hold_in(&result).ok_or("a 201 without its hold")?;
     let old = leader(&world).await?;
     let others: Vec<usize> = (0..VOTERS).filter(|at| *at != old).collect();
     // Within one term, the vote of the highest id outranks the others.
@@ -69,10 +69,12 @@ async fn play(world: Arc<World>) -> Result<(), String> {
     }
     released(&world, [rival; 2], &hold).await?;
     match world.call(new, place("b", "b", 20)).await {
-        Told::Answer(answer) if answer.status == 409 => Err(format!("a stale refusal: {answer:?}")),
+        CallResult::Answer(answer) if answer.status == 409 => {
+            Err(format!("a stale refusal: {answer:?}"))
+        }
         // The refusal is stale only if the rival happens to stand soon enough.
         _ if broke_lease => Err("the late request ended the new leader's lease".to_owned()),
-        Told::Answer(_) | Told::Refused | Told::Lost => Ok(()),
+        CallResult::Answer(_) | CallResult::Refused | CallResult::Lost => Ok(()),
     }
 }
 

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::sync::oneshot;
 
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::plan::{NODES, Plan, stream};
 use super::world::World;
 
@@ -158,17 +158,17 @@ impl World {
         // The node was killed while it opened, and another start will follow.
         let Ok(opened) = opened.await else { return true };
         match opened {
-            Ok(office) => {
+            Ok(controller) => {
                 self.trace.say_of(machine.id, format!("is open (life {number})"));
-                let front = HttpState::of_node(
-                    Arc::new(NodeHandle(Arc::clone(&office))),
+                let http_state = HttpState::of_node(
+                    Arc::new(NodeHandle(Arc::clone(&controller))),
                     http::Limits::default(),
                 );
                 if self.plan.sends_webhooks {
-                    self.send_webhooks(at, &life, &office, &front);
+                    self.send_webhooks(at, &life, &controller, &http_state);
                 }
                 let mut node = machine.node.lock();
-                (node.open, node.failures) = (Some((office, http::router(&front))), 0);
+                (node.open, node.failures) = (Some((controller, http::router(&http_state))), 0);
                 drop(node);
                 if machine.token.lock().is_some() {
                     let asking = Arc::clone(self).ask_in(at, number);
@@ -240,17 +240,17 @@ impl World {
         const PATIENCE: Duration = Duration::from_secs(5);
         let running = {
             let node = self.machines[at].node.lock();
-            let office = node.open.as_ref().map(|(office, _)| Arc::clone(office));
-            node.life.clone().zip(office)
+            let controller = node.open.as_ref().map(|(controller, _)| Arc::clone(controller));
+            node.life.clone().zip(controller)
         };
-        if let Some((life, office)) = running {
+        if let Some((life, controller)) = running {
             let stopping = life.spawn(async move {
-                office.drain().await;
-                office.stop().await;
+                controller.drain().await;
+                controller.stop().await;
             });
             let stopped = runtime::timeout(PATIENCE, stopping).await.is_ok();
-            let word = if stopped { "stopped in order" } else { "is killed: it did not stop" };
-            self.trace.say_of(self.machines[at].id, word);
+            let message = if stopped { "stopped in order" } else { "is killed: it did not stop" };
+            self.trace.say_of(self.machines[at].id, message);
         }
         self.kill(at)
     }
@@ -316,7 +316,7 @@ impl World {
             return;
         }
         let adopt = Ask::post("/admin/v1/adopt", "adopt", self.adoption(at));
-        let Told::Answer(answer) = self.call(at, adopt).await else { return };
+        let CallResult::Answer(answer) = self.call(at, adopt).await else { return };
         let Some(log_uuid) = answer.body.get("log_uuid").cloned() else { return };
         let mut members = self.members.lock().clone();
         members[at]["log_uuid"] = log_uuid;
@@ -337,24 +337,24 @@ impl World {
     async fn ask_in(self: Arc<World>, at: usize, number: u64) {
         let machine = &self.machines[at];
         loop {
-            let (life, office) = {
+            let (life, controller) = {
                 let node = machine.node.lock();
-                let office = node.open.as_ref().map(|(office, _)| Arc::clone(office));
-                match (node.number == number, node.life.clone().zip(office)) {
+                let controller = node.open.as_ref().map(|(controller, _)| Arc::clone(controller));
+                match (node.number == number, node.life.clone().zip(controller)) {
                     (true, Some(both)) => both,
                     (true | false, _) => return,
                 }
             };
             let Some(token) = machine.token.lock().clone() else { return };
-            let claim = match office.claim(&token) {
+            let claim = match controller.claim(&token) {
                 Ok(Some(claim)) => claim,
                 Ok(None) => return,
                 Err(why) => return self.trace.say_of(machine.id, format!("cannot join: {why}")),
             };
-            let asked = self.pick(NODES);
+            let member = self.pick(NODES);
             let key = format!("join-{token}");
-            let told = self.call(asked, Ask::post("/admin/v1/join", &key, claim)).await;
-            if let Told::Answer(answer) = told {
+            let result = self.call(member, Ask::post("/admin/v1/join", &key, claim)).await;
+            if let CallResult::Answer(answer) = result {
                 let node = answer.body.get("node").and_then(serde_json::Value::as_u64);
                 if !self.is_coming(at) {
                     return;
@@ -363,14 +363,14 @@ impl World {
                     machine.node_id.store(node, Ordering::Relaxed);
                     let (done, entered) = oneshot::channel();
                     drop(life.spawn(async move {
-                        done.send(office.enter(answer.body).await).ok();
+                        done.send(controller.enter(answer.body).await).ok();
                     }));
                     let Ok(entered) = entered.await else { return };
-                    let words = match entered {
+                    let message = match entered {
                         Ok(()) => format!("comes in as node {node}"),
                         Err(why) => format!("does not come in: {why}"),
                     };
-                    self.trace.say_of(machine.id, words);
+                    self.trace.say_of(machine.id, message);
                     machine.lost.store(false, Ordering::Relaxed);
                     self.tally.joins.fetch_add(1, Ordering::Relaxed);
                     return;
@@ -445,11 +445,11 @@ impl World {
     /// Returns a node's status, if the node is open.
     pub(crate) fn status(&self, at: usize) -> Option<holdfast::server::service::NodeStatus> {
         use holdfast::server::service::NodeApi as _;
-        let office = {
+        let controller = {
             let node = self.machines[at].node.lock();
-            node.open.as_ref().map(|(office, _)| Arc::clone(office))?
+            node.open.as_ref().map(|(controller, _)| Arc::clone(controller))?
         };
-        Some(NodeHandle(office).status())
+        Some(NodeHandle(controller).status())
     }
 
     /// Returns the number of shards that a node believes it leads.
@@ -466,13 +466,14 @@ impl World {
     /// Corrupts a node's memory with extra units, which the checks must detect.
     #[cfg(test)]
     pub(crate) fn conjure(&self, at: usize, shard: usize, item: &str, units: u64) {
-        let office = self.machines[at].node.lock().open.as_ref().map(|(one, _)| Arc::clone(one));
+        let controller =
+            self.machines[at].node.lock().open.as_ref().map(|(one, _)| Arc::clone(one));
         let name = holdfast::server::ledger::ItemName {
             tenant: "default".to_owned(),
             item: item.to_owned(),
         };
-        if let Some(office) = office {
-            office.corrupt_for_test(shard, |ledger| ledger.corrupt_for_test(&name, units));
+        if let Some(controller) = controller {
+            controller.corrupt_for_test(shard, |ledger| ledger.corrupt_for_test(&name, units));
         }
     }
 

@@ -6,7 +6,6 @@
 //!
 //! A seed and a [`Cut`] determine the trace, in any process.
 
-pub(crate) mod books;
 pub(crate) mod buyers;
 pub(crate) mod call;
 pub(crate) mod carts;
@@ -29,6 +28,7 @@ pub(crate) mod nemesis;
 pub(crate) mod operators;
 pub(crate) mod plan;
 pub(crate) mod receiver;
+pub(crate) mod records;
 pub(crate) mod recreation;
 pub(crate) mod retention;
 pub(crate) mod revocation;
@@ -55,11 +55,11 @@ use holdfast::server::runtime::{self, Rt, life};
 use openraft_rt::AsyncRuntime as _;
 use parking_lot::Mutex;
 
-use books::Books;
 use buyers::Client;
 use cut::Cut;
 use nemesis::Nemesis;
 use plan::Plan;
+use records::SaleRecords;
 use trace::Trace;
 use verdict::Verdict;
 use world::World;
@@ -94,10 +94,10 @@ where
         runtime.block_on(async {
             let world = World::new(plan, cut.clone(), trace);
             set_apply_observer(Some(world.witness()));
-            let books = Arc::new(Mutex::new(Books::of(&world.plan)));
+            let records = Arc::new(Mutex::new(SaleRecords::of(&world.plan)));
             let stop = Arc::new(AtomicBool::new(false));
             let faults = Box::pin(faults(Arc::clone(&world), Arc::clone(&stop)));
-            let played = runtime::timeout(RUN_MAX, play(&world, &books, faults, &stop)).await;
+            let played = runtime::timeout(RUN_MAX, play(&world, &records, faults, &stop)).await;
             if let Err(law) = played.unwrap_or_else(|_| Err("the run does not end".to_owned())) {
                 world.broken(law);
             }
@@ -113,15 +113,15 @@ where
     life::unrest(0, 0);
     drop(runtime);
     played.unwrap_or_else(|panic| {
-        let words = panic.downcast_ref::<String>().cloned();
-        let words = words.or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string()));
-        Verdict::of_a_panic(seed, words.unwrap_or_default())
+        let message = panic.downcast_ref::<String>().cloned();
+        let message = message.or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string()));
+        Verdict::of_a_panic(seed, message.unwrap_or_default())
     })
 }
 
 async fn play(
     world: &Arc<World>,
-    books: &Arc<Mutex<Books>>,
+    records: &Arc<Mutex<SaleRecords>>,
     faults: BoxFuture<'static, Result<(), String>>,
     stop: &AtomicBool,
 ) -> Result<(), String> {
@@ -137,7 +137,7 @@ async fn play(
         }
     });
     let clients: Vec<_> = (0..world.plan.clients)
-        .map(|number| life::spawn_in_the_world(Client::new(world, books, number).run()))
+        .map(|number| life::spawn_in_the_world(Client::new(world, records, number).run()))
         .collect();
     for client in clients {
         client.await.map_err(|error| format!("a client: {error}"))?;
@@ -150,7 +150,7 @@ async fn play(
     finale::heal(world);
     finale::commit_everywhere(world).await?;
     finale::settle(world).await?;
-    finale::sell_out(world, books).await?;
-    let mut books = std::mem::take(&mut *books.lock());
-    finale::read_back(world, &mut books).await
+    finale::sell_out(world, records).await?;
+    let mut records = std::mem::take(&mut *records.lock());
+    finale::read_back(world, &mut records).await
 }

@@ -41,8 +41,8 @@ impl Nemesis {
             }
             self.world.begin_fault(plan.kind);
             let (at, length) = (plan.at + 1, plan.length);
-            let words = format!("fault {number}: {:?} of n{at} for {length:?}", plan.kind);
-            self.world.trace.say("nemesis", words);
+            let message = format!("fault {number}: {:?} of n{at} for {length:?}", plan.kind);
+            self.world.trace.say("nemesis", message);
             let fault = Inflicted { world: Arc::clone(&self.world), plan };
             let done = life::spawn_in_the_world(async move {
                 if fault.run().await {
@@ -89,12 +89,12 @@ impl Inflicted {
             | Kind::Flap
             | Kind::Loss
             | Kind::Spikes
-            | Kind::Reset => self.trouble_the_wire().await,
+            | Kind::Reset => self.disturb_network().await,
             Kind::SlowSync
             | Kind::HungSync
             | Kind::DiskFull
             | Kind::DiskError
-            | Kind::PagesError => self.trouble_the_disk().await,
+            | Kind::PagesError => self.disturb_disk().await,
             Kind::ClockJump => self.move_the_clock().await,
             Kind::ClockDrift => self.bend_the_clock().await,
         }
@@ -187,7 +187,7 @@ impl Inflicted {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "it is given the kinds of its family only")]
-    async fn trouble_the_wire(&self) -> bool {
+    async fn disturb_network(&self) -> bool {
         let node = |at: usize| self.world.machines[at % NODES].node_id();
         let wire = &self.world.wire;
         let before = wire.counters();
@@ -247,7 +247,7 @@ impl Inflicted {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "it is given the kinds of its family only")]
-    async fn trouble_the_disk(&self) -> bool {
+    async fn disturb_disk(&self) -> bool {
         let (at, hard) = (self.plan.at, self.plan.hard);
         let machine = &self.world.machines[at];
         let disk = &machine.disk;

@@ -8,14 +8,14 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use serde_json::json;
 
-use super::books::{Adjustment, Pause, moment};
 use super::buyers::{Client, Outcome};
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::judge::parsed;
 use super::plan::{Kind, NODES, RegionPlan};
+use super::records::{Adjustment, Pause, moment};
 
-fn was_taken(told: &Told) -> bool {
-    matches!(told, Told::Answer(answer) if (200..300).contains(&answer.status))
+fn was_taken(result: &CallResult) -> bool {
+    matches!(result, CallResult::Answer(answer) if (200..300).contains(&answer.status))
 }
 
 fn is_done(outcome: &Outcome) -> bool {
@@ -49,9 +49,9 @@ impl Client {
         // Two voters survive no loss. If the victim may be lost, only the victim is demoted.
         let loses = |kind: &Kind| matches!(kind, Kind::Wipe | Kind::BitFlip);
         let may_demote = machine == victim || !self.world.plan.kinds.iter().any(loses);
-        let of_shard = |word: &str| format!("/admin/v1/shards/{shard}/{word}");
-        let of_node = |word: &str| format!("/admin/v1/nodes/{node}/{word}");
-        let (word, path) = match self.rng.random_range(0..10) {
+        let of_shard = |label: &str| format!("/admin/v1/shards/{shard}/{label}");
+        let of_node = |label: &str| format!("/admin/v1/nodes/{node}/{label}");
+        let (label, path) = match self.rng.random_range(0..10) {
             0..4 => ("leader", of_shard("leader")),
             4 => ("checkpoint", of_shard("checkpoint")),
             5 => ("drain", of_node("drain")),
@@ -60,12 +60,12 @@ impl Client {
             _ => ("promote", of_node("promote")),
         };
         let mut ask = Ask::new("POST", path);
-        if word == "leader" {
+        if label == "leader" {
             ask.body = Some(json!({ "node": node }));
         }
         let at = self.any_node();
-        let told = self.world.call(at, ask).await;
-        self.world.ordered(word, was_taken(&told));
+        let result = self.world.call(at, ask).await;
+        self.world.ordered(label, was_taken(&result));
     }
 
     /// Replaces a lost node with its wiped machine.
@@ -73,9 +73,9 @@ impl Client {
         let node = self.world.machines[lost].node_id().0;
         let ask = Ask::new("POST", format!("/admin/v1/nodes/{node}/replace"));
         let at = self.any_node();
-        let told = self.world.call(at, ask).await;
-        self.world.ordered("replace", was_taken(&told));
-        let Told::Answer(answer) = told else { return };
+        let result = self.world.call(at, ask).await;
+        self.world.ordered("replace", was_taken(&result));
+        let CallResult::Answer(answer) = result else { return };
         let token = answer.body.get("token").and_then(|token| token.as_str());
         if let Some(token) = token.filter(|_| self.world.is_lost(lost)) {
             self.world.bring_in(lost, token);
@@ -84,12 +84,12 @@ impl Client {
 
     /// Reads the layout of a spread item.
     async fn layout(&mut self) -> Option<(usize, ItemLayout)> {
-        let spread: Vec<usize> = self.books.lock().spread.iter().copied().collect();
+        let spread: Vec<usize> = self.records.lock().spread.iter().copied().collect();
         let item = *spread.choose(&mut self.rng)?;
         let name = &self.world.plan.items[item].name;
         let ask = Ask::get(format!("/v1/items/{name}/layout"));
         let node = self.any_node();
-        let Told::Answer(answer) = self.world.call(node, ask).await else { return None };
+        let CallResult::Answer(answer) = self.world.call(node, ask).await else { return None };
         if answer.status != 200 {
             return None;
         }
@@ -136,8 +136,8 @@ impl Client {
         ask.if_match = Some(layout.revision);
         // Sent once, because `If-Match` would reject a second copy.
         let node = self.any_node();
-        let told = self.world.call(node, ask).await;
-        self.world.ordered("layout", was_taken(&told));
+        let result = self.world.call(node, ask).await;
+        self.world.ordered("layout", was_taken(&result));
     }
 
     /// Moves stock by hand.
@@ -146,7 +146,7 @@ impl Client {
         let name = &layout.item;
         let node = self.any_node();
         let ask = Ask::get(format!("/v1/items/{name}/transfers"));
-        let Told::Answer(answer) = self.world.call(node, ask).await else { return };
+        let CallResult::Answer(answer) = self.world.call(node, ask).await else { return };
         if answer.status != 200 {
             return;
         }
@@ -190,21 +190,21 @@ impl Client {
         let ask = Ask::post(format!("/v1/items/{name}/adjustments"), &key, body);
         let sent = moment();
         let at = {
-            let mut books = self.books.lock();
-            books.adjustments.push(Adjustment { item, delta, sent, acked: None, refused: None });
-            books.adjustments.len() - 1
+            let mut records = self.records.lock();
+            records.adjustments.push(Adjustment { item, delta, sent, acked: None, refused: None });
+            records.adjustments.len() - 1
         };
         let outcome = self.insist(&ask).await;
         self.world.ordered("adjust", is_done(&outcome));
-        let mut books = self.books.lock();
+        let mut records = self.records.lock();
         match outcome {
             Outcome::Answer(answer, _) if answer.status == 200 => {
-                books.adjustments[at].acked = Some(moment());
+                records.adjustments[at].acked = Some(moment());
             }
             // A refused retry does not resolve an earlier attempt.
             Outcome::Answer(_, true) | Outcome::Unknown => {}
             Outcome::Answer(_, false) | Outcome::NotTaken => {
-                books.adjustments[at].refused = Some(moment());
+                records.adjustments[at].refused = Some(moment());
             }
         }
     }
@@ -212,34 +212,34 @@ impl Client {
     /// Pauses an item briefly and resumes it.
     async fn pause(&mut self) {
         let item = self.rng.random_range(0..self.world.plan.items.len());
-        if self.books.lock().modes_unsure.insert(item, true).is_some() {
+        if self.records.lock().modes_unsure.insert(item, true).is_some() {
             return;
         }
         let name = self.world.plan.items[item].name.clone();
-        let word = |word: &str| Ask::new("POST", format!("/v1/items/{name}/{word}"));
-        let (pause, resume) = (word("pause"), word("resume"));
+        let label = |label: &str| Ask::new("POST", format!("/v1/items/{name}/{label}"));
+        let (pause, resume) = (label("pause"), label("resume"));
         // Sent once, because a delayed copy could pause the item again later.
         let node = self.any_node();
-        let told = self.world.call(node, pause).await;
-        self.world.ordered("pause", was_taken(&told));
-        let at = match &told {
-            Told::Answer(answer) if answer.status == 200 => {
-                let mut books = self.books.lock();
-                books.pauses.push(Pause { item, from: moment(), until: None });
-                Some(books.pauses.len() - 1)
+        let result = self.world.call(node, pause).await;
+        self.world.ordered("pause", was_taken(&result));
+        let at = match &result {
+            CallResult::Answer(answer) if answer.status == 200 => {
+                let mut records = self.records.lock();
+                records.pauses.push(Pause { item, from: moment(), until: None });
+                Some(records.pauses.len() - 1)
             }
-            Told::Answer(_) | Told::Lost | Told::Refused => None,
+            CallResult::Answer(_) | CallResult::Lost | CallResult::Refused => None,
         };
         let ms = self.rng.random_range(0..500);
         runtime::sleep(Duration::from_millis(ms)).await;
         if let Some(at) = at {
-            self.books.lock().pauses[at].until = Some(moment());
+            self.records.lock().pauses[at].until = Some(moment());
         }
         let resumed = self.insist(&resume).await;
-        let sure = matches!(&told, Told::Answer(answer) if answer.is_definite())
-            || matches!(told, Told::Refused);
+        let sure = matches!(&result, CallResult::Answer(answer) if answer.is_definite())
+            || matches!(result, CallResult::Refused);
         if sure && matches!(resumed, Outcome::Answer(answer, false) if answer.status == 200) {
-            self.books.lock().modes_unsure.remove(&item);
+            self.records.lock().modes_unsure.remove(&item);
         }
     }
 }

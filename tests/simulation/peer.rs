@@ -159,11 +159,11 @@ fn a_stranger_is_refused_in_the_simulator_too() {
         let wiped =
             LocalIdentity { cluster_id: CLUSTER, id: PeerId { log_uuid: [9; 16], ..peer_id(2) } };
         let foreign = LocalIdentity { cluster_id: [8; 16], id: peer_id(2) };
-        for (stranger, words) in [(wiped, "no member"), (foreign, "foreign cluster")] {
+        for (stranger, phrase) in [(wiped, "no member"), (foreign, "foreign cluster")] {
             let network = Network::sim(&sim, stranger, PeerLimits::default());
             let link = network.link(address_of(1), Some(ShardId(0)), Lane::Vote);
             let error = link.send(ECHO, number(1), in_ms(1_000)).await.expect_err("refused");
-            assert!(matches!(&error, PeerError::Refused(why) if why.contains(words)), "{error}");
+            assert!(matches!(&error, PeerError::Refused(why) if why.contains(phrase)), "{error}");
         }
         assert_eq!(server.network.counters().refused, 2);
         assert!(server.journal.lock().expect("one thread").is_empty());

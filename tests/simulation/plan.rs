@@ -16,11 +16,11 @@ use super::cut::{Cut, Unease};
 pub(crate) const NODES: usize = 3;
 
 macro_rules! kinds {
-    ($($(#[doc = $words:literal])* $name:ident,)*) => {
+    ($($(#[doc = $text:literal])* $name:ident,)*) => {
         /// One kind of fault.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum Kind {
-            $($(#[doc = $words])* $name,)*
+            $($(#[doc = $text])* $name,)*
         }
 
         impl Kind {
@@ -394,8 +394,8 @@ impl ItemPlan {
             .iter()
             .map(|one| {
                 let late = if one.late { " later" } else { "" };
-                let words = format!("{} ≥ {} in {}{late}", one.quota, one.floor, one.buckets);
-                (one.name.as_str(), words)
+                let text = format!("{} ≥ {} in {}{late}", one.quota, one.floor, one.buckets);
+                (one.name.as_str(), text)
             })
             .collect();
         format!(

@@ -140,11 +140,15 @@ impl World {
         at: usize,
         life: &Life,
         node: &Arc<NodeController>,
-        front: &HttpState,
+        http_state: &HttpState,
     ) {
         let world = Arc::clone(self);
         let receiver = Arc::new(move |request: Request<Bytes>| world.receive(at, &request));
-        drop(life.spawn(node.simulate_webhooks(front, ORIGIN, receiver).expect("a valid origin")));
+        drop(
+            life.spawn(
+                node.simulate_webhooks(http_state, ORIGIN, receiver).expect("a valid origin"),
+            ),
+        );
     }
 
     fn receive(
@@ -163,7 +167,7 @@ impl World {
         let fate = endpoint.fate(self, events.len());
         let span = [events.first(), events.last()].map(|event| event.and_then(id_of));
         self.trace.say_of(self.machines[at].id, format!("posts {span:?} to {name}: {fate:?}"));
-        self.ordered(fate.word(), true);
+        self.ordered(fate.name(), true);
         let (world, (respond, response)) = (Arc::clone(self), oneshot::channel());
         drop(life::spawn_in_the_world(async move {
             pause(&world, if fate == Fate::Late { 500..4_000 } else { 1..40 }).await;
@@ -190,7 +194,7 @@ impl World {
 
 impl Fate {
     /// Names the fate in a run's statistics.
-    fn word(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             Fate::Acknowledged => "delivery",
             Fate::Late => "late delivery",

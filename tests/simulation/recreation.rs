@@ -9,7 +9,7 @@ use holdfast::server::ledger::SchemaVersion;
 use holdfast::server::runtime;
 use serde_json::json;
 
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::finale::{ask_until, decided, probe_of};
 use super::judge::parsed;
 use super::plan::{NODES, Plan};
@@ -34,11 +34,11 @@ pub(super) fn stale_layout(seed: u64, trace: Trace) -> Verdict {
                 let body = json!({"quantity": 20, "buyer": format!("b{buyer}")});
                 world.carry_out(buyer % NODES, Ask::post(format!("{path}/holds"), "k", body))
             };
-            for told in join_all((0..BUYERS).map(place)).await {
-                let hold: Hold = match &told {
-                    Told::Answer(answer) if answer.status == 201 => parsed(answer)?,
-                    Told::Answer(_) | Told::Refused | Told::Lost => {
-                        return Err(format!("a new item does not sell: {told:?}"));
+            for result in join_all((0..BUYERS).map(place)).await {
+                let hold: Hold = match &result {
+                    CallResult::Answer(answer) if answer.status == 201 => parsed(answer)?,
+                    CallResult::Answer(_) | CallResult::Refused | CallResult::Lost => {
+                        return Err(format!("a new item does not sell: {result:?}"));
                     }
                 };
                 let release = Ask::post(format!("/v1/holds/{}/release", hold.id), "r", json!({}));

@@ -11,7 +11,7 @@ use holdfast::server::ledger::SchemaVersion;
 use holdfast::server::runtime;
 use serde_json::json;
 
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::finale::{ask_until, decided};
 use super::plan::{NODES, Plan};
 use super::stage::{place, play_plan, ticket};
@@ -87,7 +87,7 @@ async fn revoke_during_a_replacement(world: &Arc<World>) -> Result<(), String> {
 /// Tries the token on every node for about two seconds.
 async fn assert_refused(world: &Arc<World>, sell: &Ask) -> Result<(), String> {
     for at in (0..NODES).cycle().take(90) {
-        if let Told::Answer(answer) = world.call(at, sell.clone()).await
+        if let CallResult::Answer(answer) = world.call(at, sell.clone()).await
             && answer.status != 401
             && answer.body["reason"] != "access-stale"
         {

@@ -15,7 +15,7 @@ use holdfast::server::runtime::{self, Rt, life, now};
 use openraft_rt::AsyncRuntime as _;
 use serde_json::json;
 
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::cut::Cut;
 use super::finale;
 use super::plan::{ItemPlan, NODES, Plan};
@@ -63,7 +63,7 @@ impl Figures {
     }
 
     /// Describes the results and the model.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn report(&self) -> String {
         format!(
             "one bucket:    {:>9.0} units/s\n\
              eight buckets: {:>9.0} units/s on eight shards: {:.2} times as many \
@@ -182,7 +182,7 @@ async fn buy(world: &Arc<World>, client: u64, round: u64) -> u64 {
         ..Ask::new("POST", "/v1/holds:batch")
     };
     let at = usize::try_from(client).unwrap_or(0) % NODES;
-    let Told::Answer(answer) = world.call(at, ask).await else { return 0 };
+    let CallResult::Answer(answer) = world.call(at, ask).await else { return 0 };
     let results = answer.body.get("results").and_then(|results| results.as_array());
     let granted = results.into_iter().flatten().filter(|one| one["status"] == 201);
     granted.count() as u64

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::cut::Cut;
 use super::finale::{self, decided};
 use super::nemesis::Nemesis;
@@ -77,10 +77,10 @@ impl Sale<'_> {
         for pause_ms in [20, 100, 200] {
             runtime::sleep(Duration::from_millis(self.world.draw(1..pause_ms))).await;
             match self.world.call(self.world.pick(NODES), ask.clone()).await {
-                Told::Answer(answer) if answer.status < 500 => {
+                CallResult::Answer(answer) if answer.status < 500 => {
                     return (answer.status < 300).then_some(answer.body);
                 }
-                Told::Answer(_) | Told::Refused | Told::Lost => {}
+                CallResult::Answer(_) | CallResult::Refused | CallResult::Lost => {}
             }
         }
         None
@@ -148,7 +148,7 @@ impl Sale<'_> {
     }
 
     /// Returns a seat's two bits in the watcher's map.
-    fn shown(&self, section: usize, seat: usize) -> Option<u8> {
+    fn map_bits(&self, section: usize, seat: usize) -> Option<u8> {
         let bits = BASE64_URL_SAFE_NO_PAD.decode(self.map.lock()[section.to_string()].as_str()?);
         Some((bits.ok()?.get(seat / 4)? >> (6 - 2 * (seat % 4))) & 3)
     }
@@ -188,7 +188,7 @@ impl Sale<'_> {
             }
             let is_sold = times.last().is_some_and(|last| last.1 == u64::MAX);
             if !matches!(
-                (self.shown(section, seat), is_sold),
+                (self.map_bits(section, seat), is_sold),
                 (Some(2), true) | (Some(0 | 3), false)
             ) {
                 return Err(format!("the map contradicts the holds: {unit}, {times:?}"));

@@ -14,7 +14,7 @@ use super::verdict::Verdict;
 pub(crate) type Try<'a> = &'a mut dyn FnMut(&Cut) -> Verdict;
 
 /// Receives each smaller run that fails in the same way.
-pub(crate) type Told<'a> = &'a mut dyn FnMut(&Cut, &Verdict);
+pub(crate) type OnSmaller<'a> = &'a mut dyn FnMut(&Cut, &Verdict);
 
 /// The number of salts to try for each candidate.
 const SALTS: u64 = 3;
@@ -26,7 +26,7 @@ struct Shrinking<'a> {
     verdict: Verdict,
     until: Instant,
     attempt: Try<'a>,
-    told: Told<'a>,
+    on_smaller: OnSmaller<'a>,
 }
 
 /// Shrinks a run within `limit`. Returns the smallest cut and its verdict, or the original ones if
@@ -35,12 +35,12 @@ pub(crate) fn shrink(
     attempt: Try<'_>,
     from: Cut,
     limit: Duration,
-    told: Told<'_>,
+    on_smaller: OnSmaller<'_>,
 ) -> (Cut, Verdict) {
     let verdict = attempt(&from);
     let Some(law) = verdict.law() else { return (from, verdict) };
     let until = Instant::now() + limit;
-    let mut shrinking = Shrinking { law, cut: from, verdict, until, attempt, told };
+    let mut shrinking = Shrinking { law, cut: from, verdict, until, attempt, on_smaller };
     shrinking.run();
     (shrinking.cut, shrinking.verdict)
 }
@@ -69,7 +69,7 @@ impl Shrinking<'_> {
             let cut = Cut { salt, ..candidate.clone() };
             let verdict = (self.attempt)(&cut);
             if verdict.law().as_ref() == Some(&self.law) {
-                (self.told)(&cut, &verdict);
+                (self.on_smaller)(&cut, &verdict);
                 (self.cut, self.verdict) = (cut, verdict);
                 return true;
             }

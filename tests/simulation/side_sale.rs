@@ -10,7 +10,7 @@ use holdfast::server::ledger::{Found, HoldView, ItemName, Ledger, Query, SchemaV
 use holdfast::server::raft::{ApplyObserver, set_apply_observer};
 use holdfast::server::runtime::{self, now};
 
-use super::call::{Answer, Ask, Told};
+use super::call::{Answer, Ask, CallResult};
 use super::cut::Cut;
 use super::finale;
 use super::nemesis::Nemesis;
@@ -81,8 +81,8 @@ pub(super) async fn pause(world: &World, ms: std::ops::Range<u64>) {
 pub(super) async fn attempt(world: &Arc<World>, ask: Ask) -> Option<Answer> {
     for _ in 0..3 {
         let deadline_ms = [20, 400, 400, 1_500][world.pick(4)];
-        let told = world.call(world.pick(NODES), Ask { deadline_ms, ..ask.clone() }).await;
-        if let Told::Answer(answer) = told
+        let result = world.call(world.pick(NODES), Ask { deadline_ms, ..ask.clone() }).await;
+        if let CallResult::Answer(answer) = result
             && answer.status < 500
         {
             return Some(answer);

@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use rand::RngExt as _;
 use serde_json::json;
 
-use super::books::hold_of;
-use super::call::{Ask, Told};
+use super::call::{Ask, CallResult};
 use super::cut::Cut;
 use super::finale;
 use super::judge::parsed;
 use super::plan::{ItemPlan, NODES, Plan, stream};
+use super::records::hold_of;
 use super::trace::Trace;
 use super::verdict::Verdict;
 use super::world::World;
@@ -147,17 +147,21 @@ fn release(hold: &Hold) -> Ask {
 }
 
 /// Returns the live or ended hold in a response.
-pub(super) fn hold_in(told: &Told) -> Option<Hold> {
-    let Told::Answer(answer) = told else { return None };
+pub(super) fn hold_in(result: &CallResult) -> Option<Hold> {
+    let CallResult::Answer(answer) = result else { return None };
     hold_of(&answer.body).or_else(|| answer.body.get("hold").and_then(hold_of))
 }
 
 /// Asks the nodes in turn, up to 600 times, until a response has this status.
-pub(super) async fn until(world: &Arc<World>, ask: &Ask, status: u16) -> Result<Told, String> {
-    let mut last = Told::Refused;
+pub(super) async fn until(
+    world: &Arc<World>,
+    ask: &Ask,
+    status: u16,
+) -> Result<CallResult, String> {
+    let mut last = CallResult::Refused;
     for attempt in 0..600 {
         last = world.call(attempt % NODES, ask.clone()).await;
-        if matches!(&last, Told::Answer(answer) if answer.status == status) {
+        if matches!(&last, CallResult::Answer(answer) if answer.status == status) {
             return Ok(last);
         }
         runtime::sleep(Duration::from_millis(100)).await;
@@ -203,16 +207,16 @@ fn retry_after_exhaustion(seed: u64, trace: Trace) -> Verdict {
                 world.wire.partition(*peer, own, true);
             }),
         }
-        let told = attempt.await.map_err(|error| error.to_string())?;
-        holds.extend(hold_in(&told).map(|hold| hold.id));
+        let result = attempt.await.map_err(|error| error.to_string())?;
+        holds.extend(hold_in(&result).map(|hold| hold.id));
         // Other buyers take all remaining units.
         let mut others = Vec::new();
         let mut dry = 0;
         for number in 0..400 {
             let (key, at) = (format!("other-{number}"), rng.random_range(0..NODES));
-            let told = world.call(at, place(&key, &key, 400)).await;
-            others.extend(hold_in(&told));
-            let is_refused = matches!(&told, Told::Answer(answer) if answer.status == 409);
+            let result = world.call(at, place(&key, &key, 400)).await;
+            others.extend(hold_in(&result));
+            let is_refused = matches!(&result, CallResult::Answer(answer) if answer.status == 409);
             dry = if is_refused { dry + 1 } else { 0 };
             if dry > 6 {
                 break;
@@ -231,14 +235,14 @@ fn retry_after_exhaustion(seed: u64, trace: Trace) -> Verdict {
         }
         let patient = place("k", "the-buyer", 2_000);
         for attempt in 0..12 {
-            let told = world.call(attempt % NODES, patient.clone()).await;
-            holds.extend(hold_in(&told).map(|hold| hold.id));
+            let result = world.call(attempt % NODES, patient.clone()).await;
+            holds.extend(hold_in(&result).map(|hold| hold.id));
         }
         if holds.len() > 1 {
             return Err(format!("key k made the holds {holds:?}"));
         }
         let list = Ask::get(format!("/v1/holds?item={ITEM}&buyer=the-buyer&limit=50"));
-        let Told::Answer(answer) = until(&world, &list, 200).await? else { return Ok(()) };
+        let CallResult::Answer(answer) = until(&world, &list, 200).await? else { return Ok(()) };
         let found: holdfast::api::HoldList = parsed(&answer)?;
         match found.holds.len() {
             0 | 1 => Ok(()),
@@ -253,8 +257,8 @@ fn stopped_leader(seed: u64, trace: Trace) -> Verdict {
     play((seed, trace), 1, ticket(1, 1), async |world: Arc<World>| {
         let mut rng = stream(seed, 51);
         let old = leader(&world).await?;
-        let told = until(&world, &place("a", "a", 2_000), 201).await?;
-        let hold = hold_in(&told).ok_or("a 201 without its hold")?;
+        let result = until(&world, &place("a", "a", 2_000), 201).await?;
+        let hold = hold_in(&result).ok_or("a 201 without its hold")?;
         // The old leader now knows that the item is sold out.
         world.call(old, place("b", "b", 2_000)).await;
         let Some(life) = world.life(old) else { return Err("the leader is gone".to_owned()) };
@@ -264,8 +268,8 @@ fn stopped_leader(seed: u64, trace: Trace) -> Verdict {
         life.go_on();
         for number in 0..30 {
             let key = format!("c{number}");
-            let told = world.call(old, place(&key, &key, 60)).await;
-            let Told::Answer(answer) = told else { continue };
+            let result = world.call(old, place(&key, &key, 60)).await;
+            let CallResult::Answer(answer) = result else { continue };
             if matches!(answer.slug(), "sold-out" | "insufficient-stock") {
                 return Err(format!("a stale refusal: {answer:?}"));
             }
@@ -290,8 +294,8 @@ fn attempt_after_its_void(seed: u64, trace: Trace) -> Verdict {
         let mut others = Vec::new();
         for number in 0..2 {
             let key = format!("other-{number}");
-            let told = until(&world, &place(&key, &key, 2_000), 201).await?;
-            others.push(hold_in(&told).ok_or("a 201 without its hold")?);
+            let result = until(&world, &place(&key, &key, 2_000), 201).await?;
+            others.push(hold_in(&result).ok_or("a 201 without its hold")?);
         }
         let node = rng.random_range(0..NODES);
         let late = Duration::from_millis(rng.random_range(2_500..4_000));
@@ -302,17 +306,17 @@ fn attempt_after_its_void(seed: u64, trace: Trace) -> Verdict {
                 world.carry_out(node, place("k", "the-buyer", 30_000)).await
             })
         };
-        let told = world.call(rng.random_range(0..NODES), place("k", "the-buyer", 2_000)).await;
-        if !matches!(&told, Told::Answer(answer) if answer.status == 409) {
-            return Err(format!("two of two are held, and a third gets {told:?}"));
+        let result = world.call(rng.random_range(0..NODES), place("k", "the-buyer", 2_000)).await;
+        if !matches!(&result, CallResult::Answer(answer) if answer.status == 409) {
+            return Err(format!("two of two are held, and a third gets {result:?}"));
         }
         until(&world, &release(&others[0]), 200).await?;
         let body = json!({"item": ITEM, "buyer": "the-buyer"});
         until(&world, &Ask::post("/v1/receipts/k/void", "k", body), 200).await?;
         match first.await.map_err(|error| error.to_string())? {
-            Told::Answer(answer) if answer.slug() == "key-voided" => Ok(()),
-            told @ (Told::Refused | Told::Lost | Told::Answer(_)) => {
-                Err(format!("an attempt after its void: {told:?}"))
+            CallResult::Answer(answer) if answer.slug() == "key-voided" => Ok(()),
+            result @ (CallResult::Refused | CallResult::Lost | CallResult::Answer(_)) => {
+                Err(format!("an attempt after its void: {result:?}"))
             }
         }
     })
@@ -337,8 +341,8 @@ fn newest_on_the_drained(seed: u64, trace: Trace) -> Verdict {
         let mut holds = Vec::new();
         for number in 0..rng.random_range(1..4) {
             let key = format!("k{number}");
-            let told = until(&world, &place(&key, &key, 2_000), 201).await?;
-            holds.push(hold_in(&told).ok_or("a 201 without its hold")?);
+            let result = until(&world, &place(&key, &key, 2_000), 201).await?;
+            holds.push(hold_in(&result).ok_or("a 201 without its hold")?);
         }
         if world.leads(lost) == 0 {
             return Err("the leader changed before the scene could wipe it".to_owned());
@@ -367,8 +371,8 @@ pub(super) async fn released(
 ) -> Result<Instant, String> {
     for attempt in 0..2_000 {
         let ask = Ask { deadline_ms: 100, ..release(hold) };
-        let told = world.call(by[attempt % 2], ask).await;
-        if matches!(&told, Told::Answer(answer) if answer.status == 200) {
+        let result = world.call(by[attempt % 2], ask).await;
+        if matches!(&result, CallResult::Answer(answer) if answer.status == 200) {
             return Ok(now());
         }
         runtime::sleep(Duration::from_millis(2)).await;
@@ -384,9 +388,9 @@ fn late_acknowledgement(seed: u64, trace: Trace) -> Verdict {
         let mut rng = stream(seed, 54);
         let (ms, us) = (Duration::from_millis, Duration::from_micros);
         let old = leader(&world).await?;
-        let told = until(&world, &place("a", "a", 2_000), 201).await?;
-        let hold = hold_in(&told).ok_or("a 201 without its hold")?;
-        let Told::Answer(granted) = &told else { return Err("no answer".to_owned()) };
+        let result = until(&world, &place("a", "a", 2_000), 201).await?;
+        let hold = hold_in(&result).ok_or("a 201 without its hold")?;
+        let CallResult::Answer(granted) = &result else { return Err("no answer".to_owned()) };
         let deposed = granted.commit.ok_or("a 201 without its commit")?.leader();
         let others = [(old + 1) % NODES, (old + 2) % NODES];
         let slow = others[rng.random_range(0..2)];
@@ -440,19 +444,19 @@ fn late_acknowledgement(seed: u64, trace: Trace) -> Verdict {
             if now() > ends {
                 break;
             }
-            let (asked, key) = (now(), format!("c{number}"));
-            let is_late = || known.lock().is_some_and(|released| released < asked);
-            let told = world.call(old, place(&key, &key, 20)).await;
+            let (sent_at, key) = (now(), format!("c{number}"));
+            let is_late = || known.lock().is_some_and(|released| released < sent_at);
+            let result = world.call(old, place(&key, &key, 20)).await;
             // The next leader may refuse: the unit may be taken again by then.
-            if let Told::Answer(answer) = &told
+            if let CallResult::Answer(answer) = &result
                 && matches!(answer.slug(), "sold-out" | "insufficient-stock")
                 && answer.commit.is_some_and(|commit| commit.leader() == deposed)
                 && is_late()
             {
                 return Err(format!("a stale refusal: {answer:?}"));
             }
-            let asked = Ask { deadline_ms: 20, ..Ask::get(format!("/v1/holds/{}", hold.id)) };
-            let read = world.call(old, asked).await;
+            let ask = Ask { deadline_ms: 20, ..Ask::get(format!("/v1/holds/{}", hold.id)) };
+            let read = world.call(old, ask).await;
             let state = hold_in(&read).map(|hold| hold.state);
             if state == Some(HoldState::Held) && is_late() {
                 return Err(format!("a stale read: {read:?}"));
@@ -472,7 +476,7 @@ fn another_machine(seed: u64, trace: Trace) -> Verdict {
         world.kill(lost);
         world.wipe(lost);
         let replace = Ask::new("POST", format!("/admin/v1/nodes/{}/replace", lost + 1));
-        let Told::Answer(answer) = until(&world, &replace, 202).await? else {
+        let CallResult::Answer(answer) = until(&world, &replace, 202).await? else {
             return Err("no answer".to_owned());
         };
         let token = answer.body["token"].as_str().ok_or("an order without its token")?;
@@ -480,8 +484,8 @@ fn another_machine(seed: u64, trace: Trace) -> Verdict {
         let served = async || {
             for number in 0..100 {
                 let key = format!("through-the-new-{number}");
-                let told = world.call(lost, place(&key, &key, 500)).await;
-                if matches!(&told, Told::Answer(answer) if matches!(answer.status, 201 | 409)) {
+                let result = world.call(lost, place(&key, &key, 500)).await;
+                if matches!(result.status(), Some(201 | 409)) {
                     return Ok(());
                 }
                 runtime::sleep(Duration::from_millis(50)).await;
@@ -499,8 +503,8 @@ fn another_machine(seed: u64, trace: Trace) -> Verdict {
 /// Waits about 30 s at most for all membership operations to finish.
 pub(super) async fn until_idle(world: &Arc<World>) -> Result<(), String> {
     for attempt in 0..600 {
-        let told = world.call(attempt % NODES, Ask::get("/admin/v1/operations")).await;
-        if let Told::Answer(answer) = &told
+        let result = world.call(attempt % NODES, Ask::get("/admin/v1/operations")).await;
+        if let CallResult::Answer(answer) = &result
             && let Some(all) = answer.body["operations"].as_array()
             && all.iter().all(|one| one["state"] == "done")
         {

@@ -91,10 +91,13 @@ impl ItemStock {
         let Found::Levels(levels) = ledger.run_query(&Query::Levels(number)) else {
             return Ok(false);
         };
-        let told = levels.clone();
+        let snapshot = levels.clone();
         self.shards.insert(shard, *levels);
-        self.check(shard, &told).map_err(|law| {
-            format!("{} at {shard:?}:{}: {law}: {:?}", self.name.item, told.applied, self.shards)
+        self.check(shard, &snapshot).map_err(|law| {
+            format!(
+                "{} at {shard:?}:{}: {law}: {:?}",
+                self.name.item, snapshot.applied, self.shards
+            )
         })?;
         Ok(true)
     }

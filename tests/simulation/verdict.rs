@@ -66,7 +66,7 @@ impl Verdict {
             decisions: world.tally.decisions.load(Ordering::Relaxed),
             faults: by_name(&faults),
             effects: by_name(&effects),
-            orders: orders.iter().map(|(word, count)| ((*word).to_owned(), *count)).collect(),
+            orders: orders.iter().map(|(label, count)| ((*label).to_owned(), *count)).collect(),
             joins: world.tally.joins.load(Ordering::Relaxed),
             leaderships: world.judge.leaderships(),
             entries: stocks.entries,
@@ -77,8 +77,8 @@ impl Verdict {
     }
 
     /// Returns the verdict of a run that panicked.
-    pub(crate) fn of_a_panic(seed: u64, words: String) -> Verdict {
-        Verdict { seed, broken: vec![format!("the run panicked: {words}")], ..Verdict::default() }
+    pub(crate) fn of_a_panic(seed: u64, message: String) -> Verdict {
+        Verdict { seed, broken: vec![format!("the run panicked: {message}")], ..Verdict::default() }
     }
 
     /// Returns whether all laws were kept.

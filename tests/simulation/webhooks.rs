@@ -74,7 +74,7 @@ pub(super) fn out_of_step(seed: u64, trace: Trace) -> Verdict {
         }
         world.cut_link(0, 1, true);
         world.cut_link(1, 0, true);
-        hooks[0].until(&world, |shown| shown["reason"] == "events-unavailable").await?;
+        hooks[0].until(&world, |view| view["reason"] == "events-unavailable").await?;
         // Even a node that waits for the feed must meet a short deadline.
         world.call(0, Ask { deadline_ms: 50, ..hooks[0].put("secret_version", json!(1)) }).await;
         for key in ["a", "b", "c", "d"] {
@@ -153,7 +153,7 @@ async fn check(
             return Err(format!("an event is not that of the feed: {}, {event}", hook.name));
         }
         attempts.iter().try_for_each(|(ids, received)| check_attempt(&wanted, ids, received))?;
-        let mut own = sightings.iter().filter(|(shown, _)| shown["name"] == hook.name);
+        let mut own = sightings.iter().filter(|(view, _)| view["name"] == hook.name);
         own.try_for_each(|sighting| check_cursor(&wanted, sighting))?;
         world.ordered("compared", true);
     }
@@ -179,7 +179,7 @@ async fn check_after_loss(
     feed.retain(|id, _| !has_passed(expired, *id));
     for hook in hooks {
         let wanted = hook.select(&feed);
-        let has_ended = |shown: &Value| shown["reason"] == "too-old" || is_level(shown, &wanted);
+        let has_ended = |view: &Value| view["reason"] == "too-old" || is_level(view, &wanted);
         if hook.until(world, has_ended).await?["state"] == "active" {
             hook.catch_up(world, &wanted).await?;
         }
@@ -191,10 +191,10 @@ async fn watch(world: &Arc<World>, stop: &AtomicBool, sightings: &mut Vec<Sighti
     while !stop.load(Ordering::Relaxed) {
         pause(world, 0..800).await;
         let Some(list) = attempt(world, Ask::get("/v1/webhooks")).await else { continue };
-        for shown in list.body["webhooks"].as_array().into_iter().flatten() {
+        for view in list.body["webhooks"].as_array().into_iter().flatten() {
             let endpoints = world.endpoints.lock();
-            let endpoint = &endpoints[shown["name"].as_str().unwrap_or_default()];
-            sightings.push((shown.clone(), endpoint.received.clone()));
+            let endpoint = &endpoints[view["name"].as_str().unwrap_or_default()];
+            sightings.push((view.clone(), endpoint.received.clone()));
         }
     }
 }
@@ -249,15 +249,15 @@ fn has_passed(cursor: &Value, [shard, revision, step]: EventId) -> bool {
     (revision, step) < (numbers[0], numbers.get(1).copied().unwrap_or(u64::MAX))
 }
 
-fn is_level(shown: &Value, feed: &Feed) -> bool {
-    shown["state"] == "active" && feed.keys().all(|id| has_passed(&shown["cursor"], *id))
+fn is_level(view: &Value, feed: &Feed) -> bool {
+    view["state"] == "active" && feed.keys().all(|id| has_passed(&view["cursor"], *id))
 }
 
-fn check_cursor(feed: &Feed, (shown, received): &Sighting) -> Result<(), String> {
+fn check_cursor(feed: &Feed, (view, received): &Sighting) -> Result<(), String> {
     let shards = feed.keys().next_back().map_or(0, |last| last[0] + 1);
     let mut missing = (0..shards).filter_map(|shard| successor(feed, shard, received.get(&shard)));
-    match missing.find(|id| has_passed(&shown["cursor"], *id)) {
-        Some(id) => Err(format!("a cursor passes an undelivered event: {id:?}, {shown}")),
+    match missing.find(|id| has_passed(&view["cursor"], *id)) {
+        Some(id) => Err(format!("a cursor passes an undelivered event: {id:?}, {view}")),
         None => Ok(()),
     }
 }
@@ -316,11 +316,11 @@ impl Subscription {
     ) -> Result<Value, String> {
         let until = now() + CATCH_UP_MAX;
         loop {
-            let shown = decided(world, &Ask::get(self.path()), &[200]).await?.body;
-            if is_wanted(&shown) {
-                return Ok(shown);
+            let view = decided(world, &Ask::get(self.path()), &[200]).await?.body;
+            if is_wanted(&view) {
+                return Ok(view);
             } else if now() > until {
-                return Err(format!("a webhook does not move on: {shown}"));
+                return Err(format!("a webhook does not move on: {view}"));
             }
             runtime::sleep(Duration::from_millis(500)).await;
         }
@@ -328,11 +328,11 @@ impl Subscription {
 
     /// Waits until the cursor has passed every event. The receiver must then have them all.
     async fn catch_up(&self, world: &Arc<World>, feed: &Feed) -> Result<(), String> {
-        let shown = self.until(world, |shown| is_level(shown, feed)).await?;
+        let view = self.until(world, |view| is_level(view, feed)).await?;
         let lacks =
             |it: &mut Endpoint| feed.keys().find(|id| !it.stored.contains_key(*id)).copied();
         match self.with_endpoint(world, lacks) {
-            Some(id) => Err(format!("an event is missing at a receiver: {id:?}, {shown}")),
+            Some(id) => Err(format!("an event is missing at a receiver: {id:?}, {view}")),
             None => Ok(()),
         }
     }

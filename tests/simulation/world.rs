@@ -128,9 +128,9 @@ impl World {
     }
 
     /// Records an operator's order and whether it was accepted.
-    pub(crate) fn ordered(&self, word: &'static str, taken: bool) {
+    pub(crate) fn ordered(&self, label: &'static str, taken: bool) {
         let mut orders = self.tally.orders.lock();
-        let (sent, done) = orders.entry(word).or_default();
+        let (sent, done) = orders.entry(label).or_default();
         *sent += 1;
         *done += u32::from(taken);
     }

@@ -5,7 +5,7 @@
 //! - Case C16: The applied index and its effects are saved together (etcd-io/etcd #13766).
 
 use crate::checkpoint_site::{
-    self, Book, Dice, Pages, Site, at, digest, key, position, run, settings, start,
+    self, Dice, PageModel, Pages, Site, at, digest, key, position, run, settings, start,
 };
 use holdfast::server::ledger::{PageKey, ShardId, Turn};
 use holdfast::server::storage::checkpoint::{CheckpointError, CheckpointOrigin, DatabaseState};
@@ -43,18 +43,18 @@ on_both! {
 }
 
 async fn checkpoints_alternate_and_every_restart_finds_the_newest(site: Site) {
-    let (mut dice, mut book) = (Dice(1), Book::default());
+    let (mut dice, mut model) = (Dice(1), PageModel::default());
     for round in 0..8_u64 {
         let checkpoints = site.open().await;
         if let Some((_, header, pages)) = start(&checkpoints).await {
-            assert_eq!((header.sequence, &pages), (round * 3, &book.pages), "round {round}");
-            assert_eq!(header.state, book.state());
+            assert_eq!((header.sequence, &pages), (round * 3, &model.pages), "round {round}");
+            assert_eq!(header.state, model.state());
         }
         let mut turns = Vec::new();
         for _ in 0..3 {
-            book.shake(&mut dice, 60, 90);
+            model.shake(&mut dice, 60, 90);
             turns.push(checkpoints.next_turn());
-            book.checkpoint(&checkpoints).await;
+            model.checkpoint(&checkpoints).await;
         }
         assert_ne!(turns[0].0, turns[1].0);
         assert_eq!(turns[0].0, turns[2].0, "in turn");
@@ -63,19 +63,19 @@ async fn checkpoints_alternate_and_every_restart_finds_the_newest(site: Site) {
 }
 
 async fn a_crash_in_the_middle_keeps_the_other_database(site: Site) {
-    let (mut dice, mut book) = (Dice(2), Book::default());
+    let (mut dice, mut model) = (Dice(2), PageModel::default());
     for crash_after in 0..6_usize {
         let checkpoints = site.open().await;
         start(&checkpoints).await;
-        book.shake(&mut dice, 80, 100);
-        book.checkpoint(&checkpoints).await;
-        book.shake(&mut dice, 80, 100);
-        book.checkpoint(&checkpoints).await;
-        let kept = book.clone();
-        book.shake(&mut dice, 80, 100);
+        model.shake(&mut dice, 80, 100);
+        model.checkpoint(&checkpoints).await;
+        model.shake(&mut dice, 80, 100);
+        model.checkpoint(&checkpoints).await;
+        let kept = model.clone();
+        model.shake(&mut dice, 80, 100);
         let (turn, whole) = checkpoints.next_turn();
         let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
-        for change in book.cut(turn, whole).into_iter().take(crash_after * 9) {
+        for change in model.cut(turn, whole).into_iter().take(crash_after * 9) {
             writer.write(vec![change]).await.expect("writes");
         }
         drop(writer);
@@ -87,12 +87,12 @@ async fn a_crash_in_the_middle_keeps_the_other_database(site: Site) {
         assert!(!matches!(checkpoints.place(turn), DatabaseState::Good(_)), "also after a restart");
         let (_, header, pages) = start(&checkpoints).await.expect("the other is good");
         assert_eq!((pages, header.state.clone()), (kept.pages.clone(), kept.state()));
-        book = kept;
+        model = kept;
     }
 }
 
 async fn position_and_pages_are_one_unit_c16(site: Site) {
-    let (mut dice, mut book) = (Dice(3), Book::default());
+    let (mut dice, mut model) = (Dice(3), PageModel::default());
     let mut at_index: std::collections::BTreeMap<u64, u128> = Default::default();
     for round in 0..10 {
         let checkpoints = site.open().await;
@@ -106,72 +106,72 @@ async fn position_and_pages_are_one_unit_c16(site: Site) {
         }
         if let Some((_, header, pages)) = start(&checkpoints).await {
             let index = header.state.position.expect("has one").index.0;
-            book = Book { index, pages, ..Book::default() };
+            model = PageModel { index, pages, ..PageModel::default() };
         }
         for _ in 0..3 {
-            book.shake(&mut dice, 20, 40);
-            at_index.insert(book.index, digest(&book.pages));
+            model.shake(&mut dice, 20, 40);
+            at_index.insert(model.index, digest(&model.pages));
             let (turn, whole) = checkpoints.next_turn();
             let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
-            writer.write(book.cut(turn, whole)).await.expect("writes");
+            writer.write(model.cut(turn, whole)).await.expect("writes");
             if dice.below(4) == 0 {
                 break;
             }
-            writer.finish(book.state()).await.expect("finishes");
-            book.cut_is_durable(turn);
+            writer.finish(model.state()).await.expect("finishes");
+            model.cut_is_durable(turn);
         }
     }
 }
 
 async fn nothing_is_purged_that_only_one_database_covers_c09(site: Site) {
-    let (mut dice, mut book) = (Dice(4), Book::default());
+    let (mut dice, mut model) = (Dice(4), PageModel::default());
     let checkpoints = site.open().await;
     assert_eq!(checkpoints.purge_limit(), None, "none is good");
     let mut before = None;
     for _ in 0..5 {
-        book.shake(&mut dice, 10, 20);
-        book.checkpoint(&checkpoints).await;
+        model.shake(&mut dice, 10, 20);
+        model.checkpoint(&checkpoints).await;
         assert_eq!(checkpoints.purge_limit(), before, "the older's position");
-        before = Some(position(book.index));
+        before = Some(position(model.index));
     }
     let checkpoints = site.open().await;
     let limit = checkpoints.purge_limit().expect("both are good");
-    assert!(limit.index.0 < book.index, "known again after a restart");
+    assert!(limit.index.0 < model.index, "known again after a restart");
     let (current, _) = checkpoints.current().expect("is there");
     checkpoints.mark_damaged(current, "said so").await.expect("marks");
     assert_eq!(checkpoints.purge_limit(), None, "one is good");
 }
 
 async fn after_a_restart_the_database_that_was_not_loaded_is_written_whole(site: Site) {
-    let (mut dice, mut book) = (Dice(5), Book::default());
+    let (mut dice, mut model) = (Dice(5), PageModel::default());
     let checkpoints = site.open().await;
     for _ in 0..2 {
-        book.shake(&mut dice, 30, 40);
-        book.checkpoint(&checkpoints).await;
+        model.shake(&mut dice, 30, 40);
+        model.checkpoint(&checkpoints).await;
     }
     let checkpoints = site.open().await;
     let (loaded, header, pages) = start(&checkpoints).await.expect("good");
     let index = header.state.position.expect("has one").index.0;
-    let mut book = Book { index, pages, ..Book::default() };
+    let mut model = PageModel { index, pages, ..PageModel::default() };
     let (turn, whole) = checkpoints.next_turn();
     assert_eq!((turn == loaded, whole), (false, true));
     let refused = checkpoints.begin(turn, false).await.expect_err("its dirt is not known");
     assert!(matches!(refused, CheckpointError::NeedsWhole(_)), "{refused}");
-    book.shake(&mut dice, 30, 40);
-    book.checkpoint(&checkpoints).await;
+    model.shake(&mut dice, 30, 40);
+    model.checkpoint(&checkpoints).await;
     assert_eq!(checkpoints.next_turn(), (loaded, false), "the loaded one is written upon");
-    book.shake(&mut dice, 30, 40);
-    book.checkpoint(&checkpoints).await;
+    model.shake(&mut dice, 30, 40);
+    model.checkpoint(&checkpoints).await;
     let (_, _, pages) = start(&site.open().await).await.expect("good");
-    assert_eq!(pages, book.pages);
+    assert_eq!(pages, model.pages);
 }
 
 async fn a_page_above_its_bound_is_refused_and_nothing_of_its_step_is_written(site: Site) {
     let checkpoints = site.open().await;
     let mut writer = checkpoints.begin(Turn::A, true).await.expect("begins");
-    let mut book = Book::default();
-    book.put(key(1), vec![1; PAGE_BYTES_MAX]);
-    writer.write(book.cut(Turn::A, true)).await.expect("exactly at the bound");
+    let mut model = PageModel::default();
+    model.put(key(1), vec![1; PAGE_BYTES_MAX]);
+    writer.write(model.cut(Turn::A, true)).await.expect("exactly at the bound");
     let bad: [(PageKey, Vec<u8>); 3] = [
         (key(2), vec![0; PAGE_BYTES_MAX + 1]),
         (PageKey(vec![7; 65]), Vec::new()),
@@ -183,19 +183,19 @@ async fn a_page_above_its_bound_is_refused_and_nothing_of_its_step_is_written(si
         assert!(matches!(refused, CheckpointError::Refused(_)), "{refused}");
     }
     for number in 10..10 + 3 * STEP_PAGES_MAX as u64 {
-        book.put(key(number), number.to_le_bytes().to_vec());
+        model.put(key(number), number.to_le_bytes().to_vec());
     }
-    writer.write(book.cut(Turn::A, true)).await.expect("many are many steps");
-    writer.finish(book.state()).await.expect("finishes");
+    writer.write(model.cut(Turn::A, true)).await.expect("many are many steps");
+    writer.finish(model.state()).await.expect("finishes");
     let (_, header, pages) = start(&site.open().await).await.expect("good");
-    assert_eq!((header.page_count, pages), (book.pages.len() as u64, book.pages));
+    assert_eq!((header.page_count, pages), (model.pages.len() as u64, model.pages));
 }
 
 async fn one_checkpoint_is_written_at_a_time_and_never_over_the_current_one(site: Site) {
     let checkpoints = site.open().await;
-    let mut book = Book::default();
-    book.put(key(1), vec![1]);
-    let header = book.checkpoint(&checkpoints).await;
+    let mut model = PageModel::default();
+    model.put(key(1), vec![1]);
+    let header = model.checkpoint(&checkpoints).await;
     let refused = checkpoints.begin(Turn::A, true).await.expect_err("A is current");
     assert!(matches!(refused, CheckpointError::IsCurrent(Turn::A)), "{refused}");
     let writer = checkpoints.begin(Turn::B, true).await.expect("begins");
@@ -217,11 +217,11 @@ async fn one_checkpoint_is_written_at_a_time_and_never_over_the_current_one(site
 
 async fn a_checkpoint_behind_the_current_one_is_refused(site: Site) {
     let checkpoints = site.open().await;
-    let mut book = Book::default();
-    book.put(key(1), vec![1]);
-    let old = book.state();
-    book.put(key(2), vec![2]);
-    let header = book.checkpoint(&checkpoints).await;
+    let mut model = PageModel::default();
+    model.put(key(1), vec![1]);
+    let old = model.state();
+    model.put(key(2), vec![2]);
+    let header = model.checkpoint(&checkpoints).await;
     let writer = checkpoints.begin(Turn::B, true).await.expect("begins");
     let refused = writer.finish(old).await.expect_err("time does not go back");
     assert!(matches!(refused, CheckpointError::Refused(_)), "{refused}");
@@ -230,9 +230,9 @@ async fn a_checkpoint_behind_the_current_one_is_refused(site: Site) {
 
 async fn a_database_of_another_cluster_shard_or_settings_stops_the_start(site: Site) {
     let checkpoints = site.open().await;
-    let mut book = Book::default();
-    book.put(key(1), vec![1]);
-    book.checkpoint(&checkpoints).await;
+    let mut model = PageModel::default();
+    model.put(key(1), vec![1]);
+    model.checkpoint(&checkpoints).await;
     drop(checkpoints);
     let mut other = settings();
     other.slots += 1;
@@ -248,24 +248,24 @@ async fn a_database_of_another_cluster_shard_or_settings_stops_the_start(site: S
 }
 
 async fn a_pinned_checkpoint_is_read_to_its_end_while_both_databases_are_rewritten(site: Site) {
-    let (mut dice, mut book) = (Dice(6), Book::default());
+    let (mut dice, mut model) = (Dice(6), PageModel::default());
     let checkpoints = site.open().await;
     for read_before in [true, false] {
         for _ in 0..2 {
-            book.shake(&mut dice, 120, 60);
-            book.checkpoint(&checkpoints).await;
+            model.shake(&mut dice, 120, 60);
+            model.checkpoint(&checkpoints).await;
         }
         let pinned = checkpoints.pin_current().expect("is there");
         let second = checkpoints.pin_current().expect("is there");
-        let (as_pinned, state) = (book.pages.clone(), book.state());
+        let (as_pinned, state) = (model.pages.clone(), model.state());
         let mut read = Vec::new();
         if read_before {
             read = pinned.read_chunk(None, 20_000).await.expect("reads");
             assert!(read.len() < as_pinned.len(), "there is more to come");
         }
         for _ in 0..3 {
-            book.shake(&mut dice, 120, 60);
-            book.checkpoint(&checkpoints).await;
+            model.shake(&mut dice, 120, 60);
+            model.checkpoint(&checkpoints).await;
         }
         loop {
             let after = read.last().map(|(key, _)| key.clone());
@@ -282,11 +282,11 @@ async fn a_pinned_checkpoint_is_read_to_its_end_while_both_databases_are_rewritt
     }
     drop(checkpoints);
     let (_, _, pages) = start(&site.open().await).await.expect("good");
-    assert_eq!(pages, book.pages, "and the databases are what they were written to be");
+    assert_eq!(pages, model.pages, "and the databases are what they were written to be");
 }
 
 async fn a_received_checkpoint_replaces_and_never_merges_c13(site: Site) {
-    let (mut dice, mut leader) = (Dice(7), Book::default());
+    let (mut dice, mut leader) = (Dice(7), PageModel::default());
     leader.shake(&mut dice, 200, 80);
     let checkpoints = site.open().await;
     for _ in 0..2 {
@@ -319,14 +319,14 @@ async fn a_received_checkpoint_replaces_and_never_merges_c13(site: Site) {
 
 async fn a_received_checkpoint_must_be_in_order_whole_and_ours(site: Site) {
     let checkpoints = site.open().await;
-    let mut book = Book::default();
-    book.put(key(5), vec![5]);
-    let current = book.checkpoint(&checkpoints).await;
+    let mut model = PageModel::default();
+    model.put(key(5), vec![5]);
+    let current = model.checkpoint(&checkpoints).await;
     let sender = Site::sim(1);
-    book.put(key(6), vec![6]);
-    book.put(key(7), vec![7]);
-    let sent = book.checkpoint(&sender.open().await).await;
-    let all: Vec<_> = book.pages.clone().into_iter().collect();
+    model.put(key(6), vec![6]);
+    model.put(key(7), vec![7]);
+    let sent = model.checkpoint(&sender.open().await).await;
+    let all: Vec<_> = model.pages.clone().into_iter().collect();
     let mut receiver = checkpoints.begin_receive().await.expect("begins");
     receiver.write(all[..2].to_vec()).await.expect("in order");
     for bad in [all[1..].to_vec(), all[..1].to_vec(), vec![all[2].clone(), all[2].clone()]] {
@@ -346,15 +346,15 @@ async fn a_received_checkpoint_must_be_in_order_whole_and_ours(site: Site) {
     let mut receiver = checkpoints.begin_receive().await.expect("begins");
     receiver.write(all).await.expect("in order");
     receiver.finish(&sent).await.expect("whole");
-    assert_eq!(start(&site.open().await).await.expect("good").2, book.pages);
+    assert_eq!(start(&site.open().await).await.expect("good").2, model.pages);
 }
 
 async fn a_receive_that_is_given_up_leaves_its_place_empty_c12(site: Site) {
     let checkpoints = site.open().await;
-    let mut book = Book::default();
+    let mut model = PageModel::default();
     for number in 0..3 {
-        book.put(key(number), vec![5; 100]);
-        book.checkpoint(&checkpoints).await;
+        model.put(key(number), vec![5; 100]);
+        model.checkpoint(&checkpoints).await;
     }
     for pages in 0..3 {
         let mut receiver = checkpoints.begin_receive().await.expect("begins");
@@ -367,7 +367,7 @@ async fn a_receive_that_is_given_up_leaves_its_place_empty_c12(site: Site) {
         assert_eq!(checkpoints.next_turn(), (Turn::B, true));
     }
     let again = site.open().await;
-    book.checkpoint(&checkpoints).await;
+    model.checkpoint(&checkpoints).await;
     drop(again);
     let reopened = site.open().await;
     assert!(matches!(reopened.place(Turn::B), DatabaseState::Good(_)));
@@ -375,9 +375,9 @@ async fn a_receive_that_is_given_up_leaves_its_place_empty_c12(site: Site) {
 
 async fn a_receive_that_a_crash_cut_is_not_there_after_the_restart_c12(site: Site) {
     let checkpoints = site.open().await;
-    let mut book = Book::default();
-    book.put(key(1), vec![5; 100]);
-    book.checkpoint(&checkpoints).await;
+    let mut model = PageModel::default();
+    model.put(key(1), vec![5; 100]);
+    model.checkpoint(&checkpoints).await;
     let mut receiver = checkpoints.begin_receive().await.expect("begins");
     receiver.write(vec![(key(2), vec![1])]).await.expect("writes");
     // Simulate a crash: no destructor runs.
@@ -387,17 +387,17 @@ async fn a_receive_that_a_crash_cut_is_not_there_after_the_restart_c12(site: Sit
     let mut receiver = checkpoints.begin_receive().await.expect("begins anew");
     assert_eq!(receiver.last(), None);
     receiver.write(vec![(key(1), vec![5; 100])]).await.expect("from the start");
-    let sent = Book::clone(&book).checkpoint(&Site::sim(1).open().await).await;
+    let sent = PageModel::clone(&model).checkpoint(&Site::sim(1).open().await).await;
     receiver.finish(&sent).await.expect("finishes");
-    assert_eq!(start(&site.open().await).await.expect("good").2, book.pages);
+    assert_eq!(start(&site.open().await).await.expect("good").2, model.pages);
 }
 
 async fn a_database_marked_damaged_is_never_used_again(site: Site) {
     let checkpoints = site.open().await;
-    let mut book = Book::default();
+    let mut model = PageModel::default();
     for number in 0..2 {
-        book.put(key(number), vec![number as u8]);
-        book.checkpoint(&checkpoints).await;
+        model.put(key(number), vec![number as u8]);
+        model.checkpoint(&checkpoints).await;
     }
     checkpoints.mark_damaged(Turn::B, "its digest differs").await.expect("marks");
     assert_eq!(checkpoints.current().map(|(turn, _)| turn), Some(Turn::A));
@@ -408,17 +408,17 @@ async fn a_database_marked_damaged_is_never_used_again(site: Site) {
     assert!(matches!(checkpoints.place(Turn::B), DatabaseState::Damaged(_)));
     assert_eq!(checkpoints.candidates().len(), 1);
     assert_eq!(checkpoints.next_turn(), (Turn::B, true));
-    let header = book.checkpoint(&checkpoints).await;
+    let header = model.checkpoint(&checkpoints).await;
     assert_eq!((header.sequence, at(Turn::B)), (2, 1));
 }
 
 async fn chunks_are_bounded_in_bytes_and_hold_at_least_one_page(site: Site) {
     let checkpoints = site.open().await;
-    let mut book = Book::default();
+    let mut model = PageModel::default();
     for number in 0..40 {
-        book.put(key(number), vec![1; 1_000]);
+        model.put(key(number), vec![1; 1_000]);
     }
-    book.checkpoint(&checkpoints).await;
+    model.checkpoint(&checkpoints).await;
     let pinned = checkpoints.pin_current().expect("is there");
     let page = key(0).0.len() + 1_000;
     for (bytes_max, pages) in

@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::checkpoint_site::{self, Book, Dice, Pages, Site, run, start};
+use crate::checkpoint_site::{self, Dice, PageModel, Pages, Site, run, start};
 use holdfast::server::ledger::Turn;
 use holdfast::server::storage::checkpoint::{CheckpointHeader, DatabaseState};
 use holdfast::server::storage::pages::seal::Seal;
@@ -20,15 +20,15 @@ struct Sound {
 }
 
 async fn sound() -> Sound {
-    let (mut dice, mut book) = (Dice(21), Book::default());
+    let (mut dice, mut model) = (Dice(21), PageModel::default());
     let site = Site::sled();
     let checkpoints = site.open().await;
-    book.shake(&mut dice, 60, 80);
-    book.checkpoint(&checkpoints).await;
-    let older = book.pages.clone();
-    book.shake(&mut dice, 60, 80);
-    book.checkpoint(&checkpoints).await;
-    Sound { site, older, newer: book.pages }
+    model.shake(&mut dice, 60, 80);
+    model.checkpoint(&checkpoints).await;
+    let older = model.pages.clone();
+    model.shake(&mut dice, 60, 80);
+    model.checkpoint(&checkpoints).await;
+    Sound { site, older, newer: model.pages }
 }
 
 fn copy_dir(from: &Path, to: &Path) {
@@ -185,10 +185,11 @@ fn missing_added_emptied_and_swapped_files_are_damage_s07() {
             assert_eq!(start_finds(&sound, what).await, Some("older"), "{what}");
             let checkpoints = sound.site.open().await;
             start(&checkpoints).await.expect("the older");
-            let mut book = Book { index: 1_000, pages: sound.older.clone(), ..Book::default() };
-            book.checkpoint(&checkpoints).await;
+            let mut model =
+                PageModel { index: 1_000, pages: sound.older.clone(), ..PageModel::default() };
+            model.checkpoint(&checkpoints).await;
             let (turn, _, pages) = start(&sound.site.open().await).await.expect("good");
-            assert_eq!((turn, pages), (Turn::B, book.pages), "written anew over {what}");
+            assert_eq!((turn, pages), (Turn::B, model.pages), "written anew over {what}");
             checkpoints.settle().await.expect("settles");
             fs::remove_dir_all(&dir).expect("removes");
             copy_dir(&kept, &dir);
@@ -200,20 +201,20 @@ fn missing_added_emptied_and_swapped_files_are_damage_s07() {
 #[test]
 fn a_database_that_was_rolled_back_whole_is_what_it_was_then() {
     run(async {
-        let (mut dice, mut book) = (Dice(23), Book::default());
+        let (mut dice, mut model) = (Dice(23), PageModel::default());
         let site = Site::sled();
         let (dir, kept) = (site.dir(), site.dir().with_file_name("kept"));
         let checkpoints = site.open().await;
         for _ in 0..2 {
-            book.shake(&mut dice, 30, 50);
-            book.checkpoint(&checkpoints).await;
+            model.shake(&mut dice, 30, 50);
+            model.checkpoint(&checkpoints).await;
         }
         copy_dir(&dir.join("b"), &kept.join("b"));
         fs::copy(dir.join("b.seal"), kept.join("b.seal")).expect("copies");
-        let then = book.clone();
+        let then = model.clone();
         for _ in 0..2 {
-            book.shake(&mut dice, 30, 50);
-            book.checkpoint(&checkpoints).await;
+            model.shake(&mut dice, 30, 50);
+            model.checkpoint(&checkpoints).await;
         }
         drop(checkpoints);
         fs::remove_dir_all(dir.join("b")).expect("removes");
@@ -232,20 +233,20 @@ fn a_database_that_was_rolled_back_whole_is_what_it_was_then() {
 #[test]
 fn a_copy_taken_in_the_middle_of_a_checkpoint_has_the_other_database_good() {
     run(async {
-        let (mut dice, mut book) = (Dice(24), Book::default());
+        let (mut dice, mut model) = (Dice(24), PageModel::default());
         let site = Site::sled();
         let checkpoints = site.open().await;
         for _ in 0..2 {
-            book.shake(&mut dice, 60, 80);
-            book.checkpoint(&checkpoints).await;
+            model.shake(&mut dice, 60, 80);
+            model.checkpoint(&checkpoints).await;
         }
-        let kept = book.clone();
-        book.shake(&mut dice, 200, 80);
+        let kept = model.clone();
+        model.shake(&mut dice, 200, 80);
         let (turn, whole) = checkpoints.next_turn();
         let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
         let mut copies = vec![Site::sled()];
         copy_dir(&site.dir(), &copies[0].dir());
-        for change in book.cut(turn, whole).chunks(20) {
+        for change in model.cut(turn, whole).chunks(20) {
             writer.write(change.to_vec()).await.expect("writes");
             copies.push(Site::sled());
             copy_dir(&site.dir(), &copies.last().expect("pushed").dir());
@@ -258,20 +259,20 @@ fn a_copy_taken_in_the_middle_of_a_checkpoint_has_the_other_database_good() {
             let (found, _, pages) = start(&checkpoints).await.expect("the other is good");
             assert_eq!((found == turn, pages), (false, kept.pages.clone()), "copy {number}");
         }
-        writer.finish(book.state()).await.expect("and it ends undisturbed");
-        assert_eq!(start(&site.open().await).await.expect("good").2, book.pages);
+        writer.finish(model.state()).await.expect("and it ends undisturbed");
+        assert_eq!(start(&site.open().await).await.expect("good").2, model.pages);
     });
 }
 
 #[test]
 fn damage_that_comes_between_two_checkpoints_is_never_written_upon() {
     run(async {
-        let (mut dice, mut book) = (Dice(25), Book::default());
+        let (mut dice, mut model) = (Dice(25), PageModel::default());
         let site = Site::sled();
         let checkpoints = site.open().await;
         for _ in 0..2 {
-            book.shake(&mut dice, 60, 80);
-            book.checkpoint(&checkpoints).await;
+            model.shake(&mut dice, 60, 80);
+            model.checkpoint(&checkpoints).await;
         }
         let db = site.dir().join("a/db");
         flip(&db, fs::metadata(&db).expect("is there").len() / 3);
@@ -279,9 +280,9 @@ fn damage_that_comes_between_two_checkpoints_is_never_written_upon() {
         let error = checkpoints.begin(Turn::A, false).await.expect_err("its base is damaged");
         assert!(error.to_string().contains("shard-2/a: db has the wrong hash"), "{error}");
         assert_eq!(checkpoints.next_turn(), (Turn::A, true));
-        book.shake(&mut dice, 60, 80);
-        book.checkpoint(&checkpoints).await;
-        assert_eq!(start(&site.open().await).await.expect("good").2, book.pages);
+        model.shake(&mut dice, 60, 80);
+        model.checkpoint(&checkpoints).await;
+        assert_eq!(start(&site.open().await).await.expect("good").2, model.pages);
     });
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use crate::checkpoint_site::{Book, Dice, Pages, Site, digest, key, origin, run, start};
+use crate::checkpoint_site::{Dice, PageModel, Pages, Site, digest, key, origin, run, start};
 use futures_util::FutureExt;
 use holdfast::server::ledger::Turn;
 use holdfast::server::storage::checkpoint::{
@@ -17,63 +17,69 @@ use holdfast::server::storage::pages::{PageStore, SimPages};
 struct Life {
     site: Site,
     dice: Dice,
-    book: Book,
+    model: PageModel,
     purged: u64,
     cuts: BTreeMap<u64, u128>,
 }
 
 impl Life {
     fn new(site: Site, seed: u64) -> Life {
-        Life { site, dice: Dice(seed), book: Book::default(), purged: 0, cuts: BTreeMap::new() }
+        Life {
+            site,
+            dice: Dice(seed),
+            model: PageModel::default(),
+            purged: 0,
+            cuts: BTreeMap::new(),
+        }
     }
 
     /// Starts the shard, checks the loaded state, and simulates a log replay to the newest state.
     async fn start(&mut self, seed: u64) -> Checkpoints {
         let checkpoints = self.site.open().await;
-        let newest = self.book.clone();
+        let newest = self.model.clone();
         match start(&checkpoints).await {
             Some((_, header, pages)) => {
                 let index = header.state.position.expect("has one").index.0;
                 assert_eq!(self.cuts.get(&index), Some(&digest(&pages)), "seed {seed}");
                 assert!(index >= self.purged, "seed {seed}: {index} < {}", self.purged);
-                self.book = Book { index, pages, ..Book::default() };
+                self.model = PageModel { index, pages, ..PageModel::default() };
                 // The replay may have changed any page.
                 for (key, value) in newest.pages {
-                    self.book.put(key, value);
+                    self.model.put(key, value);
                 }
-                self.book.index = self.book.index.max(newest.index);
+                self.model.index = self.model.index.max(newest.index);
             }
             None => {
                 assert_eq!(self.purged, 0, "seed {seed}: the log cannot lead to anywhere");
-                self.book = Book::default();
+                self.model = PageModel::default();
                 for (key, value) in newest.pages {
-                    self.book.put(key, value);
+                    self.model.put(key, value);
                 }
-                self.book.index = self.book.index.max(newest.index);
+                self.model.index = self.model.index.max(newest.index);
             }
         }
         checkpoints
     }
 
     fn cut(&mut self) {
-        self.cuts.insert(self.book.index, digest(&self.book.pages));
+        self.cuts.insert(self.model.index, digest(&self.model.pages));
     }
 
     /// Writes a checkpoint, possibly with a crash. Returns whether it finished.
     async fn checkpoint(&mut self, checkpoints: &Checkpoints) -> bool {
-        self.book.shake(&mut self.dice, 15, 40);
+        self.model.shake(&mut self.dice, 15, 40);
         self.cut();
         let (turn, whole) = checkpoints.next_turn();
         let crash_at = self.dice.below(40) as usize;
         let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
-        for (step, change) in self.book.cut(turn, whole).chunks(4).enumerate() {
+        for (step, change) in self.model.cut(turn, whole).chunks(4).enumerate() {
             if step == crash_at {
                 return false;
             }
             writer.write(change.to_vec()).await.expect("writes");
         }
-        writer.finish(self.book.state()).await.expect("finishes");
-        self.book.cut_is_durable(turn);
+        writer.finish(self.model.state()).await.expect("finishes");
+        self.model.cut_is_durable(turn);
         if let Some(limit) = checkpoints.purge_limit() {
             assert!(limit.index.0 >= self.purged, "what was covered stays covered");
             self.purged = limit.index.0;
@@ -130,16 +136,16 @@ fn a_disk_error_at_any_step_costs_only_the_database_being_written() {
     run(async {
         let mut seen = 0;
         for step in 0..12 {
-            let (mut dice, mut book) = (Dice(step), Book::default());
+            let (mut dice, mut model) = (Dice(step), PageModel::default());
             let pages = SimPages::new(step);
             let site = Site::Sim(pages.clone());
             let checkpoints = site.open().await;
             for _ in 0..2 {
-                book.shake(&mut dice, 30, 40);
-                book.checkpoint(&checkpoints).await;
+                model.shake(&mut dice, 30, 40);
+                model.checkpoint(&checkpoints).await;
             }
-            let kept = book.clone();
-            book.shake(&mut dice, 30, 40);
+            let kept = model.clone();
+            model.shake(&mut dice, 30, 40);
             let fault = u32::try_from(step).expect("small");
             pages.fail_after(fault, io::ErrorKind::StorageFull);
             let (turn, whole) = checkpoints.next_turn();
@@ -147,14 +153,14 @@ fn a_disk_error_at_any_step_costs_only_the_database_being_written() {
             match checkpoints.begin(turn, whole).await {
                 Err(error) => outcome = Err(error),
                 Ok(mut writer) => {
-                    for change in book.cut(turn, whole).chunks(4) {
+                    for change in model.cut(turn, whole).chunks(4) {
                         outcome = writer.write(change.to_vec()).await;
                         if outcome.is_err() {
                             break;
                         }
                     }
                     if outcome.is_ok() {
-                        outcome = writer.finish(book.state()).await.map(drop);
+                        outcome = writer.finish(model.state()).await.map(drop);
                     }
                 }
             }
@@ -168,8 +174,8 @@ fn a_disk_error_at_any_step_costs_only_the_database_being_written() {
             let (_, _, found) = start(&checkpoints).await.expect("and good");
             assert_eq!(found, kept.pages);
             assert_eq!(checkpoints.next_turn(), (turn, true));
-            book.checkpoint(&checkpoints).await;
-            assert_eq!(start(&site.open().await).await.expect("good").2, book.pages);
+            model.checkpoint(&checkpoints).await;
+            assert_eq!(start(&site.open().await).await.expect("good").2, model.pages);
         }
         assert!(seen >= 5, "{seen}");
     });
@@ -179,21 +185,21 @@ fn a_disk_error_at_any_step_costs_only_the_database_being_written() {
 fn a_step_that_nobody_waits_for_any_more_ends_the_checkpoint_and_nothing_else() {
     run(async {
         for site in [Site::sled(), Site::sim(3)] {
-            let (mut dice, mut book) = (Dice(41), Book::default());
+            let (mut dice, mut model) = (Dice(41), PageModel::default());
             let checkpoints = site.open().await;
             for _ in 0..2 {
-                book.shake(&mut dice, 60, 80);
-                book.checkpoint(&checkpoints).await;
+                model.shake(&mut dice, 60, 80);
+                model.checkpoint(&checkpoints).await;
             }
-            let kept = book.clone();
-            book.shake(&mut dice, 60, 80);
+            let kept = model.clone();
+            model.shake(&mut dice, 60, 80);
             let (turn, whole) = checkpoints.next_turn();
             let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
-            let given_up = writer.write(book.cut(turn, whole)).now_or_never();
+            let given_up = writer.write(model.cut(turn, whole)).now_or_never();
             if given_up.is_none() {
                 let after = writer.write(vec![(key(1), None)]).await.expect_err("it is over");
                 assert!(matches!(after, CheckpointError::Damaged { .. }), "{after}");
-                let after = writer.finish(book.state()).await.expect_err("it is over");
+                let after = writer.finish(model.state()).await.expect_err("it is over");
                 assert!(matches!(after, CheckpointError::Damaged { .. }), "{after}");
             } else {
                 drop(writer);
@@ -203,8 +209,8 @@ fn a_step_that_nobody_waits_for_any_more_ends_the_checkpoint_and_nothing_else() 
             checkpoints.settle().await.expect("settles");
             let (found, _, pages) = start(&checkpoints).await.expect("good");
             assert_eq!((found == turn, pages), (false, kept.pages));
-            book.checkpoint(&checkpoints).await;
-            assert_eq!(start(&site.open().await).await.expect("good").2, book.pages);
+            model.checkpoint(&checkpoints).await;
+            assert_eq!(start(&site.open().await).await.expect("good").2, model.pages);
         }
     });
 }
@@ -213,14 +219,14 @@ fn a_step_that_nobody_waits_for_any_more_ends_the_checkpoint_and_nothing_else() 
 fn pages_lost_silently_are_found_by_their_number_or_the_digest() {
     run(async {
         for seed in 0..20 {
-            let (mut dice, mut book) = (Dice(seed), Book::default());
+            let (mut dice, mut model) = (Dice(seed), PageModel::default());
             let pages = SimPages::new(seed);
             let site = Site::Sim(pages.clone());
             let checkpoints = site.open().await;
             for _ in 0..2 {
-                book.put(key(1_000 + seed), vec![1]);
-                book.shake(&mut dice, 30, 40);
-                book.checkpoint(&checkpoints).await;
+                model.put(key(1_000 + seed), vec![1]);
+                model.shake(&mut dice, 30, 40);
+                model.checkpoint(&checkpoints).await;
             }
             let (newer, _) = checkpoints.current().expect("is there");
             pages.damage(newer, SimDamage::Silent);
@@ -263,26 +269,26 @@ fn a_writer_of_a_crashed_node_closes_nothing() {
 }
 
 #[test]
-fn work_that_panics_is_an_error_and_the_desk_goes_on() {
+fn work_that_panics_is_an_error_and_the_worker_goes_on() {
     run(async {
-        let desk = PageWorker::start().expect("a thread");
+        let worker = PageWorker::start().expect("a thread");
         if cfg!(not(feature = "sim")) {
-            let lost: io::Result<()> = desk.run(|| panic!("on purpose")).await;
+            let lost: io::Result<()> = worker.run(|| panic!("on purpose")).await;
             assert!(lost.expect_err("lost").to_string().contains("panicked"));
         }
-        assert_eq!(desk.run(|| 7).await.expect("goes on"), 7);
+        assert_eq!(worker.run(|| 7).await.expect("goes on"), 7);
         let pages = SimPages::new(1);
         let site: Arc<dyn PageStore> = Arc::new(pages);
         let (one, two) = (
-            Checkpoints::open(Arc::clone(&site), origin(), desk.clone()).await.expect("opens"),
-            Checkpoints::open(Arc::new(SimPages::new(2)), origin(), desk).await.expect("opens"),
+            Checkpoints::open(Arc::clone(&site), origin(), worker.clone()).await.expect("opens"),
+            Checkpoints::open(Arc::new(SimPages::new(2)), origin(), worker).await.expect("opens"),
         );
-        let mut book = Book::default();
-        book.put(key(1), vec![1]);
-        book.checkpoint(&one).await;
-        book.put(key(2), vec![2]);
-        let header = book.checkpoint(&two).await;
-        assert_eq!(header.sequence, 1, "shards that share a desk share nothing else");
+        let mut model = PageModel::default();
+        model.put(key(1), vec![1]);
+        model.checkpoint(&one).await;
+        model.put(key(2), vec![2]);
+        let header = model.checkpoint(&two).await;
+        assert_eq!(header.sequence, 1, "shards that share a worker share nothing else");
         let (_, found) = one.load(Turn::A).await.expect("loads");
         assert_eq!(Pages::from_iter(found).len(), 1);
     });

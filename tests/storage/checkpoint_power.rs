@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::checkpoint_site::{Book, Dice, Site, origin, run, start};
+use crate::checkpoint_site::{Dice, PageModel, Site, origin, run, start};
 use crate::skip::skip;
 use holdfast::server::storage::checkpoint::{Checkpoints, DatabaseState, PageWorker};
 use holdfast::server::storage::pages::SledPages;
@@ -57,8 +57,8 @@ impl Drop for Mount {
 
 async fn open(at: &Path) -> Checkpoints {
     let store = SledPages::new(at.join("shard-2")).expect("store");
-    let desk = PageWorker::start().expect("a thread");
-    Checkpoints::open(std::sync::Arc::new(store), origin(), desk).await.expect("opens")
+    let worker = PageWorker::start().expect("a thread");
+    Checkpoints::open(std::sync::Arc::new(store), origin(), worker).await.expect("opens")
 }
 
 /// Takes a point-in-time copy of a mounted image. The kernel may write during a copy, which would
@@ -79,7 +79,7 @@ fn photograph(image: &Path, dir: &Path) -> PathBuf {
 }
 
 /// Simulates a power cut, starts from the remaining data and checks the result.
-async fn after_power_cut(image: &Path, dir: &Path, expected: &Book, what: &str) {
+async fn after_power_cut(image: &Path, dir: &Path, expected: &PageModel, what: &str) {
     let copy = photograph(image, dir);
     let mount = Mount::of(&copy, dir.join("after"));
     let checkpoints = open(&mount.0).await;
@@ -101,26 +101,26 @@ fn a_finished_checkpoint_survives_a_power_cut_at_any_later_moment() {
     call("mkfs.ext4", &["-q", &image.to_string_lossy()]);
     let mount = Mount::of(&image, temp.path().join("disk"));
     run(async {
-        let (mut dice, mut book) = (Dice(51), Book::default());
+        let (mut dice, mut model) = (Dice(51), PageModel::default());
         let checkpoints = open(&mount.0).await;
-        book.shake(&mut dice, 200, 200);
-        book.checkpoint(&checkpoints).await;
+        model.shake(&mut dice, 200, 200);
+        model.checkpoint(&checkpoints).await;
         for round in 0..6 {
-            let before = book.clone();
-            book.shake(&mut dice, 200, 200);
+            let before = model.clone();
+            model.shake(&mut dice, 200, 200);
             let (turn, whole) = checkpoints.next_turn();
             let mut writer = checkpoints.begin(turn, whole).await.expect("begins");
             after_power_cut(&image, temp.path(), &before, &format!("{round}: begun")).await;
-            let cut = book.cut(turn, whole);
+            let cut = model.cut(turn, whole);
             let (first, second) = cut.split_at(cut.len() / 2);
             writer.write(first.to_vec()).await.expect("writes");
             after_power_cut(&image, temp.path(), &before, &format!("{round}: half")).await;
             writer.write(second.to_vec()).await.expect("writes");
             after_power_cut(&image, temp.path(), &before, &format!("{round}: written")).await;
-            writer.finish(book.state()).await.expect("finishes");
-            book.cut_is_durable(turn);
+            writer.finish(model.state()).await.expect("finishes");
+            model.cut_is_durable(turn);
             assert!(matches!(checkpoints.place(turn), DatabaseState::Good(_)));
-            after_power_cut(&image, temp.path(), &book, &format!("{round}: finished")).await;
+            after_power_cut(&image, temp.path(), &model, &format!("{round}: finished")).await;
         }
         checkpoints.settle().await.expect("settles");
     });

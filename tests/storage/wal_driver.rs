@@ -54,11 +54,11 @@ fn append(log: &ShardLog, index: u64, payload: &[u8]) -> oneshot::Receiver<std::
 }
 
 async fn synced(done: oneshot::Receiver<std::io::Result<()>>) {
-    done.await.expect("told").expect("durable");
+    done.await.expect("the callback runs").expect("durable");
 }
 
 #[test]
-fn s04_entries_are_readable_at_once_and_durable_when_told() {
+fn s04_entries_are_readable_at_once_and_durable_when_acknowledged() {
     run(async {
         let disk = SimDisk::new();
         let node = create(&disk, small());
@@ -127,7 +127,7 @@ fn c17_a_hung_sync_shows_in_the_health_and_answers_nothing() {
             node.health().oldest_unsynced.is_some_and(|age| age > Duration::from_millis(20))
         })
         .await;
-        assert!(done.try_recv().is_err(), "not told yet");
+        assert!(done.try_recv().is_err(), "not acknowledged yet");
         assert_eq!(log.read(0..9, 100).expect("from memory").len(), 1);
         assert_eq!(node.health().failed, None);
         disk.set_hung(false);
@@ -158,7 +158,7 @@ fn s10_a_failed_sync_or_write_ends_the_log_and_is_never_tried_again() {
                 disk.fail_write(1, fault)
             }
             let bad = append(&log, 1, b"bad");
-            assert!(bad.await.expect("told").is_err(), "the failure is told");
+            assert!(bad.await.expect("the callback runs").is_err(), "the failure is reported");
             let operations = disk.operations();
             until("failed", || node.health().failed.is_some()).await;
             let refused = log.append(vec![entry(1, 2, b"more")], Box::new(|_| panic!("not taken")));
@@ -204,12 +204,12 @@ fn s10_a_log_without_room_waits_and_goes_on_by_itself_when_there_is_room() {
         let disk = SimDisk::new();
         let node = create(&disk, small());
         let log = node.shard(ShardId(0));
-        let (asked, mut waiting) = until_it_waits_for_room(&disk, &node, &log).await;
+        let (appended, mut waiting) = until_it_waits_for_room(&disk, &node, &log).await;
         let health = node.health();
         assert_eq!(health.failed, None);
         assert!(health.housekeeping.is_some(), "{health:?}");
         for done in &mut waiting {
-            assert!(done.try_recv().is_err(), "told before it was durable");
+            assert!(done.try_recv().is_err(), "acknowledged before it was durable");
         }
         // Half a segment is not enough space.
         disk.set_capacity(Some(disk.used_bytes() + small().segment_bytes / 2));
@@ -226,8 +226,8 @@ fn s10_a_log_without_room_waits_and_goes_on_by_itself_when_there_is_room() {
         node.close().await.expect("healthy");
         disk.power_cut(0);
         let node = reopen(&disk);
-        let seen = node.shard(ShardId(0)).read(0..asked + 9, usize::MAX).expect("read");
-        assert_eq!(seen.len() as u64, asked, "all of it, once");
+        let seen = node.shard(ShardId(0)).read(0..appended + 9, usize::MAX).expect("read");
+        assert_eq!(seen.len() as u64, appended, "all of it, once");
         node.close().await.expect("healthy");
     });
 }
@@ -238,16 +238,16 @@ fn s10_a_log_that_is_closed_while_it_waits_for_room_answers_no_and_loses_nothing
         let disk = SimDisk::new();
         let node = create(&disk, small());
         let log = node.shard(ShardId(0));
-        let (asked, waiting) = until_it_waits_for_room(&disk, &node, &log).await;
+        let (appended, waiting) = until_it_waits_for_room(&disk, &node, &log).await;
         assert!(node.close().await.is_err(), "it could not do what was asked");
         let answered_no = waiting.len() as u64 + 1;
         for done in waiting {
-            assert!(done.await.expect("told").is_err());
+            assert!(done.await.expect("the callback runs").is_err());
         }
         disk.set_capacity(None);
         let node = reopen(&disk);
-        let seen = node.shard(ShardId(0)).read(0..asked, usize::MAX).expect("read");
-        assert_eq!(seen.len() as u64, asked - answered_no, "what was acknowledged is there");
+        let seen = node.shard(ShardId(0)).read(0..appended, usize::MAX).expect("read");
+        assert_eq!(seen.len() as u64, appended - answered_no, "what was acknowledged is there");
         node.close().await.expect("healthy");
     });
 }
@@ -261,7 +261,9 @@ fn s04_what_a_restart_read_after_a_failed_sync_is_really_durable() {
         until("the spare", || node.health().spares == 1).await;
         synced(append(&log, 0, b"good")).await;
         disk.fail_sync(1, DiskFault::Io);
-        assert!(append(&log, 1, b"shown by the kernel only").await.expect("told").is_err());
+        assert!(
+            append(&log, 1, b"shown by the kernel only").await.expect("the callback runs").is_err()
+        );
         assert!(node.close().await.is_err());
         disk.process_kill();
         let node = reopen(&disk);

@@ -31,7 +31,7 @@ async fn append(log: &ShardLog, index: u64) {
     let (sender, synced) = oneshot::channel();
     let done: SyncCallback = Box::new(move |outcome| drop(sender.send(outcome)));
     log.append(vec![entry(1, index, &[7; 100])], done).expect("accepted");
-    synced.await.expect("told").expect("durable");
+    synced.await.expect("the callback runs").expect("durable");
 }
 
 /// Time spent waiting for space must not count towards `log.dead_ms`. Otherwise the node would stop
@@ -84,9 +84,9 @@ fn an_append_that_waited_for_room_is_as_old_as_the_room() {
         assert_eq!(health.waits_for_room, None);
         let age = health.oldest_unsynced.expect("one is still behind it");
         assert!(age <= runtime::now() - room_at, "{age:?} of which it waited for room");
-        assert!(behind.try_recv().is_err(), "not told yet");
+        assert!(behind.try_recv().is_err(), "not acknowledged yet");
         drop(holders);
-        behind.await.expect("told").expect("durable");
+        behind.await.expect("the callback runs").expect("durable");
         node.close().await.expect("healthy");
     });
 }

@@ -131,6 +131,6 @@ pub(crate) async fn shop(fleet: &Fleet, tenant: &str, total: u64) -> String {
 pub(crate) fn run(fleet: &Fleet, line: &str) -> Finished {
     let line = format!("{line} --url {}", fleet.url(1));
     let finished = holdfast(&line.split(' ').collect::<Vec<_>>());
-    assert_eq!(finished.code, Some(0), "{line}: {}", finished.words());
+    assert_eq!(finished.code, Some(0), "{line}: {}", finished.output());
     finished
 }

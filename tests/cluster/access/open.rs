@@ -40,7 +40,7 @@ async fn open_node_on_a_public_address_warns_and_otherwise_works_as_before() {
     let early = call("", "PUT /admin/v1/tenants/shop").json(json!({"holds": 1}));
     assert_eq!(early.gets(409, &fleet, 1).await.body["reason"], "schema-version");
     assert!(!fleet.data_dir(1).join("access").exists());
-    assert!(fleet.words(1).contains("holdfast access require"));
+    assert!(fleet.stderr_of(1).contains("holdfast access require"));
     assert!(run(&fleet, "status").stdout.contains("requires no token"));
     assert_eq!(fleet.metrics(1).await.sum("holdfast_access_open_on_public_address", &[]), 1.0);
 }
@@ -89,10 +89,10 @@ async fn open_cluster_changes_over_and_back() {
     run(&fleet, &format!("token revoke {token}"));
     call(token, "GET /v1/items").gets(401, &fleet, 1).await;
     call("", "GET /v1/items").header("User-Agent", "cron").gets(200, &fleet, 1).await;
-    for (line, shown) in
+    for (line, printed) in
         [("access require --dry-run", "cron"), ("token list", "revoked"), ("tenant list", "shop")]
     {
-        assert!(run(&fleet, line).stdout.contains(shown), "{line}");
+        assert!(run(&fleet, line).stdout.contains(printed), "{line}");
     }
     let file = fleet.data_dir(1).join("operator-token");
     assert_eq!(file.metadata().expect("a file").permissions().mode() & 0o777, 0o600);

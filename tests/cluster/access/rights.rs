@@ -152,7 +152,7 @@ async fn tokens_end_on_every_node_and_leave_no_secret_in_any_file_or_response() 
         if is_complete && own.body["reason"] == "expired" { Ok(log) } else { Err(log) }
     })
     .await;
-    assert!(!seen.contains("\"status\":403") && fleet.words(1).contains("\"status\":403"));
+    assert!(!seen.contains("\"status\":403") && fleet.stderr_of(1).contains("\"status\":403"));
     call(OPERATOR, "POST /admin/v1/shards/0/checkpoint").gets(200, &fleet, 1).await;
     for path in ["/admin/v1/tokens", "/admin/v1/access", "/admin/v1/cluster", "/metrics"] {
         seen += &call(OPERATOR, &format!("GET {path}")).gets(200, &fleet, 1).await.text;

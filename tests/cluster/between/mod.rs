@@ -78,9 +78,9 @@ impl Counter {
         let file = self.fleet.dir().join(format!("input-{}", self.next()));
         std::fs::write(&file, content).expect("a file of ours");
         let file = file.display().to_string();
-        let words = line.split(' ').map(|word| if word == "FILE" { &*file } else { word });
-        let words: Vec<_> = words.chain(["--url", url, "--timeout-ms", "30000"]).collect();
-        let mut command = command(&words);
+        let args = line.split(' ').map(|word| if word == "FILE" { &*file } else { word });
+        let args: Vec<_> = args.chain(["--url", url, "--timeout-ms", "30000"]).collect();
+        let mut command = command(&args);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         Running(command.spawn().expect("the binary starts"))
     }
@@ -140,7 +140,7 @@ impl Counter {
         refused
     }
 
-    async fn shown(&self, item: &str) -> Value {
+    async fn view_of(&self, item: &str) -> Value {
         self.fleet.read(1, &format!("/v1/items/{item}?consistency=leader")).await.body
     }
 
@@ -149,11 +149,11 @@ impl Counter {
     pub(crate) async fn baseline(&self, case: &Case) -> Baseline {
         let item = self.prepare(case).await;
         let mut forbidden = self.refused(&item).await;
-        let first = rules_of(&self.shown(&item).await);
+        let first = rules_of(&self.view_of(&item).await);
         let start = self.fleet.read(1, "/v1/events?after=now").await;
         let writes = self.step(case.command, &item, &[], usize::MAX).await;
         assert!(writes >= case.writes, "{case:?} made {writes} writes through the proxy");
-        let last = rules_of(&self.shown(&item).await);
+        let last = rules_of(&self.view_of(&item).await);
         let path = format!("/v1/events?type=item&item={item}&after={}", start.text_of("next"));
         let events = self.fleet.read(1, &path).await.body["events"].take();
         let events = events.as_array().expect("a page of events");
@@ -171,9 +171,9 @@ impl Counter {
 
     /// Returns the parts of an item's state that equal commands make equal.
     async fn result(&self, item: &str) -> Value {
-        let shown = self.shown(item).await;
-        let stock = ["state", "total", "regions"].map(|member| &shown[member]);
-        json!({"stock": stock, "rules": rules_of(&shown), "refused": self.refused(item).await})
+        let view_of = self.view_of(item).await;
+        let stock = ["state", "total", "regions"].map(|member| &view_of[member]);
+        json!({"stock": stock, "rules": rules_of(&view_of), "refused": self.refused(item).await})
     }
 
     /// Kills the command after each write but the last, and runs it again.

@@ -51,7 +51,7 @@ async fn required_cluster_is_closed_while_founding_joining_restarting_and_recove
     fleet.kill_all(&[1, 2]);
     let (old, new) = (fleet.data_dir(1).display().to_string(), format!("{dir}/new"));
     let made = holdfast(&["recover", &old, "--to", &new, "--accept-loss", "--despite-majority"]);
-    assert_eq!(made.code, Some(0), "{}", made.words());
+    assert_eq!(made.code, Some(0), "{}", made.output());
     fleet.set_on(1, "node.data_dir", new);
     fleet.start_node(1);
     assert_closed(&fleet, 1).await;

@@ -52,17 +52,17 @@ async fn import_raises_no_total_until_every_shard_has_the_rules() {
                 (stopped.code, item.number_of("total")),
                 (Some(3), 0),
                 "{}",
-                stopped.words()
+                stopped.output()
             );
             let is_explained = stopped.stderr.contains("its total was not raised");
-            if is_explained { Ok(()) } else { Err(stopped.words()) }
+            if is_explained { Ok(()) } else { Err(stopped.output()) }
         })
         .await;
     }
     sluices.open(copy);
     wait_for("the import", SOON, async || {
         let finished = import();
-        if finished.code == Some(0) { Ok(()) } else { Err(finished.words()) }
+        if finished.code == Some(0) { Ok(()) } else { Err(finished.output()) }
     })
     .await;
     assert_eq!(read.gets(200, &fleet, 1).await.number_of("total"), 1_000);

@@ -30,9 +30,9 @@ async fn two_rolling_restarts_change_a_selling_cluster_over_to_tls() {
             sell_through_every_node(&fleet, &format!("{plain}-{id}")).await;
         }
     }
-    let books = buying.finish().await;
+    let records = buying.finish().await;
     fleet.settle().await;
-    books.verify(&fleet, "ticket").await;
+    records.verify(&fleet, "ticket").await;
 
     for key in ["peer.tls_cert", "peer.tls_key", "peer.tls_ca"] {
         fleet.set_on(3, key, "");
@@ -101,7 +101,7 @@ async fn expired_peer_certificate_sells_on_loudly_for_30_days() {
     let buyer = tokio::spawn(buy_without_retries(&fleet, 2, trusted, stop.clone()));
     fleet.wait_logged(1, "the peer certificate EXPIRED", 1).await;
     let status = fleet.run_tls("status");
-    assert!(status.code == Some(4) && status.words().contains("EXPIRED"), "{status:?}");
+    assert!(status.code == Some(4) && status.output().contains("EXPIRED"), "{status:?}");
     let metrics = fleet.metrics(2).await;
     let days = |port| metrics.sum("holdfast_certificate_expiry_seconds", &[port]) / 86_400.0;
     assert_eq!([days("\"peer\"").round(), days("\"http\"").round()], [-29.0, 365.0]);

@@ -78,17 +78,17 @@ async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     // An offset within the bound has no effect. The clock is then set back by an hour.
     clocks[leader - 1].set(1);
     buying.wait_grants(30).await;
-    assert!(!fleet.words(leader).contains("its clock is"), "{}", fleet.words(leader));
+    assert!(!fleet.stderr_of(leader).contains("its clock is"), "{}", fleet.stderr_of(leader));
     clocks[leader - 1].set(-3_600);
-    let told = wait_for("it says so in /readyz", SOON, async || {
+    let answer = wait_for("it says so in /readyz", SOON, async || {
         match fleet.caller(leader).get("/readyz?verbose").await {
             Ok(ready) if ready.status == 503 && ready.text.contains("its clock is") => Ok(ready),
             other => Err(format!("{other:?}")),
         }
     })
     .await;
-    println!("{}", told.text);
-    assert!(told.text.contains("more than 1500 ms") && told.text.contains("chronyc tracking"));
+    println!("{}", answer.text);
+    assert!(answer.text.contains("more than 1500 ms") && answer.text.contains("chronyc tracking"));
     wait_for("it leads nothing", SOON, async || {
         if leads_anything(&fleet, leader).await { Err("it leads".to_owned()) } else { Ok(()) }
     })
@@ -97,14 +97,14 @@ async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     assert_eq!(metrics.sum("holdfast_clock_wild", &[]), 1.0);
     assert_eq!(metrics.sum("holdfast_abstains", &[]), 1.0);
     assert!(metrics.sum("holdfast_clock_offset_seconds", &["peer="]) > 3_600.0);
-    assert!(fleet.words(leader).contains("set the clock right"), "{}", fleet.words(leader));
+    assert!(fleet.stderr_of(leader).contains("set the clock right"), "{}", fleet.stderr_of(leader));
     buying.wait_grants(30).await;
 
     // Another node reports the offset too.
     let other = fleet.others(leader)[0];
     let people = holdfast(&["status", "--url", &fleet.url(other)]);
-    println!("{}", people.words());
-    assert_eq!(people.code, Some(4), "{}", people.words());
+    println!("{}", people.output());
+    assert_eq!(people.code, Some(4), "{}", people.output());
     let said = format!("node {leader}: its clock is more than 1500 ms");
     assert!(people.stdout.contains(&said), "{}", people.stdout);
     let programs = holdfast(&["status", "--json", "--url", &fleet.url(other)]);
@@ -116,10 +116,10 @@ async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     clocks[leader - 1].set(0);
     wait_for("it stands again", SOON, async || {
         let status = holdfast(&["status", "--url", &fleet.url(other)]);
-        if status.code == Some(0) { Ok(()) } else { Err(status.words()) }
+        if status.code == Some(0) { Ok(()) } else { Err(status.output()) }
     })
     .await;
-    let books = buying.finish().await;
-    println!("{} holds; {:?}", books.kept.len(), books.told);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!("{} holds; {:?}", records.kept.len(), records.problems);
+    records.verify(&fleet, "ticket").await;
 }

@@ -11,7 +11,7 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
         holdfast_with_cluster(&[&["bench", "--json", "--against", against], first, &small].concat())
     };
     let done = compare(&["--dashboards", "20"], "batch --batch 10 --connections 1");
-    assert_eq!(done.code, Some(0), "{}", done.words());
+    assert_eq!(done.code, Some(0), "{}", done.output());
     let report: Value = serde_json::from_str(&done.stdout).expect("the output is JSON");
     assert!(report["turns"] == 4 && report["ratio"].as_f64() > Some(0.0), "{report}");
     assert!(report["what"].as_str().is_some_and(|what| what.contains("20 dashboards")));
@@ -21,6 +21,10 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
         ("--duration 9", "outside"),
     ] {
         let refused = compare(&[], against);
-        assert!(refused.code == Some(2) && refused.words().contains(cause), "{}", refused.words());
+        assert!(
+            refused.code == Some(2) && refused.output().contains(cause),
+            "{}",
+            refused.output()
+        );
     }
 }

@@ -80,8 +80,8 @@ async fn changes_of_a_deleted_items_holds_find_nothing_on_any_shard() {
         for step in ["release", "confirm", "extend"] {
             let path = format!("/v1/holds/{hold}/{step}");
             wait_for("the shards have heard of it", SOON, async || {
-                let told = fleet.insist(1 + at % 3, &path, step, &json!({})).await;
-                if told.status == 404 { Ok(()) } else { Err(told.text) }
+                let answer = fleet.insist(1 + at % 3, &path, step, &json!({})).await;
+                if answer.status == 404 { Ok(()) } else { Err(answer.text) }
             })
             .await;
         }

@@ -63,7 +63,7 @@ async fn post_batch(fleet: &Fleet, node: usize, round: usize) -> Option<u16> {
 
 /// Writes a batch at one of the first two nodes.
 async fn write_much(fleet: &Fleet, round: usize) {
-    // The response is irrelevant: the buyers' books record the holds that the test checks.
+    // The response is irrelevant: the buyers' records have the holds that the test checks.
     let _ = post_batch(fleet, 1 + round % 2, round).await;
 }
 
@@ -113,11 +113,11 @@ async fn node_killed_on_a_full_disk_starts_by_its_ballast_or_asks_for_space() {
             .await;
             disk.free();
         } else {
-            let (status, words) = fleet.start_refused(1).await;
-            assert!(!status.success(), "{words}");
-            let words = words.to_lowercase();
-            assert!(words.contains("the disk is full: free space and start again"), "{words}");
-            assert!(!words.contains("replace"), "{words}");
+            let (status, output) = fleet.start_refused(1).await;
+            assert!(!status.success(), "{output}");
+            let output = output.to_lowercase();
+            assert!(output.contains("the disk is full: free space and start again"), "{output}");
+            assert!(!output.contains("replace"), "{output}");
             disk.free();
             fleet.start_node(1);
         }
@@ -150,7 +150,7 @@ async fn with_small_disks(small: &[usize]) -> Option<(Fleet, Vec<SmallDisk>)> {
 /// Writes batches until the node's log is waiting for space.
 async fn until_no_room(fleet: &Fleet, node: usize) {
     let mut round = 0;
-    let told = wait_for("the full disk is told of", SOON + SOON, async || {
+    let answer = wait_for("the full disk is reported", SOON + SOON, async || {
         round += 1;
         write_much(fleet, round).await;
         match fleet.caller(node).get("/readyz?verbose").await {
@@ -159,8 +159,8 @@ async fn until_no_room(fleet: &Fleet, node: usize) {
         }
     })
     .await;
-    assert_eq!(told.status, 503);
-    println!("{}", told.text);
+    assert_eq!(answer.status, 503);
+    println!("{}", answer.text);
     let metrics = fleet.metrics(node).await;
     assert!(metrics.sum("holdfast_log_waits_for_room_seconds", &[]) > 0.0);
     assert_eq!(metrics.sum("holdfast_log_failed", &[]), 0.0);
@@ -186,15 +186,15 @@ async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     // The node whose disk fills up must be the leader.
     for shard in 0..2 {
         wait_for("node 3 leads", SOON, async || {
-            let shard_word = shard.to_string();
+            let shard_arg = shard.to_string();
             let url = fleet.url(1);
-            let moved = holdfast(&["shard", "transfer", &shard_word, "--to", "3", "--url", &url]);
+            let moved = holdfast(&["shard", "transfer", &shard_arg, "--to", "3", "--url", &url]);
             let leader = fleet.leader_of_shard(shard).await.0;
-            if leader == 3 { Ok(()) } else { Err(moved.words()) }
+            if leader == 3 { Ok(()) } else { Err(moved.output()) }
         })
         .await;
     }
-    let pid = fleet.words(3).len();
+    let pid = fleet.stderr_of(3).len();
     disks[0].fill(64 << 10);
     let began = tokio::time::Instant::now();
     until_led_by_another(&fleet, 3).await;
@@ -205,18 +205,18 @@ async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     until_led_by_another(&fleet, 3).await;
     buying.wait_grants(50).await;
     let started = tokio::time::Instant::now();
-    let asked = fleet.caller(3).get("/v1/items/ticket/availability").await;
-    println!("asked of the full node: {:?} after {:?}", asked, started.elapsed());
+    let answer = fleet.caller(3).get("/v1/items/ticket/availability").await;
+    println!("the full node answered {answer:?} after {:?}", started.elapsed());
     // Once space is freed, the node rejoins without a restart.
     disks[0].free();
     fleet.wait_ready().await;
-    let words = fleet.words(3)[pid..].to_owned();
-    assert!(words.contains("the write-ahead log goes on"), "{words}");
-    assert!(!words.contains("holdfast::cli::serve"), "it was started anew: {words}");
+    let output = fleet.stderr_of(3)[pid..].to_owned();
+    assert!(output.contains("the write-ahead log goes on"), "{output}");
+    assert!(!output.contains("holdfast::cli::serve"), "it was started anew: {output}");
     buying.wait_grants(50).await;
-    let books = buying.finish().await;
-    println!("{} holds; {:?}", books.kept.len(), books.told);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!("{} holds; {:?}", records.kept.len(), records.problems);
+    records.verify(&fleet, "ticket").await;
     drop(fleet);
     drop(disks);
 }
@@ -265,9 +265,9 @@ async fn two_full_disks_of_three_pause_the_sale_and_it_goes_on_when_there_is_roo
     }
     fleet.wait_ready().await;
     buying.wait_grants(50).await;
-    let books = buying.finish().await;
-    println!("{} holds; {:?}", books.kept.len(), books.told);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!("{} holds; {:?}", records.kept.len(), records.problems);
+    records.verify(&fleet, "ticket").await;
     drop(fleet);
     drop(disks);
 }
@@ -357,22 +357,22 @@ async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
     println!("another leader {:?} after the disk began to hang", hung.elapsed());
     buying.wait_grants(50).await;
     println!("grants again {:?} after it", hung.elapsed());
-    let told = wait_for("it says so", SOON, async || {
+    let answer = wait_for("it says so", SOON, async || {
         match fleet.caller(leader).get("/readyz?verbose").await {
             Ok(ready) if ready.text.contains("the disk hangs") => Ok(ready),
             other => Err(format!("{other:?}")),
         }
     })
     .await;
-    assert_eq!(told.status, 503);
-    assert!(told.text.contains("iostat"), "{}", told.text);
+    assert_eq!(answer.status, 503);
+    assert!(answer.text.contains("iostat"), "{}", answer.text);
     // The node responds promptly, with "nothing was taken" or with the new leader's answer.
     let body = json!({"quantity": 1, "buyer": "b"});
     let within = std::time::Duration::from_millis(1_000);
     let path = "/v1/items/asked/holds";
-    let asked = fleet.caller(leader).post_within(path, "asked", &body, within).await;
-    let asked = asked.expect("an answer, no hang");
-    assert!(asked.status == 503 || asked.status / 100 == 2, "{asked:?}");
+    let outcome = fleet.caller(leader).post_within(path, "asked", &body, within).await;
+    let outcome = outcome.expect("an answer, no hang");
+    assert!(outcome.status == 503 || outcome.status / 100 == 2, "{outcome:?}");
     // The same key elsewhere is granted once.
     let other = fleet.others(leader)[0];
     let granted = fleet.insist(other, path, "asked", &body).await;
@@ -380,9 +380,9 @@ async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
     assert!(disk.go_on(), "it can be thawed");
     fleet.wait_ready().await;
     buying.wait_grants(50).await;
-    let books = buying.finish().await;
-    println!("{} holds; {:?}", books.kept.len(), books.told);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!("{} holds; {:?}", records.kept.len(), records.problems);
+    records.verify(&fleet, "ticket").await;
     drop(fleet);
     drop(disks);
 }
@@ -401,12 +401,12 @@ async fn node_ends_although_its_hung_disk_blocks_the_write_of_a_new_roster() {
     let (node, url) = (leader.to_string(), fleet.url(fleet.others(leader)[0]));
     wait_for("the node is drained", SOON, async || {
         let drained = holdfast(&["node", "drain", &node, "--no-wait", "--url", &url]);
-        if drained.code == Some(0) { Ok(()) } else { Err(drained.words()) }
+        if drained.code == Some(0) { Ok(()) } else { Err(drained.output()) }
     })
     .await;
     // The process cannot exit before its blocked threads return.
     wait_for("the node ends", SOON, async || {
-        let log = fleet.words(leader);
+        let log = fleet.stderr_of(leader);
         if log.contains("stopping: the node has failed") { Ok(()) } else { Err(log) }
     })
     .await;

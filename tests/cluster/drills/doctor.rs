@@ -57,9 +57,9 @@ async fn purged_everywhere(fleet: &Fleet) {
 /// Stops all nodes at once and copies their directories. Repeats if a checkpoint was interrupted.
 async fn end_all(mut fleet: Fleet, to: &Path, names: &[&str]) {
     let finished = |data: &Path| {
-        let told = holdfast(&["doctor", "--quick", "--json", &data.display().to_string()]);
-        let told: Value = serde_json::from_str(&told.stdout).expect("it is told");
-        let shards = told["shards"].as_array().expect("shards").iter();
+        let report = holdfast(&["doctor", "--quick", "--json", &data.display().to_string()]);
+        let report: Value = serde_json::from_str(&report.stdout).expect("it is JSON");
+        let shards = report["shards"].as_array().expect("shards").iter();
         let databases = shards.flat_map(|shard| shard["databases"].as_array().expect("two"));
         databases.into_iter().all(|database| database["state"] == "good")
     };
@@ -155,24 +155,24 @@ fn examine(data: &Path) -> (Finished, Value) {
     let programs = holdfast(&["doctor", "--json", &dir]);
     assert!(picture(data) == before, "something in {dir} has changed");
     assert_eq!(people.code, programs.code);
-    println!("{}", people.words());
-    let told = serde_json::from_str(&programs.stdout);
-    (people, told.unwrap_or_else(|error| panic!("{error}: {}", programs.words())))
+    println!("{}", people.output());
+    let report = serde_json::from_str(&programs.stdout);
+    (people, report.unwrap_or_else(|error| panic!("{error}: {}", programs.output())))
 }
 
-fn finding<'a>(told: &'a Value, severity: &str) -> &'a Value {
-    let findings = told["findings"].as_array().expect("findings");
+fn finding<'a>(report: &'a Value, severity: &str) -> &'a Value {
+    let findings = report["findings"].as_array().expect("findings");
     let found = findings.iter().find(|finding| finding["severity"] == severity);
-    found.unwrap_or_else(|| panic!("no {severity} finding in {told}"))
+    found.unwrap_or_else(|| panic!("no {severity} finding in {report}"))
 }
 
-fn act(told: &Value, severity: &str) -> String {
-    finding(told, severity)["act"].as_str().expect("what to do").to_owned()
+fn act(report: &Value, severity: &str) -> String {
+    finding(report, severity)["act"].as_str().expect("what to do").to_owned()
 }
 
 /// Returns the name of a shard's newer or older database.
-fn database(told: &Value, shard: usize, newer: bool) -> String {
-    let both = told["shards"][shard]["databases"].as_array().expect("two databases");
+fn database(report: &Value, shard: usize, newer: bool) -> String {
+    let both = report["shards"][shard]["databases"].as_array().expect("two databases");
     let sequence = |at: usize| both[at]["sequence"].as_u64().expect("a good database");
     let at = usize::from((sequence(1) > sequence(0)) == newer);
     both[at]["name"].as_str().expect("a name").to_owned()
@@ -188,19 +188,19 @@ fn flip(path: &Path) {
 }
 
 #[tokio::test]
-async fn sound_directory_is_told_in_full_and_exits_0() {
+async fn sound_directory_is_reported_in_full_and_exits_0() {
     let prepared = prepared().await;
     let (_dir, data) = patient(prepared, "n2");
-    let (people, told) = examine(&data);
-    assert_eq!(people.code, Some(0), "{}", people.words());
+    let (people, report) = examine(&data);
+    assert_eq!(people.code, Some(0), "{}", people.output());
     assert!(people.stdout.contains("sound: the node starts"), "{}", people.stdout);
-    assert_eq!(told["identity"]["cluster_id"], json!(prepared.cluster_id));
-    assert_eq!(told["identity"]["node"], 2);
-    assert_eq!(told["log"]["verdict"], "whole");
-    assert_eq!(told["log"]["frames"], told["log"]["synced"], "closed in good order");
-    assert_eq!(told["members"].as_array().map(Vec::len), Some(3));
-    assert_eq!(told["worst"], Value::Null, "{told}");
-    for shard in told["shards"].as_array().expect("shards") {
+    assert_eq!(report["identity"]["cluster_id"], json!(prepared.cluster_id));
+    assert_eq!(report["identity"]["node"], 2);
+    assert_eq!(report["log"]["verdict"], "whole");
+    assert_eq!(report["log"]["frames"], report["log"]["synced"], "closed in good order");
+    assert_eq!(report["members"].as_array().map(Vec::len), Some(3));
+    assert_eq!(report["worst"], Value::Null, "{report}");
+    for shard in report["shards"].as_array().expect("shards") {
         assert!(shard["vote"]["term"].as_u64().is_some_and(|term| term > 0), "{shard}");
         assert!(shard["last"].as_u64() >= shard["purged"].as_u64(), "{shard}");
         for database in shard["databases"].as_array().expect("databases") {
@@ -213,7 +213,7 @@ async fn sound_directory_is_told_in_full_and_exits_0() {
 }
 
 #[tokio::test]
-async fn damaged_log_is_told_with_the_command_that_replaces_the_node() {
+async fn damaged_log_is_reported_with_the_command_that_replaces_the_node() {
     let prepared = prepared().await;
     let (_dir, data) = patient(prepared, "n3");
     let log = data.join("log");
@@ -225,30 +225,30 @@ async fn damaged_log_is_told_with_the_command_that_replaces_the_node() {
         .collect();
     segments.sort();
     flip(segments.last().expect("a segment in use"));
-    let (people, told) = examine(&data);
-    assert_eq!(people.code, Some(1), "{}", people.words());
-    assert_eq!(told["log"]["verdict"], "damaged");
+    let (people, report) = examine(&data);
+    assert_eq!(people.code, Some(1), "{}", people.output());
+    assert_eq!(report["log"]["verdict"], "damaged");
     let command = format!("holdfast --url http://{} node replace 3", prepared.first);
-    assert!(act(&told, "broken").contains(&command), "{told}");
+    assert!(act(&report, "broken").contains(&command), "{report}");
 }
 
 #[tokio::test]
-async fn lost_log_and_lost_identity_are_told_with_the_command_that_replaces_the_node() {
+async fn lost_log_and_lost_identity_are_reported_with_the_command_that_replaces_the_node() {
     let prepared = prepared().await;
     let command = format!("holdfast --url http://{} node replace 2", prepared.first);
     let (_dir, data) = patient(prepared, "n2");
     fs::remove_dir_all(data.join("log")).expect("the log goes");
-    let (people, told) = examine(&data);
-    assert_eq!(people.code, Some(1), "{}", people.words());
-    assert_eq!(told["log"]["verdict"], "lost");
-    assert!(act(&told, "broken").contains(&command), "{told}");
+    let (people, report) = examine(&data);
+    assert_eq!(people.code, Some(1), "{}", people.output());
+    assert_eq!(report["log"]["verdict"], "lost");
+    assert!(act(&report, "broken").contains(&command), "{report}");
 
     let (_dir, data) = patient(prepared, "n2");
     fs::remove_file(data.join("identity")).expect("the identity goes");
-    let (people, told) = examine(&data);
-    assert_eq!(people.code, Some(1), "{}", people.words());
+    let (people, report) = examine(&data);
+    assert_eq!(people.code, Some(1), "{}", people.output());
     // The log's UUID identifies the node.
-    assert!(act(&told, "broken").contains(&command), "{told}");
+    assert!(act(&report, "broken").contains(&command), "{report}");
 }
 
 #[tokio::test]
@@ -258,13 +258,13 @@ async fn one_damaged_database_exits_4_and_the_other_is_what_the_node_starts_from
     let (_, sound) = examine(&data);
     let (newer, older) = (database(&sound, 1, true), database(&sound, 1, false));
     flip(&data.join("shard-1").join(&newer).join("db"));
-    let (people, told) = examine(&data);
-    assert_eq!(people.code, Some(4), "{}", people.words());
-    assert_eq!(told["shards"][1]["starts_from"], json!(older), "{told}");
-    assert!(act(&told, "warning").starts_with("nothing"), "{told}");
+    let (people, report) = examine(&data);
+    assert_eq!(people.code, Some(4), "{}", people.output());
+    assert_eq!(report["shards"][1]["starts_from"], json!(older), "{report}");
+    assert!(act(&report, "warning").starts_with("nothing"), "{report}");
     // `--quick` does not read every byte, so it misses this damage.
     let quick = holdfast(&["doctor", "--quick", &data.display().to_string()]);
-    assert_eq!(quick.code, Some(0), "{}", quick.words());
+    assert_eq!(quick.code, Some(0), "{}", quick.output());
 }
 
 /// An interrupted checkpoint is not damage and must not raise an alarm.
@@ -275,10 +275,10 @@ async fn unfinished_checkpoint_is_a_note_and_exits_0() {
     let (_, sound) = examine(&data);
     let (newer, older) = (database(&sound, 0, true), database(&sound, 0, false));
     fs::remove_file(data.join(format!("shard-0/{newer}.seal"))).expect("it was closed");
-    let (people, told) = examine(&data);
-    assert_eq!(people.code, Some(0), "{}", people.words());
-    assert_eq!(told["shards"][0]["starts_from"], json!(older), "{told}");
-    assert!(finding(&told, "note")["what"].as_str().is_some_and(|w| w.contains("not finished")));
+    let (people, report) = examine(&data);
+    assert_eq!(people.code, Some(0), "{}", people.output());
+    assert_eq!(report["shards"][0]["starts_from"], json!(older), "{report}");
+    assert!(finding(&report, "note")["what"].as_str().is_some_and(|w| w.contains("not finished")));
 }
 
 #[tokio::test]
@@ -289,14 +289,14 @@ async fn two_damaged_databases_are_fetched_from_a_member_when_there_is_one() {
         for database in ["a", "b"] {
             flip(&data.join("shard-0").join(database).join("db"));
         }
-        let (people, told) = examine(&data);
-        assert_eq!(people.code, Some(code), "{}", people.words());
-        assert_eq!(told["shards"][0]["starts_from"], Value::Null);
-        let findings = told["findings"].as_array().expect("findings");
+        let (people, report) = examine(&data);
+        assert_eq!(people.code, Some(code), "{}", people.output());
+        assert_eq!(report["shards"][0]["starts_from"], Value::Null);
+        let findings = report["findings"].as_array().expect("findings");
         let start = findings
             .iter()
             .find(|one| one["what"].as_str().is_some_and(|what| what.contains("neither")));
-        let start = start.unwrap_or_else(|| panic!("{told}"));
+        let start = start.unwrap_or_else(|| panic!("{report}"));
         assert_eq!(start["severity"], severity);
         let act = start["act"].as_str().expect("what to do");
         let helps = if which == "n2" { prepared.first.as_str() } else { "holdfast recover" };
@@ -310,17 +310,17 @@ async fn data_of_another_cluster_is_told_apart_from_damage() {
     let (_dir, data) = patient(prepared, "n1");
     fs::remove_dir_all(data.join("shard-0")).expect("its own goes");
     copy(&prepared.dir.path().join("other/shard-0"), &data.join("shard-0"));
-    let (people, told) = examine(&data);
-    assert_eq!(people.code, Some(1), "{}", people.words());
-    assert_eq!(told["shards"][0]["databases"][0]["state"], "foreign");
-    assert!(act(&told, "broken").contains("put this node's own shard-0 back"), "{told}");
+    let (people, report) = examine(&data);
+    assert_eq!(people.code, Some(1), "{}", people.output());
+    assert_eq!(report["shards"][0]["databases"][0]["state"], "foreign");
+    assert!(act(&report, "broken").contains("put this node's own shard-0 back"), "{report}");
 
     let (_dir, data) = patient(prepared, "n1");
     fs::remove_dir_all(data.join("log")).expect("its own goes");
     copy(&prepared.dir.path().join("other/log"), &data.join("log"));
-    let (people, told) = examine(&data);
-    assert_eq!(people.code, Some(1), "{}", people.words());
-    assert_eq!(told["log"]["verdict"], "foreign");
+    let (people, report) = examine(&data);
+    assert_eq!(people.code, Some(1), "{}", people.output());
+    assert_eq!(report["log"]["verdict"], "foreign");
 }
 
 #[tokio::test]
@@ -328,23 +328,23 @@ async fn directory_without_a_nodes_data_exits_2_and_says_what_it_is() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().display().to_string();
     let empty = holdfast(&["doctor", &path]);
-    assert_eq!(empty.code, Some(2), "{}", empty.words());
-    assert!(empty.stderr.contains("Is its disk mounted?"), "{}", empty.words());
+    assert_eq!(empty.code, Some(2), "{}", empty.output());
+    assert!(empty.stderr.contains("Is its disk mounted?"), "{}", empty.output());
     fs::write(dir.path().join("notes.txt"), "nothing of ours").expect("a file");
-    let (people, told) = examine(dir.path());
+    let (people, report) = examine(dir.path());
     assert_eq!(people.code, Some(2));
-    assert_eq!(told["kind"], "not-ours");
+    assert_eq!(report["kind"], "not-ours");
     let missing = holdfast(&["doctor", &format!("{path}/nowhere")]);
-    assert_eq!(missing.code, Some(2), "{}", missing.words());
+    assert_eq!(missing.code, Some(2), "{}", missing.output());
     assert!(!dir.path().join("nowhere").exists());
 }
 
 #[tokio::test]
-async fn directory_of_a_running_node_is_refused_in_clear_words() {
+async fn directory_of_a_running_node_is_refused_with_a_clear_message() {
     let fleet = Fleet::start(Plan::new(1, 1)).await;
     let dir = fleet.data_dir(1).display().to_string();
     let refused = holdfast(&["doctor", &dir]);
-    assert_eq!(refused.code, Some(3), "{}", refused.words());
-    assert!(refused.stderr.contains("another process (pid "), "{}", refused.words());
-    assert!(refused.stderr.contains("holdfast status"), "{}", refused.words());
+    assert_eq!(refused.code, Some(3), "{}", refused.output());
+    assert!(refused.stderr.contains("another process (pid "), "{}", refused.output());
+    assert!(refused.stderr.contains("holdfast status"), "{}", refused.output());
 }

@@ -80,7 +80,7 @@ fn crowd_demo_sells_out_and_accounts_for_every_buyer() {
         "--buyers=20000",
         "--units=200",
     ]);
-    assert_eq!(finished.code, Some(0), "{}", finished.words());
+    assert_eq!(finished.code, Some(0), "{}", finished.output());
     let report: Value = serde_json::from_str(&finished.stdout).expect("JSON");
     let count = |name: &str| report["sale"][name].as_u64().expect("a count");
     assert_eq!(count("confirmed"), 200);

@@ -40,15 +40,15 @@ async fn place_all(fleet: &Fleet, count: usize, ttl_ms: u64, apart: f64) -> Vec<
                        "buyer": format!("b-{n}"), "ttl_ms": ttl})
             })
             .collect();
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let results = fleet.place_batch(2, &operations).await;
         // The holds were placed between the request and the response.
-        let about = asked.elapsed() / 2;
-        let told = asked + about;
+        let about = sent_at.elapsed() / 2;
+        let granted_at = sent_at + about;
         for result in results {
             let left = result["hold"]["expires_in_ms"].as_u64().expect("a lifetime");
             let id = result["hold"]["id"].as_str().expect("an id").to_owned();
-            placed.push(Placed { id, lapses: told + Duration::from_millis(left), about });
+            placed.push(Placed { id, lapses: granted_at + Duration::from_millis(left), about });
         }
     }
     placed
@@ -84,7 +84,7 @@ async fn confirm_all(
         let (nodes, mut dice) = (fleet.all_http(), Dice(dice.roll()));
         let mut caller = fleet.caller(1 + task % 3);
         tasks.spawn(async move {
-            let mut told = Vec::new();
+            let mut outcomes = Vec::new();
             for hold in mine {
                 // From 40 ms before the deadline to 20 ms after it, to allow for latency.
                 let early = hold.about + Duration::from_millis(40);
@@ -94,22 +94,22 @@ async fn confirm_all(
                 let moment = (hold.lapses - early) + jitter;
                 pass(moment.saturating_duration_since(Instant::now())).await;
                 let answer = confirm(&mut caller, &nodes, &hold.id).await;
-                told.push((hold.id, answer));
+                outcomes.push((hold.id, answer));
             }
-            told
+            outcomes
         });
     }
-    let mut told = BTreeMap::new();
+    let mut outcomes = BTreeMap::new();
     while let Some(mine) = tasks.join_next().await {
-        told.extend(mine.expect("a buyer does not fall over"));
+        outcomes.extend(mine.expect("a buyer does not fall over"));
     }
-    told
+    outcomes
 }
 
 /// Waits until every hold has ended, and compares the final states with the responses.
-async fn judge(fleet: &Fleet, total: u64, told: &BTreeMap<String, Answer>) -> Vec<String> {
+async fn judge(fleet: &Fleet, total: u64, outcomes: &BTreeMap<String, Answer>) -> Vec<String> {
     let (mut sold, mut lapsed) = (Vec::new(), Vec::new());
-    for (id, answer) in told {
+    for (id, answer) in outcomes {
         match (answer.status, answer.slug()) {
             (200, _) => sold.push(id.clone()),
             (410, "hold-expired") => lapsed.push(id.clone()),
@@ -129,11 +129,11 @@ async fn judge(fleet: &Fleet, total: u64, told: &BTreeMap<String, Answer>) -> Ve
     assert_eq!(audit.number_of("available"), total - sold.len() as u64, "{}", audit.text);
     for node in fleet.running() {
         let holds = all_holds(fleet, node, "ticket").await;
-        assert_eq!(holds.len(), told.len());
+        assert_eq!(holds.len(), outcomes.len());
         for hold in holds {
             let id = hold["id"].as_str().expect("an id");
-            let right = if told[id].status == 200 { "sold" } else { "expired" };
-            assert_eq!(hold["state"], right, "node {node}: told {:?}", told[id]);
+            let right = if outcomes[id].status == 200 { "sold" } else { "expired" };
+            assert_eq!(hold["state"], right, "node {node}: answered {:?}", outcomes[id]);
         }
     }
     lapsed
@@ -148,8 +148,8 @@ async fn confirm_and_expire_of_one_hold_never_both_happen() {
     let rules = json!({"ttl_ms": 5_000, "max_ttl_ms": 600_000});
     fleet.put_item("ticket", &json!({"total": count, "hold": rules})).await;
     let placed = place_all(&fleet, count, 2_000, 2.0).await;
-    let told = confirm_all(&fleet, &placed, &mut dice).await;
-    let lapsed = judge(&fleet, count as u64, &told).await;
+    let outcomes = confirm_all(&fleet, &placed, &mut dice).await;
+    let lapsed = judge(&fleet, count as u64, &outcomes).await;
     let sold = count - lapsed.len();
     assert!(lapsed.len() > 20 && sold > 20, "{sold} sold, {} lapsed: no race", lapsed.len());
 
@@ -191,11 +191,11 @@ async fn leader_killed_among_the_deadlines_leaves_each_hold_one_end() {
     let leader = fleet.leader_of("ticket").await;
     pass(placed[count / 3].lapses.saturating_duration_since(Instant::now())).await;
     fleet.kill(leader);
-    let told = confirm_all(&fleet, &placed[count / 3..], &mut dice).await;
+    let outcomes = confirm_all(&fleet, &placed[count / 3..], &mut dice).await;
     fleet.start_node(leader);
     fleet.wait_ready().await;
     // The first third was never confirmed and has expired.
-    let mut all = told;
+    let mut all = outcomes;
     for hold in &placed[..count / 3] {
         let mut caller = fleet.caller(1);
         let answer = confirm(&mut caller, &fleet.all_http(), &hold.id).await;
@@ -219,7 +219,7 @@ async fn holds_lapse_on_time_under_load() {
     let mut caller = fleet.caller(1);
     for round in 0..rounds(3) {
         let body = json!({"quantity": 1, "buyer": "b"});
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let key = format!("k-{round}");
         let held = caller.post("/v1/items/ticket/holds", &key, &body).await.expect("an answer");
         assert_eq!(held.status, 201, "{held:?}");
@@ -231,12 +231,12 @@ async fn holds_lapse_on_time_under_load() {
         })
         .await;
         println!("lapsed {:?} after its answer", held_at.elapsed());
-        assert!(asked.elapsed() > Duration::from_millis(1_900), "it lapsed early");
+        assert!(sent_at.elapsed() > Duration::from_millis(1_900), "it lapsed early");
         assert!(held_at.elapsed() < Duration::from_millis(2_600), "it lapsed late");
     }
-    let books = load.finish().await;
-    println!("{} holds beside it", books.kept.len());
-    books.verify(&fleet, "load").await;
+    let records = load.finish().await;
+    println!("{} holds beside it", records.kept.len());
+    records.verify(&fleet, "load").await;
     fleet.audit("ticket").await;
 }
 
@@ -245,7 +245,7 @@ async fn holds_lapse_on_time_under_load() {
 #[tokio::test]
 async fn sale_opens_and_closes_at_its_moments_though_nothing_else_happens() {
     let fleet = Fleet::start(Plan::new(3, 1)).await;
-    let asked = Instant::now();
+    let sent_at = Instant::now();
     let begun = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let begun = u64::try_from(begun.expect("a clock").as_millis()).expect("this century");
     let at = |after_ms: u64| Timestamp(begun + after_ms).to_string();
@@ -261,7 +261,7 @@ async fn sale_opens_and_closes_at_its_moments_though_nothing_else_happens() {
             other => Err(other),
         })
         .await;
-        let took = asked.elapsed();
+        let took = sent_at.elapsed();
         let due = Duration::from_millis(ms);
         assert!(took + Duration::from_millis(100) > due, "{wanted} after {took:?}");
         assert!(took < due + Duration::from_secs(2), "{wanted} after {took:?}");

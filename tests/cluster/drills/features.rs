@@ -87,7 +87,7 @@ async fn features_meet_and_keep_their_laws_through_a_recovery() {
     Box::pin(workload.resume(&report)).await;
     workload.reach(VERBS_PER_ROUND, SALES).await;
     let audit = holdfast(&["audit", "--url", &fleet.url(SURVIVOR)]);
-    assert_eq!(audit.code, Some(0), "{}", audit.words());
+    assert_eq!(audit.code, Some(0), "{}", audit.output());
 }
 
 /// Ends the cluster, and starts a new one from the survivor's directory. Returns the report.
@@ -97,7 +97,7 @@ async fn recover(fleet: &mut Fleet, cuts: [u16; 3]) -> Value {
     let [old, new] =
         [fleet.data_dir(SURVIVOR), fleet.dir().join("new")].map(|dir| dir.display().to_string());
     let made = holdfast(&["recover", "--json", &old, "--to", &new, "--accept-loss"]);
-    assert_eq!(made.code, Some(0), "{}", made.words());
+    assert_eq!(made.code, Some(0), "{}", made.output());
     println!("{}", made.stderr);
     let report: Value = serde_json::from_str(&made.stdout).expect("JSON");
     let left = &report["left"]["shards"];

@@ -16,7 +16,7 @@ async fn transferred_leadership_answers_nothing_from_memory() {
         witness.wait_moves(12).await;
         fleet.terminate(old);
         let status = fleet.wait_exit(old, Duration::from_secs(10)).await;
-        assert_eq!(status.code(), Some(0), "{}", fleet.words(old));
+        assert_eq!(status.code(), Some(0), "{}", fleet.stderr_of(old));
         let next = fleet.leader_of("unit").await;
         assert_ne!(next, old);
         witness.wait_moves(6).await;
@@ -24,11 +24,11 @@ async fn transferred_leadership_answers_nothing_from_memory() {
         fleet.wait_ready().await;
         witness.wait_moves(12).await;
         witness.wait_answers(5).await;
-        let told = witness.finish().await;
-        println!("round {round}: {told:?}");
-        assert!(told.free > 5 && told.taken > 5, "too few were told anything: {told:?}");
-        let words = fleet.words(old);
-        assert!(words.contains("leadership was handed over"), "it just died: {words}");
+        let report = witness.finish().await;
+        println!("round {round}: {report:?}");
+        assert!(report.free > 5 && report.taken > 5, "too few were told anything: {report:?}");
+        let output = fleet.stderr_of(old);
+        assert!(output.contains("leadership was handed over"), "it just died: {output}");
     }
     fleet.settle().await;
     fleet.audit("unit").await;

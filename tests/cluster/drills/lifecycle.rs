@@ -40,7 +40,7 @@ async fn silent_clients_cannot_take_the_descriptors_of_the_log() {
     fleet.limit_open_files(1, (64, 400));
     fleet.set_on(1, "http.threads", 1);
     fleet.unite().await;
-    let log = fleet.words(1);
+    let log = fleet.stderr_of(1);
     assert!(log.contains("http.connections_max is lowered"), "{log}");
     assert!(log.contains("the limit of open files is 400"), "the soft limit was raised: {log}");
     let mut caller = fleet.caller(1);
@@ -54,7 +54,7 @@ async fn silent_clients_cannot_take_the_descriptors_of_the_log() {
     lengthen_log(&mut caller).await;
     drop(silent);
     fleet.wait_ready().await;
-    assert!(!fleet.words(1).contains("Too many open files"));
+    assert!(!fleet.stderr_of(1).contains("Too many open files"));
 }
 
 #[tokio::test]
@@ -79,7 +79,7 @@ async fn read_error_of_the_log_ends_the_process() {
     fs::write(oldest, []).expect("the segment is emptied");
     fleet.start_node(3);
     assert_eq!(fleet.wait_exit(1, SOON).await.code(), Some(3));
-    assert!(fleet.words(1).contains("the replica of shard 0 has stopped"));
+    assert!(fleet.stderr_of(1).contains("the replica of shard 0 has stopped"));
 }
 
 #[tokio::test]
@@ -120,8 +120,8 @@ async fn recovery_counts_a_loading_node_as_running() {
     let [from, to] =
         [fleet.data_dir(2), fleet.dir().join("new")].map(|dir| dir.display().to_string());
     let refused = holdfast(&["recover", &from, "--to", &to, "--accept-loss"]);
-    assert_eq!(refused.code, Some(2), "{}", refused.words());
-    assert!(refused.stderr.contains("is loading its data"), "{}", refused.words());
+    assert_eq!(refused.code, Some(2), "{}", refused.output());
+    assert!(refused.stderr.contains("is loading its data"), "{}", refused.output());
 }
 
 #[tokio::test]

@@ -50,14 +50,14 @@ async fn three_nodes_become_five_and_three_again_under_load_and_nothing_is_lost(
         buying.wait_grants(50).await;
         fleet.terminate(id);
         let status = fleet.wait_exit(id, SOON).await;
-        assert!(status.success(), "{}", fleet.words(id));
+        assert!(status.success(), "{}", fleet.stderr_of(id));
     }
     fleet.wait_voters(&[3, 4, 5]).await;
     buying.wait_grants(50).await;
-    let books = buying.finish().await;
-    println!("{} holds; {:?}; longest {:?}", books.kept.len(), books.told, books.longest);
-    assert!(books.open.is_empty(), "never answered: {:?}", books.open);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!("{} holds; {:?}; longest {:?}", records.kept.len(), records.problems, records.longest);
+    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
+    records.verify(&fleet, "ticket").await;
 }
 
 /// Cases C04, C05: the leader of every shard transfers its leaderships before its removal. It then
@@ -93,14 +93,14 @@ async fn leader_of_every_shard_is_removed_with_a_short_pause_and_says_why_ever_a
     let why = fleet.says_why(1).await;
     assert!(why.contains("was removed from the cluster"), "{why}");
     fleet.kill(1);
-    let books = buying.finish().await;
-    let mut after: Vec<_> = books.grants.iter().copied().filter(|at| *at > removed).collect();
+    let records = buying.finish().await;
+    let mut after: Vec<_> = records.grants.iter().copied().filter(|at| *at > removed).collect();
     after.sort();
     let gaps = after.windows(2).map(|pair| pair[1] - pair[0]);
-    let pause = gaps.max().expect("grants after it").max(books.outage_after(removed));
+    let pause = gaps.max().expect("grants after it").max(records.outage_after(removed));
     println!("removed the leader of every shard -> longest time without a grant: {pause:?}");
     assert!(pause < PAUSE_MAX, "{pause:?}");
-    books.verify(&fleet, "ticket").await;
+    records.verify(&fleet, "ticket").await;
 }
 
 /// A node was down while a new node joined and became leader of every shard. Only that leader can
@@ -140,7 +140,7 @@ async fn removed_node_explains_its_removal_even_with_its_old_token() {
     fleet.done(operation).await;
     // The command goes to the departing node; the other nodes report the result.
     let removed = holdfast(&["node", "remove", "4", "--url", &fleet.url(4)]);
-    assert_eq!(removed.code, Some(0), "{}", removed.words());
+    assert_eq!(removed.code, Some(0), "{}", removed.output());
     fleet.says_why(4).await;
     for _ in 0..5 {
         fleet.kill(4);
@@ -172,9 +172,9 @@ async fn dead_node_is_replaced_under_load_and_serves_nothing_when_it_comes_back(
     let why = fleet.says_why(3).await;
     assert!(why.contains("was removed from the cluster"), "{why}");
     fleet.kill(3);
-    let books = buying.finish().await;
-    assert!(books.open.is_empty(), "never answered: {:?}", books.open);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
+    records.verify(&fleet, "ticket").await;
 }
 
 /// Case C04: the leader is removed until one node is left. The rest elect a leader each time.
@@ -243,9 +243,9 @@ async fn dead_node_and_a_machine_that_never_answers_hold_nothing_up() {
     println!("replaced by a checkpoint within {:?}", from.elapsed());
     fleet.wait_voters(&[1, 2, 5]).await;
     buying.wait_grants(50).await;
-    let books = buying.finish().await;
-    assert!(books.open.is_empty(), "never answered: {:?}", books.open);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
+    records.verify(&fleet, "ticket").await;
 }
 
 /// Case C26: a node returns at new addresses, first as a learner, then as a former leader. It keeps
@@ -341,11 +341,11 @@ async fn node_whose_log_is_damaged_comes_back_by_replace_on_the_same_machine() {
     let mut bytes = std::fs::read(&segment).expect("its first segment");
     bytes[200] ^= 0x55;
     std::fs::write(&segment, bytes).expect("written");
-    let (status, words) = fleet.start_refused(3).await;
-    assert!(!status.success() && words.contains("holdfast node replace"), "{words}");
+    let (status, output) = fleet.start_refused(3).await;
+    assert!(!status.success() && output.contains("holdfast node replace"), "{output}");
     let doctor = holdfast(&["doctor", &data.display().to_string()]);
-    assert_eq!(doctor.code, Some(1), "{}", doctor.words());
-    assert!(doctor.stdout.contains("node replace 3"), "{}", doctor.words());
+    assert_eq!(doctor.code, Some(1), "{}", doctor.output());
+    assert!(doctor.stdout.contains("node replace 3"), "{}", doctor.output());
     buying.wait_grants(20).await;
     let (operation, token) = fleet.begin("POST", "/admin/v1/nodes/3/replace").await;
     std::fs::rename(&data, data.with_file_name("kept")).expect("moved away");
@@ -355,9 +355,9 @@ async fn node_whose_log_is_damaged_comes_back_by_replace_on_the_same_machine() {
     fleet.wait_voters(&[1, 2, 4]).await;
     fleet.wait_ready().await;
     buying.wait_grants(50).await;
-    let books = buying.finish().await;
-    assert!(books.open.is_empty(), "never answered: {:?}", books.open);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
+    records.verify(&fleet, "ticket").await;
 }
 
 /// A node is removed while its replacement is awaited. The replacement still joins.
@@ -383,18 +383,18 @@ async fn token_lets_one_machine_in_once_and_everything_else_is_refused_clearly()
     let (operation, token) = fleet.begin("POST", "/admin/v1/nodes").await;
     let token = token.expect("a token");
     let forged = format!("hfj-{operation}-{}", "ab".repeat(16));
-    for (wrong, words) in [("abc", "this is no token"), (forged.as_str(), "no such token")] {
+    for (wrong, output) in [("abc", "this is no token"), (forged.as_str(), "no such token")] {
         let more = ["--join".to_owned(), fleet.url(1), "--token".to_owned(), wrong.to_owned()];
         fleet.start_node_with(5, &more);
         let status = fleet.wait_exit(5, SOON).await;
-        assert!(!status.success() && fleet.words(5).contains(words), "{}", fleet.words(5));
+        assert!(!status.success() && fleet.stderr_of(5).contains(output), "{}", fleet.stderr_of(5));
     }
     fleet.join(4, 2, &token).await;
     fleet.done(operation).await;
     let more = ["--join".to_owned(), fleet.url(1), "--token".to_owned(), token.clone()];
     fleet.start_node_with(5, &more);
     let status = fleet.wait_exit(5, SOON).await;
-    assert!(!status.success() && fleet.words(5).contains("was used"), "{}", fleet.words(5));
+    assert!(!status.success() && fleet.stderr_of(5).contains("was used"), "{}", fleet.stderr_of(5));
     // The joined machine can restart with the same command line.
     fleet.terminate(4);
     assert!(fleet.wait_exit(4, SOON).await.success());
@@ -409,7 +409,7 @@ async fn token_lets_one_machine_in_once_and_everything_else_is_refused_clearly()
     let more = ["--join".to_owned(), fleet.url(1), "--token".to_owned(), token];
     fleet.start_node_with(5, &more);
     let status = fleet.wait_exit(5, SOON).await;
-    assert!(!status.success() && fleet.words(5).contains("given up"), "{}", fleet.words(5));
+    assert!(!status.success() && fleet.stderr_of(5).contains("given up"), "{}", fleet.stderr_of(5));
 }
 
 /// A change that would lose a quorum or leave too few voters is refused with the rule and the
@@ -417,10 +417,10 @@ async fn token_lets_one_machine_in_once_and_everything_else_is_refused_clearly()
 #[tokio::test]
 async fn preflight_names_rule_figures_and_the_running_operation() {
     let mut fleet = Fleet::start(three_and(1)).await;
-    let refused = async |method: &str, path: &str, rule: &str, words: &str| {
+    let refused = async |method: &str, path: &str, rule: &str, output: &str| {
         let answer = fleet.order(method, path, &json!({})).await;
         assert_eq!((answer.status, answer.text_of("reason")), (409, rule), "{answer:?}");
-        assert!(answer.text_of("detail").contains(words), "{answer:?}");
+        assert!(answer.text_of("detail").contains(output), "{answer:?}");
     };
     refused("DELETE", "/admin/v1/nodes/3", "three-voters", "needs 3").await;
     refused("POST", "/admin/v1/nodes/3/promote", "node-learns", "votes already").await;
@@ -442,8 +442,8 @@ async fn preflight_names_rule_figures_and_the_running_operation() {
     wait_for("node 3 is missed", SOON, async || {
         let answer = fleet.order("DELETE", "/admin/v1/nodes/2?allow_fewer=true", &json!({})).await;
         let rule = answer.text_of("reason").to_owned();
-        let words = answer.text_of("detail").to_owned();
-        let figures = words.contains("1 of 2 voters alive: needs 2");
+        let output = answer.text_of("detail").to_owned();
+        let figures = output.contains("1 of 2 voters alive: needs 2");
         if rule == "quorum" && figures { Ok(()) } else { Err(format!("{answer:?}")) }
     })
     .await;
@@ -483,7 +483,7 @@ async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
         .spawn()
         .expect("the binary starts");
     // Read the token from the command's output, and kill the command before the machine joins.
-    let words = {
+    let output = {
         use std::io::BufRead;
         let stderr = operator.stderr.take().expect("piped");
         let lines = std::io::BufReader::new(stderr).lines();
@@ -492,8 +492,8 @@ async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
     };
     operator.kill().expect("a child of ours");
     operator.wait().expect("a child of ours");
-    let token = words.split_whitespace().find(|word| word.starts_with("hfj-"));
-    let token = token.unwrap_or_else(|| panic!("no token in {words}")).to_owned();
+    let token = output.split_whitespace().find(|word| word.starts_with("hfj-"));
+    let token = token.unwrap_or_else(|| panic!("no token in {output}")).to_owned();
     fleet.join(4, 1, &token).await;
     // The leader of shard 0 coordinates. Kill each leader until the operation is done.
     let mut killed = 0;
@@ -525,9 +525,9 @@ async fn operation_outlives_its_operator_and_every_node_that_drives_it() {
     assert!(why.contains("was removed from the cluster"), "{why}");
     fleet.kill(4);
     fleet.wait_voters(&[1, 2, 3]).await;
-    let books = buying.finish().await;
-    println!("{} holds; {:?}; longest {:?}", books.kept.len(), books.told, books.longest);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!("{} holds; {:?}; longest {:?}", records.kept.len(), records.problems, records.longest);
+    records.verify(&fleet, "ticket").await;
     let listed = holdfast(&["node", "list", "--url", &urls.join(",")]);
     assert_eq!(listed.code, Some(0), "{listed:?}");
     assert!(listed.stdout.contains("removed"), "{listed:?}");

@@ -17,10 +17,10 @@ const NOTICED: Duration = Duration::from_millis(700);
 const NEW_FOR: Duration = Duration::from_millis(1_500);
 
 async fn place(fleet: &Fleet, node: usize, key: &str) -> (Answer, Duration) {
-    let asked = Instant::now();
+    let sent_at = Instant::now();
     let body = json!({"quantity": 1, "buyer": key});
     let answer = fleet.caller(node).post("/v1/items/ticket/holds", key, &body).await;
-    (answer.expect("a node that runs answers"), asked.elapsed())
+    (answer.expect("a node that runs answers"), sent_at.elapsed())
 }
 
 /// Checks that a new key, and each key with an unknown outcome, makes exactly one hold.
@@ -93,10 +93,10 @@ async fn stale_reads_go_on(fleet: &Fleet, node: usize, held: u64) {
     assert_eq!((stale.status, stale.number_of("held")), (200, held), "{stale:?}");
     for consistency in ["leader", "linearizable"] {
         let path = format!("/v1/items/ticket/availability?consistency={consistency}");
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let truth = caller.get(&path).await.expect("an answer");
         assert_eq!(truth.slug(), "item-paused", "{consistency}: {truth:?}");
-        println!("{consistency} read refused after {:?}", asked.elapsed());
+        println!("{consistency} read refused after {:?}", sent_at.elapsed());
     }
     let ready = caller.get("/readyz").await.expect("an answer");
     assert_eq!(ready.status, 503);

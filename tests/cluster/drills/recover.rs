@@ -68,49 +68,49 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     fleet.settle().await;
     // The new cluster must ignore the old cluster's roster.
     let drained = holdfast(&["node", "drain", "2", "--url", &fleet.url(1)]);
-    assert_eq!(drained.code, Some(0), "{}", drained.words());
+    assert_eq!(drained.code, Some(0), "{}", drained.output());
     fleet.settle().await;
     let old = fleet.view(1).await.expect("it answers").cluster_id.expect("a cluster");
     let all = fleet.running();
     let dir = fleet.data_dir(3).display().to_string();
     // Recovery refuses the directory of a running node.
     let refused = holdfast(&["recover", &dir]);
-    assert_eq!(refused.code, Some(3), "{}", refused.words());
+    assert_eq!(refused.code, Some(3), "{}", refused.output());
     fleet.kill_all(&all);
     let both = [1, 3].map(|id| fleet.data_dir(id).display().to_string());
     let majority = holdfast(&["recover", &both[0], &both[1]]);
-    assert_eq!(majority.code, Some(4), "{}", majority.words());
-    assert!(majority.words().contains("2 of 3 nodes are here"), "{}", majority.words());
+    assert_eq!(majority.code, Some(4), "{}", majority.output());
+    assert!(majority.output().contains("2 of 3 nodes are here"), "{}", majority.output());
     for id in [1, 2] {
         fs::remove_dir_all(fleet.data_dir(id)).expect("destroyed");
     }
 
-    let shown = holdfast(&["recover", "--json", &dir]);
-    println!("{}", shown.words());
-    assert_eq!(shown.code, Some(4), "it writes nothing by itself: {}", shown.words());
-    let left: Value = serde_json::from_str(&shown.stdout).expect("JSON");
+    let printed = holdfast(&["recover", "--json", &dir]);
+    println!("{}", printed.output());
+    assert_eq!(printed.code, Some(4), "it writes nothing by itself: {}", printed.output());
+    let left: Value = serde_json::from_str(&printed.stdout).expect("JSON");
     assert_eq!(left["left"]["paused"], 2, "{left}");
     assert_eq!(left["left"]["doubts"], json!([]), "{left}");
     assert_eq!(left["broken_carts"], json!([]), "{left}");
     let new = fleet.dir().join("new").display().to_string();
     let without = holdfast(&["recover", &dir, "--to", &new]);
-    assert_eq!(without.code, Some(2), "the loss has to be accepted: {}", without.words());
+    assert_eq!(without.code, Some(2), "the loss has to be accepted: {}", without.output());
     let made = holdfast(&["recover", "--json", &dir, "--to", &new, "--accept-loss"]);
-    assert_eq!(made.code, Some(0), "{}", made.words());
+    assert_eq!(made.code, Some(0), "{}", made.output());
     let made: Value = serde_json::from_str(&made.stdout).expect("JSON");
     assert_ne!(made["made"]["cluster_id"], json!(old));
     let doctor = holdfast(&["doctor", &new]);
-    println!("{}", doctor.words());
-    assert_eq!(doctor.code, Some(0), "{}", doctor.words());
+    println!("{}", doctor.output());
+    assert_eq!(doctor.code, Some(0), "{}", doctor.output());
 
     // The old directory is retired, so it cannot found a second cluster.
     let second = fleet.dir().join("second").display().to_string();
     let refused = holdfast(&["recover", &dir, "--to", &second, "--accept-loss"]);
-    assert_eq!(refused.code, Some(2), "{}", refused.words());
-    assert!(refused.words().contains(&new), "{}", refused.words());
+    assert_eq!(refused.code, Some(2), "{}", refused.output());
+    assert!(refused.output().contains(&new), "{}", refused.output());
     assert!(!fs::exists(&second).expect("looked at"));
-    let (status, words) = fleet.start_refused(3).await;
-    assert!(!status.success() && words.contains("is given up"), "{words}");
+    let (status, output) = fleet.start_refused(3).await;
+    assert!(!status.success() && output.contains("is given up"), "{output}");
 
     fleet.set_on(3, "node.data_dir", &new);
     serve_recovered(&mut fleet, 3).await;
@@ -131,10 +131,10 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
         assert!(["held", "sold"].contains(&hold.body["state"].as_str().unwrap_or("")), "{hold:?}");
     }
     let audit = holdfast(&["audit", "--url", &fleet.url(3)]);
-    assert_eq!(audit.code, Some(0), "{}", audit.words());
+    assert_eq!(audit.code, Some(0), "{}", audit.output());
     for item in ["plain", "spread"] {
         let resumed = holdfast(&["item", "resume", item, "--url", &fleet.url(3)]);
-        assert_eq!(resumed.code, Some(0), "{}", resumed.words());
+        assert_eq!(resumed.code, Some(0), "{}", resumed.output());
         let again = granted.iter().find(|(of, ..)| of == item).expect("one was granted");
         let replay = place(&fleet, 3, item, &again.1).await;
         assert!(replay.status == 200 || replay.status == 409, "{replay:?}");
@@ -147,7 +147,7 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     // The recovered node restarts normally.
     fleet.terminate(3);
     let status = fleet.wait_exit(3, Duration::from_secs(10)).await;
-    assert_eq!(status.code(), Some(0), "{}", fleet.words(3));
+    assert_eq!(status.code(), Some(0), "{}", fleet.stderr_of(3));
     serve_recovered(&mut fleet, 3).await;
     let held: u64 = fleet.audit("plain").await.number_of("held");
     let sold: u64 = fleet.audit("plain").await.number_of("sold");
@@ -197,9 +197,9 @@ async fn lost_line_is_listed_and_a_waiting_buyer_is_served_only_after_the_resume
     let [dir, new] =
         [fleet.data_dir(3), fleet.dir().join("new")].map(|it| it.display().to_string());
     let made = holdfast(&["recover", "--json", &dir, "--to", &new, "--accept-loss"]);
-    assert_eq!(made.code, Some(0), "{}", made.words());
+    assert_eq!(made.code, Some(0), "{}", made.output());
     let finding = format!("{seat} of tenant default: cart {paid} of buyer \"ann\"");
-    assert!(made.stderr.contains(&finding), "{}", made.words());
+    assert!(made.stderr.contains(&finding), "{}", made.output());
     let report: Value = serde_json::from_str(&made.stdout).expect("JSON");
     assert_eq!(report["left"]["doubts"][0]["item"], seat, "{report}");
     let broken = json!([{
@@ -214,7 +214,7 @@ async fn lost_line_is_listed_and_a_waiting_buyer_is_served_only_after_the_resume
     let path = format!("/v1/holds/{waiting}");
     assert_eq!(fleet.read(3, &path).await.text_of("state"), "waiting");
     let resumed = holdfast(&["item", "resume", &lamp, "--url", &fleet.url(3)]);
-    assert_eq!(resumed.code, Some(0), "{}", resumed.words());
+    assert_eq!(resumed.code, Some(0), "{}", resumed.output());
     assert_eq!(fleet.read(3, &path).await.text_of("state"), "held");
 }
 
@@ -255,10 +255,10 @@ async fn damaged_log_is_taken_up_to_the_damage_when_the_operator_says_so() {
     let dir = fleet.data_dir(3).display().to_string();
     let new = fleet.dir().join("new").display().to_string();
     let refused = holdfast(&["recover", &dir]);
-    assert_eq!(refused.code, Some(2), "{}", refused.words());
-    assert!(refused.words().contains("--damaged-log"), "{}", refused.words());
+    assert_eq!(refused.code, Some(2), "{}", refused.output());
+    assert!(refused.output().contains("--damaged-log"), "{}", refused.output());
     let made = holdfast(&["recover", &dir, "--damaged-log", "--to", &new, "--accept-loss"]);
-    assert_eq!(made.code, Some(0), "{}", made.words());
+    assert_eq!(made.code, Some(0), "{}", made.output());
     fleet.set_on(3, "node.data_dir", &new);
     serve_recovered(&mut fleet, 3).await;
     for hold in before {
@@ -267,7 +267,7 @@ async fn damaged_log_is_taken_up_to_the_damage_when_the_operator_says_so() {
         assert_eq!((found.status, found.text_of("state")), (200, "held"), "{found:?}");
     }
     let audit = holdfast(&["audit", "--url", &fleet.url(3)]);
-    assert_eq!(audit.code, Some(0), "{}", audit.words());
+    assert_eq!(audit.code, Some(0), "{}", audit.output());
 }
 
 #[tokio::test]
@@ -279,35 +279,35 @@ async fn recovery_is_refused_until_the_old_cluster_is_really_lost() {
     let [new, other] = ["new", "other"].map(|name| fleet.dir().join(name).display().to_string());
     let refusal = |dir: &str| {
         let refused = holdfast(&["recover", dir, "--to", &other, "--accept-loss"]);
-        assert_eq!(refused.code, Some(2), "{}", refused.words());
+        assert_eq!(refused.code, Some(2), "{}", refused.output());
         assert!(!fs::exists(&other).expect("looked at"));
         assert!(!fs::exists(format!("{dir}/retired")).expect("looked at"));
         refused.stderr
     };
     fleet.kill(1);
-    let words = refusal(&first);
-    assert!(words.contains("is alive"), "{words}");
+    let output = refusal(&first);
+    assert!(output.contains("is alive"), "{output}");
     for address in [fleet.http(2), fleet.peer(2)] {
-        assert!(words.contains(&format!("{address}: node 2 runs")), "{words}");
+        assert!(output.contains(&format!("{address}: node 2 runs")), "{output}");
     }
     let dry = holdfast(&["recover", &first]);
-    assert!(dry.code == Some(4) && !dry.words().contains("--accept-loss"), "{}", dry.words());
+    assert!(dry.code == Some(4) && !dry.output().contains("--accept-loss"), "{}", dry.output());
 
     fleet.kill(3);
     wait_for("node 2 has lost its quorum", SOON, async || {
-        let words = refusal(&first);
-        if words.contains("can form a majority") { Ok(()) } else { Err(words) }
+        let output = refusal(&first);
+        if output.contains("can form a majority") { Ok(()) } else { Err(output) }
     })
     .await;
 
     fleet.kill(2);
     let made = holdfast(&["recover", &first, "--to", &new, "--accept-loss"]);
-    assert_eq!(made.code, Some(0), "{}", made.words());
-    assert!(made.stderr.contains("all other nodes are gone for good"), "{}", made.words());
+    assert_eq!(made.code, Some(0), "{}", made.output());
+    assert!(made.stderr.contains("all other nodes are gone for good"), "{}", made.output());
 
     // Another directory of the old cluster turns up later.
     fleet.set_on(1, "node.data_dir", &new);
     serve_recovered(&mut fleet, 1).await;
-    let words = refusal(&second);
-    assert!(words.contains("recovered from this one already"), "{words}");
+    let output = refusal(&second);
+    assert!(output.contains("recovered from this one already"), "{output}");
 }

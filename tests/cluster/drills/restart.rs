@@ -32,9 +32,9 @@ async fn all_nodes_killed_at_once_under_load_lose_nothing_acknowledged() {
         buying.wait_grants(10).await;
     }
     buying.wait_grants(50).await;
-    let books = buying.finish().await;
-    println!("{} holds; {:?}", books.kept.len(), books.told);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!("{} holds; {:?}", records.kept.len(), records.problems);
+    records.verify(&fleet, "ticket").await;
 }
 
 /// Cases C25, H18: each node in turn gets SIGTERM, stops cleanly in time and restarts. A retry with
@@ -54,19 +54,19 @@ async fn rolling_restart_under_load_loses_nothing_and_every_node_ends_in_good_or
             fleet.terminate(id);
             let status = fleet.wait_exit(id, Duration::from_secs(10)).await;
             println!("node {id} ended after {:?}", from.elapsed());
-            assert_eq!(status.code(), Some(0), "node {id}: {}", fleet.words(id));
+            assert_eq!(status.code(), Some(0), "node {id}: {}", fleet.stderr_of(id));
             fleet.start_node(id);
             fleet.wait_ready().await;
         }
     }
     buying.wait_grants(60).await;
-    let books = buying.finish().await;
+    let records = buying.finish().await;
     for end in ends {
-        println!("SIGTERM -> next grant: {:?}", books.outage_after(end));
+        println!("SIGTERM -> next grant: {:?}", records.outage_after(end));
     }
-    println!("{} holds; {:?}; longest {:?}", books.kept.len(), books.told, books.longest);
-    assert!(books.open.is_empty(), "never answered: {:?}", books.open);
-    books.verify(&fleet, "ticket").await;
+    println!("{} holds; {:?}; longest {:?}", records.kept.len(), records.problems, records.longest);
+    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
+    records.verify(&fleet, "ticket").await;
 }
 
 /// Case H18: half-sent requests and idle connections do not keep a node from ending.
@@ -93,12 +93,12 @@ async fn node_ends_in_time_beside_half_sent_requests_and_idle_connections() {
     fleet.terminate(leader);
     let status = fleet.wait_exit(leader, Duration::from_secs(10)).await;
     println!("ended after {:?}", from.elapsed());
-    assert_eq!(status.code(), Some(0), "{}", fleet.words(leader));
+    assert_eq!(status.code(), Some(0), "{}", fleet.stderr_of(leader));
     buying.wait_grants(40).await;
     fleet.start_node(leader);
     fleet.wait_ready().await;
-    let books = buying.finish().await;
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    records.verify(&fleet, "ticket").await;
 }
 
 /// A request that waits for frozen followers delays the shutdown, up to its deadline or
@@ -120,15 +120,15 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
         for follower in fleet.others(leader) {
             fleet.freeze(follower);
         }
-        let said = fleet.words(leader).len();
+        let said = fleet.stderr_of(leader).len();
         let mut caller = fleet.caller(leader);
         let headers = [("Idempotency-Key", key), ("Holdfast-Deadline-Ms", "24000")];
         caller.write("POST", path, &headers, Some(&body)).await.expect("sent");
         in_flight(&fleet, leader).await;
         fleet.terminate(leader);
         harness::wait_for("it says that it stops", harness::SOON, async || {
-            let words = fleet.words(leader)[said..].to_owned();
-            if words.contains("stopping") { Ok(()) } else { Err(words) }
+            let output = fleet.stderr_of(leader)[said..].to_owned();
+            if output.contains("stopping") { Ok(()) } else { Err(output) }
         })
         .await;
         if twice {
@@ -136,8 +136,8 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
             fleet.terminate(leader);
             let status = fleet.wait_exit(leader, Duration::from_secs(10)).await;
             println!("ended {:?} after the second", from.elapsed());
-            assert_eq!(status.code(), Some(130), "{}", fleet.words(leader));
-            assert!(fleet.words(leader)[said..].contains("stopping at once"));
+            assert_eq!(status.code(), Some(130), "{}", fleet.stderr_of(leader));
+            assert!(fleet.stderr_of(leader)[said..].contains("stopping at once"));
             assert!(caller.read().await.is_err(), "nobody was there to answer");
         }
         for follower in fleet.others(leader) {
@@ -147,8 +147,8 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
             let answer = caller.read().await.expect("an answer");
             assert_eq!(answer.status, 201, "{answer:?}");
             let status = fleet.wait_exit(leader, Duration::from_secs(10)).await;
-            assert_eq!(status.code(), Some(0), "{}", fleet.words(leader));
-            assert!(!fleet.words(leader)[said..].contains("stopping at once"));
+            assert_eq!(status.code(), Some(0), "{}", fleet.stderr_of(leader));
+            assert!(!fleet.stderr_of(leader)[said..].contains("stopping at once"));
         }
         fleet.start_node(leader);
         fleet.wait_ready().await;
@@ -201,9 +201,9 @@ async fn nodes_start_again_after_their_logs_were_purged() {
     fleet.wait_ready().await;
     println!("ready {:?} after the start", from.elapsed());
     assert!(from.elapsed() < Duration::from_secs(10));
-    let books = buying.finish().await;
+    let records = buying.finish().await;
     pass(Duration::from_millis(300)).await;
-    books.verify(&fleet, "ticket").await;
+    records.verify(&fleet, "ticket").await;
 }
 
 /// Connects to a node's peer port until it opens. Returns the number of refused attempts.

@@ -6,7 +6,7 @@ use crate::harness::holdfast_with_cluster;
 
 fn run(line: &str) -> Value {
     let done = holdfast_with_cluster(&Vec::from_iter(line.split(' ').chain(["--json"])));
-    assert_eq!(done.code, Some(0), "{line}: {}", done.words());
+    assert_eq!(done.code, Some(0), "{line}: {}", done.output());
     serde_json::from_str(&done.stdout).expect("the output is JSON")
 }
 

@@ -54,8 +54,8 @@ async fn each_of_a_hundred_seats_has_one_buyer_although_the_leader_is_killed() {
         (0..CONNECTIONS).map(|at| buy(fleet.all_http(), at, Arc::clone(&next))).collect();
     for reached in (0..BUYERS / 3).step_by(CONNECTIONS) {
         wait_for("more buyers have asked", SOON, async || {
-            let asked = next.load(Ordering::Acquire);
-            if asked > reached { Ok(()) } else { Err(asked.to_string()) }
+            let started = next.load(Ordering::Acquire);
+            if started > reached { Ok(()) } else { Err(started.to_string()) }
         })
         .await;
     }

@@ -96,19 +96,19 @@ async fn a_shard_without_its_majority_pauses_its_own_bucket_and_the_others_sell_
     })
     .await;
     // The other shards sell all their stock and never report the item as sold out.
-    let (mut granted, mut told) = (0_u64, BTreeMap::<String, u64>::new());
+    let (mut granted, mut counts) = (0_u64, BTreeMap::<String, u64>::new());
     for n in others {
         let answer = attempt(&fleet, n, Duration::from_secs(2)).await;
         match (answer.status, answer.slug()) {
             (201, _) => granted += 1,
             (409, "insufficient-stock") if granted >= total * 3 / 4 => break,
-            (409 | 503 | 504, slug) => *told.entry(slug.to_owned()).or_default() += 1,
+            (409 | 503 | 504, slug) => *counts.entry(slug.to_owned()).or_default() += 1,
             _ => panic!("{answer:?}"),
         }
     }
-    println!("{granted} granted while shard {paused} was paused; besides {told:?}");
-    assert_eq!(granted, total * 3 / 4, "all but what the paused bucket has: {told:?}");
-    assert_eq!(told.get("sold-out"), None, "a bucket that does not answer may have stock");
+    println!("{granted} granted while shard {paused} was paused; besides {counts:?}");
+    assert_eq!(granted, total * 3 / 4, "all but what the paused bucket has: {counts:?}");
+    assert_eq!(counts.get("sold-out"), None, "a bucket that does not answer may have stock");
     let refused = attempt(&fleet, mine.next().expect("a buyer"), within).await;
     assert_eq!((refused.status, refused.slug()), (503, "item-paused"), "{refused:?}");
     stays_behind_a_balancer(&fleet).await;

@@ -58,8 +58,8 @@ async fn post(fleet: &Fleet, node: usize, path: &str, key: &str, body: Value) ->
     answer
 }
 
-fn count(words: &str, what: &str) -> usize {
-    words.matches(what).count()
+fn count(output: &str, what: &str) -> usize {
+    output.matches(what).count()
 }
 
 /// Cases C12, C13.
@@ -92,10 +92,10 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
     fleet.start_node(3);
     fleet.wait_ready().await;
     fleet.settle().await;
-    let words = fleet.words(3);
+    let output = fleet.stderr_of(3);
     // The leader may purge again during a transfer; the catch-up must still finish.
-    let installed = count(&words, INSTALLED);
-    assert!((1..=3).contains(&installed), "sent again and again: {words}");
+    let installed = count(&output, INSTALLED);
+    assert!((1..=3).contains(&installed), "sent again and again: {output}");
     let audit = fleet.audit("ticket").await;
     println!("caught up: {}", audit.text);
     let state = async |id: &str| {
@@ -147,7 +147,7 @@ async fn follower_killed_while_a_checkpoint_is_sent_to_it_catches_up_all_the_sam
         // The transfer begins when the peer port opens, 400 ms after the start.
         let delay = Duration::from_micros(300_000 + dice.below(1_200_000));
         pass(delay).await;
-        let installed = count(&fleet.words(3), INSTALLED);
+        let installed = count(&fleet.stderr_of(3), INSTALLED);
         println!("round {round}: killed {delay:?} after its start; {installed} installed so far");
         fleet.kill(3);
     }
@@ -179,8 +179,8 @@ async fn node_whose_pages_are_gone_fetches_them_from_a_member() {
     fleet.start_node(3);
     fleet.wait_ready().await;
     fleet.settle().await;
-    let words = fleet.words(3);
-    assert!(count(&words, FETCHING) >= 1, "{words}");
+    let output = fleet.stderr_of(3);
+    assert!(count(&output, FETCHING) >= 1, "{output}");
     let audit = fleet.audit("ticket").await;
     assert_eq!(audit.number_of("held"), 700);
 }

@@ -67,10 +67,10 @@ async fn settled_audit(fleet: &Fleet, item: &str) -> Answer {
     .await
 }
 
-type Told = BTreeMap<String, usize>;
+type AnswerCounts = BTreeMap<String, usize>;
 
 /// Lets `buyers` place one unit each, `at_once` at a time, and counts the answers.
-async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> Told {
+async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> AnswerCounts {
     let next = Arc::new(AtomicUsize::new(0));
     let nodes = fleet.all_http();
     let mut tasks = JoinSet::new();
@@ -79,26 +79,26 @@ async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> Told 
         let path = format!("/v1/items/{item}/holds");
         let mut caller = Caller::new(nodes[task % nodes.len()]);
         tasks.spawn(async move {
-            let mut told = Told::new();
+            let mut counts = AnswerCounts::new();
             loop {
                 let buyer = next.fetch_add(1, Ordering::AcqRel);
                 if buyer >= buyers {
-                    return told;
+                    return counts;
                 }
                 let body = json!({"quantity": 1, "buyer": format!("buyer-{buyer}")});
                 let key = format!("key-{buyer}");
                 let answer = caller.post(&path, &key, &body).await.expect("an answer");
-                *told.entry(format!("{} {}", answer.status, answer.slug())).or_default() += 1;
+                *counts.entry(format!("{} {}", answer.status, answer.slug())).or_default() += 1;
             }
         });
     }
-    let mut told = Told::new();
+    let mut counts = AnswerCounts::new();
     while let Some(one) = tasks.join_next().await {
         for (what, count) in one.expect("a buyer does not fall over") {
-            *told.entry(what).or_default() += count;
+            *counts.entry(what).or_default() += count;
         }
     }
-    told
+    counts
 }
 
 async fn place(fleet: &Fleet, id: usize, item: &str, key: &str, body: &Value) -> Answer {
@@ -125,14 +125,14 @@ async fn ten_thousand_buyers_race_for_a_hundred_spread_units_and_none_is_left_be
     put_spread(&fleet, "ticket", 100, 4).await;
     let buyers = rounds(10_000);
     let from = std::time::Instant::now();
-    let told = race(&fleet, "ticket", buyers, 96).await;
-    println!("{buyers} buyers in {:?}: {told:?}", from.elapsed());
-    assert_eq!(told.get("201 "), Some(&100), "{told:?}");
-    let refused = |slug: &str| told.get(&format!("409 {slug}")).copied().unwrap_or(0);
+    let counts = race(&fleet, "ticket", buyers, 96).await;
+    println!("{buyers} buyers in {:?}: {counts:?}", from.elapsed());
+    assert_eq!(counts.get("201 "), Some(&100), "{counts:?}");
+    let refused = |slug: &str| counts.get(&format!("409 {slug}")).copied().unwrap_or(0);
     let (sold_out, insufficient) = (refused("sold-out"), refused("insufficient-stock"));
-    assert_eq!(100 + sold_out + insufficient, buyers, "{told:?}");
+    assert_eq!(100 + sold_out + insufficient, buyers, "{counts:?}");
     // A quiet machine stays below 1 %; `bench tail` measures the rate.
-    assert!(insufficient * 10 < buyers, "few are told to retry: {told:?}");
+    assert!(insufficient * 10 < buyers, "few are told to retry: {counts:?}");
     let audit = settled_audit(&fleet, "ticket").await;
     assert_eq!((audit.number_of("held"), audit.number_of("available")), (100, 0));
 }
@@ -268,10 +268,10 @@ async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of
         let results = sent.expect("an answer").body["results"].as_array().cloned();
         let results = results.expect("results");
         assert_eq!(results.len(), operations.len());
-        for (at, (asked, result)) in operations.iter().zip(&results).enumerate() {
+        for (at, (operation, result)) in operations.iter().zip(&results).enumerate() {
             // The reason "moving" means that routing did not find the bucket.
             let moving = result["problem"]["reason"] == json!("moving");
-            assert!(!moving, "round {round}, place {at}, {asked}: {result}");
+            assert!(!moving, "round {round}, place {at}, {operation}: {result}");
             let wanted = if at == 9 || at == 11 {
                 404
             } else if at == 7 {
@@ -279,16 +279,16 @@ async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of
             } else {
                 continue;
             };
-            assert_eq!(result["status"], json!(wanted), "{asked}: {result}");
+            assert_eq!(result["status"], json!(wanted), "{operation}: {result}");
         }
         // Placements that timed out waiting for stock succeed on retry.
         let places: Vec<Value> = (0..60).map(place).collect();
         let placed = fleet.place_batch(1 + (round + 1) % 3, &places).await;
         for item in &items {
             let seen = layout(&fleet, item).await;
-            for (asked, result) in places.iter().zip(&placed) {
-                if asked["item"] == json!(item) {
-                    let buyer = asked["buyer"].as_str().expect("a buyer");
+            for (operation, result) in places.iter().zip(&placed) {
+                if operation["item"] == json!(item) {
+                    let buyer = operation["buyer"].as_str().expect("a buyer");
                     let commit = result["commit"].as_str().expect("a commit");
                     let owner = format!("{}:", owner_of(&seen, buyer)["shard"]);
                     assert!(commit.starts_with(&owner), "{owner} owns {buyer}: {result}");
@@ -596,14 +596,14 @@ async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_t
     let lower = json!({"delta": -60, "reason": "half"});
     let racing = race(&fleet, "ticket", 400, 24);
     let lowering = fleet.insist(3, path, "half", &lower);
-    let (told, lowered) = tokio::join!(racing, lowering);
-    let granted = told.get("201 ").copied().unwrap_or(0) as u64;
+    let (counts, lowered) = tokio::join!(racing, lowering);
+    let granted = counts.get("201 ").copied().unwrap_or(0) as u64;
     let gone = match (lowered.status, lowered.slug()) {
         (200, _) => 60,
         (409, "stock-committed") => 0,
         _ => panic!("{lowered:?}"),
     };
-    println!("{granted} granted beside a lowering of {gone}: {told:?}");
+    println!("{granted} granted beside a lowering of {gone}: {counts:?}");
     let audit = settled_audit(&fleet, "ticket").await;
     assert_eq!(audit.number_of("total"), 400 - gone, "{}", audit.text);
     assert_eq!(audit.number_of("held"), 280 + granted, "{}", audit.text);
@@ -662,8 +662,8 @@ async fn operator_moves_stock_once_per_key_though_the_call_is_repeated() {
     let url = fleet.url(3);
     let run = |line: &[&str]| {
         let finished = holdfast(&[&["item"], line, &["--url", &url]].concat());
-        assert_eq!(finished.code, Some(0), "{line:?}: {}", finished.words());
-        finished.words()
+        assert_eq!(finished.code, Some(0), "{line:?}: {}", finished.output());
+        finished.output()
     };
     let moved =
         ["transfer", "ticket", "--from", "2", "--to", "3", "--quantity", "10", "--key", "c"];
@@ -695,11 +695,11 @@ async fn last_unit_in_another_bucket_is_sold_to_exactly_one_of_fifty_at_once() {
         let item = format!("last-{round}");
         // The one unit lies in bucket 0; three of four buyers belong to others.
         put_spread(&fleet, &item, 1, 4).await;
-        let told = race(&fleet, &item, 50, 50).await;
+        let counts = race(&fleet, &item, 50, 50).await;
         // On a busy machine a bucket may time out, and some buyers get a retryable error.
         let definite = ["201 ", "409 sold-out", "409 insufficient-stock"];
-        assert!(told.keys().all(|what| definite.contains(&what.as_str())), "{round}: {told:?}");
-        assert_eq!(told.get("201 "), Some(&1), "round {round}: {told:?}");
+        assert!(counts.keys().all(|what| definite.contains(&what.as_str())), "{round}: {counts:?}");
+        assert_eq!(counts.get("201 "), Some(&1), "round {round}: {counts:?}");
         let mut winners = 0;
         for buyer in 0..50 {
             let body = json!({"quantity": 1, "buyer": format!("buyer-{buyer}")});

@@ -24,7 +24,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 struct Operator {
     child: Option<Child>,
     /// Keeps the command's stderr open.
-    _words: Option<BufReader<ChildStderr>>,
+    _output: Option<BufReader<ChildStderr>>,
 }
 
 impl Operator {
@@ -46,7 +46,7 @@ impl Operator {
         let id = begun.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
         let token = all.split_whitespace().find(|word| word.starts_with("hfj-"));
         let token = token.map(str::to_owned);
-        let operator = Operator { child: Some(child), _words: Some(reader) };
+        let operator = Operator { child: Some(child), _output: Some(reader) };
         (operator, id.unwrap_or_else(|| panic!("{verb:?}: {all}")), token)
     }
 
@@ -58,7 +58,7 @@ impl Operator {
             .stderr(Stdio::null())
             .spawn()
             .expect("the binary starts");
-        Operator { child: Some(child), _words: None }
+        Operator { child: Some(child), _output: None }
     }
 
     fn dies(&mut self) {
@@ -85,15 +85,15 @@ async fn step_of(fleet: &Fleet, operation: u64) -> Option<String> {
     let path = format!("/admin/v1/operations/{operation}");
     loop {
         for id in fleet.running() {
-            let Ok(told) = fleet.caller(id).get(&path).await else { continue };
-            if told.status != 200 {
+            let Ok(answer) = fleet.caller(id).get(&path).await else { continue };
+            if answer.status != 200 {
                 continue;
             }
-            assert_ne!(told.body["state"], "cancelled", "{}", told.text);
-            if told.body["state"] == "done" {
+            assert_ne!(answer.body["state"], "cancelled", "{}", answer.text);
+            if answer.body["state"] == "done" {
                 return None;
             }
-            let steps = told.body["steps"].as_array().cloned().unwrap_or_default();
+            let steps = answer.body["steps"].as_array().cloned().unwrap_or_default();
             let at = steps.iter().find(|step| step["state"] == "running");
             let at = at.and_then(|step| step["step"].as_str()).unwrap_or("end");
             return Some(at.to_owned());
@@ -146,18 +146,18 @@ impl Drill {
     /// step due for interruption. Returns the operation's node.
     async fn run(&mut self, verb: &'static str, node: Option<u64>, joins: Option<usize>) -> u64 {
         let node = node.map(|node| node.to_string());
-        let words: Vec<&str> = std::iter::once(verb).chain(node.as_deref()).collect();
-        let (mut operator, operation, mut token) = Operator::begins(&self.fleet, &words);
+        let output: Vec<&str> = std::iter::once(verb).chain(node.as_deref()).collect();
+        let (mut operator, operation, mut token) = Operator::begins(&self.fleet, &output);
         let due = self.table.0.get(verb).and_then(|steps| steps.front().copied());
         let (mut is_cut, until) = (false, Instant::now() + OPERATION_MAX);
         while let Some(at) = step_of(&self.fleet, operation).await {
-            assert!(Instant::now() < until, "{words:?} is still at {at}");
+            assert!(Instant::now() < until, "{output:?} is still at {at}");
             if !is_cut && due == Some(at.as_str()) {
                 is_cut = true;
                 operator.dies();
                 let (driver, _) = self.fleet.leader_of_shard(0).await;
                 self.fleet.kill(driver);
-                println!("{words:?} at {at}: its driver and its operator were killed");
+                println!("{output:?} at {at}: its driver and its operator were killed");
                 operator = Operator::waits(&self.fleet, operation);
                 self.buying.wait_grants(1).await;
                 self.fleet.start_node(driver);
@@ -175,12 +175,12 @@ impl Drill {
             self.cut += 1;
             self.table.0.get_mut(verb).and_then(VecDeque::pop_front);
         } else if let Some(due) = due {
-            println!("{words:?}: {due} was over before it was seen; once more");
+            println!("{output:?}: {due} was over before it was seen; once more");
         }
         // Waiting for a finished operation reports its completion.
         let (id, urls) = (operation.to_string(), urls(&self.fleet));
         let last = holdfast(&["node", "wait", &id, "--json", "--url", &urls]);
-        assert_eq!(last.code, Some(0), "{words:?}: {}", last.words());
+        assert_eq!(last.code, Some(0), "{output:?}: {}", last.output());
         let last: Value = serde_json::from_str(&last.stdout).expect("JSON");
         assert_eq!(last["state"], "done", "{last}");
         self.fleet.wait_ready_but_removed().await;
@@ -231,10 +231,15 @@ async fn operation_interrupted_at_any_step_finishes_without_loss() {
         drill.fleet.wait_voters(&[1, 2, 3]).await;
     }
     let Drill { fleet, buying, table, cut } = drill;
-    let books = buying.finish().await;
-    println!("{cut} cuts; {} holds; {:?}; {:?}", books.kept.len(), books.told, books.longest);
-    assert!(books.open.is_empty(), "never answered: {:?}", books.open);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!(
+        "{cut} cuts; {} holds; {:?}; {:?}",
+        records.kept.len(),
+        records.problems,
+        records.longest
+    );
+    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
+    records.verify(&fleet, "ticket").await;
     assert!(table.is_done(), "never cut in {ROUNDS_MAX} rounds: {:?}", table.0);
     assert_eq!(cut, 18, "every step of every operation");
 }

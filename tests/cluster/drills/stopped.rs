@@ -9,7 +9,7 @@ use crate::harness::{Answer, Caller, Fleet, Plan, Witness, pass, rounds};
 use serde_json::json;
 
 /// A pending request to the old leader.
-struct Asked {
+struct PendingRequest {
     caller: Caller,
     what: &'static str,
 }
@@ -17,8 +17,13 @@ struct Asked {
 const COPIES: usize = 6;
 
 /// Sends requests to a frozen node, which reads them when it resumes.
-async fn ask_the_frozen(fleet: &Fleet, node: usize, round: usize, hold: &str) -> Vec<Asked> {
-    let mut asked = Vec::new();
+async fn ask_the_frozen(
+    fleet: &Fleet,
+    node: usize,
+    round: usize,
+    hold: &str,
+) -> Vec<PendingRequest> {
+    let mut pending = Vec::new();
     for copy in 0..COPIES {
         let fresh = format!("fresh-{round}-{copy}");
         let reads = [
@@ -29,7 +34,7 @@ async fn ask_the_frozen(fleet: &Fleet, node: usize, round: usize, hold: &str) ->
         for (what, path) in reads {
             let mut caller = fleet.caller(node);
             caller.write("GET", &path, &[], None).await.expect("the kernel takes it");
-            asked.push(Asked { caller, what });
+            pending.push(PendingRequest { caller, what });
         }
         let places = [
             ("grant", "/v1/items/sells/holds", fresh.clone(), 1),
@@ -41,10 +46,10 @@ async fn ask_the_frozen(fleet: &Fleet, node: usize, round: usize, hold: &str) ->
             let headers = [("Idempotency-Key", key.as_str())];
             let mut caller = fleet.caller(node);
             caller.write("POST", path, &headers, Some(&body)).await.expect("the kernel takes it");
-            asked.push(Asked { caller, what });
+            pending.push(PendingRequest { caller, what });
         }
     }
-    asked
+    pending
 }
 
 /// Checks the old leader's answer against the current state: `sells` is sold out, `frees` has one
@@ -91,11 +96,11 @@ async fn leader_stopped_for_three_seconds_and_continued_answers_nothing_from_the
         let path = format!("/v1/holds/{hold}/release");
         let freed = fleet.insist(other, &path, "freed", &json!({})).await;
         assert_eq!(freed.text_of("state"), "released", "{freed:?}");
-        let asked = ask_the_frozen(&fleet, old, round, hold).await;
+        let pending = ask_the_frozen(&fleet, old, round, hold).await;
         pass(pause).await;
         fleet.thaw(old);
         let mut definite = 0;
-        for mut one in asked {
+        for mut one in pending {
             let answer = one.caller.read().await.expect("an answer");
             judge(one.what, &answer);
             definite += usize::from(answer.status < 500);
@@ -127,8 +132,8 @@ async fn pauses_around_the_lease_never_let_an_answer_from_the_past_out() {
     let fleet = Fleet::start(Plan::new(3, 1)).await;
     fleet.put_units("unit", 1).await;
     let all = fleet.all_http();
-    let asked: Vec<_> = all.iter().chain(&all).copied().collect();
-    let witness = Witness::start("unit", all, &asked);
+    let targets: Vec<_> = all.iter().chain(&all).copied().collect();
+    let witness = Witness::start("unit", all, &targets);
     for pause in [100, 250, 350, 450, 600, 900].into_iter().cycle().take(rounds(6)) {
         witness.wait_moves(10).await;
         let leader = fleet.leader_of("unit").await;
@@ -138,9 +143,9 @@ async fn pauses_around_the_lease_never_let_an_answer_from_the_past_out() {
     }
     witness.wait_moves(10).await;
     witness.wait_answers(20).await;
-    let told = witness.finish().await;
-    println!("{told:?}");
-    assert!(told.free > 20 && told.taken > 20, "too few were told anything: {told:?}");
+    let report = witness.finish().await;
+    println!("{report:?}");
+    assert!(report.free > 20 && report.taken > 20, "too few were told anything: {report:?}");
     fleet.settle().await;
     fleet.audit("unit").await;
 }

@@ -15,10 +15,10 @@ const UPGRADE: &str = "/admin/v1/cluster/upgrade";
 async fn wait_active(fleet: &Fleet, version: u64) {
     wait_for(&format!("the schema version is {version}"), SOON, async || {
         for id in fleet.running() {
-            let told = fleet.caller(id).get("/admin/v1/cluster").await;
-            let told = told.map_err(|lost| format!("{lost:?}"))?;
-            if told.body["schema"]["active"] != json!(version) {
-                return Err(format!("node {id}: {}", told.body["schema"]));
+            let answer = fleet.caller(id).get("/admin/v1/cluster").await;
+            let answer = answer.map_err(|lost| format!("{lost:?}"))?;
+            if answer.body["schema"]["active"] != json!(version) {
+                return Err(format!("node {id}: {}", answer.body["schema"]));
             }
         }
         Ok(())
@@ -44,16 +44,19 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     let buying = Buying::start("ticket", fleet.all_http(), 4, seed);
     buying.wait_grants(50).await;
     // With only old nodes, no upgrade is possible and new features are refused.
-    let told = fleet.order("POST", UPGRADE, &json!({})).await;
-    assert_eq!(told.status, 200, "{told:?}");
-    assert!(told.text_of("done").contains("is 1, the newest that any node reads"), "{told:?}");
+    let response = fleet.order("POST", UPGRADE, &json!({})).await;
+    assert_eq!(response.status, 200, "{response:?}");
+    assert!(
+        response.text_of("done").contains("is 1, the newest that any node reads"),
+        "{response:?}"
+    );
     let for_a_region = json!({"region": "eu"});
     for id in 1..=3 {
         let why = refused(&fleet, "/admin/v1/nodes", &for_a_region, "schema-version").await;
         assert!(why.contains("needs schema version 2") && why.contains("writes 1"), "{why}");
         // Restart the node as the newer build.
         fleet.terminate(id);
-        assert!(fleet.wait_exit(id, SOON).await.success(), "{}", fleet.words(id));
+        assert!(fleet.wait_exit(id, SOON).await.success(), "{}", fleet.stderr_of(id));
         fleet.set_on(id, "node.schema_max", 2);
         fleet.start_node(id);
         fleet.wait_ready().await;
@@ -71,23 +74,23 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     // A dry run changes nothing; the real request upgrades.
     let url = fleet.url(1);
     let plan = holdfast(&["cluster", "upgrade", "--dry-run", "--url", &url]);
-    assert!(plan.words().contains("no way back"), "{}", plan.words());
+    assert!(plan.output().contains("no way back"), "{}", plan.output());
     wait_active(&fleet, 1).await;
     let list = holdfast(&["node", "list", "--url", &url]);
-    assert!(list.stdout.contains("all nodes that answer read 2"), "{}", list.words());
+    assert!(list.stdout.contains("all nodes that answer read 2"), "{}", list.output());
     let done = holdfast(&["cluster", "upgrade", "--url", &url]);
-    assert_eq!(done.code, Some(0), "{}", done.words());
-    assert!(done.stdout.contains("is 2 now, and was 1"), "{}", done.words());
+    assert_eq!(done.code, Some(0), "{}", done.output());
+    assert!(done.stdout.contains("is 2 now, and was 1"), "{}", done.output());
     wait_active(&fleet, 2).await;
     buying.wait_grants(20).await;
     let status = holdfast(&["status", "--url", &url]);
-    assert!(status.stdout.contains("schema version 2"), "{}", status.words());
+    assert!(status.stdout.contains("schema version 2"), "{}", status.output());
     // An old build can no longer join, and a new one only in the requested region.
     let answer = fleet.order("POST", "/admin/v1/nodes", &for_a_region).await;
     assert_eq!(answer.status, 202, "{answer:?}");
     let token = answer.body["token"].as_str().expect("a token").to_owned();
     let more = ["--join".to_owned(), fleet.url(1), "--token".to_owned(), token.clone()];
-    for (set, words) in [
+    for (set, output) in [
         (None, "schema version is 2, and this node reads 1 to 1"),
         (Some(("node.schema_max", "2")), "for region eu, but this machine is in region default"),
     ] {
@@ -96,7 +99,7 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
         }
         fleet.start_node_with(4, &more);
         let status = fleet.wait_exit(4, SOON).await;
-        assert!(!status.success() && fleet.words(4).contains(words), "{}", fleet.words(4));
+        assert!(!status.success() && fleet.stderr_of(4).contains(output), "{}", fleet.stderr_of(4));
     }
     fleet.set_on(4, "node.region", "eu");
     fleet.join(4, 2, &token).await;
@@ -107,18 +110,18 @@ async fn rolling_upgrade_under_load_ends_with_the_new_version_active() {
     fleet.terminate(3);
     assert!(fleet.wait_exit(3, SOON).await.success());
     fleet.set_on(3, "node.schema_max", 1);
-    let (status, words) = fleet.start_refused(3).await;
-    assert!(!status.success(), "{words}");
-    assert!(words.contains("schema version is 2, and this node reads 1 to 1"), "{words}");
+    let (status, output) = fleet.start_refused(3).await;
+    assert!(!status.success(), "{output}");
+    assert!(output.contains("schema version is 2, and this node reads 1 to 1"), "{output}");
     let doctor = holdfast(&["doctor", &fleet.data_dir(3).display().to_string()]);
-    assert!(doctor.stdout.contains("schema 2"), "{}", doctor.words());
+    assert!(doctor.stdout.contains("schema 2"), "{}", doctor.output());
     fleet.set_on(3, "node.schema_max", 2);
     fleet.start_node(3);
     fleet.wait_ready().await;
-    let books = buying.finish().await;
-    println!("{} holds; {:?}; longest {:?}", books.kept.len(), books.told, books.longest);
-    assert!(books.open.is_empty(), "never answered: {:?}", books.open);
-    books.verify(&fleet, "ticket").await;
+    let records = buying.finish().await;
+    println!("{} holds; {:?}; longest {:?}", records.kept.len(), records.problems, records.longest);
+    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
+    records.verify(&fleet, "ticket").await;
 }
 
 /// The log and the pages carry the version too. A node downgraded before it recorded the version
@@ -154,9 +157,9 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
         std::fs::remove_file(&file).expect("it is there");
         fleet.set_on(3, "node.schema_max", 1);
         if checkpoint {
-            let (status, words) = fleet.start_refused(3).await;
-            assert!(!status.success(), "{words}");
-            assert!(words.contains("schema version is 5, and this node reads 1 to 1"), "{words}");
+            let (status, output) = fleet.start_refused(3).await;
+            assert!(!status.success(), "{output}");
+            assert!(output.contains("schema version is 5, and this node reads 1 to 1"), "{output}");
         } else {
             fleet.start_node(3);
             fleet.wait_up(3).await;
@@ -164,8 +167,8 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
             assert!(why.contains("schema version is 2, and this node reads 1 to 1"), "{why}");
             fleet.kill(3);
             // The node has now recorded the version.
-            let (status, words) = fleet.start_refused(3).await;
-            assert!(!status.success(), "{words}");
+            let (status, output) = fleet.start_refused(3).await;
+            assert!(!status.success(), "{output}");
         }
         fleet.set_on(3, "node.schema_max", NEWEST);
     }

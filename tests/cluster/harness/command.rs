@@ -17,7 +17,7 @@ pub(crate) struct Finished {
 
 impl Finished {
     /// Returns stdout and stderr together.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         format!("{}{}", self.stdout, self.stderr)
     }
 }

@@ -119,8 +119,8 @@ impl Fleet {
             let init = self.init("plan.json");
             match init.code {
                 Some(0) => Ok(()),
-                Some(3) => Err(init.words()),
-                code => panic!("cluster init: {code:?} {}", init.words()),
+                Some(3) => Err(init.output()),
+                code => panic!("cluster init: {code:?} {}", init.output()),
             }
         })
         .await;
@@ -288,14 +288,14 @@ impl Fleet {
 
     /// Runs a node that must refuse to start. Returns its exit status and output.
     pub(crate) async fn start_refused(&mut self, id: usize) -> (ExitStatus, String) {
-        let before = self.words(id).len();
+        let before = self.stderr_of(id).len();
         self.start_node(id);
         let status = self.wait_exit(id, SOON).await;
-        (status, self.words(id)[before..].to_owned())
+        (status, self.stderr_of(id)[before..].to_owned())
     }
 
     /// Returns a node's stderr since its first start.
-    pub(crate) fn words(&self, id: usize) -> String {
+    pub(crate) fn stderr_of(&self, id: usize) -> String {
         read_log(&self.places[id - 1].dir)
     }
 
@@ -309,9 +309,9 @@ impl Fleet {
             }
             let child = self.places[id - 1].child.as_mut().expect("it was started");
             let ended = child.0.try_wait().expect("a child of ours");
-            let words = self.words(id);
-            assert!(ended.is_none(), "node {id} ended ({ended:?}): {words}");
-            assert!(Instant::now() < deadline, "node {id} is not up ({up:?}): {words}");
+            let output = self.stderr_of(id);
+            assert!(ended.is_none(), "node {id} ended ({ended:?}): {output}");
+            assert!(Instant::now() < deadline, "node {id} is not up ({up:?}): {output}");
             super::pass(super::LOOK_AGAIN).await;
         }
     }
@@ -379,7 +379,7 @@ impl Fleet {
                 return status;
             }
             let late = Instant::now() >= deadline;
-            assert!(!late, "node {id} has not ended within {within:?}: {}", self.words(id));
+            assert!(!late, "node {id} has not ended within {within:?}: {}", self.stderr_of(id));
             super::pass(super::LOOK_AGAIN).await;
         }
     }
@@ -546,9 +546,9 @@ impl Fleet {
             for id in &running {
                 let answer = self.caller(*id).get("/admin/v1/digest").await;
                 let answer = answer.map_err(|lost| format!("{lost:?}"))?;
-                let told: Digests =
+                let report: Digests =
                     serde_json::from_value(answer.body).map_err(|error| error.to_string())?;
-                all.push(told.shards);
+                all.push(report.shards);
             }
             for at in &all[1..] {
                 for (one, other) in all[0].iter().zip(at) {
@@ -588,10 +588,10 @@ impl Drop for Fleet {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for id in self.ids() {
-                let words = self.words(id);
-                let from = words.len().saturating_sub(3_000);
-                let from = (from..words.len()).find(|at| words.is_char_boundary(*at));
-                println!("--- the end of node {id}'s words\n{}", &words[from.unwrap_or(0)..]);
+                let output = self.stderr_of(id);
+                let from = output.len().saturating_sub(3_000);
+                let from = (from..output.len()).find(|at| output.is_char_boundary(*at));
+                println!("--- the end of node {id}'s stderr\n{}", &output[from.unwrap_or(0)..]);
             }
         }
     }

@@ -6,7 +6,6 @@
 
 #![allow(dead_code, unused_imports, reason = "each test file uses its own part")]
 
-mod books;
 mod browser;
 mod command;
 mod fleet;
@@ -14,6 +13,7 @@ mod metrics;
 mod nodes;
 #[path = "../../../src/cli/local_cluster/process.rs"]
 mod process;
+mod records;
 mod sluice;
 pub(crate) mod tls;
 mod turn;
@@ -22,11 +22,11 @@ mod wire;
 mod witness;
 
 pub(crate) use crate::dice::Dice;
-pub(crate) use books::{Books, Buying, Ended, Kept, all_holds};
 pub(crate) use browser::Browser;
 pub(crate) use command::{Finished, binary, command, holdfast, holdfast_with_cluster};
 pub(crate) use fleet::{Fleet, Plan, try_again};
 pub(crate) use metrics::Metrics;
+pub(crate) use records::{BuyerRecords, Buying, Ended, Kept, all_holds};
 pub(crate) use sluice::Sluices;
 pub(crate) use view::{NodeView, ShardView};
 pub(crate) use wire::{Answer, Caller, Lost, Sent};

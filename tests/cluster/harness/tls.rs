@@ -27,7 +27,7 @@ impl Fleet {
     pub(crate) async fn succeed(&self, line: &str) -> String {
         wait_for(line, SOON, async || {
             let done = self.run_tls(line);
-            if done.code == Some(0) { Ok(done.stdout) } else { Err(done.words()) }
+            if done.code == Some(0) { Ok(done.stdout) } else { Err(done.output()) }
         })
         .await
     }
@@ -75,7 +75,7 @@ impl Fleet {
     /// Waits until a node has logged `text` this many times.
     pub(crate) async fn wait_logged(&self, id: usize, text: &str, times: usize) {
         wait_for(text, SOON, async || {
-            let log = self.words(id);
+            let log = self.stderr_of(id);
             if log.matches(text).count() >= times { Ok(()) } else { Err(log) }
         })
         .await;

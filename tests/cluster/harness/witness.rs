@@ -30,7 +30,7 @@ const COUNT: u64 = 4;
 
 /// Counts of the readers' answers.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Told {
+pub(crate) struct WitnessReport {
     /// Definite answers while the unit stayed free.
     pub(crate) free: u64,
     /// Definite answers while it stayed taken.
@@ -47,7 +47,7 @@ struct Shared {
     place: AtomicU64,
     hold: Mutex<String>,
     stop: AtomicBool,
-    told: Mutex<Told>,
+    report: Mutex<WitnessReport>,
     moves: AtomicU64,
     /// Makes this witness's keys distinct from those of later ones.
     name: u64,
@@ -61,20 +61,20 @@ pub(crate) struct Witness {
 }
 
 impl Witness {
-    /// Starts moving an item's only unit through `movers` and querying it at `asked`.
-    pub(crate) fn start(item: &str, movers: Vec<SocketAddr>, asked: &[SocketAddr]) -> Witness {
+    /// Starts moving an item's only unit through `movers` and querying it at `queried`.
+    pub(crate) fn start(item: &str, movers: Vec<SocketAddr>, queried: &[SocketAddr]) -> Witness {
         let shared = Arc::new(Shared {
             item: item.to_owned(),
             place: AtomicU64::new(MOVING),
             hold: Mutex::default(),
             stop: AtomicBool::new(false),
-            told: Mutex::default(),
+            report: Mutex::default(),
             moves: AtomicU64::new(0),
             name: rand::random(),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&shared).shift(movers));
-        for (at, node) in asked.iter().enumerate() {
+        for (at, node) in queried.iter().enumerate() {
             tasks.spawn(Arc::clone(&shared).ask(at, *node));
         }
         Witness { shared, tasks }
@@ -108,12 +108,12 @@ impl Witness {
     /// # Panics
     ///
     /// If an answer was stale.
-    pub(crate) async fn finish(mut self) -> Told {
+    pub(crate) async fn finish(mut self) -> WitnessReport {
         self.shared.stop.store(true, Ordering::Release);
         while let Some(done) = self.tasks.join_next().await {
             done.expect("nobody was answered from the past");
         }
-        *self.shared.told.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.shared.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -124,8 +124,8 @@ impl Shared {
 
     /// Returns the numbers of definite answers about the free unit and about the taken one.
     fn answers(&self) -> [u64; 2] {
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        [told.free, told.taken]
+        let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
+        [report.free, report.taken]
     }
 
     async fn shift(self: Arc<Shared>, nodes: Vec<SocketAddr>) {
@@ -154,8 +154,8 @@ impl Shared {
         self.place.store(place, Ordering::SeqCst);
         self.moves.fetch_add(1, Ordering::AcqRel);
         {
-            let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-            told.longest_pause = told.longest_pause.max(last.elapsed());
+            let mut report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
+            report.longest_pause = report.longest_pause.max(last.elapsed());
         }
         let before = self.answers();
         for _ in 0..DWELLS_MAX {
@@ -186,16 +186,16 @@ impl Shared {
     }
 
     fn note(&self, node: SocketAddr, before: u64, after: u64, what: &str, seen: Option<bool>) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
         match seen {
-            None => told.indefinite += 1,
+            None => report.indefinite += 1,
             Some(_) if before != after || before == MOVING => {}
             Some(free) => {
                 assert_eq!(free, before % COUNT == FREE, "{node} says from the past: {what}");
                 if free {
-                    told.free += 1;
+                    report.free += 1;
                 } else {
-                    told.taken += 1;
+                    report.taken += 1;
                 }
             }
         }

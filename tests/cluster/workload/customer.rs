@@ -256,8 +256,8 @@ impl Customer {
         let (quantity, reacquire) = (hold.quantity - u64::from(is_partial), self.dice.chance(60));
         let seats = hold.units.as_ref().filter(|_| is_partial).map(|seats| seats[1..].to_vec());
         let seats = seats.filter(|seats| seats.len() as u64 == quantity);
-        let asked = is_partial.then_some(quantity);
-        let body = json!({"quantity": asked, "units": seats, "reacquire": reacquire});
+        let requested = is_partial.then_some(quantity);
+        let body = json!({"quantity": requested, "units": seats, "reacquire": reacquire});
         let effect = Effect::Confirm { quantity, seats, reacquire };
         if self.change(market, link, hold, ("confirm", body), &effect).await && !hold.was_sold() {
             assert!(!(is_cart && is_partial), "a cart was sold in part: {hold:?}");
@@ -345,8 +345,8 @@ fn note_placement(market: &Market, order: &Order, answer: &Answer) {
 impl Market {
     /// Records the hold that an answer shows, if any, and returns its id.
     fn take(&self, answer: &Answer, effect: &Effect) -> Option<String> {
-        let shown = answer.body.get("hold").filter(|hold| hold.is_object());
-        let hold = SeenHold::of(shown.or(answer.body.get("id").and(Some(&answer.body)))?);
+        let view = answer.body.get("hold").filter(|hold| hold.is_object());
+        let hold = SeenHold::of(view.or(answer.body.get("id").and(Some(&answer.body)))?);
         let id = hold.id.clone();
         let effect = if answer.status < 300 { effect } else { &Effect::Nothing };
         self.record.borrow_mut().observe(hold, effect);
@@ -388,8 +388,8 @@ impl Market {
             return;
         }
         let answer = link.insist(&ask).await;
-        let shown = self.take(&answer, &Effect::Nothing).map_or(Fate::Voided, Fate::Placed);
-        assert_eq!(shown, fate, "a retry has another outcome: {ask:?}: {answer:?}");
+        let view = self.take(&answer, &Effect::Nothing).map_or(Fate::Voided, Fate::Placed);
+        assert_eq!(view, fate, "a retry has another outcome: {ask:?}: {answer:?}");
         self.note("retry of a placement");
     }
 }

@@ -189,13 +189,13 @@ impl Market {
 }
 
 fn judge_map(ware: &Ware, map: &Answer) -> Result<(), String> {
-    let mut shown = BTreeMap::new();
+    let mut view = BTreeMap::new();
     for (section, rows, seats) in ware.sections() {
         let text = map.body["sections"][section].as_str().expect("a section");
         let bytes = URL_SAFE_NO_PAD.decode(text).expect("base64url");
         for at in 0..rows * seats {
             if let state @ (1 | 2) = (bytes[at as usize / 4] >> (6 - 2 * (at % 4))) & 3 {
-                shown.insert(format!("{section}.{}.{}", 1 + at / seats, 1 + at % seats), state);
+                view.insert(format!("{section}.{}.{}", 1 + at / seats, 1 + at % seats), state);
             }
         }
     }
@@ -203,7 +203,7 @@ fn judge_map(ware: &Ware, map: &Answer) -> Result<(), String> {
     for hold in &ware.holds {
         listed.extend(hold.seats().iter().map(|it| (it.clone(), 1 + u8::from(hold.was_sold()))));
     }
-    agrees(shown == listed, || format!("the map of {} has {shown:?}, not {listed:?}", ware.name))
+    agrees(view == listed, || format!("the map of {} has {view:?}, not {listed:?}", ware.name))
 }
 
 /// Checks that a refused order has taken nothing, and that a cart has all its parts or none.

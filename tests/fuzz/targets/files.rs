@@ -10,8 +10,8 @@ use holdfast::server::storage::{Identity, SimDisk};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
+use crate::backend::settings;
 use crate::campaign::{bend, bounded, campaign, place};
-use crate::http_desk::settings;
 use crate::wal_world::{Model, create, open, position, small, trace, write};
 
 /// Reseals an envelope around its mutated payload.

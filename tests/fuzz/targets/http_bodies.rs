@@ -7,8 +7,8 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use serde_json::{Map, Value, json};
 
+use crate::backend::{JSON, Read, Shop};
 use crate::campaign::{bend, bounded, campaign, place};
-use crate::http_desk::{JSON, Read, Shop};
 
 /// The nesting limit of generated values where the schema sets none.
 const DEPTH_MAX: usize = 4;

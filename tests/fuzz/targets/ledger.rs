@@ -13,8 +13,8 @@ use holdfast::server::raft::{PackedCommand, Payload};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
+use crate::backend::{START, settings};
 use crate::campaign::{bend, bounded, campaign, place};
-use crate::http_desk::{START, settings};
 
 fn name(rng: &mut SmallRng) -> ItemName {
     let item = ["shirt", "seat", "both"][place(rng, 3)];

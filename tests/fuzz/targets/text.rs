@@ -6,7 +6,7 @@ use rand::rngs::SmallRng;
 
 use crate::campaign::{bend, bounded, campaign, place};
 
-const WORDS: [&str; 16] = [
+const VALUES: [&str; 16] = [
     "\"\"",
     "-1",
     "0",
@@ -31,10 +31,10 @@ fn text_of(rng: &mut SmallRng, whole: &str) -> String {
         let mut lines: Vec<String> = whole.lines().map(str::to_owned).collect();
         for _ in 0..rng.random_range(1..5) {
             let at = place(rng, lines.len());
-            let word = WORDS[place(rng, WORDS.len())];
+            let value = VALUES[place(rng, VALUES.len())];
             let key =
                 lines[at].trim_start_matches("# ").split('=').next().unwrap_or("x").to_owned();
-            lines[at] = format!("{key} = {word}");
+            lines[at] = format!("{key} = {value}");
         }
         return lines.join("\n");
     }
@@ -45,7 +45,7 @@ fn text_of(rng: &mut SmallRng, whole: &str) -> String {
 
 /// An invalid configuration reports every fault; a valid one can be written and read again.
 #[test]
-fn configurations_are_valid_or_their_faults_are_told() {
+fn configurations_are_valid_or_their_faults_are_reported() {
     let whole = NodeConfig::default().to_toml_documented();
     let keys: Vec<String> = whole
         .lines()
@@ -54,11 +54,11 @@ fn configurations_are_valid_or_their_faults_are_told() {
         .collect();
     campaign("configurations", |rng| {
         let text = text_of(rng, &whole);
-        let words = |rng: &mut SmallRng| WORDS[place(rng, WORDS.len())].to_owned();
+        let value = |rng: &mut SmallRng| VALUES[place(rng, VALUES.len())].to_owned();
         let key = keys[place(rng, keys.len())].to_uppercase();
-        let env = [(format!("HOLDFAST_RAFT__{key}"), words(rng))];
+        let env = [(format!("HOLDFAST_RAFT__{key}"), value(rng))];
         let env = env.into_iter().filter(|_| rng.random_bool(0.2)).collect::<Vec<_>>();
-        let flags = [(format!("http.{}", keys[place(rng, keys.len())]), words(rng))];
+        let flags = [(format!("http.{}", keys[place(rng, keys.len())]), value(rng))];
         let flags = flags.into_iter().filter(|_| rng.random_bool(0.2)).collect::<Vec<_>>();
         let bound = text.len() * 256 + (8 << 20);
         let made = bounded(bound, || NodeConfig::from_parts(Some(&text), env, flags));

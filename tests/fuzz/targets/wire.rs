@@ -140,7 +140,7 @@ fn echoed(address: &str, bytes: &[u8]) -> Vec<u8> {
     socket.set_read_timeout(Some(PATIENCE)).expect("a socket option");
     socket.write_all(bytes).expect("a listener that lives");
     let (mut heard, mut some) = (Vec::new(), [0; 256]);
-    while !heard.windows(12).any(|words| words == b"still there?") {
+    while !heard.windows(12).any(|window| window == b"still there?") {
         match socket.read(&mut some) {
             Ok(0) | Err(_) => break,
             Ok(more) => heard.extend_from_slice(&some[..more]),
@@ -159,6 +159,6 @@ fn frames_from_peers_end_at_most_their_own_connection() {
         let hello =
             frame(1, 0, 0, &holdfast::server::codec::encode(&hello(Lane::Vote)).expect("small"));
         let heard = echoed(&address, &[hello, frame(4, 1, 7, b"still there?")].concat());
-        assert!(heard.windows(12).any(|words| words == b"still there?"), "{heard:?}");
+        assert!(heard.windows(12).any(|window| window == b"still there?"), "{heard:?}");
     });
 }

@@ -58,7 +58,7 @@ pub(crate) struct State {
     request: Request,
 }
 
-#[allow(dead_code, reason = "told in the path to a fault")]
+#[allow(dead_code, reason = "printed in the path to a fault")]
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Move {
     Ask(u8, Step),
@@ -110,7 +110,7 @@ impl Charter {
     }
 
     /// Adds the home shard's new image to the network after its ledger changed.
-    fn told(&mut self, before: &State, mut next: State, charter: u8) -> State {
+    fn publish_image(&mut self, before: &State, mut next: State, charter: u8) -> State {
         let home = self.read(&next, 0);
         if !home.present || home.config == self.read(before, 0).config {
             return next;
@@ -143,14 +143,14 @@ impl Charter {
     fn image(&mut self, state: &State, to: usize, revision: u8) -> Option<State> {
         let image = state.images[usize::from(revision)].checked_sub(1)?;
         let closed = self.shelf.image_has(image, to)?;
-        let mut asked = revision;
+        let mut requested = revision;
         if self.is(Trap::FloorGrantedByAnOldImage) {
-            asked = self.read(state, to).revision.max(revision) + 1;
-            if usize::from(asked) >= REVISIONS {
+            requested = self.read(state, to).revision.max(revision) + 1;
+            if usize::from(requested) >= REVISIONS {
                 return None;
             }
         }
-        let (mut next, said) = self.ask(state, to, Step::Image { image, revision: asked });
+        let (mut next, said) = self.ask(state, to, Step::Image { image, revision: requested });
         if let Said::Copy { revision, held } = said {
             next.answers[to] |= 1 << (revision * 4 + held.min(3));
         }
@@ -382,7 +382,7 @@ impl Charter {
                 let mut next = self.ask(state, 0, step).0;
                 if self.read(&next, 0).config > home.config {
                     next.changes += 1;
-                    next = self.told(state, next, 1 + charter);
+                    next = self.publish_image(state, next, 1 + charter);
                 }
                 out.push((Move::Ask(0, step), Ok(next)));
             }
@@ -395,7 +395,7 @@ impl Charter {
             let ends = [Step::DeleteAbort { life: 1 }, Step::DeleteCommit { life: 1 }];
             for step in begins.into_iter().chain(ends) {
                 let next = self.ask(state, 0, step).0;
-                let mut next = self.told(state, next, 0);
+                let mut next = self.publish_image(state, next, 0);
                 next.deleted |= !self.read(&next, 0).present;
                 out.push((Move::Ask(0, step), Ok(next)));
             }
@@ -452,7 +452,7 @@ impl Machine for Charter {
         let before = state;
         let (next, said) = self.ask(&state, 0, Step::Define);
         assert_eq!(said, Said::Done, "created");
-        state = self.told(&before, next, 1);
+        state = self.publish_image(&before, next, 1);
         for to in 1..self.buckets() {
             state = self.image(&state, to, 1).unwrap_or(state);
             for done in 0..self.scene.stock[to] {

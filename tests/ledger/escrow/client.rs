@@ -41,7 +41,7 @@ enum Belief {
     Without,
 }
 
-#[allow(dead_code, reason = "told in the path to a fault")]
+#[allow(dead_code, reason = "printed in the path to a fault")]
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Move {
     Send(u8),

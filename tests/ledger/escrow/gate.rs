@@ -36,7 +36,7 @@ enum Request {
     Refused,
 }
 
-#[allow(dead_code, reason = "told in the path to a fault")]
+#[allow(dead_code, reason = "printed in the path to a fault")]
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Move {
     Propose(u8),

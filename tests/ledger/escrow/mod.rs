@@ -35,8 +35,8 @@ use traps::Trap;
 const STATES: usize = 120_000;
 
 fn limit() -> usize {
-    let asked = std::env::var("ESCROW_MODEL_STATES");
-    asked.map_or(STATES, |text| text.parse().expect("a number of states"))
+    let requested = std::env::var("ESCROW_MODEL_STATES");
+    requested.map_or(STATES, |text| text.parse().expect("a number of states"))
 }
 
 fn run<M: Machine>(called: &str, machine: &mut M, limit: usize) -> Report {

@@ -19,7 +19,7 @@ impl Machine for Trade {
             collect: Collect::default(),
             request: if self.scene.collector { Request::Coming } else { Request::Answered },
             audit: [if self.scene.auditor { UNREAD } else { 0 }; BUCKETS],
-            told: self.scene.plan.total,
+            reported_total: self.scene.plan.total,
         };
         for bucket in 0..self.buckets() {
             state.ledgers[bucket] = self.shelf.empty(bucket);
@@ -234,10 +234,10 @@ impl Trade {
             let (mut next, _) = self.ask(state, 0, step);
             let now = self.read(&next, 0);
             if let Some(total) = now.total {
-                next.told = total;
+                next.reported_total = total;
             }
             if self.is(Trap::TotalLoweredFirst) && now.lowering {
-                next.told = self.scene.plan.total - self.scene.lower;
+                next.reported_total = self.scene.plan.total - self.scene.lower;
             }
             if now.config > home.config && now.present {
                 next.images[usize::from(now.config)] = if now.open { 1 } else { 2 };
@@ -252,7 +252,7 @@ impl Trade {
     fn second_life(&mut self, state: &State) -> State {
         let mut next = *state;
         next.life = 2;
-        next.told = self.scene.plan.total;
+        next.reported_total = self.scene.plan.total;
         for at in 0..PAIRS {
             let said = (0..8).filter(|sent| state.said[at][*sent] > 0);
             next.old[at] = said.fold(0, |bits, sent| bits | 1 << sent);

@@ -17,10 +17,10 @@ const ROUNDS: usize = 24;
 pub(crate) struct State {
     ledgers: [u32; BUCKETS],
     /// Waiters refused for insufficient stock.
-    told: u8,
+    refused: u8,
 }
 
-#[allow(dead_code, reason = "told in the path to a fault")]
+#[allow(dead_code, reason = "printed in the path to a fault")]
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Move {
     Serve(u8),
@@ -63,7 +63,7 @@ impl Tail {
         let ((_, units), key) = here.next()?;
         let unknown =
             self.shelf.read(state.ledgers[bucket], 1).keys[usize::from(key)] == Key::Unknown;
-        (unknown && state.told & 1 << key == 0).then_some((key, *units))
+        (unknown && state.refused & 1 << key == 0).then_some((key, *units))
     }
 
     /// Returns the units that a donor gives to a puller.
@@ -108,7 +108,8 @@ impl Tail {
         let best = (0..bucket).all(|other| self.waiter(state, other).is_none());
         let all: u8 = (0..BUCKETS).map(|at| self.has(state, at)).sum();
         let gathered = self.has(state, bucket) == all;
-        (best && gathered && all < units).then_some(State { told: state.told | 1 << key, ..*state })
+        (best && gathered && all < units)
+            .then_some(State { refused: state.refused | 1 << key, ..*state })
     }
 
     /// Runs one round in which every leader acts on the state at the round's start.
@@ -139,7 +140,7 @@ impl Machine for Tail {
     type Move = Move;
 
     fn start(&mut self) -> State {
-        let mut state = State { ledgers: [0; BUCKETS], told: 0 };
+        let mut state = State { ledgers: [0; BUCKETS], refused: 0 };
         for bucket in 0..BUCKETS {
             state.ledgers[bucket] = self.shelf.empty(bucket);
         }

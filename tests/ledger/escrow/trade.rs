@@ -67,7 +67,7 @@ pub(crate) struct State {
     request: Request,
     audit: [u32; BUCKETS],
     /// The total reported to the operator.
-    told: u8,
+    reported_total: u8,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -92,7 +92,7 @@ enum Request {
     Answered,
 }
 
-#[allow(dead_code, reason = "told in the path to a fault")]
+#[allow(dead_code, reason = "printed in the path to a fault")]
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Move {
     Ask(u8, Step),
@@ -185,17 +185,17 @@ impl Trade {
     /// Delivers the pair's message that carries `sent`.
     fn deliver(&mut self, state: &State, from: usize, to: usize, sent: u8) -> State {
         let at = pair(from, to);
-        let word = state.said[at][usize::from(sent)] - 1;
+        let value = state.said[at][usize::from(sent)] - 1;
         let accepted = self.read(state, to).accepted[from];
-        let (mut next, mut total, mut floor) = (*state, sent, word);
+        let (mut next, mut total, mut floor) = (*state, sent, value);
         if self.parcels() {
             if sent <= state.extra[at] {
                 return next;
             }
             next.extra[at] = sent;
-            (total, floor) = (accepted + word, 0);
+            (total, floor) = (accepted + value, 0);
         } else if self.is(Trap::MessageCarriesDifference) {
-            (total, floor) = (accepted + word, 0);
+            (total, floor) = (accepted + value, 0);
         } else if self.forgets() {
             let known = accepted - state.extra[at];
             total = accepted + sent.saturating_sub(known);
@@ -250,8 +250,8 @@ impl Trade {
                         }
                     }
                 } else {
-                    let word = &mut now.said[said][usize::from(sent)];
-                    *word = (*word).max(1 + reading.floor_sent[to]);
+                    let value = &mut now.said[said][usize::from(sent)];
+                    *value = (*value).max(1 + reading.floor_sent[to]);
                     now = self.deliver(&now, from, to, sent);
                     last = self.read(&now, to).accepted[from];
                 }
@@ -331,7 +331,7 @@ impl Trade {
             };
         };
         let sold: u8 = readings.iter().map(|reading| reading.sold).sum();
-        if held + sold > total.min(state.told) {
+        if held + sold > total.min(state.reported_total) {
             return Err(format!("oversold: {held} held, {sold} sold of {total}"));
         }
         let mut sum: i16 = readings.iter().map(|reading| i16::from(reading.units())).sum();

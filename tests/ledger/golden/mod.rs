@@ -52,7 +52,7 @@ fn run(path: &Path) -> (String, Vec<String>) {
             Err(panic) => {
                 let text = panic.downcast_ref::<String>().cloned();
                 let short = panic.downcast_ref::<&str>().map(|text| text.to_string());
-                let why = text.or(short).unwrap_or("a panic without words".to_string());
+                let why = text.or(short).unwrap_or("a panic without a message".to_string());
                 faults.push(format!("{file}:{}: `{command}` panics: {why}", at + 1));
                 written += &expected.iter().map(|line| format!("-> {line}\n")).collect::<String>();
                 written += &lines.map(|(_, line)| format!("{line}\n")).collect::<String>();

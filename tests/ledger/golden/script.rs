@@ -10,7 +10,7 @@
 //! define shop/x total=10 …      a command; one entry each, or one entry for all of `entry … end`
 //! place shop/x key=k1 qty=2 as=A
 //! hold A | receipt … | item … | items … | availability … | audit … | holds … | sold_out …
-//! now | next_due | figures      a question
+//! now | next_due | figures      a query
 //! foresee place …               what the gate would learn of that command
 //! restart                       goes on with a ledger loaded from the pages of a whole cut
 //! corrupt shop/x units=5        breaks the item's law on purpose; an empty entry follows
@@ -18,15 +18,15 @@
 //! ```
 //!
 //! After every entry the runner checks the laws on every item, including conservation across
-//! shards. It also checks that a reloaded ledger has the same digest, and that `foresee` predicted
-//! a lone command's answer.
+//! shards. It also checks that a reloaded ledger has the same digest, and that the precheck
+//! predicted a lone command's answer.
 
 use std::collections::BTreeMap;
 
 use holdfast::server::ledger::*;
 
 use crate::model::laws;
-use crate::words;
+use crate::notation;
 
 #[path = "spread.rs"]
 mod spread;
@@ -188,8 +188,8 @@ impl World {
             "foresee" => {
                 let (_, rest) = text.split_once("foresee").ok_or("unreachable")?;
                 let command = self.command(&Line::parse(rest)?)?;
-                let foreseen = self.shards[self.on].ledger.precheck(&command);
-                return Ok(vec![words::foreseen(&foreseen, &self.naming())]);
+                let precheck = self.shards[self.on].ledger.precheck(&command);
+                return Ok(vec![notation::precheck(&precheck, &self.naming())]);
             }
             "now" => return Ok(vec![self.shards[self.on].ledger.now().to_string()]),
             "next_due" => {
@@ -202,7 +202,7 @@ impl World {
             | "sold_out" | "levels" | "duties" => {
                 let query = self.query(&line)?;
                 let found = self.shards[self.on].ledger.run_query(&query);
-                return Ok(words::found(&found, &self.naming()));
+                return Ok(notation::found(&found, &self.naming()));
             }
             _ => {
                 let command = self.command(&line)?;
@@ -261,7 +261,7 @@ impl World {
     fn apply(&mut self, commands: Vec<(Command, Option<String>)>) -> Result<Vec<String>, String> {
         let (commands, names): (Vec<_>, Vec<_>) = commands.into_iter().unzip();
         let shard = &mut self.shards[self.on];
-        let foreseen = match commands.as_slice() {
+        let precheck = match commands.as_slice() {
             [only] if self.at <= shard.ledger.now() => Some(shard.ledger.precheck(only)),
             _ => None,
         };
@@ -269,13 +269,13 @@ impl World {
         let batch = Batch { stamp: self.at, commands };
         let answers = batch.expand(shard.ledger.apply_entry(LogIndex(shard.index), &batch));
         assert_eq!(answers.len(), batch.commands.len(), "answered one for one");
-        match &foreseen {
+        match &precheck {
             Some(Precheck::Answer(known)) => {
-                let is_right = laws::is_as_foreseen(&batch.commands[0], known, &answers[0]);
-                assert!(is_right, "foreseen otherwise: {known:?}, {:?}", answers[0]);
+                let is_right = laws::is_as_prechecked(&batch.commands[0], known, &answers[0]);
+                assert!(is_right, "the precheck differs: {known:?}, {:?}", answers[0]);
             }
             Some(Precheck::Admit(_)) => {
-                assert!(!words::is_about_stock(&answers[0]), "admitted, then {:?}", answers[0]);
+                assert!(!notation::is_about_stock(&answers[0]), "admitted, then {:?}", answers[0]);
             }
             None => {}
         }
@@ -304,7 +304,7 @@ impl World {
             }
         }
         self.check_laws();
-        Ok(answers.iter().map(|answer| words::answer(answer, &self.naming())).collect())
+        Ok(answers.iter().map(|answer| notation::answer(answer, &self.naming())).collect())
     }
 
     fn check_laws(&mut self) {
@@ -393,7 +393,7 @@ impl World {
             },
             "levels" => Query::Levels(self.item_ref(line)?),
             "duties" => Query::Duties { after: None, limit },
-            other => return Err(format!("no such question: {other}")),
+            other => return Err(format!("no such query: {other}")),
         })
     }
 

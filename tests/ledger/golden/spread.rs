@@ -10,7 +10,7 @@
 //! lower_begin shop/x key=k lower=3 | set=7 if_rev=now | lower_in=1 region=0
 //! lower_commit | lower_abort shop/x key=k
 //! delete_begin | delete_abort | delete_commit shop/x
-//! levels shop/x | duties           questions
+//! levels shop/x | duties           queries
 //! ```
 //!
 //! `number=` selects another incarnation of the item.
@@ -99,7 +99,7 @@ impl World {
     pub(super) fn name_image(&mut self, line: &Line) -> Result<Vec<String>, String> {
         let shard = self.shard_called(&line.item()?, line.values.get("to").ok_or("to which?")?)?;
         let image = self.image_now(self.item_ref(line)?, shard)?;
-        let said = words::found(&Found::Copy(Box::new(image.clone())), &self.naming());
+        let said = notation::found(&Found::Copy(Box::new(image.clone())), &self.naming());
         self.images.push((line.text("as").ok_or("as= is wanted")?, image));
         Ok(said)
     }

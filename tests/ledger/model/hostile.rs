@@ -309,16 +309,16 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
         let stamp = UnixMs(ledger.now().0.saturating_add(shot.wait));
         // At the maximum time every record expires at once, even between entries with one stamp.
         let time_goes_on = stamp.0 < 1 << 63;
-        let foreseen = (shot.wait == 0 && time_goes_on).then(|| ledger.precheck(&command));
+        let precheck = (shot.wait == 0 && time_goes_on).then(|| ledger.precheck(&command));
         let batch = Batch { stamp, commands: vec![command] };
         let index = LogIndex(at as u64 + 1);
         let answers = batch.expand(ledger.apply_entry(index, &batch));
         assert_eq!(batch.expand(never_loaded.apply_entry(index, &batch)), answers, "{batch:?}");
         assert_eq!(never_loaded.digest(), ledger.digest(), "{batch:?}");
         assert_eq!(answers.len(), 1);
-        if let Some(Precheck::Answer(known)) = foreseen {
-            let is_right = laws::is_as_foreseen(&batch.commands[0], &known, &answers[0]);
-            assert!(is_right, "foreseen otherwise: {known:?}, {:?}: {batch:?}", answers[0]);
+        if let Some(Precheck::Answer(known)) = precheck {
+            let is_right = laws::is_as_prechecked(&batch.commands[0], &known, &answers[0]);
+            assert!(is_right, "the precheck differs: {known:?}, {:?}: {batch:?}", answers[0]);
         }
         if let Answer::Hold { hold, .. } = &answers[0]
             && !holds.contains(&hold.id)

@@ -20,11 +20,12 @@ pub(crate) fn settings(shards: u16) -> Settings {
     }
 }
 
-/// Returns whether a lone command was answered as foreseen. One difference is allowed: the gate
+/// Returns whether a lone command was answered as prechecked. One difference is allowed: the gate
 /// refuses a change of total that reuses a running lowering's key, but an entry still applies it.
-pub(crate) fn is_as_foreseen(command: &Command, known: &Answer, answer: &Answer) -> bool {
-    let told = matches!(known, Answer::Refused(Refusal::KeyReused { .. } | Refusal::LowerInSteps));
-    known == answer || (told && matches!(command, Command::Adjust(_)))
+pub(crate) fn is_as_prechecked(command: &Command, known: &Answer, answer: &Answer) -> bool {
+    let may_differ =
+        matches!(known, Answer::Refused(Refusal::KeyReused { .. } | Refusal::LowerInSteps));
+    known == answer || (may_differ && matches!(command, Command::Adjust(_)))
 }
 
 /// Returns all pages. The cut is not marked durable, so dirty pages stay dirty.
@@ -106,12 +107,12 @@ fn availability_agrees(ledger: &Ledger, name: &ItemName, audit: &Audit) {
     };
     assert!(!stock.invariant_broken, "the ledger paused an item for a broken law: {audit:?}");
     assert_eq!(stock.buckets.len(), audit.buckets.len());
-    for (read, told) in stock.buckets.iter().zip(&audit.buckets) {
-        assert_eq!(read.bucket, told.bucket);
-        let can_be_taken = told.available + told.due - read.earmarked;
-        assert_eq!(read.available, can_be_taken, "due units can be taken: {told:?}");
-        assert_eq!(read.held, told.held - told.due, "a due hold is not held: {told:?}");
-        assert_eq!(read.sold, told.sold);
+    for (read, audited) in stock.buckets.iter().zip(&audit.buckets) {
+        assert_eq!(read.bucket, audited.bucket);
+        let can_be_taken = audited.available + audited.due - read.earmarked;
+        assert_eq!(read.available, can_be_taken, "due units can be taken: {audited:?}");
+        assert_eq!(read.held, audited.held - audited.due, "a due hold is not held: {audited:?}");
+        assert_eq!(read.sold, audited.sold);
     }
 }
 

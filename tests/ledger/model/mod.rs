@@ -13,10 +13,10 @@ pub(crate) mod exchange;
 pub(crate) mod hostile;
 mod hostile_spread;
 pub(crate) mod laws;
+mod reads;
 pub(crate) mod sequences;
 mod spread_model;
 pub(crate) mod spreads;
-mod told;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {

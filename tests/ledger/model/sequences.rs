@@ -12,7 +12,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Model, laws};
-use crate::words;
+use crate::notation;
 
 /// One step: an action, random parameters and a delay.
 #[derive(Debug, Clone)]
@@ -254,9 +254,9 @@ impl World {
         assert_eq!(answers.len(), batch.commands.len());
         let answers = batch.expand(answers);
         match lone {
-            Some(Precheck::Answer(known)) => assert_eq!(known, answers[0], "foreseen otherwise"),
+            Some(Precheck::Answer(known)) => assert_eq!(known, answers[0], "the precheck differs"),
             Some(Precheck::Admit(_)) => {
-                assert!(!words::is_about_stock(&answers[0]), "admitted, then {:?}", answers[0]);
+                assert!(!notation::is_about_stock(&answers[0]), "admitted, then {:?}", answers[0]);
             }
             None => {}
         }
@@ -284,7 +284,7 @@ impl World {
             }
         }
         let naming = |id: &HoldId| self.model.name_of(id);
-        let mut got = words::answer(answer, &naming);
+        let mut got = notation::answer(answer, &naming);
         if matches!(command, Command::Advance) {
             got.truncate("advanced".len());
         }
@@ -307,7 +307,7 @@ impl World {
             let tenant = if self.tenant_is_u(&id) { "u" } else { "t" };
             let naming = |id: &HoldId| self.model.name_of(id);
             let found = self.second.run_query(&Query::Hold { id, tenant: tenant.into() });
-            let got = words::found(&found, &naming).join("; ");
+            let got = notation::found(&found, &naming).join("; ");
             let expected = expected.unwrap_or("not-found".into());
             assert_eq!(got, expected, "entry {}: {id:?}", self.index);
         }
@@ -317,14 +317,14 @@ impl World {
     fn compare_buyers(&self) {
         for name in names() {
             for buyer in ["b0", "b1", "b2", "b3"] {
-                let foreseen = self.first.precheck(&Command::Place(Place {
+                let precheck = self.first.precheck(&Command::Place(Place {
                     name: name.clone(),
                     buyer: Some(buyer.into()),
                     key: "a key that nobody used".into(),
                     quantity: 1,
                     ..Place::default()
                 }));
-                let Precheck::Admit(demand) = foreseen else { continue };
+                let Precheck::Admit(demand) = precheck else { continue };
                 let (limit, held, sold) = self.model.buyer(&name, (true, buyer));
                 assert_eq!(demand.buyer.map(|(_, left)| left), limit.map(|l| l - held - sold));
                 assert_eq!(Some(demand.free), self.model.stock(&name).map(|stock| stock.0));

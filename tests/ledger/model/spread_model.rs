@@ -183,9 +183,9 @@ impl Life {
         }
         let b = &mut self.buckets[bucket];
         let hold = b.holds.iter_mut().find(|hold| hold.0 == key).expect("the driver knows it");
-        let word = |state| if state == State::Sold { "sold" } else { "released" };
+        let label = |state| if state == State::Sold { "sold" } else { "released" };
         if hold.2 == to {
-            return format!("{} replayed", word(to));
+            return format!("{} replayed", label(to));
         }
         match hold.2 {
             State::Sold => no("hold-confirmed"),
@@ -195,28 +195,28 @@ impl Life {
                 if to == State::Released {
                     b.available += hold.1;
                 }
-                word(to).into()
+                label(to).into()
             }
         }
     }
 
-    pub(crate) fn send(&mut self, from: usize, to: usize, asked: &SendStock) -> Said {
+    pub(crate) fn send(&mut self, from: usize, to: usize, requested: &SendStock) -> Said {
         if !self.trades(from) {
             return no("not-owner");
         }
-        let units = asked.quantity as i64;
+        let units = requested.quantity as i64;
         let (_, _, known) = self.known_at(self.buckets[from].shard);
         let region = |bucket: usize| self.buckets.get(bucket).map(|b| b.region);
         let same = region(from) == region(to);
-        let knows = to < known && to != from && same == asked.same_region;
+        let knows = to < known && to != from && same == requested.same_region;
         let stays = self.buckets[from].units() - self.earmarked(from) - units;
         let sellable = self.sellable(from);
         let b = &mut self.buckets[from];
         let under_way: i64 = b.pairs.iter().map(|pair| pair[0] - pair[2]).sum();
         let short = (b.floor.max(0) - stays.max(0)).max(0);
         let right = knows
-            && b.pair(to)[0] == asked.if_sent as i64
-            && under_way + units <= asked.bound as i64
+            && b.pair(to)[0] == requested.if_sent as i64
+            && under_way + units <= requested.bound as i64
             && sellable >= units
             && (same || short == 0);
         if !right {
@@ -374,10 +374,10 @@ impl Life {
         if let Some(known) = self.receipt(key, change) {
             return known;
         }
-        if let Some((begun, asked, ..)) = &self.lowering
+        if let Some((begun, requested, ..)) = &self.lowering
             && begun == key
         {
-            return if *asked == change { self.item(" replayed") } else { no("key-reused") };
+            return if *requested == change { self.item(" replayed") } else { no("key-reused") };
         }
         if let Some(busy) = self.busy() {
             return busy;
@@ -472,7 +472,7 @@ impl Life {
         }
     }
 
-    fn copy_words(&self, shard: usize) -> Said {
+    fn copy_text(&self, shard: usize) -> Said {
         match &self.copies[shard] {
             Some(copy) if !copy.erased => {
                 let mode = format!("{:?}", copy.mode).to_lowercase();
@@ -485,7 +485,7 @@ impl Life {
     pub(crate) fn configure(&mut self, shard: usize, image: &Copy, later: bool) -> Said {
         let before = match &self.copies[shard] {
             Some(known) if known.erased || image.revision <= known.revision => {
-                return self.copy_words(shard);
+                return self.copy_text(shard);
             }
             None if later => return "copy erased".into(),
             known => known.as_ref().map_or(Vec::new(), |known| known.regions.clone()),
@@ -495,7 +495,7 @@ impl Life {
             bucket.open |= bucket.shard == shard;
         }
         self.grant(shard, &before);
-        self.copy_words(shard)
+        self.copy_text(shard)
     }
 
     pub(crate) fn erase(&mut self, shard: usize) -> Said {

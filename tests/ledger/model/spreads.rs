@@ -119,12 +119,12 @@ impl World {
     fn ask(&mut self, shard: usize, command: Command, expected: &str) -> Answer {
         self.index += 1;
         let ledger = &mut self.shards[shard];
-        let foreseen = ledger.precheck(&command);
+        let precheck = ledger.precheck(&command);
         let batch = Batch { stamp: UnixMs(1), commands: vec![command] };
         let answer = batch.expand(ledger.apply_entry(LogIndex(self.index), &batch)).remove(0);
-        if let Precheck::Answer(known) = foreseen {
-            let is_right = laws::is_as_foreseen(&batch.commands[0], &known, &answer);
-            assert!(is_right, "foreseen otherwise: {known:?}, {answer:?}: {batch:?}");
+        if let Precheck::Answer(known) = precheck {
+            let is_right = laws::is_as_prechecked(&batch.commands[0], &known, &answer);
+            assert!(is_right, "the precheck differs: {known:?}, {answer:?}: {batch:?}");
         }
         let said = short(&answer);
         assert_eq!(said, expected, "step {}: {:?}", self.index, batch.commands[0]);
@@ -549,7 +549,7 @@ fn short(answer: &Answer) -> String {
             format!("item total={} {mode}{mark}{again}", item.total)
         }
         other => {
-            let said = crate::words::answer(other, &|_| String::new());
+            let said = crate::notation::answer(other, &|_| String::new());
             match said.strip_prefix("refused ") {
                 Some(why) => {
                     format!("refused {}", why.split([' ', ':']).next().unwrap_or_default())

@@ -64,8 +64,8 @@ pub(crate) fn offer(cluster: &str, node: u64) -> Adopt {
 }
 
 /// Gives an empty node that identity.
-pub(crate) async fn adopt(desk: &NodeHandle, cluster: &str, node: u64) -> MemberSpec {
-    let adopted = desk.adopt(offer(cluster, node)).await.expect("it takes an identity");
+pub(crate) async fn adopt(handle: &NodeHandle, cluster: &str, node: u64) -> MemberSpec {
+    let adopted = handle.adopt(offer(cluster, node)).await.expect("it takes an identity");
     MemberSpec {
         node: NodeId(node),
         log_uuid: adopted.log_uuid,

@@ -112,7 +112,7 @@ impl Site {
 
 /// A stand-in for the ledger: a map of pages with a dirty set for each turn.
 #[derive(Clone, Default)]
-pub(crate) struct Book {
+pub(crate) struct PageModel {
     pub(crate) index: u64,
     pub(crate) pages: Pages,
     pub(crate) dirty: [BTreeSet<PageKey>; 2],
@@ -125,7 +125,7 @@ pub(crate) fn at(turn: Turn) -> usize {
     }
 }
 
-impl Book {
+impl PageModel {
     pub(crate) fn put(&mut self, key: PageKey, value: Vec<u8>) {
         for dirty in &mut self.dirty {
             dirty.insert(key.clone());

@@ -60,7 +60,7 @@ pub(super) fn all_but(ways: &[Way]) -> Vec<Way> {
     WAYS.into_iter().filter(|way| !ways.contains(way)).collect()
 }
 
-/// A way, and the node that is asked.
+/// A way, and the node that gets the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Door {
     pub(super) way: Way,

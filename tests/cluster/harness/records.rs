@@ -23,7 +23,7 @@ pub(crate) enum Ended {
 }
 
 impl Ended {
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Ended::Held => "held",
             Ended::Sold => "sold",
@@ -42,16 +42,16 @@ pub(crate) struct Kept {
     pub(crate) open: Option<Ended>,
 }
 
-/// The books of all buyers.
+/// The records of all buyers.
 #[derive(Debug, Default)]
-pub(crate) struct Books {
+pub(crate) struct BuyerRecords {
     pub(crate) kept: Vec<Kept>,
     /// Buyers whose placement was never answered: at most one hold each.
     pub(crate) open: BTreeSet<String>,
     /// Buyers who were refused and had no earlier unanswered attempt.
     pub(crate) refused: BTreeSet<String>,
     /// Problems by slug, over all answers.
-    pub(crate) told: BTreeMap<String, u64>,
+    pub(crate) problems: BTreeMap<String, u64>,
     /// The longest time between a request and its answer.
     pub(crate) longest: Duration,
     /// The time of each grant.
@@ -61,7 +61,7 @@ pub(crate) struct Books {
 /// A running load of buyers.
 #[derive(Debug)]
 pub(crate) struct Buying {
-    books: Arc<Mutex<Books>>,
+    records: Arc<Mutex<BuyerRecords>>,
     stop: Arc<AtomicBool>,
     granted: Arc<AtomicU64>,
     buyers: JoinSet<()>,
@@ -71,7 +71,7 @@ pub(crate) struct Buying {
 struct Shop {
     item: String,
     nodes: Vec<SocketAddr>,
-    books: Arc<Mutex<Books>>,
+    records: Arc<Mutex<BuyerRecords>>,
     stop: Arc<AtomicBool>,
     granted: Arc<AtomicU64>,
 }
@@ -88,7 +88,7 @@ impl Buying {
         let shop = Shop {
             item: item.to_owned(),
             nodes,
-            books: Arc::default(),
+            records: Arc::default(),
             stop: Arc::default(),
             granted: Arc::default(),
         };
@@ -97,7 +97,7 @@ impl Buying {
             let dice = Dice(seed ^ ((task as u64) << 32));
             buyers.spawn(shop.clone().buy(task, dice));
         }
-        Buying { books: shop.books, stop: shop.stop, granted: shop.granted, buyers }
+        Buying { records: shop.records, stop: shop.stop, granted: shop.granted, buyers }
     }
 
     /// How many holds were granted so far.
@@ -117,18 +117,18 @@ impl Buying {
         from.elapsed()
     }
 
-    /// Waits for the buyers' pending requests and returns the books.
-    pub(crate) async fn finish(mut self) -> Books {
+    /// Waits for the buyers' pending requests and returns the records.
+    pub(crate) async fn finish(mut self) -> BuyerRecords {
         self.stop.store(true, Ordering::Release);
         while let Some(done) = self.buyers.join_next().await {
             done.expect("a buyer does not fall over");
         }
-        std::mem::take(&mut *lock(&self.books))
+        std::mem::take(&mut *lock(&self.records))
     }
 }
 
-fn lock(books: &Mutex<Books>) -> std::sync::MutexGuard<'_, Books> {
-    books.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(records: &Mutex<BuyerRecords>) -> std::sync::MutexGuard<'_, BuyerRecords> {
+    records.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shop {
@@ -145,7 +145,7 @@ impl Shop {
             let (placed, was_unknown) =
                 self.insist(&mut caller, &path, &buyer, &body, &mut dice).await;
             let Some(answer) = placed else {
-                lock(&self.books).open.insert(buyer);
+                lock(&self.records).open.insert(buyer);
                 continue;
             };
             if answer.status != 200 && answer.status != 201 {
@@ -154,18 +154,18 @@ impl Shop {
                 continue;
             }
             self.granted.fetch_add(1, Ordering::AcqRel);
-            lock(&self.books).grants.push(Instant::now());
+            lock(&self.records).grants.push(Instant::now());
             let id = answer.text_of("id").to_owned();
             let mut kept = Kept { id, buyer, state: Ended::Held, open: None };
             self.go_on(&mut caller, &mut kept, &mut dice).await;
-            lock(&self.books).kept.push(kept);
+            lock(&self.records).kept.push(kept);
         }
     }
 
     /// Records a refusal. A refused retry does not settle an unanswered earlier attempt.
     fn refused(&self, buyer: String, was_unknown: bool) {
-        let mut books = lock(&self.books);
-        let known = if was_unknown { &mut books.open } else { &mut books.refused };
+        let mut records = lock(&self.records);
+        let known = if was_unknown { &mut records.open } else { &mut records.refused };
         known.insert(buyer);
     }
 
@@ -179,7 +179,7 @@ impl Shop {
         let key = format!("{}-{verb}", kept.buyer);
         match self.insist(caller, &path, &key, &json!({}), dice).await {
             (Some(answer), _) if answer.status == 200 => {
-                assert_eq!(answer.text_of("state"), wanted.word(), "{path}: {answer:?}");
+                assert_eq!(answer.text_of("state"), wanted.name(), "{path}: {answer:?}");
                 kept.state = wanted;
             }
             (Some(answer), _) => panic!("{path}: {answer:?}"),
@@ -200,9 +200,9 @@ impl Shop {
         let until = Instant::now() + RETRY_FOR;
         let mut was_unknown = false;
         while Instant::now() < until {
-            let asked = Instant::now();
+            let sent_at = Instant::now();
             let sent = caller.post(path, key, body).await;
-            self.note(&sent, asked.elapsed());
+            self.note(&sent, sent_at.elapsed());
             if !try_again(&sent) {
                 let answer = sent.expect("what is lost is tried again");
                 assert!(answer.status < 500, "{path}: {answer:?}");
@@ -217,9 +217,9 @@ impl Shop {
     }
 
     fn note(&self, sent: &Sent, took: Duration) {
-        let mut books = lock(&self.books);
-        books.longest = books.longest.max(took);
-        let told = match sent {
+        let mut records = lock(&self.records);
+        records.longest = records.longest.max(took);
+        let slug = match sent {
             Ok(answer) if answer.status < 300 => "done".to_owned(),
             Ok(answer) if answer.status == 503 => {
                 format!("{} {}", answer.slug(), answer.text_of("reason"))
@@ -227,17 +227,17 @@ impl Shop {
             Ok(answer) => answer.slug().to_owned(),
             Err(lost) => format!("lost: {lost:?}"),
         };
-        *books.told.entry(told).or_default() += 1;
+        *records.problems.entry(slug).or_default() += 1;
     }
 }
 
-impl Books {
-    /// Compares the books with every running node's replica. Each acknowledged hold has its
+impl BuyerRecords {
+    /// Compares the records with every running node's replica. Each acknowledged hold has its
     /// reported state, no buyer has two holds, and no refused buyer has one.
     ///
     /// # Panics
     ///
-    /// If a replica differs from the books.
+    /// If a replica differs from the records.
     pub(crate) async fn verify(&self, fleet: &Fleet, item: &str) {
         fleet.settle().await;
         fleet.audit(item).await;
@@ -256,8 +256,8 @@ impl Books {
                 };
                 assert_eq!(hold["id"].as_str(), Some(kept.id.as_str()), "node {node}: {kept:?}");
                 let state = hold["state"].as_str().unwrap_or_default();
-                let may_be = kept.open.is_some_and(|open| open.word() == state);
-                assert!(may_be || state == kept.state.word(), "node {node}: {kept:?} and {hold}");
+                let may_be = kept.open.is_some_and(|open| open.name() == state);
+                assert!(may_be || state == kept.state.name(), "node {node}: {kept:?} and {hold}");
             }
             for (buyer, hold) in by_buyer {
                 assert!(self.open.contains(buyer), "node {node}: nobody asked for {hold}");

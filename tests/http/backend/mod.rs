@@ -36,7 +36,7 @@ static PROBLEM_INDEX: LazyLock<String> = LazyLock::new(|| {
     std::thread::spawn(fetch).join().expect("the index is served")
 });
 
-pub struct LedgerDesk {
+pub struct LedgerBackend {
     state: Arc<Mutex<State>>,
     /// Whether requests are processed. A waiting request is lost if its future is dropped.
     taking: tokio::sync::watch::Sender<bool>,
@@ -49,7 +49,7 @@ struct State {
     now: UnixMs,
     forced: Option<Outcome>,
     held_back: Option<tokio::sync::oneshot::Receiver<()>>,
-    asked: Vec<(Consistency, Hop)>,
+    options: Vec<(Consistency, Hop)>,
     status: NodeStatus,
     begun: Vec<MemberSpec>,
 }
@@ -65,8 +65,8 @@ pub fn settings() -> Settings {
     }
 }
 
-impl LedgerDesk {
-    pub fn new() -> Arc<LedgerDesk> {
+impl LedgerBackend {
+    pub fn new() -> Arc<LedgerBackend> {
         let leader = LeaderId { term: 7, node: NodeId(2) };
         let shard = ShardStatus {
             role: Role::Leader,
@@ -96,7 +96,7 @@ impl LedgerDesk {
             },
             ..NodeStatus::default()
         };
-        Arc::new(LedgerDesk {
+        Arc::new(LedgerBackend {
             taking: tokio::sync::watch::Sender::new(true),
             arrived: AtomicU64::new(0),
             state: Arc::new(Mutex::new(State {
@@ -105,7 +105,7 @@ impl LedgerDesk {
                 now: START,
                 forced: None,
                 held_back: None,
-                asked: Vec::new(),
+                options: Vec::new(),
                 status,
                 begun: Vec::new(),
             })),
@@ -152,8 +152,8 @@ impl LedgerDesk {
     }
 
     /// Returns the consistency and hop of the last request.
-    pub fn last_asked(&self) -> (Consistency, Hop) {
-        *self.state().asked.last().expect("something was asked")
+    pub fn last_options(&self) -> (Consistency, Hop) {
+        *self.state().options.last().expect("something was asked")
     }
 
     /// Changes the node's reported status.
@@ -179,7 +179,7 @@ impl State {
     }
 
     fn reply(&mut self, request: Request) -> Reply {
-        self.asked.push((request.consistency, request.hop));
+        self.options.push((request.consistency, request.hop));
         let leader = LeaderId { term: 7, node: NodeId(2) };
         let outcome = match (self.forced.take(), request.statement) {
             (Some(forced), _) => forced,
@@ -203,7 +203,7 @@ impl State {
     }
 }
 
-impl NodeApi for LedgerDesk {
+impl NodeApi for LedgerBackend {
     fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
         self.arrived.fetch_add(1, Ordering::SeqCst);
         let (state, mut taking) = (self.state.clone(), self.taking.subscribe());
@@ -259,7 +259,7 @@ impl NodeApi for LedgerDesk {
 
 /// An HTTP router on a fresh backend.
 pub struct Shop {
-    pub desk: Arc<LedgerDesk>,
+    pub backend: Arc<LedgerBackend>,
     pub router: Router,
 }
 
@@ -298,9 +298,9 @@ impl Shop {
     }
 
     pub fn with(limits: Limits) -> Shop {
-        let desk = LedgerDesk::new();
-        let router = router(&HttpState::of_node(desk.clone(), limits));
-        Shop { desk, router }
+        let backend = LedgerBackend::new();
+        let router = router(&HttpState::of_node(backend.clone(), limits));
+        Shop { backend, router }
     }
 
     /// Opens with one item of `total` units.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast::api::{Hold, HoldState};
 use holdfast::server::runtime::now;
 
-use super::call::{Answer, Told};
+use super::call::{Answer, CallResult};
 use super::plan::{ItemPlan, Plan};
 
 /// Microseconds of virtual time.
@@ -18,7 +18,7 @@ pub(crate) fn moment() -> Us {
 
 /// The history of one placement key.
 #[derive(Debug, Clone)]
-pub(crate) struct KeyBook {
+pub(crate) struct KeyRecord {
     pub(crate) item: usize,
     pub(crate) buyer: String,
     pub(crate) quantity: u64,
@@ -41,7 +41,7 @@ pub(crate) struct KeyBook {
 
 /// The history of one hold, as its buyer saw it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HoldBook {
+pub(crate) struct HoldRecord {
     /// Units sold by an acknowledged confirm.
     pub(crate) confirmed: Option<u64>,
     pub(crate) confirmed_since: Us,
@@ -79,7 +79,7 @@ pub(crate) struct Refusal {
     /// The refusal is correct if fewer units than this were free at some moment.
     pub(crate) wanted: u64,
     #[expect(dead_code, reason = "Debug prints it if the refusal was wrong")]
-    pub(crate) words: String,
+    pub(crate) message: String,
 }
 
 /// An interval during which an item was certainly paused.
@@ -92,9 +92,9 @@ pub(crate) struct Pause {
 
 /// The history of all clients.
 #[derive(Debug, Default)]
-pub(crate) struct Books {
-    pub(crate) keys: BTreeMap<String, KeyBook>,
-    pub(crate) holds: BTreeMap<String, HoldBook>,
+pub(crate) struct SaleRecords {
+    pub(crate) keys: BTreeMap<String, KeyRecord>,
+    pub(crate) holds: BTreeMap<String, HoldRecord>,
     pub(crate) adjustments: Vec<Adjustment>,
     pub(crate) refusals: Vec<Refusal>,
     pub(crate) pauses: Vec<Pause>,
@@ -113,22 +113,22 @@ pub(crate) fn hold_of(body: &serde_json::Value) -> Option<Hold> {
     serde_json::from_value(body.clone()).ok()
 }
 
-impl Books {
+impl SaleRecords {
     /// Returns an empty history for the plan's items.
-    pub(crate) fn of(plan: &Plan) -> Books {
+    pub(crate) fn of(plan: &Plan) -> SaleRecords {
         let which = |chosen: fn(&ItemPlan) -> bool| {
             (0..).zip(&plan.items).filter(|(_, item)| chosen(item)).map(|(at, _)| at).collect()
         };
-        Books {
+        SaleRecords {
             spread: which(ItemPlan::is_spread),
             walled: which(|item| !item.regions.is_empty()),
-            ..Books::default()
+            ..SaleRecords::default()
         }
     }
 
     /// Records a key before its first attempt.
     pub(crate) fn open_key(&mut self, key: &str, item: usize, buyer: &str, quantity: u64) {
-        let book = KeyBook {
+        let record = KeyRecord {
             item,
             buyer: buyer.to_owned(),
             quantity,
@@ -141,19 +141,19 @@ impl Books {
             voided: None,
             void_sent: false,
         };
-        self.keys.insert(key.to_owned(), book);
+        self.keys.insert(key.to_owned(), record);
     }
 
     /// Records that a key made this hold, whose state was read at some moment after `sent`.
     pub(crate) fn see_hold(&mut self, key: &str, sent: Us, hold: &Hold) -> Result<(), String> {
-        let Some(book) = self.keys.get_mut(key) else {
+        let Some(record) = self.keys.get_mut(key) else {
             return Err(format!("a hold for a key that nobody sent: {hold:?}"));
         };
-        if book.hold.get_or_insert_with(|| hold.id.clone()) != &hold.id {
-            return Err(format!("key {key} made two holds: {:?} and {}", book.hold, hold.id));
+        if record.hold.get_or_insert_with(|| hold.id.clone()) != &hold.id {
+            return Err(format!("key {key} made two holds: {:?} and {}", record.hold, hold.id));
         }
-        if hold.quantity != book.quantity
-            || hold.buyer.as_ref() != Some(&book.buyer)
+        if hold.quantity != record.quantity
+            || hold.buyer.as_ref() != Some(&record.buyer)
             || hold.reference.as_deref() != Some(key)
         {
             return Err(format!("the hold of key {key} differs from the request: {hold:?}"));
@@ -167,14 +167,19 @@ impl Books {
     }
 
     /// Records the result of one attempt to place.
-    pub(crate) fn place_told(&mut self, key: &str, sent: Us, told: &Told) -> Result<(), String> {
-        let answer = match told {
-            Told::Refused => return Ok(()),
-            Told::Lost => {
+    pub(crate) fn record_attempt(
+        &mut self,
+        key: &str,
+        sent: Us,
+        result: &CallResult,
+    ) -> Result<(), String> {
+        let answer = match result {
+            CallResult::Refused => return Ok(()),
+            CallResult::Lost => {
                 self.keys.get_mut(key).expect("opened").unknown += 1;
                 return Ok(());
             }
-            Told::Answer(answer) => answer,
+            CallResult::Answer(answer) => answer,
         };
         self.place_answered(key, sent, answer)
     }
@@ -186,25 +191,25 @@ impl Books {
         sent: Us,
         answer: &Answer,
     ) -> Result<(), String> {
-        let book = self.keys.get_mut(key).expect("opened");
-        let (item, quantity) = (book.item, book.quantity);
+        let record = self.keys.get_mut(key).expect("opened");
+        let (item, quantity) = (record.item, record.quantity);
         if !answer.is_definite() {
-            book.unknown += 1;
+            record.unknown += 1;
             return Ok(());
         }
         if matches!(answer.status, 200 | 201) {
-            if book.voided.is_some_and(|since| since < sent) {
+            if record.voided.is_some_and(|since| since < sent) {
                 return Err(format!("key {key} was voided and granted afterwards"));
             }
             let is_new = answer.status == 201 && !answer.replayed;
-            if is_new && std::mem::replace(&mut book.granted, true) {
+            if is_new && std::mem::replace(&mut record.granted, true) {
                 return Err(format!("key {key} was granted anew twice"));
             }
             if is_new {
                 self.grants.push((item, sent, moment()));
             }
             if is_new {
-                book.placed_at = answer.commit.map(|commit| (commit.shard, commit.index));
+                record.placed_at = answer.commit.map(|commit| (commit.shard, commit.index));
             }
             let hold = hold_of(&answer.body)
                 .ok_or_else(|| format!("a grant without a hold: {}", answer.body))?;
@@ -214,7 +219,7 @@ impl Books {
             return self.see_hold(key, sent, &hold);
         }
         if answer.status == 409 {
-            book.refused_at.extend(answer.commit.map(|commit| (commit.shard, commit.index)));
+            record.refused_at.extend(answer.commit.map(|commit| (commit.shard, commit.index)));
         }
         let wanted = match answer.slug() {
             // Other regions may have free units that this buyer cannot get.
@@ -223,18 +228,18 @@ impl Books {
             // For a spread item this refusal proves nothing: stock may be in transit.
             "insufficient-stock" if self.spread.contains(&item) => return Ok(()),
             "insufficient-stock" => quantity,
-            "key-voided" if !book.void_sent => {
+            "key-voided" if !record.void_sent => {
                 return Err(format!("key {key} is reported as voided without a void"));
             }
             _ => return Ok(()),
         };
-        let words = format!("{} for {key}: {}", answer.slug(), answer.body);
-        self.refusals.push(Refusal { item, sent, answered: moment(), wanted, words });
+        let message = format!("{} for {key}: {}", answer.slug(), answer.body);
+        self.refusals.push(Refusal { item, sent, answered: moment(), wanted, message });
         Ok(())
     }
 }
 
-impl HoldBook {
+impl HoldRecord {
     /// Checks a read of the hold against the operations acknowledged before `sent`.
     fn check(&self, sent: Us, hold: &Hold) -> Result<(), String> {
         let state = hold.state;

@@ -15,7 +15,7 @@ pub(crate) type Naming<'a> = &'a dyn Fn(&HoldId) -> String;
 #[expect(clippy::wildcard_enum_match_arm, reason = "no script has a later command")]
 pub(crate) fn answer(answer: &Answer, name: Naming) -> String {
     match answer {
-        Answer::Placed(_) => unreachable!("shown with its placement"),
+        Answer::Placed(_) => unreachable!("it is expanded with its placement"),
         Answer::Hold { hold, replayed } => view(hold, name) + replay_mark(*replayed),
         Answer::Item { item, created, replayed } => {
             item_view(item) + if *created { " created" } else { "" } + replay_mark(*replayed)
@@ -281,9 +281,9 @@ fn audit_line(audit: &Audit, b: &BucketAudit) -> String {
     )
 }
 
-/// Returns what was foreseen as a script writes it.
-pub(crate) fn foreseen(foreseen: &Precheck, name: Naming) -> String {
-    match foreseen {
+/// Returns a precheck as a script writes it.
+pub(crate) fn precheck(precheck: &Precheck, name: Naming) -> String {
+    match precheck {
         Precheck::Answer(known) => format!("answer {}", answer(known, name)),
         Precheck::Admit(Demand { bucket, quantity, free, buyer }) => {
             let mut text = format!("admit takes={quantity}");
