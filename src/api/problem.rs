@@ -34,7 +34,7 @@ pub struct Problem {
     #[schema(nullable = false)]
     pub field: Option<String>,
     /// The cause in one word: why nothing is granted (`quorum-lost`), which rule refuses
-    /// (`not-a-placing-key`, `quotas-exceed-total`), why a node does not serve (`loading`), or
+    /// (`not-a-placing-key`), why a node does not serve (`loading`), or
     /// which operation has an unknown outcome (`confirm-unanswered`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -107,8 +107,6 @@ pub struct Problem {
 
 /// The `reason` of `not-serving` while a node reads its log and pages.
 pub(crate) const REASON_LOADING: &str = "loading";
-/// The `reason` of `validation` for a total that would not cover the regions' quotas or floors.
-pub(crate) const REASON_QUOTAS: &str = "quotas-exceed-total";
 
 /// A field and the rule that it breaks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

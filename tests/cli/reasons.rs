@@ -1,4 +1,4 @@
-//! The command line decides by a problem's `reason`, and by its message only if it has none.
+//! The command line decides by a problem's members, and by its message only for an older node.
 
 use serde_json::json;
 
@@ -26,15 +26,19 @@ fn cluster_init_does_not_take_a_loading_node_for_an_empty_one() {
 }
 
 #[test]
-fn total_below_the_quotas_is_refused_with_a_reason_that_selects_the_advice() {
+fn advice_for_a_total_below_the_quotas_does_not_depend_on_the_message() {
     let (url, line) = (shop(), "item adjust x --delta -1");
-    json(&url, "item create x --total 10 --region eu=6 --region us=4", 0);
+    let item = json(&url, "item create x --total 10 --region eu=6 --region us=4", 0);
     let mut problem = json(&url, line, 1)["problem"].take();
-    assert_eq!(problem["reason"], "quotas-exceed-total", "{problem}");
-    (problem["detail"], problem["errors"]) = (json!("Other words."), json!([]));
-    let node = Scripted::start(vec![scripted::json(422, &problem.to_string())]);
+    problem["detail"] = json!("Other words.");
+    problem["errors"][0]["rule"] = json!("other words");
+    let steps = [(422, problem), (200, item)];
+    let node =
+        Scripted::start(steps.map(|(status, it)| scripted::json(status, &it.to_string())).into());
     let output = holdfast(&node.url(), line);
     assert!(String::from_utf8_lossy(&output.stderr).contains("Use --region"), "{output:?}");
+    let output = holdfast(&url, "item adjust x --delta 0");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("--region"), "{output:?}");
 }
 
 /// The cause is cut out of clap's text, whose label and hints may change with its version.

@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, REASON_QUOTAS};
+use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::output::advice::shell_quote;
@@ -55,22 +55,34 @@ impl AdjustArgs {
                 }
             }
         };
-        match with_key(&key, sent).await? {
-            Err(CallError::Refused(problem)) => {
-                Err(CliError::Refused(with_quota_advice(problem, &item, region.is_some())))
-            }
-            answered => Ok(answered?.body),
-        }
+        let problem = match with_key(&key, sent).await? {
+            Err(CallError::Refused(problem)) => problem,
+            answered => return Ok(answered?.body),
+        };
+        // For a valid removal, only the regions' quotas and floors can make the amount wrong.
+        let may_remove = delta.is_none_or(|delta| delta < 0 && delta.unsigned_abs() <= UNITS_MAX);
+        let is_below_quotas = may_remove
+            && is_about_the_amount(&problem)
+            && (region.is_some() || has_several_regions(client, &item).await);
+        Err(CliError::Refused(match is_below_quotas {
+            true => with_quota_advice(problem, &item, region.is_some()),
+            false => problem,
+        }))
     }
+}
+
+fn is_about_the_amount(problem: &Problem) -> bool {
+    let field = problem.members.get("errors").and_then(|errors| errors[0]["field"].as_str());
+    matches!(field, Some("delta" | "set_total"))
+}
+
+async fn has_several_regions(client: &Client, item: &str) -> bool {
+    let found = client.get(&item_path(item, "")).await;
+    found.is_ok_and(|it| it.body["regions"].as_object().is_some_and(|regions| regions.len() > 1))
 }
 
 /// Adds advice to a refusal of a total that would no longer cover the regions' quotas.
 fn with_quota_advice(problem: Problem, item: &str, has_region: bool) -> Problem {
-    // An older node sends no reason.
-    let has_phrase = || problem.detail.contains("the quotas, and their floors");
-    if !problem.reason_code().map_or_else(has_phrase, |reason| reason == REASON_QUOTAS) {
-        return problem;
-    }
     let item = shell_quote(item);
     let way = if has_region {
         "A region keeps its floor: remove fewer units, or lower the floor first"
@@ -115,20 +127,18 @@ mod tests {
 
     #[test]
     fn fewer_units_than_the_regions_were_given_name_the_flag_that_helps() {
-        let refused = |rule: &str| {
-            let errors = json!([{"field": "delta", "rule": rule}]);
-            let members = json!({"detail": format!("`delta`: {rule}."), "errors": errors});
+        let refused = |field: &str| {
+            let errors = json!([{"field": field, "rule": "is wrong"}]);
+            let members = json!({"detail": format!("`{field}` is wrong."), "errors": errors});
             Problem::from_members(422, members.as_object().cloned().unwrap_or_default(), None)
         };
-        let quotas = "the quotas, and their floors, would be more than the total";
-        let response = with_quota_advice(refused(quotas), "x", false).detail;
+        let response = with_quota_advice(refused("set_total"), "x", false).detail;
         assert!(
             response.contains("--region") && response.contains("holdfast item regions x"),
             "{response}"
         );
-        let response = with_quota_advice(refused(quotas), "x", true).detail;
+        let response = with_quota_advice(refused("delta"), "x", true).detail;
         assert!(response.contains("floor first") && !response.contains("--region"), "{response}");
-        let other = refused("is not 0");
-        assert_eq!(with_quota_advice(other.clone(), "x", false), other);
+        assert!(is_about_the_amount(&refused("delta")) && !is_about_the_amount(&refused("region")));
     }
 }

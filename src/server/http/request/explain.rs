@@ -5,7 +5,7 @@
 //! is parsed a second time, for refused requests only.
 
 use super::json::{self, Json};
-use crate::api::{FieldError, REASON_QUOTAS};
+use crate::api::FieldError;
 use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::{BrokenRule, HttpError, Violations};
 use crate::server::ledger::Obstacle;
@@ -100,7 +100,6 @@ fn translate(problem: &mut ProblemBody, obstacle: Option<Obstacle>, sent: &Json<
         }
         let rule = match obstacle {
             Some(obstacle) => {
-                problem.reason = (obstacle == Obstacle::Quotas).then(|| REASON_QUOTAS.to_owned());
                 let ((must_be, subject), got) = (requirement_of(obstacle), got(sent, &field));
                 BrokenRule::Predicate(format!("must be {must_be}{got}, but {subject}{rule}"))
             }
