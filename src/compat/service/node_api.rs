@@ -239,3 +239,65 @@ impl Service {
 fn converted<From: Into<To>, To>(all: Vec<From>) -> Vec<To> {
     all.into_iter().map(Into::into).collect()
 }
+
+#[cfg(all(test, not(feature = "sim")))]
+mod tests {
+    use std::future::ready;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::ledger::UnixMs;
+    use crate::server::ledger::{Command, ItemName, SetLabel};
+    use crate::server::raft::{EntryBuilder, packed};
+    use crate::server::service::NodeApi as _;
+    use crate::shard::{Consistency, Hop, Outcome};
+
+    /// A node that is late for every request.
+    struct LateNode;
+
+    impl NodeApi for LateNode {
+        fn ask(&self, _: Request) -> BoxFuture<'static, Reply> {
+            Box::pin(ready(Reply { outcome: Outcome::Late, commit: None, leader: None }))
+        }
+
+        fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>> {
+            Box::pin(futures_util::future::join_all(requests.into_iter().map(|it| self.ask(it))))
+        }
+
+        fn status(&self) -> NodeStatus {
+            NodeStatus::default()
+        }
+
+        fn adopt(&self, _: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
+            Box::pin(ready(Err(CANNOT_JOIN.to_owned())))
+        }
+
+        fn begin(&self, _: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>> {
+            Box::pin(ready(Err(CANNOT_JOIN.to_owned())))
+        }
+    }
+
+    #[test]
+    fn command_without_an_old_form_reaches_no_released_caller() {
+        use new::Outcome::{Late, Unsupported};
+        let newer = || Command::SetLabel(SetLabel { name: ItemName::default(), label: "x".into() });
+        let request = |command: Command| new::Request {
+            statement: command.into(),
+            deadline: crate::runtime::now(),
+            consistency: Consistency::Leader,
+            hop: Hop::Forward,
+        };
+        let node = ReleasedNode(Arc::new(LateNode));
+        let alone = node.ask(request(newer())).now_or_never().expect("at once");
+        assert_eq!(alone.outcome, Unsupported);
+        let mixed = [Command::Advance, newer(), Command::Advance].map(request).into();
+        let replies = node.ask_many(mixed).now_or_never().expect("at once");
+        let outcomes: Vec<_> = replies.into_iter().map(|reply| reply.outcome).collect();
+        assert_eq!(outcomes, [Late, Unsupported, Late]);
+
+        let mut entry = EntryBuilder::new(1 << 10, SchemaVersion::NEWEST);
+        assert!(entry.push(&packed(newer())));
+        assert!(entry.finish(UnixMs(1)).batch().is_err());
+    }
+}
