@@ -75,7 +75,7 @@ pub(crate) struct HttpError {
     /// The source of `problem.errors`, unless the ledger has refused the request.
     pub violations: Option<Box<Violations>>,
     /// The fact behind the only one of `problem.errors`, if the ledger has named one.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<Box<Obstacle>>,
     /// The address of the node that leads, for a 307.
     redirect_to: Option<String>,
     /// Whether to close the connection after the response.

@@ -77,7 +77,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
         Refusal::Infeasible { field, obstacle } => {
             let problem = validation(vec![api::FieldError { field, rule: obstacle.rule() }]);
-            return HttpError { obstacle: Some(obstacle), ..problem.into() };
+            return HttpError { obstacle: Some(Box::new(obstacle)), ..problem.into() };
         }
         Refusal::ItemNotFound => not_found("item"),
         Refusal::RegionNotFound => not_found("region"),

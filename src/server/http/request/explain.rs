@@ -78,8 +78,8 @@ impl<'a> BatchExplainer<'a> {
 
 fn complete(failure: &mut HttpError, sent: &Json<'_>) {
     let problem = &mut *failure.problem;
-    let own = failure.violations.take();
-    let mut violations = own.map_or_else(|| translate(problem, failure.obstacle, sent), |own| *own);
+    let (own, obstacle) = (failure.violations.take(), failure.obstacle.as_deref().copied());
+    let mut violations = own.map_or_else(|| translate(problem, obstacle, sent), |own| *own);
     for (field, rule) in &mut violations.0 {
         if let BrokenRule::Requirement(text) = rule {
             text.push_str(&got(sent, field));
