@@ -114,6 +114,7 @@ pub fn empty_handler_router() -> Router {
 
 impl HttpState {
     /// Creates the HTTP state of a node.
+    #[doc(hidden)]
     pub fn of_node(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<HttpState> {
         let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
         let (access, counts) = (node.access().unwrap_or_else(open), HttpCounters::new());

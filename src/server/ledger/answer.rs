@@ -114,6 +114,7 @@ pub struct HoldTerms {
 
 impl Placed {
     /// Builds the full view of the hold from the placement that created it.
+    #[doc(hidden)]
     pub fn expand(&self, place: PlaceRef<'_>) -> HoldView {
         let terms = &*self.terms;
         HoldView {

@@ -80,6 +80,7 @@ impl Service {
     }
 
     /// Answers one request by its deadline.
+    #[doc(hidden)]
     pub async fn serve(self: Arc<Self>, request: Request) -> Reply {
         let Request { statement, deadline, consistency, hop } = request;
         let router = &self.router;
@@ -113,6 +114,7 @@ impl Service {
     }
 
     /// Answers each request, in order. The deadline and hop of the first apply to all.
+    #[doc(hidden)]
     pub async fn serve_all(self: Arc<Self>, requests: Vec<Request>) -> Vec<Reply> {
         let Some(&Request { deadline, hop, .. }) = requests.first() else { return Vec::new() };
         let (mut groups, mut replies) = self.router.group(requests, deadline).await;

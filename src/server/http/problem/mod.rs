@@ -1,6 +1,6 @@
 //! Maps the node's replies to HTTP problems.
 //!
-//! [`map_reply`] maps outcomes, and [`refusal`] maps the ledger's refusals. An unknown outcome is
+//! [`map_reply`] maps outcomes, and [`refusals`] maps the ledger's refusals. An unknown outcome is
 //! never reported as a refusal. Every problem states the cause and the caller's next step.
 
 pub(super) mod advice;

@@ -293,6 +293,7 @@ impl Command {
 impl Ledger {
     /// Checks a command against applied state, without changing anything. Receipts are always
     /// checked before stock.
+    #[doc(hidden)]
     pub fn precheck(&self, command: &Command) -> Precheck {
         command.check(self).into()
     }

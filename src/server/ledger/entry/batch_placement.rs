@@ -232,6 +232,7 @@ impl Ledger {
     /// Like [`Ledger::precheck`] for many placements, with the results of
     /// [`Ledger::prefetch_places`]. Fills `prechecks` with one element per input; `None` stays
     /// `None`.
+    #[doc(hidden)]
     pub fn precheck_all<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,

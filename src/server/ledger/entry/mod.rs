@@ -14,6 +14,7 @@ use crate::server::planted::{Fault, planted};
 
 impl Ledger {
     /// Applies one entry and returns one answer per command, in order.
+    #[doc(hidden)]
     pub fn apply_entry(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
         let mut answers = AnswerSink::kept(batch.count());
         self.entry(index, batch, &mut answers);
@@ -22,6 +23,7 @@ impl Ledger {
 
     /// Like [`Ledger::apply_entry`], but skips building the answers. For replicas on which no
     /// caller waits.
+    #[doc(hidden)]
     pub fn apply_without_answers(&mut self, index: LogIndex, batch: &impl Commands) {
         self.context.unanswered = true;
         self.entry(index, batch, &mut AnswerSink::dropped());

@@ -55,6 +55,7 @@ impl Ledger {
 
     /// Hashes placements and prefetches their memory. Fills `prefetched` with one element per
     /// input. Pass `None` for a command that is not a placement.
+    #[doc(hidden)]
     pub fn prefetch_places<'a>(
         &self,
         places: impl Iterator<Item = Option<PlaceRef<'a>>>,

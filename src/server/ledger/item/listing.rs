@@ -26,6 +26,7 @@ pub struct ItemSummary {
 
 impl Ledger {
     /// Finds an item on its home shard by number, including a deleted one that is not yet erased.
+    #[doc(hidden)]
     pub fn item_by_number(&self, home: ShardId, item: ItemNumber) -> Option<ItemView> {
         self.items.get(&(home, item))?.view((home, item))
     }
@@ -60,6 +61,7 @@ impl Ledger {
 
     /// Returns the command that pauses this shard's copy of an item, or `None` if there is no copy.
     /// Recovery uses it when the home shard has lost the item.
+    #[doc(hidden)]
     pub fn copy_pause(&self, item: ItemRef) -> Option<Configure> {
         let record = &self.items.get(&(item.home, item.item))?.record;
         (record.home.is_none() && !record.retired).then(|| Configure {

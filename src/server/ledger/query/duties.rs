@@ -93,6 +93,7 @@ impl Ledger {
 
     /// Returns the duties of up to `limit` buckets and `limit` items, and the next cursor. The
     /// cursor keeps blocked duties from starving later ones.
+    #[doc(hidden)]
     pub fn next_duties(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
         let mut duties = Vec::new();
         let unsettled = next_of(&self.context.unsettled, from.bucket, limit);

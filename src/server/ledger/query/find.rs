@@ -35,6 +35,7 @@ const ANSWERS_MAX: usize = 10_001;
 
 impl Ledger {
     /// Answers a query from applied state, at applied ledger time.
+    #[doc(hidden)]
     pub fn run_query(&self, query: &Query) -> Found {
         self.find(query).unwrap_or(Found::NotFound)
     }

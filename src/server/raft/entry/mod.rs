@@ -51,6 +51,7 @@ impl Payload {
     /// # Errors
     ///
     /// [`CodecError`] if this build cannot decode the bytes. The node must then stop.
+    #[doc(hidden)]
     pub fn decode(&self) -> Result<Unpacked<'_>, CodecError> {
         match self.0.split_first() {
             Some((&TAG_BATCH, bytes)) => decode::read_batch(bytes),

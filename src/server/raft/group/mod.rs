@@ -216,6 +216,7 @@ impl Group {
     /// # Errors
     ///
     /// [`ProposeError::Unknown`] if the Raft core has stopped.
+    #[doc(hidden)]
     pub async fn submit(
         &self,
         payload: Payload,
