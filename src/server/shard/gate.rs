@@ -454,6 +454,9 @@ pub(crate) fn receipt_of(
 fn shows_receipt(answer: &Answer) -> bool {
     match answer {
         Answer::Placed(_) | Answer::Hold { .. } | Answer::Voided { .. } => true,
+        // These commands have no key, but recognise their own effect. A token's secret would be
+        // lost with the answer.
+        Answer::Access(_) | Answer::Webhook(_) | Answer::Section(_) | Answer::Draw(_) => true,
         Answer::Item { replayed, .. } | Answer::Moved { replayed, .. } => *replayed,
         Answer::Refused(refusal) => {
             matches!(refusal, Refusal::KeyReused { .. } | Refusal::KeyVoided)
@@ -465,10 +468,6 @@ fn shows_receipt(answer: &Answer) -> bool {
         | Answer::Accepted { .. }
         | Answer::Settled
         | Answer::Copy(_)
-        | Answer::Access(_)
-        | Answer::Webhook(_)
-        | Answer::Section(_)
-        | Answer::Draw(_)
         | Answer::Undecoded(_)
         | Answer::Noted => false,
     }

@@ -1,7 +1,9 @@
 //! Tests idempotency keys: replays, joining a key in flight, and entries with lost results.
 
 use super::*;
-use crate::server::ledger::NodeId;
+use crate::server::ledger::{NodeId, SetAccess};
+use crate::server::raft::fixtures::apply_on;
+use crate::server::raft::packed;
 use crate::server::shard::pending_calls::WATCH_INTERVAL;
 
 #[test]
@@ -230,5 +232,18 @@ fn receipt_query_reports_a_key_in_flight() {
             other => panic!("no receipt: {other:?}"),
         }
         assert!(harness.is_idle());
+    });
+}
+
+#[test]
+fn lost_answer_to_a_change_of_access_is_recovered_from_its_effect() {
+    run(async {
+        let harness = Harness::open(limits(), 1).await;
+        let (group, command) = (&harness.alone.group, Command::SetAccess(SetAccess::Found));
+        let recovered = || receipt_of(group.replica(), &packed(command.clone()));
+        assert_eq!(recovered(), None);
+        let lost = apply_on(group, &command).await.answers.pop();
+        assert!(matches!(lost, Some(Answer::Access(_))), "{lost:?}");
+        assert_eq!(recovered().map(|(answer, _)| answer), lost);
     });
 }
