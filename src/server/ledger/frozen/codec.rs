@@ -4,7 +4,7 @@
 //! value is written as the variant number [`TAGGED`] and a byte string. That string is MessagePack
 //! with the names of all variants and fields, so a later optional field needs no new format. Names
 //! are therefore part of the format. A node may write a tagged value only when the cluster's
-//! schema version has it.
+//! schema version has it. A reader ignores unknown fields, which that rule keeps at their defaults.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -24,11 +24,6 @@ type TaggedWriter<'a> = rmp_serde::Serializer<
     &'a mut Vec<u8>,
     rmp_serde::config::StructMapConfig<rmp_serde::config::DefaultConfig>,
 >;
-
-/// Returns the tagged form of a part of a value.
-pub(super) fn tagged(value: &impl Serialize) -> Option<Vec<u8>> {
-    rmp_serde::to_vec_named(value).ok()
-}
 
 /// Implements the serde traits. `#[serde(remote = "Self")]` has made the derived code, which is
 /// that of the tagged form, into inherent functions.

@@ -18,8 +18,8 @@
 //! [`Freeze`] converts back, and reports whether the old form lacks anything. A value without an
 //! exact old form is written in the tagged form of `codec.rs`.
 //!
-//! This module does not change when the engine grows: each conversion has a default arm or default
-//! fields.
+//! Each conversion has a default arm or default fields, so the engine's own types grow without a
+//! change here. A struct that both sides still share must be copied here before it grows.
 
 #![allow(
     unreachable_patterns,

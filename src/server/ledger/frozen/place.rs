@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::packing::{marked, pack, unmarked, unpack};
-use super::{Freeze, LAST, codec};
+use super::{Freeze, LAST};
 use crate::server::ledger::cart::CartRole;
 use crate::server::ledger::page::value;
 use crate::server::ledger::seats::UnitChoice;
@@ -165,11 +165,20 @@ impl PlaceOptions {
         (&self.choice, self.wait_ms, &self.cart)
     }
 
+    /// Returns the fields that differ from their defaults, so a later field changes nothing here.
+    pub(super) fn given_fields(&self) -> serde_json::Value {
+        let (mut own, none) = (serde_json::json!(self), serde_json::json!(PlaceOptions::none()));
+        if let Some(fields) = own.as_object_mut() {
+            fields.retain(|name, value| none.get(name) != Some(value));
+        }
+        own
+    }
+
     /// Appends bytes that identify the options. Carts store a hash of them, so they never change.
     pub(in crate::server::ledger) fn write_identity(&self, out: &mut Vec<u8>) {
         value::encode(&self.old_fields(), out);
         if self.since() > LAST {
-            out.extend(codec::tagged(self).unwrap_or_default());
+            out.extend(self.given_fields().to_string().bytes());
         }
     }
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Freeze;
-use super::codec::{tagged, write_tagged};
+use super::codec::write_tagged;
 use crate::server::codec;
 use crate::server::ledger::tests::{Shard, define, name, settings};
 use crate::server::ledger::{
@@ -103,10 +103,21 @@ fn tagged_value_may_lack_the_fields_that_were_added_later() {
     }});
     let mut place = Place { name: name(), key: "k".into(), quantity: 2, ..Place::default() };
     place.options.wait_ms = Some(5);
-    let mut bytes = tagged(&fields).expect("small");
+    let mut bytes = rmp_serde::to_vec_named(&fields).expect("small");
     assert_eq!(Command::from_tagged(&bytes), Ok(Command::Place(place)));
     bytes.push(0);
     assert!(Command::from_tagged(&bytes).is_err());
+}
+
+/// Carts store a hash of these bytes.
+#[test]
+fn identity_of_options_has_only_the_given_fields() {
+    let mut options = Place::default().options;
+    options.wait_ms = Some(5);
+    let mut bytes = Vec::new();
+    options.write_identity(&mut bytes);
+    assert_eq!(bytes, [0, 1, 5, 0]);
+    assert_eq!(options.given_fields().to_string(), r#"{"wait_ms":5}"#);
 }
 
 #[test]
