@@ -72,7 +72,9 @@ fn refused(refusal: &Refusal, name: Naming) -> String {
         Refusal::ExtendBudgetSpent { extends_used, latest } => {
             format!("extend-budget-spent used={extends_used} latest={latest}")
         }
-        Refusal::Invalid { field, rule: _ } => format!("invalid field={field}"),
+        Refusal::Invalid { field, .. } | Refusal::Infeasible { field, .. } => {
+            format!("invalid field={field}")
+        }
         Refusal::ItemNotFound => "item-not-found".to_string(),
         Refusal::RegionNotFound => "region-not-found".to_string(),
         Refusal::HoldNotFound => "hold-not-found".to_string(),

@@ -534,7 +534,9 @@ fn short(answer: &Answer) -> String {
         Answer::Hold { hold, replayed } => {
             hold.state.word().to_string() + if *replayed { " replayed" } else { "" }
         }
-        Answer::Refused(Refusal::Invalid { .. }) => "refused invalid".into(),
+        Answer::Refused(Refusal::Invalid { .. } | Refusal::Infeasible { .. }) => {
+            "refused invalid".into()
+        }
         Answer::Refused(Refusal::InsufficientStock { available }) => {
             format!("refused insufficient-stock {available}")
         }
