@@ -122,11 +122,13 @@ fn c17_a_hung_sync_shows_in_the_health_and_answers_nothing() {
         assert_eq!(node.health().oldest_unsynced, None);
         until("the spare", || node.health().spares == 1).await;
         disk.set_hung(true);
+        let before = disk.syncs();
         let mut done = append(&log, 0, b"stuck");
-        until("age", || {
-            node.health().oldest_unsynced.is_some_and(|age| age > Duration::from_millis(20))
-        })
-        .await;
+        // The age counts from the append. On a busy machine the sync begins much later.
+        until("the sync", || disk.syncs() > before).await;
+        let age = || node.health().oldest_unsynced.expect("the append is not synced");
+        let at_sync = age();
+        until("age", || age() > at_sync + Duration::from_millis(20)).await;
         assert!(done.try_recv().is_err(), "not acknowledged yet");
         assert_eq!(log.read(0..9, 100).expect("from memory").len(), 1);
         assert_eq!(node.health().failed, None);
