@@ -77,7 +77,9 @@ pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, CodecError> 
 ///
 /// [`CodecError::Bincode`] if the value is malformed.
 pub fn decode_front<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, CodecError> {
-    Ok(options().allow_trailing_bytes().deserialize_from(bytes)?)
+    // A reader allocates whatever length the input claims, up to the limit.
+    let limit = RECORD_BYTES_MAX.min(bytes.len() as u64);
+    Ok(options().with_limit(limit).allow_trailing_bytes().deserialize_from(bytes)?)
 }
 
 /// The first four bytes of every envelope.
