@@ -7,9 +7,10 @@ mod export;
 mod import;
 mod layout;
 mod lookalikes;
+mod resume;
 mod rules;
 pub(super) mod sections;
-mod sheet;
+pub(super) mod sheet;
 mod waiting;
 
 use clap::{Args, Subcommand};
@@ -22,7 +23,7 @@ use super::output::format::counted;
 use super::output::{list_in, prompt, rows};
 use super::request::{availability_path, edit, find, item_path, repeatable, send};
 use super::{CliError, GlobalArgs};
-use crate::client::Client;
+use crate::client::{Answered, Client};
 use rules::RuleArgs;
 
 #[derive(Debug, Subcommand)]
@@ -118,10 +119,16 @@ hall.json:
     #[command(after_help = "Example:
   holdfast item pause ticket-1")]
     Pause(ItemArg),
-    /// Grant holds again after `pause`.
-    #[command(after_help = "Example:
-  holdfast item resume ticket-1")]
-    Resume(ItemArg),
+    /// Grant holds again after `pause`, for one item or for all that a file lists.
+    ///
+    /// With --from, the whole file is checked first. A row that fails does not stop the others,
+    /// and the command is safe to interrupt and to repeat. It exits 1 if an item was refused, and
+    /// 3 if the result for an item is unknown.
+    #[command(after_help = "Examples:
+  holdfast item resume ticket-1
+  holdfast item resume --from restored.resume.csv
+  holdfast item export --tenant shop | holdfast item resume --tenant shop --from -")]
+    Resume(resume::ResumeArgs),
     /// Stop granting holds permanently. Open holds can still be confirmed.
     ///
     /// A closed item cannot be reopened. To stop selling temporarily, use `pause`.
@@ -180,12 +187,16 @@ pub(super) struct ItemArg {
 const DEFINITION: &[&str] =
     &["hold", "limit_per_buyer", "buyer_required", "sale", "metadata", "waiting", "draw"];
 
-/// The concurrent calls of an import or export. Concurrent writes share a log entry and its sync.
+/// The concurrent calls for the rows of a file. Concurrent writes share a log entry and its sync.
 const CALLS_AT_ONCE: u64 = 64;
 
 /// Returns how many calls to run at once. Under a low rate limit, too many would time out.
 async fn concurrency(client: &Client) -> usize {
-    let caller = client.get("/v1/self").await.ok();
+    concurrency_of(client.get("/v1/self").await.ok())
+}
+
+/// As [`concurrency`], from the response to `GET /v1/self`.
+fn concurrency_of(caller: Option<Answered>) -> usize {
     let rate = caller.and_then(|caller| caller.body["limits"]["calls_per_second"].as_u64());
     rate.map_or(CALLS_AT_ONCE, |rate| (rate / 4).clamp(1, CALLS_AT_ONCE)) as usize
 }
@@ -194,6 +205,7 @@ impl ItemVerb {
     /// Returns whether the verb may take long and shows its own progress.
     pub(super) fn shows_progress(&self) -> bool {
         matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_) | ItemVerb::Sections(_))
+            || matches!(self, ItemVerb::Resume(resume) if resume.has_file())
     }
 
     /// Prompts for confirmation on a terminal before an item is closed or its sales are erased.
@@ -255,7 +267,7 @@ impl ItemVerb {
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,
             ItemVerb::Draw(draw) => return draw.run(&client, console).await,
             ItemVerb::Pause(named) => named.post(&client, "/pause").await?,
-            ItemVerb::Resume(named) => named.post(&client, "/resume").await?,
+            ItemVerb::Resume(resume) => return Box::pin(resume.run(&client, &global)).await,
             ItemVerb::Close { named, .. } => named.post(&client, "/close").await?,
             ItemVerb::Delete { item, if_match: Some(revision), .. } => {
                 let path = item_path(&item, "");

@@ -6,6 +6,7 @@ mod import;
 mod manual;
 mod operator;
 mod reasons;
+mod resume;
 mod scripted;
 mod verbs;
 mod with_ledger;

@@ -20,6 +20,7 @@ mod machine;
 mod monitoring;
 mod race;
 mod released;
+mod resume;
 mod retry;
 mod retryable;
 mod seat_verbs;

@@ -12,12 +12,12 @@ use std::path::PathBuf;
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use super::concurrency;
 use super::lookalikes::Lookalikes;
-use super::sheet::{ERRORS_MAX, FILE_BYTES_MAX, Sheet, SheetRow};
+use super::sheet::{FILE_BYTES_MAX, Sheet, SheetRow, report_errors};
 use crate::cli::CliError;
 use crate::cli::json::read_bounded;
 use crate::cli::output::format::counted;
@@ -113,22 +113,7 @@ impl ImportArgs {
         let spinner = progress::spinner("checking the file");
         let parsed = Sheet::parse(&bytes);
         spinner.finish_and_clear();
-        parsed.map_err(|errors| {
-            for error in &errors {
-                console.message(&error.to_string());
-            }
-            let count = match errors.len() {
-                1 => "1 error".to_owned(),
-                count @ ERRORS_MAX.. => format!("stopped checking after {count} errors"),
-                count => format!("{count} errors"),
-            };
-            let failure = CliError::Usage(format!("{count} in the file; nothing was imported"));
-            if console.is_json() {
-                let (error, code) = (failure.to_string(), failure.exit_code());
-                console.object(&json!({"error": error, "exit_code": code, "errors": errors}));
-            }
-            failure
-        })
+        parsed.map_err(|errors| report_errors(&errors, "nothing was imported", console))
     }
 }
 

@@ -1,19 +1,22 @@
 //! Reads a stock list as spreadsheets save it, and checks every cell. `docs/import.md` describes
 //! the format.
 
-pub(super) mod cells;
+pub(in crate::cli) mod cells;
 pub(super) mod columns;
 pub(super) mod encoding;
 mod money;
+pub(in crate::cli) mod table;
 
 use std::collections::HashMap;
 use std::fmt;
 
 use csv::StringRecord;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::api::UNITS_MAX;
+use crate::cli::CliError;
+use crate::cli::output::Console;
 use cells::excerpt;
 use columns::{COLUMNS, STOCK_COLUMNS, SheetColumn};
 
@@ -26,7 +29,7 @@ const ROWS_MAX: usize = 1_000_000;
 /// The header must be among this many first rows.
 const HEADER_ROW_MAX: usize = 100;
 /// Checking stops after the row that reaches this many errors.
-pub(super) const ERRORS_MAX: usize = 1_000;
+const ERRORS_MAX: usize = 1_000;
 
 /// A stock list without errors.
 #[derive(Debug)]
@@ -56,7 +59,7 @@ impl SheetRow {
 
 /// A mistake in a cell, a row or the whole file.
 #[derive(Debug, Serialize)]
-pub(super) struct SheetError {
+pub(in crate::cli) struct SheetError {
     row: Option<usize>,
     /// The column's letters in a spreadsheet.
     column: Option<String>,
@@ -84,6 +87,24 @@ impl fmt::Display for SheetError {
         }
         f.write_str(&self.message)
     }
+}
+
+/// Prints the errors of a file, and returns the failure. `effect` is like "nothing was imported".
+pub(super) fn report_errors(errors: &[SheetError], effect: &str, console: Console) -> CliError {
+    for error in errors {
+        console.message(&error.to_string());
+    }
+    let count = match errors.len() {
+        1 => "1 error".to_owned(),
+        count @ ERRORS_MAX.. => format!("stopped checking after {count} errors"),
+        count => format!("{count} errors"),
+    };
+    let failure = CliError::Usage(format!("{count} in the file; {effect}"));
+    if console.is_json() {
+        let (error, code) = (failure.to_string(), failure.exit_code());
+        console.object(&json!({"error": error, "exit_code": code, "errors": errors}));
+    }
+    failure
 }
 
 /// Names a zero-based column as spreadsheets do: A to Z, then AA.
@@ -144,6 +165,54 @@ impl CsvRecord<'_> {
     fn cell(&self, at: usize) -> &str {
         cells::trim(self.cells.get(at).unwrap_or_default())
     }
+
+    /// Refuses a record whose cells may have swallowed rows or slipped into other columns.
+    /// `numeric` has the positions of the columns that may hold numbers.
+    fn check_shape(
+        &self,
+        header: &CsvRecord<'_>,
+        delimiter: u8,
+        mut numeric: impl Iterator<Item = usize>,
+    ) -> Result<(), SheetError> {
+        let fail = |at, why: &str| Err(SheetError::in_cell(self.number, at, None, why.into()));
+        // The reader tolerates stray quotes, and then reads the following rows as one cell.
+        let is_runaway = |cell: &str| {
+            cell.contains('\n')
+                && (self.source.len() > LINE_BYTES_MAX
+                    || !self.source.contains(&format!("\"{}\"", cell.replace('"', "\"\""))))
+        };
+        if let Some(at) = self.cells.iter().position(is_runaway) {
+            return fail(at, "the quotation mark that opens this cell is not closed");
+        }
+        let width = header.cells.len();
+        if self.cells.len() <= width {
+            return Ok(());
+        }
+        let is_split = |at: &usize| {
+            let (left, right) = (self.cells[*at].trim(), &self.cells[at + 1]);
+            cells::is_digits(left) && cells::is_digits(right) && right.len() == 3
+        };
+        if let Some(at) = numeric.find(is_split).filter(|_| delimiter == b',') {
+            return fail(at, "the row has more cells than the header: write 1,500 as 1500");
+        }
+        match (width..self.cells.len()).find(|at| !self.cells[*at].trim().is_empty()) {
+            Some(at) => fail(at, "the row has more cells than the header: is a quote missing?"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns the first line that is not blank.
+fn first_line(text: &str) -> Result<&str, SheetError> {
+    let first = text.lines().find(|line| !line.trim().is_empty());
+    first.ok_or_else(|| SheetError::new(None, "the file is empty"))
+}
+
+/// Returns the delimiters to try, beginning with the one that a first line `sep=` declares.
+fn delimiters(first_line: &str) -> impl Iterator<Item = u8> {
+    let declared = first_line.trim_matches('"').to_ascii_lowercase();
+    let declared = declared.strip_prefix("sep=").and_then(|rest| rest.bytes().next());
+    declared.filter(u8::is_ascii).into_iter().chain(*b",;\t|")
 }
 
 /// Returns the records that are not empty. Lines must end with LF.
@@ -178,12 +247,8 @@ struct SheetHeader<'a> {
 impl<'a> SheetHeader<'a> {
     /// Finds the first row that some delimiter splits into `item` and at least one of [`COLUMNS`].
     fn find(text: &'a str, notes: &mut Vec<String>) -> Result<SheetHeader<'a>, SheetError> {
-        let first = text.lines().find(|line| !line.trim().is_empty());
-        let first = first.ok_or_else(|| SheetError::new(None, "the file is empty"))?;
-        let declared = first.trim_matches('"').to_ascii_lowercase();
-        let declared = declared.strip_prefix("sep=").and_then(|rest| rest.bytes().next());
-        let delimiters = declared.filter(u8::is_ascii).into_iter().chain(*b",;\t|");
-        let candidates = delimiters.filter_map(|delimiter| {
+        let first = first_line(text)?;
+        let candidates = delimiters(first).filter_map(|delimiter| {
             records(text, delimiter).take(HEADER_ROW_MAX).find_map(|record| {
                 let position = |name| record.cells.iter().position(|cell| is_named(cell, name));
                 let item = position("item")?;
@@ -274,34 +339,8 @@ impl<'a> SheetHeader<'a> {
         })
     }
 
-    /// Refuses a record whose cells may have swallowed rows or slipped into other columns.
     fn check_shape(&self, record: &CsvRecord<'_>) -> Result<(), SheetError> {
-        let fail = |at, why: &str| Err(SheetError::in_cell(record.number, at, None, why.into()));
-        // The reader tolerates stray quotes, and then reads the following rows as one cell.
-        let is_runaway = |cell: &str| {
-            cell.contains('\n')
-                && (record.source.len() > LINE_BYTES_MAX
-                    || !record.source.contains(&format!("\"{}\"", cell.replace('"', "\"\""))))
-        };
-        if let Some(at) = record.cells.iter().position(is_runaway) {
-            return fail(at, "the quotation mark that opens this cell is not closed");
-        }
-        let width = self.record.cells.len();
-        if record.cells.len() <= width {
-            return Ok(());
-        }
-        let is_split = |at: &usize| {
-            let (left, right) = (record.cells[*at].trim(), &record.cells[at + 1]);
-            cells::is_digits(left) && cells::is_digits(right) && right.len() == 3
-        };
-        let split = self.columns.iter().map(|(at, _)| *at).find(is_split);
-        if let Some(at) = split.filter(|_| self.delimiter == b',') {
-            return fail(at, "the row has more cells than the header: write 1,500 as 1500");
-        }
-        match (width..record.cells.len()).find(|at| !record.cells[*at].trim().is_empty()) {
-            Some(at) => fail(at, "the row has more cells than the header: is a quote missing?"),
-            None => Ok(()),
-        }
+        record.check_shape(&self.record, self.delimiter, self.columns.iter().map(|(at, _)| *at))
     }
 
     /// Reads a row, which is incomplete if it adds to `errors`. `seen` has the row of each item.

@@ -24,6 +24,7 @@ mod membership;
 mod quorum;
 mod recover;
 mod restart;
+mod resume;
 mod seat_sales;
 mod seats;
 mod shards;

@@ -70,6 +70,11 @@ pub(in crate::cli) fn needs_apostrophe(name: &str) -> bool {
         || is_sum_label(name)
 }
 
+/// Removes the apostrophe that [`needs_apostrophe`] asks for.
+pub(super) fn unescape(text: &str) -> &str {
+    text.strip_prefix('\'').filter(|name| needs_apostrophe(name)).unwrap_or(text)
+}
+
 /// Reads an item's name as the server would store it.
 pub(super) fn item(text: &str) -> Result<String, &'static str> {
     if text.is_empty() {
@@ -82,12 +87,11 @@ pub(super) fn item(text: &str) -> Result<String, &'static str> {
     if is_sum_label(text) {
         return Err("looks like a row of sums: delete it. If it is an item, write ' before it");
     }
-    let name = text.strip_prefix('\'').filter(|name| needs_apostrophe(name)).unwrap_or(text);
-    NameRule::Unicode.read(name.into()).map(String::from)
+    NameRule::Unicode.read(unescape(text).into()).map(String::from)
 }
 
 /// Reads a whole number in any spelling that has the same value in every locale.
-pub(super) fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
+pub(in crate::cli) fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
     // East Asian keyboards type full-width digits.
     if text.contains(|c| matches!(c, '０'..='９')) {
         let ascii = |c| ('０'..='９').zip('0'..).find(|(wide, _)| *wide == c).map_or(c, |it| it.1);
