@@ -26,6 +26,7 @@ mod parse;
 mod ready;
 mod recover;
 mod request;
+mod sales;
 mod serve;
 mod shard;
 mod status;
@@ -184,6 +185,9 @@ enum CliVerb {
     Hold(hold::HoldVerb),
     /// Print the changes of holds, stock and items, in order.
     Events(events::EventsArgs),
+    /// Export sales and returns for the accounts.
+    #[command(subcommand)]
+    Sales(sales::SalesVerb),
     /// List, block and unblock seats and other named units.
     #[command(subcommand)]
     Unit(unit::UnitVerb),
@@ -276,6 +280,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
             .and_then(|()| block_on(with_wait_notice(console, item.run(global)))),
         CliVerb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
         CliVerb::Events(events) => block_on(events.run(global)),
+        CliVerb::Sales(sales) => block_on(sales.run(global)),
         CliVerb::Unit(unit) => block_on(with_wait_notice(console, unit.run(global))),
         CliVerb::Node(node) => block_on(node.run(global)),
         CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),

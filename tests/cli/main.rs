@@ -7,6 +7,7 @@ mod manual;
 mod operator;
 mod reasons;
 mod resume;
+mod sales;
 mod scripted;
 mod verbs;
 mod with_ledger;

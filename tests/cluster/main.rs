@@ -23,6 +23,7 @@ mod released;
 mod resume;
 mod retry;
 mod retryable;
+mod sales;
 mod seat_verbs;
 mod seats;
 #[path = "../skip/mod.rs"]

@@ -5,11 +5,11 @@
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value};
 
-use super::sheet::cells::needs_apostrophe;
+use super::sheet::cells::{Delimiter, needs_apostrophe, quoted};
 use super::sheet::columns::{COLUMNS, STOCK_COLUMNS, with_buckets};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
@@ -27,15 +27,6 @@ pub(in crate::cli) struct ExportArgs {
     /// The separator of cells. Spreadsheets that use a decimal comma expect semicolons.
     #[arg(long, value_enum, default_value = "comma")]
     delimiter: Delimiter,
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Delimiter {
-    #[value(alias = ",")]
-    Comma,
-    #[value(alias = ";")]
-    Semicolon,
-    Tab,
 }
 
 impl ExportArgs {
@@ -123,11 +114,7 @@ fn to_json(rows: Vec<Vec<Value>>) -> String {
 }
 
 fn to_csv(rows: &[Vec<Value>], delimiter: Delimiter) -> String {
-    let delimiter = match delimiter {
-        Delimiter::Comma => ",",
-        Delimiter::Semicolon => ";",
-        Delimiter::Tab => "\t",
-    };
+    let delimiter = delimiter.as_str();
     let mut text = header().join(delimiter) + "\n";
     for row in rows {
         text += &row.iter().map(csv_cell).collect::<Vec<_>>().join(delimiter);
@@ -149,7 +136,7 @@ fn csv_cell(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Array(_) | Value::Object(_) => inert_json(value),
     };
-    format!("\"{}\"", text.replace('"', "\"\""))
+    quoted(&text)
 }
 
 /// Serialises metadata without control characters, and so that no piece begins a formula if a

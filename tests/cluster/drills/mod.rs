@@ -25,6 +25,7 @@ mod quorum;
 mod recover;
 mod restart;
 mod resume;
+mod sales;
 mod seat_sales;
 mod seats;
 mod shards;

@@ -1,9 +1,11 @@
 //! The spelling of names and numbers in a stock list. Errors are sentences without their subject.
 
+use clap::ValueEnum;
+
 use crate::server::http::NameRule;
 
 /// Spreadsheets evaluate a cell that begins with one of these.
-const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+pub(in crate::cli) const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 /// The labels of rows that sum up other rows.
 const SUM_LABELS: &[&str] = &[
     "total",
@@ -25,6 +27,31 @@ const SUM_LABELS: &[&str] = &[
 ];
 /// The most characters of a cell that a message repeats.
 const EXCERPT_CHARS_MAX: usize = 60;
+
+/// The separator of the cells in an exported file.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(in crate::cli) enum Delimiter {
+    #[value(alias = ",")]
+    Comma,
+    #[value(alias = ";")]
+    Semicolon,
+    Tab,
+}
+
+impl Delimiter {
+    pub(in crate::cli) fn as_str(self) -> &'static str {
+        match self {
+            Delimiter::Comma => ",",
+            Delimiter::Semicolon => ";",
+            Delimiter::Tab => "\t",
+        }
+    }
+}
+
+/// Writes text as a cell in double quotes.
+pub(in crate::cli) fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('"', "\"\""))
+}
 
 /// Quotes the start of a cell for a message, with control characters escaped.
 pub(in crate::cli) fn excerpt(text: &str) -> String {

@@ -1,0 +1,115 @@
+//! A sale or return as a row of CSV. A cell that the event does not determine stays empty.
+
+use serde::Deserialize;
+
+use super::text::text_cell;
+use crate::cli::item::sheet::cells::{Delimiter, quoted};
+use crate::server::ledger::events::EventPosition;
+
+/// New columns go last, because spreadsheets refer to columns by position.
+const COLUMNS: [&str; 14] = [
+    "time",
+    "event",
+    "type",
+    "item",
+    "region",
+    "units",
+    "hold",
+    "cart",
+    "buyer",
+    "reference",
+    "confirm_reference",
+    "seats",
+    "units_kept",
+    "seats_kept",
+];
+
+/// The members of an event that a row needs.
+#[derive(Debug, Deserialize)]
+pub(super) struct SaleEvent {
+    /// Shard, log index and step, as in `1-81250-3`.
+    id: String,
+    #[serde(rename = "type")]
+    kind: SaleEventKind,
+    time: String,
+    data: SaleEventHold,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+enum SaleEventKind {
+    #[serde(rename = "hold.confirmed")]
+    Sale,
+    #[serde(rename = "hold.returned")]
+    Return,
+}
+
+/// The hold after the event.
+#[derive(Debug, Deserialize)]
+struct SaleEventHold {
+    id: String,
+    item: String,
+    region: String,
+    sold: u64,
+    /// Absent if an older build recorded or serves a return.
+    returned: Option<u64>,
+    buyer: Option<String>,
+    reference: Option<String>,
+    confirm_reference: Option<String>,
+    cart: Option<String>,
+    line_count: Option<u64>,
+    /// The seats that are still sold. Once none is, all that the hold was placed with.
+    #[serde(default)]
+    units: Vec<String>,
+}
+
+/// Returns the first line. Without its byte order mark, Excel assumes the system's code page.
+pub(super) fn header(delimiter: Delimiter) -> String {
+    format!("\u{feff}{}\n", COLUMNS.join(delimiter.as_str()))
+}
+
+impl SaleEvent {
+    /// Returns the change of the item's `sold`, if the event states it.
+    pub(super) fn units(&self) -> Option<i128> {
+        match self.kind {
+            SaleEventKind::Sale => Some(self.data.sold.into()),
+            SaleEventKind::Return => self.data.returned.map(|units| -i128::from(units)),
+        }
+    }
+
+    /// Returns the event's shard, and the position just before the event.
+    pub(super) fn position(&self) -> Option<(usize, EventPosition)> {
+        let (shard, rest) = self.id.split_once('-')?;
+        let (index, step) = rest.split_once('-')?;
+        Some((shard.parse().ok()?, EventPosition::before(index.parse().ok()?, step.parse().ok()?)))
+    }
+
+    pub(super) fn write_row(&self, cluster: u32, delimiter: Delimiter, out: &mut String) {
+        let (hold, seats) = (&self.data, self.data.units.join(", "));
+        let is_whole = hold.sold == 0 && hold.returned == Some(hold.units.len() as u64);
+        let (kind, changed_seats) = match self.kind {
+            SaleEventKind::Sale => ("sale", seats.as_str()),
+            SaleEventKind::Return => ("return", if is_whole { seats.as_str() } else { "" }),
+        };
+        let cart = hold.cart.as_ref().or(hold.line_count.map(|_| &hold.id));
+        let optional = |text: Option<&String>| text.map_or_else(String::new, |it| text_cell(it));
+        let cells: [String; COLUMNS.len()] = [
+            quoted(&self.time),
+            // Ids repeat after a restore, and a spreadsheet would read `1-12-3` as a date.
+            text_cell(&format!("evt_{cluster:08x}_{}", self.id)),
+            quoted(kind),
+            text_cell(&hold.item),
+            text_cell(&hold.region),
+            self.units().map_or_else(String::new, |units| units.to_string()),
+            text_cell(&hold.id),
+            optional(cart),
+            optional(hold.buyer.as_ref()),
+            optional(hold.reference.as_ref()),
+            optional(hold.confirm_reference.as_ref()),
+            text_cell(changed_seats),
+            hold.sold.to_string(),
+            text_cell(if hold.sold == 0 { "" } else { &seats }),
+        ];
+        out.push_str(&cells.join(delimiter.as_str()));
+        out.push('\n');
+    }
+}
