@@ -6,6 +6,7 @@
 
 mod access;
 mod audit;
+mod backup;
 mod bench;
 mod cluster;
 mod credentials;
@@ -26,6 +27,7 @@ mod parse;
 mod ready;
 mod recover;
 mod request;
+mod restore;
 mod sales;
 mod serve;
 mod shard;
@@ -55,10 +57,10 @@ use output::{Console, is_interactive};
 const EXIT_CODES: &str = "\
 Exit codes:
   0  done
-  1  refused (sold out, not found, ...), or a law is broken (audit, bench)
+  1  refused (sold out, not found, ...), or a check fails (audit, backup verify, bench)
   2  the command line or a file is invalid
   3  no node could act, or the outcome is unknown (stderr shows the key to retry with)
-  4  done, but something needs attention (doctor, recover, status)";
+  4  done, but something needs attention (backup, doctor, recover, restore, status)";
 
 /// How long a normally quick command waits before it prints a notice.
 const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
@@ -230,6 +232,10 @@ enum CliVerb {
     Doctor(doctor::Doctor),
     /// Build a new cluster, with every item paused, from the data of one that lost its quorum.
     Recover(recover::Recover),
+    /// Copy a running cluster into files, or check those files.
+    Backup(backup::BackupArgs),
+    /// Build a new cluster, with every item paused, from a backup.
+    Restore(restore::RestoreArgs),
     /// Check that every unit is accounted for; exits 1 when a law is broken.
     Audit(audit::AuditVerb),
     /// Measure a cluster with a closed-loop load, then audit it.
@@ -294,6 +300,8 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Ready(ready) => block_on(ready.run(global)),
         CliVerb::Doctor(doctor) => doctor.run(&global),
         CliVerb::Recover(recover) => block_on(recover.run(global)),
+        CliVerb::Backup(backup) => block_on(backup.run(global)),
+        CliVerb::Restore(restore) => block_on(restore.run(global)),
         CliVerb::Audit(audit) => block_on(with_wait_notice(console, audit.run(global))),
         CliVerb::Bench(bench) => block_on(bench.run(global)),
         CliVerb::Completions(completions) => completions.run(CommandLine::command(), console),

@@ -1,6 +1,8 @@
 //! `holdfast recover`: builds a new cluster offline after the loss of a quorum.
 
-mod survey;
+pub(super) mod outcome;
+mod sales;
+pub(super) mod survey;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,15 +10,15 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
+pub(super) use self::sales::SalesArg;
 use self::survey::OldClusterSurvey;
-use super::output::format::listed;
+use super::output::format::{counted, listed};
 use super::output::prompt;
 use super::{CliError, GlobalArgs};
-use crate::api::Timestamp;
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::offline::recover::{
-    ClusterRecovery, RecoverError, RecoverOverrides, RecoveredShard, RecoveryPlan, Voters,
+    ClusterRecovery, RecoverError, RecoverOverrides, RecoveryOptions, RecoveryPlan, Voters,
 };
 
 #[derive(Debug, Args)]
@@ -27,7 +29,7 @@ use crate::server::offline::recover::{
 Use this only if a majority of the nodes is lost permanently: a minority may lack acknowledged
 writes. Stop all surviving nodes first, and never start a node of the old cluster again.
 Without --to, the command only reports the surviving data. With --to, it writes a new one-node
-cluster with every item paused: start it, audit it, and resume the items one by one.
+cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume --from`.
 Both forms list the items that need a decision first, such as those of a cart that lost a line.
 All tokens are suspended: use the new node's operator token for `holdfast token resume`.
 
@@ -60,6 +62,8 @@ pub(super) struct Recover {
     /// Recover even if these directories are a majority that could simply be restarted.
     #[arg(long, requires = "to")]
     despite_majority: bool,
+    #[command(flatten)]
+    sales: SalesArg,
     /// Directory for temporary copies of the page databases, one at a time.
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
@@ -80,11 +84,13 @@ impl Recover {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
-        let recovery = ClusterRecovery::read(&self.dirs, &scratch, self.damaged_log)?;
+        let options = RecoveryOptions { sales: self.sales.read(&global)?, closes: false };
+        let recovery =
+            ClusterRecovery::read_with(&self.dirs, &scratch, self.damaged_log, &options)?;
         let left = recovery.left().clone();
         let survey = OldClusterSurvey::take(&recovery, &global).await?;
-        let mut report =
-            json!({"left": left, "broken_carts": recovery.broken_carts(), "survey": survey});
+        let mut report = json!({"survey": survey});
+        outcome::add_findings(&mut report, &recovery, self.sales.is_given());
         let consent =
             RecoverOverrides { again: self.again, despite_majority: self.despite_majority };
         let objection = survey.objection(&left, consent);
@@ -93,10 +99,14 @@ impl Recover {
             && (consent.despite_majority || !left.voters.is_majority);
         if objection.is_none() {
             console.message(&summary(&left, self.despite_majority));
+            if self.sales.is_given() {
+                console.message(&outcome::sales_lines(recovery.sales()).join("\n"));
+            }
         }
         console.message(&survey.report());
         if would_write {
-            console.message(&survey.condition());
+            console
+                .message(&survey.condition("name their directories too: their logs may be longer"));
         }
         let Some(to) = self.to else {
             if console.is_json() {
@@ -111,24 +121,15 @@ impl Recover {
         if would_write && !self.yes {
             prompt::confirm(console, "Are all other nodes gone for good?")?;
         }
+        let (resumable, unfit) = (recovery.resumable(), recovery.sales().unfit.len());
         let made = recovery.write(&to, &WallClock::system(), consent).await?;
-        if console.is_json() {
-            report["made"] = json!(made);
-            console.line(&report.to_string());
-        } else {
-            console.line(&format!(
-                "cluster {} with node {} is in {}. Next:\n  \
-                 1. holdfast serve --set node.data_dir={} (and the rest of your keys)\n  \
-                 2. holdfast audit\n  \
-                 3. holdfast item resume ITEM, one by one, when its figures are right\n  \
-                 4. add nodes: holdfast serve --join URL --token T on each\n\
-                 Any bearer tokens are suspended until `holdfast token resume ID`.\n\
-                 Never start a node of the old cluster {} again.",
-                made.cluster_id, made.node, made.dir, made.dir, left.cluster_id
-            ));
-        }
+        outcome::print_made(&global, report, &made, Some(&resumable));
         if !left.doubts.is_empty() {
             console.message(&reminder(&left));
+        }
+        if unfit > 0 {
+            let sales = counted(unfit, "paid sale");
+            return Err(CliError::Attention(format!("{sales} could not be recorded")));
         }
         Ok(())
     }
@@ -175,14 +176,7 @@ fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
     let missing = if missing.is_empty() { "none" } else { &missing };
     let given = listed(&left.given);
     lines.push(format!("cluster {}: nodes here: {given}; missing: {missing}.", left.cluster_id));
-    for recovered in &left.shards {
-        let RecoveredShard { shard, last, leader, from, items, held, sold, .. } = recovered;
-        let (term, node, time) = (leader.term, leader.node, Timestamp(recovered.ledger_now_ms));
-        lines.push(format!(
-            "shard {shard}: up to index {last} (term {term}, node {node}) from {from}: {items} \
-             items, {held} held, {sold} sold; the newest stamp is {time}"
-        ));
-    }
+    lines.extend(left.shards.iter().map(outcome::shard_line));
     if left.voters.is_majority && !despite_majority {
         return lines.join("\n");
     }
@@ -192,11 +186,6 @@ fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
          as committed, even if it was never acknowledged.\n{} items will be paused.",
         left.paused
     ));
-    if !left.doubts.is_empty() {
-        lines.push("Review these items before you resume them:".to_owned());
-    }
-    for doubt in &left.doubts {
-        lines.push(format!("  {} of tenant {}: {}.", doubt.item, doubt.tenant, doubt.why));
-    }
+    lines.extend(outcome::doubt_lines(&left.doubts));
     lines.join("\n")
 }

@@ -19,6 +19,7 @@ mod backoff;
 mod batcher;
 pub(crate) mod connector;
 mod credentials;
+mod download;
 mod encoding;
 mod finite;
 mod holds;
@@ -40,6 +41,7 @@ use serde_json::Value;
 
 pub(crate) use addresses::is_https;
 pub use credentials::Credentials;
+pub(crate) use download::Download;
 pub use encoding::path_segment;
 pub(crate) use holds::PlaceCall;
 pub use holds::{Changed, Placing, Step, Voiding};

@@ -103,6 +103,17 @@ impl Tcp {
     pub(crate) fn trusting(credentials: Credentials) -> Tcp {
         Tcp { pool: Connector::new(credentials).into_pool(IDLE_TIMEOUT) }
     }
+
+    /// Sends a request, and waits for the head of its response.
+    pub(super) async fn start(&self, request: Outgoing) -> Result<UnreadResponse, Failure> {
+        self.pool.request(build(request)?).await.map_err(|e| {
+            if e.is_connect() {
+                Failure::NotSent(chain(&e))
+            } else {
+                Failure::Unanswered(chain(&e))
+            }
+        })
+    }
 }
 
 impl Transport for Tcp {
@@ -111,10 +122,10 @@ impl Transport for Tcp {
         request: Outgoing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Incoming, Failure>> {
-        let pool = self.pool.clone();
+        let tcp = self.clone();
         Box::pin(async move {
-            let built = build(request)?;
-            let response = timeout_at(deadline, exchange(pool, built)).await;
+            let exchange = async { collect(tcp.start(request).await?).await };
+            let response = timeout_at(deadline, exchange).await;
             response.map_err(|elapsed| Failure::Unanswered(elapsed.to_string()))?
         })
     }
@@ -130,10 +141,10 @@ fn build(request: Outgoing) -> Result<http::Request<Full<Bytes>>, Failure> {
     Ok(built)
 }
 
-async fn exchange(pool: Pool, request: http::Request<Full<Bytes>>) -> Result<Incoming, Failure> {
-    let answer = pool.request(request).await.map_err(|e| {
-        if e.is_connect() { Failure::NotSent(chain(&e)) } else { Failure::Unanswered(chain(&e)) }
-    })?;
+type UnreadResponse = http::Response<hyper::body::Incoming>;
+
+/// Reads the whole body of a response.
+pub(super) async fn collect(answer: UnreadResponse) -> Result<Incoming, Failure> {
     let (head, body) = answer.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX)
         .collect()
@@ -144,7 +155,7 @@ async fn exchange(pool: Pool, request: http::Request<Full<Bytes>>) -> Result<Inc
 }
 
 /// Formats an error and its causes on one line.
-fn chain(error: &(dyn std::error::Error + 'static)) -> String {
+pub(super) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     // In TLS 1.3 a server's refusal arrives after the handshake, as the error of a read.
     let describe = |cause: &(dyn std::error::Error + 'static)| {

@@ -7,6 +7,7 @@
 //! job, and `tests/tidy` keeps the imports pointing down.
 
 pub mod access;
+pub mod backup;
 pub mod clock;
 pub mod codec;
 pub(crate) mod collect;

@@ -18,6 +18,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("http", 8),
     ("service", 7),
     ("webhook", 7),
+    ("backup", 6),
     ("duties", 6),
     ("feed", 6),
     ("membership", 6),

@@ -23,6 +23,11 @@ pub(in crate::cli) fn bar(length: u64, message: impl Into<String>) -> ProgressBa
     styled(Some(length), "{bar:32.cyan/dim} {pos}/{len}  {msg}", message.into())
 }
 
+/// Shows a bar for work on `length` bytes.
+pub(in crate::cli) fn bytes(length: u64, message: impl Into<String>) -> ProgressBar {
+    styled(Some(length), "{bar:32.cyan/dim} {bytes}/{total_bytes}  {msg}", message.into())
+}
+
 fn styled(length: Option<u64>, template: &str, message: String) -> ProgressBar {
     let style = ProgressStyle::with_template(template).expect("the template is constant");
     // This target hides itself when stderr is not a terminal.

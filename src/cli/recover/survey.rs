@@ -42,7 +42,7 @@ struct ShardAnswer {
 
 /// The answers of the old cluster's addresses.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct OldClusterSurvey {
+pub(in crate::cli) struct OldClusterSurvey {
     /// A description of each address's response.
     answers: BTreeMap<String, String>,
     /// The old cluster's running nodes.
@@ -61,7 +61,7 @@ pub(super) struct OldClusterSurvey {
 
 impl OldClusterSurvey {
     /// Asks both ports of every member on record, and the members that those name.
-    pub(super) async fn take(
+    pub(in crate::cli) async fn take(
         recovery: &ClusterRecovery,
         global: &GlobalArgs,
     ) -> Result<OldClusterSurvey, CliError> {
@@ -134,14 +134,14 @@ impl OldClusterSurvey {
     }
 
     /// Lists the responses as text.
-    pub(super) fn report(&self) -> String {
+    pub(in crate::cli) fn report(&self) -> String {
         let line = |(at, answer)| format!("\n  {}", escape_controls(&format!("{at}: {answer}")));
         let lines: String = self.answers.iter().map(line).collect();
         format!("The old cluster's addresses:{}", if lines.is_empty() { " none" } else { &lines })
     }
 
     /// Returns the reason to refuse a recovery, if the responses give one.
-    pub(super) fn objection(
+    pub(in crate::cli) fn objection(
         &self,
         left: &RecoveryPlan,
         consent: RecoverOverrides,
@@ -186,8 +186,8 @@ impl OldClusterSurvey {
         sets.any(|voters| 2 * voters.intersection(nodes).count() > voters.len())
     }
 
-    /// States the condition that the operator has to check.
-    pub(super) fn condition(&self) -> String {
+    /// States the condition that the operator has to check. `advice` concerns running nodes.
+    pub(in crate::cli) fn condition(&self, advice: &str) -> String {
         let condition = "Go on only if all other nodes are gone for good. Silence does not prove \
                          it: nodes that are cut off, or come back later, would sell the same \
                          stock twice.";
@@ -195,10 +195,7 @@ impl OldClusterSurvey {
             return condition.to_owned();
         }
         let running = listed(self.running.iter().map(|node| node.0));
-        format!(
-            "Nodes that still run: {running}. Stop them and name their directories too: their \
-             logs may be longer.\n{condition}"
-        )
+        format!("Nodes that still run: {running}. Stop them and {advice}.\n{condition}")
     }
 }
 

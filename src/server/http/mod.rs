@@ -40,6 +40,7 @@ pub(crate) use health::reasons as unready;
 pub(crate) use items::{EXTENDS_MAX, METADATA_BYTES_MAX};
 pub use openapi::{document, document_json};
 pub use problem::pages::page;
+pub(crate) use problem::refusals::describe_refusal;
 pub(crate) use request::names::NameRule;
 pub use route::Route;
 pub(crate) use seats::draft::HallDraft;

@@ -7,7 +7,7 @@ use axum::routing::MethodFilter;
 use futures_util::future::BoxFuture;
 
 use super::access::{self, tenants, tokens};
-use super::admin::{self, bootstrap, nodes};
+use super::admin::{self, backup, bootstrap, nodes};
 use super::holds::{self, HoldAction, receipts};
 use super::items::{self, adjustments, audit, layout, operation, overview, stock, transfers};
 use super::openapi::route_doc::RouteDoc;
@@ -158,6 +158,8 @@ routes! {
     ListWebhooks GET "/v1/webhooks" list_webhooks => webhooks::list;
     ReadWebhook GET "/v1/webhooks/{name}" read_webhook => webhooks::read;
     RemoveWebhook DELETE "/v1/webhooks/{name}" remove_webhook => webhooks::remove;
+    ReadBackup GET "/admin/v1/backup" read_backup => backup::read;
+    NoteBackup POST "/admin/v1/backup/stored" note_backup => backup::note_stored;
 }
 
 impl Route {

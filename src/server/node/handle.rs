@@ -14,6 +14,7 @@ use super::limits;
 use super::running::run_on;
 use crate::api;
 use crate::server::access::{AccessControl, AccessSurvey};
+use crate::server::backup::BackupSource;
 use crate::server::feed::EventFeed;
 use crate::server::ledger::{CommitPoint, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::server::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
@@ -198,6 +199,10 @@ impl NodeApi for NodeHandle {
 
     fn events(&self) -> Option<Arc<EventFeed>> {
         self.0.running().map(|running| Arc::clone(&running.feed))
+    }
+
+    fn backups(&self) -> Option<Arc<BackupSource>> {
+        self.0.running().map(|running| Arc::clone(&running.backups))
     }
 
     fn survey_access(

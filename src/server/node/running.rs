@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::health::clocks::Clocks;
+use crate::server::backup::BackupSource;
 use crate::server::collect::CollectTree;
 use crate::server::feed::EventFeed;
 use crate::server::ledger::NodeId;
@@ -25,6 +26,7 @@ pub(crate) struct RunningNode {
     pub(super) identity: Identity,
     pub(super) service: Arc<Service>,
     pub(super) feed: Arc<EventFeed>,
+    pub(super) backups: Arc<BackupSource>,
     pub(super) shards: Vec<ShardHandle>,
     pub(super) log: NodeLog,
     pub(super) clocks: Arc<Clocks>,

@@ -15,6 +15,7 @@ use super::health::full_disk;
 use super::limits::{self, ms};
 use super::peer_port::PeerService;
 use super::running::{RunningNode, member_of, run_on};
+use crate::server::backup::{BackupParts, BackupSource};
 use crate::server::collect::CollectTree;
 use crate::server::feed::EventFeed;
 use crate::server::http::encode_event;
@@ -91,6 +92,7 @@ impl NodeStartup<'_> {
         let feed = EventFeed::start(events, router, &self.identity, readers_max, encode_event)
             .map_err(|error| NodeError::io("the reader of events", error))?;
         let feed = Arc::clone(service.feed.get_or_init(|| feed));
+        let backups = self.start_backups(&service, Arc::clone(&clocks))?;
         let (stop, stopped) = watch::channel(false);
         for (shard, spawner) in shards.iter().zip(&spawners) {
             for task in service.background_tasks(shard, limits::maintenance(config, node), &stopped)
@@ -124,6 +126,7 @@ impl NodeStartup<'_> {
             ballast: Arc::new(full_disk::ballast(config, &parts.disk)),
             identity: self.identity,
             feed,
+            backups,
             service,
             shards,
             log,
@@ -145,17 +148,38 @@ impl NodeStartup<'_> {
     }
 
     fn start_event_store(&self) -> Result<Arc<EventStore>, NodeError> {
-        let floor_bytes = full_disk::floor_bytes(&self.controller.config);
         let options = EventStoreOptions {
             disk: Arc::clone(&self.controller.parts.disk),
             dir: self.controller.dir().join(EVENTS_DIR),
             cluster_id: self.identity.cluster_id,
             shards: self.identity.settings.shards,
             bytes_max: self.controller.config.events.bytes_max,
-            // Events give way well before the disk counts as full.
-            free_bytes_min: floor_bytes.saturating_add(floor_bytes / 2),
+            free_bytes_min: self.spare_bytes_min(),
         };
         EventStore::start(options).map_err(|error| NodeError::io("the writer of events", error))
+    }
+
+    fn start_backups(
+        &self,
+        service: &Service,
+        clocks: Arc<Clocks>,
+    ) -> Result<Arc<BackupSource>, NodeError> {
+        let parts = BackupParts {
+            router: Arc::clone(&service.router),
+            access: Arc::clone(&self.controller.access),
+            identity: self.identity.clone(),
+            clock: Box::new(move || clocks.median()),
+            disk: Arc::clone(&self.controller.parts.disk),
+            dir: self.controller.dir().to_path_buf(),
+            free_bytes_min: self.spare_bytes_min(),
+        };
+        BackupSource::start(parts).map_err(|error| NodeError::io("the reader of backups", error))
+    }
+
+    /// Returns the free space at which events and backups give way, well before the disk is full.
+    fn spare_bytes_min(&self) -> u64 {
+        let floor_bytes = full_disk::floor_bytes(&self.controller.config);
+        floor_bytes.saturating_add(floor_bytes / 2)
     }
 
     /// Waits until every lease granted before the restart has expired, because leases are not

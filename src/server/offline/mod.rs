@@ -1,6 +1,7 @@
-//! Tools for the data directories of stopped nodes: [`doctor`] inspects one, and [`recover`] builds
-//! a new cluster from those that survive a lost quorum.
+//! Tools that run without a node: [`doctor`] inspects a data directory, [`backup`] writes and reads
+//! the files of a backup, and [`recover`] builds a new cluster from either.
 
+pub mod backup;
 pub mod doctor;
 mod pages;
 pub mod recover;

@@ -195,6 +195,11 @@ faults! {
     OfferSkipsWindow "offer-skips-window" "7: a waiting hold gets units outside the sale window",
     RecoverySkipsCopies "recovery-skips-copies" "9: a recovery mends carts only on home shards",
 
+    // Backups.
+    MarkUnconfirmed "mark-unconfirmed" "4: a backup of a cut-off node claims to be current",
+    MarkSkipsReplica "mark-skips-replica" "4: a backup's mark does not wait for its replica",
+    BaseRetainsNoLog "base-retains-no-log" "4: the log is purged while a base is being read",
+
     // The partition suite.
     SmallWaitFirst "small-wait-first" "13: a small wait passes an older one that the units cover",
     OfferEntryLate "offer-entry-late" "13: released or returned units idle until the next entry",

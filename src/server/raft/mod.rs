@@ -16,6 +16,7 @@ mod recovery;
 mod replica;
 mod stored;
 
+pub(crate) use checkpoint::throttle::LogPin;
 pub use entry::encode::EntryBuilder;
 pub use entry::packed::{PackedCommand, PackedPlace, PackedPlaces, Packer, packed};
 pub use entry::{Applied, Member, Payload};

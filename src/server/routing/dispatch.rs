@@ -186,11 +186,22 @@ impl Router {
         statement: Statement,
         deadline: Instant,
     ) -> BoxFuture<'_, Reply> {
+        self.send_with(shard, statement, Consistency::Leader, deadline)
+    }
+
+    /// As [`Router::send_to_shard`], with another consistency.
+    pub(crate) fn send_with(
+        &self,
+        shard: ShardId,
+        statement: Statement,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Reply> {
         Box::pin(async move {
             if self.shard(shard).is_none() {
                 return no_such_shard();
             }
-            let statements = vec![Addressed { shard, statement, consistency: Consistency::Leader }];
+            let statements = vec![Addressed { shard, statement, consistency }];
             let mut routed = self.route(shard, statements, deadline, Hop::Forward).await;
             self.forward_moved(&mut routed, deadline, Hop::Forward).await;
             routed.replies.pop().unwrap_or_else(Reply::unknown)

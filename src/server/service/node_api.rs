@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::status::{Abstention, NodeStatus};
 use crate::api;
 use crate::server::access::{AccessControl, AccessSurvey};
+use crate::server::backup::BackupSource;
 use crate::server::feed::EventFeed;
 use crate::server::ledger::{CommitPoint, Ledger, LogIndex, NodeId, SchemaVersion, ShardId};
 use crate::server::membership::{
@@ -89,6 +90,11 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Returns the event feed of a running node.
     fn events(&self) -> Option<Arc<EventFeed>> {
+        None
+    }
+
+    /// Returns the source of backups of a running node.
+    fn backups(&self) -> Option<Arc<BackupSource>> {
         None
     }
 

@@ -107,14 +107,19 @@ pub(super) fn item(text: &str) -> Result<String, &'static str> {
     if text.is_empty() {
         return Err("is empty");
     }
-    if is_scientific(text) {
-        return Err("looks like a long number that a spreadsheet has rounded: format the column \
-                    as text. If it is the item's name, write ' before it");
-    }
     if is_sum_label(text) {
         return Err("looks like a row of sums: delete it. If it is an item, write ' before it");
     }
-    NameRule::Unicode.read(unescape(text).into()).map(String::from)
+    name(text, NameRule::Unicode)
+}
+
+/// Reads a name of any kind as the server would store it.
+pub(super) fn name(text: &str, rule: NameRule) -> Result<String, &'static str> {
+    if is_scientific(text) {
+        return Err("looks like a long number that a spreadsheet has rounded: format the column \
+                    as text. If it is the name, write ' before it");
+    }
+    rule.read(unescape(text).into()).map(String::from)
 }
 
 /// Reads a whole number in any spelling that has the same value in every locale.

@@ -11,6 +11,7 @@ use super::{
 use crate::cli::CliError;
 use crate::cli::json::read_bounded;
 use crate::cli::output::{Console, escape_controls, progress};
+use crate::server::http::NameRule;
 
 /// The columns of one kind of file. Their order and letter case do not matter.
 pub(in crate::cli) struct TableFormat {
@@ -183,6 +184,16 @@ impl TableRow<'_> {
     /// Reads the column `item` as the server would store the name.
     pub(in crate::cli) fn item(&self) -> Result<String, SheetError> {
         cells::item(self.cell("item").unwrap_or_default()).map_err(|rule| self.error("item", rule))
+    }
+
+    /// Reads a name of any kind as the server would store it.
+    pub(in crate::cli) fn name(
+        &self,
+        column: &'static str,
+        rule: NameRule,
+    ) -> Result<String, SheetError> {
+        let cell = self.cell(column).unwrap_or_default();
+        cells::name(cell, rule).map_err(|rule| self.error(column, rule))
     }
 
     /// Describes a mistake in a cell. `rule` is a sentence without its subject.

@@ -21,9 +21,10 @@ pub(crate) struct AuditDetail(pub String);
 /// push real actions out of the ledger.
 pub(super) fn record(access: &AccessControl, route: Route, call: &HttpCall, response: &Response) {
     let (principal, status) = (&call.clearance.principal, response.status());
+    let counts_only_success = route.permission() == Permission::Public || !route.is_change();
     let is_refused = !call.clearance.is_granted
         || matches!(status.as_u16(), 401 | 429)
-        || (route.permission() == Permission::Public && !status.is_success());
+        || (counts_only_success && !status.is_success());
     if is_refused && (principal.is_anonymous() || !access.audit.admits_refusal(access.uptime())) {
         return;
     }

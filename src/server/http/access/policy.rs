@@ -56,6 +56,7 @@ impl Route {
             | PromoteNode | DemoteNode | DrainNode | UndrainNode | ReplaceNode | Upgrade
             | MoveLeader | CheckpointShard | CancelOperation | CreateToken | RevokeToken
             | ResumeToken | PutTenant | PutAccess => Permission::Cluster(Scopes::OPERATE),
+            ReadBackup | NoteBackup => Permission::Cluster(Scopes::BACKUP),
         }
     }
 
@@ -63,9 +64,18 @@ impl Route {
         self.method() != "GET"
     }
 
-    /// Returns whether the route belongs in the audit log.
+    /// Returns whether a node must be sure that the caller's token is not revoked. A backup
+    /// changes nothing, but contains every buyer and the cluster's key.
+    pub(super) fn needs_current_tokens(self) -> bool {
+        self.is_change() || self == Route::ReadBackup
+    }
+
+    /// Returns whether the route belongs in the audit log. A following backup notes a file every
+    /// few seconds, which would displace all other actions.
     pub(super) fn is_administrative(self) -> bool {
-        self.is_change() && self.permission() != Permission::Tenant(Scopes::SELL)
+        self.needs_current_tokens()
+            && self.permission() != Permission::Tenant(Scopes::SELL)
+            && self != Route::NoteBackup
     }
 
     pub(super) fn priority(self) -> Priority {

@@ -1,5 +1,6 @@
 //! The operator routes under `/admin/v1`. This file reports the cluster and its digests.
 
+pub(super) mod backup;
 pub(super) mod bodies;
 pub(super) mod bootstrap;
 pub(super) mod nodes;

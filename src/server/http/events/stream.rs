@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
+use axum::http::header;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 
@@ -59,7 +59,7 @@ pub(super) async fn open(
         })
     });
     let chunks = stream::iter([first]).chain(rest).map(|text| Ok::<_, Infallible>(text.0));
-    Ok(stream_response(Body::from_stream(chunks)))
+    Ok(response::stream(Body::from_stream(chunks), EVENT_STREAM))
 }
 
 /// Turns a passing refusal of a stream into a stream that ends at once, with the problem as its
@@ -81,7 +81,7 @@ pub(crate) async fn defer_reader(
         text = text.position(&cursor);
     }
     let problem = axum::body::to_bytes(refusal.into_body(), usize::MAX).await;
-    stream_response(text.problem(&problem.unwrap_or_default()).0.into())
+    response::stream(text.problem(&problem.unwrap_or_default()).0.into(), EVENT_STREAM)
 }
 
 /// Returns this node's position to a refused reader of `after=now`, whose next attempt would
@@ -98,18 +98,6 @@ pub(crate) fn is_stream_request(head: &[u8]) -> bool {
     let target = head.strip_prefix(b"GET ");
     target.is_some_and(|target| target.starts_with(Route::ListEvents.path().as_bytes()))
         && memchr::memmem::find(head, EVENT_STREAM.as_bytes()).is_some()
-}
-
-fn stream_response(body: Body) -> Response {
-    let mut response = Response::new(body);
-    response::set_caching(&mut response, "no-store");
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(EVENT_STREAM));
-    // The server counts the request as in progress until its connection ends.
-    headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
-    // Keeps nginx from buffering the stream.
-    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
-    response
 }
 
 impl EventStream {

@@ -41,6 +41,11 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     node_metrics(&mut scrape, &status);
     log_metrics(&mut scrape, &status.log, state.node.log_sync_seconds());
     events::event_metrics(&mut scrape, state.node.events().as_deref());
+    let backup_age = state.node.backups().and_then(|backups| backups.age());
+    scrape.each(backup_age.as_slice(), |m, age| {
+        let help = "Time since the moment that the last stored backup covers";
+        m.float("backup_age_seconds", help, age.as_secs_f64());
+    });
     transfer_metrics(&mut scrape, &status.stock);
     webhook_metrics(&mut scrape, state);
     let traces = state.tracer.get().map(|tracer| tracer.counters.clone());

@@ -4,6 +4,7 @@
 //! `docs/openapi.json` equal to the generated document.
 
 mod access;
+mod backup;
 mod draws;
 mod events;
 mod parameter;
@@ -178,9 +179,10 @@ impl SchemaRegistry {
             let mut response = ResponseBuilder::new().description(description);
             response = match schema {
                 Some(schema) => response.content("application/json", Content::new(Some(schema))),
-                None if status < 300 || status == 503 => {
-                    response.content("text/plain", Content::new(Some(text())))
-                }
+                None if status < 300 || status == 503 => match doc.media_type {
+                    Some(media_type) => response.content(media_type, Content::default()),
+                    None => response.content("text/plain", Content::new(Some(text()))),
+                },
                 None => response,
             };
             operation = operation.response(status.to_string(), response.build());

@@ -23,6 +23,8 @@ pub(crate) struct RouteDoc {
     pub(super) body: Option<(RefOr<Schema>, Required)>,
     pub(super) example: Option<Value>,
     pub(super) successes: Vec<(u16, &'static str, Option<RefOr<Schema>>)>,
+    /// The media type of a success without a schema, unless it is plain text.
+    pub(super) media_type: Option<&'static str>,
     pub(super) problems: Vec<ProblemType>,
     /// The named schemas that the route refers to.
     pub(super) schemas: Vec<(String, RefOr<Schema>)>,
@@ -95,6 +97,11 @@ impl RouteDoc {
     pub(super) fn returns_text(mut self, status: u16, description: &'static str) -> Self {
         self.successes.push((status, description, None));
         self
+    }
+
+    /// Adds a 200 with a binary body.
+    pub(super) fn returns_bytes(self, media_type: &'static str, description: &'static str) -> Self {
+        RouteDoc { media_type: Some(media_type), ..self }.returns_text(200, description)
     }
 
     /// Adds problems that the route can return.

@@ -7,6 +7,7 @@ use utoipa::openapi::path::Parameter;
 use utoipa::openapi::schema::{Object, Type};
 
 pub(crate) use super::access::*;
+pub(crate) use super::backup::*;
 pub(crate) use super::draws::*;
 pub(crate) use super::events::list_events;
 use super::parameter::{

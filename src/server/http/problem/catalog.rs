@@ -9,12 +9,14 @@ use crate::api::ProblemKind;
 use crate::server::http::access::problems::{
     FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST,
 };
+use crate::server::http::admin::backup::BACKUP_GAP;
 use crate::server::http::events::CURSOR_EXPIRED;
 use crate::server::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
 /// The problem types that have no variant in [`ProblemKind`].
 const EXTENSIONS: &[ProblemType] = &[
     CURSOR_EXPIRED,
+    BACKUP_GAP,
     UNAUTHENTICATED,
     FORBIDDEN,
     TLS_REQUIRED,

@@ -80,6 +80,19 @@ pub(crate) fn text(status: StatusCode, text: String) -> Response {
     response
 }
 
+/// Builds a response whose body is sent as it is produced.
+pub(crate) fn stream(body: Body, media_type: &'static str) -> Response {
+    let mut response = Response::new(body);
+    set_caching(&mut response, "no-store");
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+    // The server counts the request as in progress until its connection ends.
+    headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+    // Keeps nginx from buffering the stream.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
+}
+
 /// Responds with a JSON body and its entity tag, or with 304 if the caller has that tag.
 pub(crate) fn tagged(call: &HttpCall, tag: &str, body: impl FnOnce() -> Vec<u8>) -> Response {
     let etag = HeaderValue::try_from(format!("\"{tag}\"")).expect("plain ASCII in quotes");

@@ -1,11 +1,17 @@
 //! Tracks the activity of one connection and decides when it has timed out.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::framing::Framing;
 use crate::server::http::Limits;
 use crate::server::runtime::{self, Instant};
+
+/// An extension of a streamed response: how long its reader may take nothing, if that is longer
+/// than the server's limit.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct WriteTimeout(pub(crate) Duration);
 
 /// The recent activity of a connection.
 pub(super) struct Activity {
@@ -16,6 +22,8 @@ pub(super) struct Activity {
     head_since: AtomicU64,
     idle_since: AtomicU64,
     write_blocked_since: AtomicU64,
+    /// Set by a stream, which is the last response of its connection.
+    write_timeout: OnceLock<Duration>,
     framing: parking_lot::Mutex<Framing>,
 }
 
@@ -28,6 +36,7 @@ impl Activity {
             head_since: AtomicU64::new(0),
             idle_since: AtomicU64::new(0),
             write_blocked_since: AtomicU64::new(0),
+            write_timeout: OnceLock::new(),
             framing: parking_lot::Mutex::default(),
         }
     }
@@ -59,6 +68,10 @@ impl Activity {
         self.idle_since.store(self.now(), Ordering::Relaxed);
     }
 
+    pub(super) fn extend_write_timeout(&self, WriteTimeout(timeout): WriteTimeout) {
+        self.write_timeout.set(timeout).ok();
+    }
+
     pub(super) fn wrote(&self, blocked: bool) {
         if !blocked {
             self.write_blocked_since.store(0, Ordering::Relaxed);
@@ -78,7 +91,8 @@ impl Activity {
         let now = self.now();
         let age = |since: u64| Duration::from_millis(now.saturating_sub(since));
         let blocked = self.write_blocked_since.load(Ordering::Relaxed);
-        if blocked > 0 && age(blocked) >= limits.write_timeout {
+        let extended = self.write_timeout.get().copied().unwrap_or_default();
+        if blocked > 0 && age(blocked) >= limits.write_timeout.max(extended) {
             return Err("the response write timed out");
         }
         let check_interval = check_interval(limits);

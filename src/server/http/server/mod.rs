@@ -40,6 +40,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
+pub(super) use self::activity::WriteTimeout;
 use self::activity::{Activity, check_interval};
 use self::connections::{ConnectionPermit, Connections};
 use self::dispatch::Dispatcher;
@@ -286,6 +287,8 @@ async fn handle_request(
     // A stream is never idle. It closes its connection when it ends.
     if response.body().size_hint().exact().is_some() {
         activity.end();
+    } else if let Some(timeout) = response.extensions().get::<WriteTimeout>() {
+        activity.extend_write_timeout(*timeout);
     }
     policy.adjust_redirect(&mut response);
     Ok(response)

@@ -94,6 +94,7 @@ impl Ledger {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
         }
         match item.record.mode {
+            Mode::Open | Mode::Paused if self.context.waives_sale_rules => Ok(()),
             Mode::Open if item.region_of(region).is_some_and(|region| region.closed) => {
                 refuse(Refusal::RegionClosed)
             }
@@ -109,7 +110,9 @@ impl Ledger {
         let (opens_at, closes_at) =
             (item.record.definition.terms.opens_at, item.record.definition.terms.closes_at);
         let now = self.context.now;
-        if opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end) {
+        let is_outside =
+            opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end);
+        if is_outside && !self.context.waives_sale_rules {
             // Report only a future opening: a finished sale does not reopen.
             let opens_at = opens_at.filter(|opens| now < *opens);
             return refuse(Refusal::SaleNotOpen { opens_at, closes_at });
@@ -129,7 +132,7 @@ impl Ledger {
         let now = self.context.now.0;
         let secret = &self.context.settings.tag_key;
         let mut allowance = None;
-        if let Some(limit) = limit {
+        if let Some(limit) = limit.filter(|_| !self.context.waives_sale_rules) {
             let (held, sold) = match buyer {
                 Some(buyer) => bucket.usage(location.slot, buyer, now, &self.context.hasher),
                 None => (0, 0),

@@ -23,6 +23,13 @@ impl Ledger {
         self.apply_entry(next, &Batch { stamp, commands: Vec::new() });
     }
 
+    /// Lets placements pass a pause, a closed region, the sale window, the buyer's limit and the
+    /// waiting list, until the ledger is next loaded from its pages. Stock still limits them. Only
+    /// for a recovery, which records sales that the lost log has already granted under those rules.
+    pub(crate) fn waive_sale_rules(&mut self) {
+        self.context.waives_sale_rules = true;
+    }
+
     /// Returns the id of a hold in a bucket.
     pub(in crate::server::ledger) fn id_of(
         &self,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::server::access::AccessControl;
 use crate::server::ledger::{
-    Answer, Command, ROSTER_SHARD, RecordActions, SchemaVersion, SetAccess, UnixMs,
+    Answer, Command, ROSTER_SHARD, RecordActions, SchemaVersion, SetAccess,
 };
 use crate::server::node::controller::NodeController;
 use crate::server::node::files;
@@ -62,14 +62,8 @@ async fn store_mark(controller: &NodeController) -> std::io::Result<()> {
 
 /// Publishes the median of the members' clocks, and a tenant's share of the queue.
 fn calibrate(controller: &NodeController, live: &RunningNode) {
-    let others = live.clocks.status().offset_ms.into_iter().map(|(_, offset)| offset);
-    let mut offsets: Vec<i64> = others.chain([0]).collect();
-    offsets.sort_unstable();
-    // Of two middle clocks, the one nearer to this node's counts.
-    let median = 0_i64.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
-    let now = UnixMs(controller.parts.clock.now().0.saturating_add_signed(median));
     let share = controller.config.batch.queue_max / 2 / live.service.router.members().len().max(1);
-    controller.access.calibrate(now, u32::try_from(share).unwrap_or(u32::MAX));
+    controller.access.calibrate(live.clocks.median(), u32::try_from(share).unwrap_or(u32::MAX));
 }
 
 /// Returns the service alone, so that a pending request does not delay the node's shutdown.

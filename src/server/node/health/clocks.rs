@@ -128,6 +128,17 @@ impl Clocks {
         agreement(&self.offsets(wall, suspend::now()), self.offset_ms_max).agrees.then_some(wall)
     }
 
+    /// Returns the median of the members' wall clocks.
+    pub(crate) fn median(&self) -> UnixMs {
+        let wall = self.wall.now();
+        let others = self.offsets(wall, runtime::now()).into_iter().flatten();
+        let mut offsets: Vec<i64> = others.chain([0]).collect();
+        offsets.sort_unstable();
+        // Of two middle clocks, the one nearer to this node's counts.
+        let median = 0_i64.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
+        UnixMs(wall.0.saturating_add_signed(median))
+    }
+
     /// Returns whether the local clock is skewed. The flag is set when a majority disagrees with
     /// the clock, and cleared only when a majority agrees.
     pub(crate) fn is_skewed(&self) -> bool {

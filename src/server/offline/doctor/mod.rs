@@ -186,7 +186,8 @@ pub struct DiskFacts {
 }
 
 /// The files that a node creates in its directory.
-const KNOWN_FILES: [&str; 17] = [
+const KNOWN_FILES: [&str; 18] = [
+    crate::server::backup::STORED_FILE,
     crate::server::storage::events::EVENTS_DIR,
     "schema",
     "schema.tmp",

@@ -8,17 +8,19 @@ use crate::server::ledger::{AccessReply, Answer, Command, Ledger, ROSTER_SHARD, 
 use crate::server::node::files;
 use crate::server::storage::RealDisk;
 
-/// Suspends all active tokens, and requires tokens if a directory knows of a later order to do so.
-/// Returns the mark for the new directory.
-pub(super) fn secure<'a>(
-    ledgers: &mut [Ledger],
-    dirs: impl Iterator<Item = &'a Path>,
-) -> Result<AccessMark, String> {
-    let shard = usize::from(ROSTER_SHARD.0);
-    let access = ledgers[shard].access();
+/// Returns the newest mark in the directories. A damaged one counts as requiring tokens.
+pub(super) fn newest_mark<'a>(dirs: impl Iterator<Item = &'a Path>) -> AccessMark {
     let damaged = Some(AccessMark { revision: u64::MAX, required: Some(true) });
     let marks = dirs.filter_map(|dir| files::ACCESS.read(&RealDisk, dir).unwrap_or(damaged));
-    let is_required = marks.fold(access.mark(), AccessMark::merge).is_required();
+    marks.fold(AccessMark::default(), AccessMark::merge)
+}
+
+/// Suspends all active tokens, and requires tokens if `newest` is a later order to do so. Returns
+/// the mark for the new directory.
+pub(super) fn secure(ledgers: &mut [Ledger], newest: AccessMark) -> Result<AccessMark, String> {
+    let shard = usize::from(ROSTER_SHARD.0);
+    let access = ledgers[shard].access();
+    let is_required = access.mark().merge(newest).is_required();
     if access.mark().revision == 0 {
         return Ok(if is_required { AccessMark::FOUNDER } else { AccessMark::default() });
     }

@@ -31,7 +31,7 @@ pub(crate) fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
 impl ClusterRecovery {
     /// Returns every member on record. A node that has moved may appear with each of its addresses.
     pub(crate) fn members(&self) -> BTreeSet<MemberSpec> {
-        let listed = self.sources.iter().flat_map(|source| source.members.iter().cloned());
+        let listed = self.old.members.iter().cloned();
         let seats = self.ledgers.first().into_iter().flat_map(|ledger| &ledger.roster().nodes);
         let seats = seats
             .filter(|(_, seat)| !matches!(seat.role, RosterRole::Invited | RosterRole::Removed));
@@ -41,15 +41,14 @@ impl ClusterRecovery {
     /// Returns whether a member answers on its peer port. The request changes nothing, and is
     /// answered even if the first directory's node was removed from the cluster.
     pub(crate) async fn peer_answers(&self, member: &MemberSpec, within: Duration) -> bool {
-        let (Some(source), Some(log_uuid), Ok(request)) = (
-            self.sources.first(),
-            uuid_bytes(&member.log_uuid),
-            codec::encode(&MemberRequest::Status),
-        ) else {
+        let (Some(log_uuid), Ok(request)) =
+            (uuid_bytes(&member.log_uuid), codec::encode(&MemberRequest::Status))
+        else {
             return false;
         };
-        let id = PeerId { node: source.identity.node, log_uuid: source.identity.log_uuid };
-        let local = LocalIdentity { cluster_id: source.identity.cluster_id, id };
+        let own = &self.old.identity;
+        let id = PeerId { node: own.node, log_uuid: own.log_uuid };
+        let local = LocalIdentity { cluster_id: own.cluster_id, id };
         let network = threads::network_factory(PeerLimits::default(), None)(local);
         let to = Address { node: member.node, log_uuid, addr: member.peer_addr.clone() };
         let link = network.link(to, None, Lane::Forward);

@@ -21,14 +21,17 @@ pub struct Voters {
 }
 
 impl Voters {
-    /// Counts the voters among `sources`.
-    pub(super) fn count(sources: &[SourceDirectory], roster: &Roster) -> Voters {
+    /// Counts the voters among `sources`. `members` are the nodes on record outside the roster.
+    pub(super) fn count(
+        sources: &[SourceDirectory],
+        members: BTreeSet<NodeId>,
+        roster: &Roster,
+    ) -> Voters {
         let sound = sources.iter().filter(|source| source.can_start);
         let sound = sound.map(|source| source.identity.node).collect_tree();
         // If the membership never changed, all founding members vote.
-        let founders = sources.iter().flat_map(|source| &source.members).map(|one| one.node);
         if roster.revision == 0 {
-            return tally(founders.collect_tree(), &[], &sound);
+            return tally(members, &[], &sound);
         }
         let running = roster.running().map(|(_, one)| one);
         let moving = running.into_iter().flat_map(|one| [Some(one.node), one.replaces]);

@@ -1,5 +1,5 @@
 //! Builds a new cluster from the surviving directories of one that lost its quorum, for `holdfast
-//! recover`.
+//! recover`, or from a backup, for `holdfast restore`.
 //!
 //! A minority cannot know which writes were acknowledged without it, so recovery is never
 //! automatic. For each shard it takes the most advanced surviving log and treats all of it as
@@ -20,12 +20,13 @@ mod pause;
 mod reconciliation;
 mod retirement;
 mod roster;
+mod sales;
 mod source;
 #[cfg(test)]
 mod tests;
 mod transfers;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf, absolute};
 use std::sync::Arc;
@@ -34,19 +35,23 @@ use serde::Serialize;
 
 pub(crate) use self::addresses::members_in;
 pub use self::majority::Voters;
+pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
 pub use self::retirement::RetiredDirectory;
+pub use self::sales::{PaidSale, SalesReport, UnfitSale};
 use self::source::{SourceDirectory, recover_shard};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::config::NodeConfig;
+use crate::server::ledger::access::AccessMark;
 use crate::server::ledger::cart::BrokenCart;
 use crate::server::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, ShardId};
 use crate::server::node::files;
 use crate::server::node::limits;
 use crate::server::node::running::member_of;
+use crate::server::offline::backup::BackupState;
 use crate::server::raft::{StoredVote, bootstrap_recovered};
-use crate::server::routing::{MemberSpec, uuid_hex};
+use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::server::storage::pages::SledPages;
 use crate::server::storage::{
     Checkpoints, DataDirError, Disk, Identity, LogPosition, NodeLog, PageWorker, RealDisk,
@@ -91,6 +96,22 @@ pub struct RecoveredShard {
 }
 
 impl RecoveredShard {
+    /// Describes a ledger that was read `from` a path, up to the entry at `last`.
+    fn of(ledger: &Ledger, shard: ShardId, from: &Path, last: LogPosition) -> RecoveredShard {
+        let figures = ledger.figures();
+        RecoveredShard {
+            shard,
+            from: from.display().to_string(),
+            checkpoint: None,
+            last: last.index.0,
+            leader: last.leader,
+            ledger_now_ms: ledger.now().0,
+            items: ledger.roll().iter().filter(|entry| entry.is_home).count(),
+            held: figures.units_held,
+            sold: figures.units_sold,
+        }
+    }
+
     /// Returns the last recovered position.
     fn end(&self) -> LogPosition {
         LogPosition { leader: self.leader, index: LogIndex(self.last) }
@@ -160,11 +181,23 @@ pub struct RecoveredCluster {
 /// The state of every shard, with every item paused, ready to be written.
 pub struct ClusterRecovery {
     left: RecoveryPlan,
-    broken_carts: Vec<BrokenCart>,
-    own: Option<MemberSpec>,
+    found: Reconciliation,
+    old: OldCluster,
     node: NodeId,
-    term: u64,
     ledgers: Vec<Ledger>,
+}
+
+/// The facts about a lost cluster that its ledgers lack.
+struct OldCluster {
+    /// The node of the first directory, or the node that sent the backup.
+    identity: Identity,
+    /// A node that has moved may appear with each of its addresses.
+    members: Vec<MemberSpec>,
+    /// The newest known access mode.
+    access: AccessMark,
+    /// The highest known term.
+    term: u64,
+    /// Empty for a backup.
     sources: Vec<SourceDirectory>,
 }
 
@@ -186,6 +219,16 @@ impl ClusterRecovery {
         scratch: &Path,
         damaged_logs: bool,
     ) -> Result<ClusterRecovery, RecoverError> {
+        ClusterRecovery::read_with(dirs, scratch, damaged_logs, &RecoveryOptions::default())
+    }
+
+    /// As [`ClusterRecovery::read`], with options.
+    pub(crate) fn read_with(
+        dirs: &[PathBuf],
+        scratch: &Path,
+        damaged_logs: bool,
+        options: &RecoveryOptions,
+    ) -> Result<ClusterRecovery, RecoverError> {
         let sources = dirs.iter().map(|dir| SourceDirectory::open(dir, damaged_logs));
         let sources = sources.collect::<Result<Vec<_>, _>>()?;
         let first = sources.first().ok_or_else(|| refusal("name a data directory"))?;
@@ -201,46 +244,75 @@ impl ClusterRecovery {
                 return Err(refusal("two of the directories belong to the same node"));
             }
         }
-        let (mut shards, mut ledgers, mut term) = (Vec::new(), Vec::new(), 0);
-        for shard in (0..settings.shards).map(ShardId) {
-            let (left, ledger) = recover_shard(&sources, shard, scratch)?;
-            term = term.max(left.leader.term);
-            shards.push(left);
-            ledgers.push(ledger);
-        }
+        let shards = (0..settings.shards).map(|at| recover_shard(&sources, ShardId(at), scratch));
+        let (shards, ledgers) = shards.collect::<Result<_, _>>()?;
         let votes = sources.iter().flat_map(|source| source.log.shards().into_values());
         let votes = votes.filter_map(|log| StoredVote::read(&log.vote?).ok());
-        let term = votes.map(|vote| vote.leader.term).fold(term, u64::max) + 1;
-        let Reconciliation { paused, doubts, broken_carts } =
-            reconcile_shards(&mut ledgers).map_err(refusal)?;
-        let given_up =
-            sources.iter().filter_map(|one| RetiredDirectory::read(one.visit.path())).collect();
-        let roster = ledgers.first().map(|ledger| ledger.roster().clone()).unwrap_or_default();
-        let members = sources.iter().flat_map(|source| &source.members);
-        let members: BTreeMap<NodeId, MemberSpec> =
-            members.map(|member| (member.node, member.clone())).collect_tree();
-        let given = sources.iter().map(|source| source.identity.node.0);
-        // Node ids are not reused even across clusters, to avoid confusion.
-        let last = members.keys().copied().chain(sources.iter().map(|one| one.identity.node));
-        let node = NodeId(last.map(|node| node.0 + 1).max().unwrap_or(1).max(roster.next_node));
-        Ok(ClusterRecovery {
-            left: RecoveryPlan {
-                cluster_id: uuid_hex(&cluster),
-                members: members.keys().map(|node| node.0).collect(),
-                given: given.collect(),
-                shards,
-                paused,
-                doubts,
-                given_up,
-                voters: Voters::count(&sources, &roster),
-            },
-            broken_carts,
-            own: members.get(&first.identity.node).cloned(),
-            node,
-            term,
-            ledgers,
+        let old = OldCluster {
+            identity: first.identity.clone(),
+            members: sources.iter().flat_map(|source| source.members.clone()).collect(),
+            access: access::newest_mark(sources.iter().map(|source| source.visit.path())),
+            term: votes.map(|vote| vote.leader.term).max().unwrap_or(0),
             sources,
-        })
+        };
+        ClusterRecovery::reconcile(old, shards, ledgers, options)
+    }
+
+    /// Starts from a backup instead of directories.
+    ///
+    /// # Errors
+    ///
+    /// [`RecoverError`] if an item cannot be paused, which is a bug.
+    #[doc(hidden)]
+    pub fn from_backup(
+        state: BackupState,
+        options: &RecoveryOptions,
+    ) -> Result<ClusterRecovery, RecoverError> {
+        let BackupState { head, mark, ledgers, base, access, .. } = state;
+        let ends = (0..).map(ShardId).zip(ledgers.iter().zip(&mark.shards));
+        let shards =
+            ends.map(|(at, (ledger, end))| RecoveredShard::of(ledger, at, &base, end.position));
+        let shards = shards.collect();
+        let sender = head.members.iter().find(|member| member.node == head.node);
+        let identity = Identity {
+            cluster_id: head.cluster_id,
+            node: head.node,
+            log_uuid: sender.and_then(|it| uuid_bytes(&it.log_uuid)).unwrap_or_default(),
+            settings: head.settings,
+            region: sender.map(|member| member.region.clone()).unwrap_or_default(),
+            created_at: mark.to,
+        };
+        let old =
+            OldCluster { identity, members: head.members, access, term: 0, sources: Vec::new() };
+        ClusterRecovery::reconcile(old, shards, ledgers, options)
+    }
+
+    fn reconcile(
+        mut old: OldCluster,
+        shards: Vec<RecoveredShard>,
+        mut ledgers: Vec<Ledger>,
+        options: &RecoveryOptions,
+    ) -> Result<ClusterRecovery, RecoverError> {
+        old.term = shards.iter().map(|shard| shard.leader.term).fold(old.term, u64::max);
+        let found = reconcile_shards(&mut ledgers, options).map_err(refusal)?;
+        let roster = ledgers.first().map(|ledger| ledger.roster().clone()).unwrap_or_default();
+        let members: BTreeSet<NodeId> = old.members.iter().map(|member| member.node).collect_tree();
+        let given: Vec<NodeId> = old.sources.iter().map(|source| source.identity.node).collect();
+        // Node ids are not reused even across clusters, to avoid confusion.
+        let last = members.iter().chain(&given).map(|node| node.0 + 1).max();
+        let node = NodeId(last.unwrap_or(1).max(roster.next_node));
+        let dirs = old.sources.iter().map(|source| source.visit.path());
+        let left = RecoveryPlan {
+            cluster_id: uuid_hex(&old.identity.cluster_id),
+            members: members.iter().map(|node| node.0).collect(),
+            given: given.iter().map(|node| node.0).collect(),
+            shards,
+            paused: found.paused.len(),
+            doubts: found.doubts.clone(),
+            given_up: dirs.filter_map(RetiredDirectory::read).collect(),
+            voters: Voters::count(&old.sources, members, &roster),
+        };
+        Ok(ClusterRecovery { left, found, old, node, ledgers })
     }
 
     /// Returns the state that the recovery would preserve.
@@ -250,7 +322,28 @@ impl ClusterRecovery {
 
     /// Returns the carts that are sold only in part. [`RecoveryPlan::doubts`] describes them.
     pub(crate) fn broken_carts(&self) -> &[BrokenCart] {
-        &self.broken_carts
+        &self.found.broken_carts
+    }
+
+    /// Returns the result of [`RecoveryOptions::sales`].
+    #[doc(hidden)]
+    pub fn sales(&self) -> &SalesReport {
+        &self.found.sales
+    }
+
+    /// Returns the items that were on sale and are not in doubt, by tenant and name.
+    #[doc(hidden)]
+    pub fn resumable(&self) -> Vec<ItemName> {
+        let doubts = self.left.doubts.iter().map(|doubt| (&doubt.tenant, &doubt.item));
+        let doubts: BTreeSet<_> = doubts.collect_tree();
+        let is_sure = |name: &&ItemName| !doubts.contains(&(&name.tenant, &name.item));
+        self.found.paused.iter().filter(is_sure).cloned().collect()
+    }
+
+    /// Returns the ledger of each shard.
+    #[doc(hidden)]
+    pub fn ledgers(&self) -> &[Ledger] {
+        &self.ledgers
     }
 
     /// Writes the data directory of a new single-node cluster. The old directories are retired
@@ -281,36 +374,41 @@ impl ClusterRecovery {
             ));
         }
         let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
-        if to.exists() && std::fs::read_dir(to).map_err(failed)?.next().is_some() {
-            return Err(refusal(format!("{} already exists and is not empty", to.display())));
-        }
+        require_empty(to)?;
         let staging_dir = staging_dir(to);
         let identity = Identity {
             cluster_id: rand::random(),
             node: self.node,
             log_uuid: rand::random(),
             created_at: wall.now(),
-            ..self.sources[0].identity.clone()
+            ..self.old.identity.clone()
         };
+        let own = self.old.members.iter().rfind(|member| member.node == self.old.identity.node);
         let spec = MemberSpec {
             node: self.node,
             log_uuid: uuid_hex(&identity.log_uuid),
-            ..self.own.clone().unwrap_or_default()
+            ..own.cloned().unwrap_or_default()
         };
-        set_lost_ids_aside(&mut self.ledgers, identity.created_at);
+        if !self.found.has_own_ids {
+            set_lost_ids_aside(&mut self.ledgers, identity.created_at);
+        }
         roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
-        let dirs = self.sources.iter().map(|source| source.visit.path());
-        let mark = access::secure(&mut self.ledgers, dirs).map_err(refusal)?;
+        let mark = access::secure(&mut self.ledgers, self.old.access).map_err(refusal)?;
         if staging_dir.exists() {
             std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
         }
-        let written = write_new(&staging_dir, &identity, &spec, self.ledgers, self.term).await;
-        written.map_err(failed)?;
+        let written =
+            write_new(&staging_dir, &identity, &spec, self.ledgers, self.old.term + 1).await;
+        if let Err(error) = written {
+            // Frees the space; the next attempt removes whatever remains.
+            let _ = std::fs::remove_dir_all(&staging_dir);
+            return Err(failed(error));
+        }
         if mark != Default::default() {
             files::ACCESS.write(&RealDisk, &staging_dir, &mark).map_err(failed)?;
         }
         let cluster_id = uuid_hex(&identity.cluster_id);
-        if let Err(error) = retirement::retire(&self.sources, &cluster_id, to) {
+        if let Err(error) = retirement::retire(&self.old.sources, &cluster_id, to) {
             // A complete staging directory could be mistaken for the result.
             std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
             return Err(error);
@@ -320,9 +418,18 @@ impl ClusterRecovery {
         }
         std::fs::rename(&staging_dir, to).map_err(failed)?;
         RealDisk.sync_dir(to.parent().unwrap_or(Path::new("."))).map_err(failed)?;
-        retirement::mark_complete(&self.sources, &cluster_id, to);
+        retirement::mark_complete(&self.old.sources, &cluster_id, to);
         Ok(RecoveredCluster { cluster_id, node: self.node, dir: to.display().to_string() })
     }
+}
+
+/// Refuses a path that cannot become the new data directory.
+pub(crate) fn require_empty(to: &Path) -> Result<(), RecoverError> {
+    let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
+    if to.exists() && std::fs::read_dir(to).map_err(failed)?.next().is_some() {
+        return Err(refusal(format!("{} already exists and is not empty", to.display())));
+    }
+    Ok(())
 }
 
 fn staging_dir(to: &Path) -> PathBuf {

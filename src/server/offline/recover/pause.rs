@@ -16,13 +16,15 @@ use crate::server::ledger::{
 /// The most duties fetched by one query.
 const DUTIES_PER_QUERY: u32 = 4_096;
 
-/// Pauses every item in `ledgers`, which is indexed by shard. Returns the number of items paused
+/// Pauses every item in `ledgers`, which is indexed by shard. Returns the items that were on sale,
 /// and a warning for each whose copy had to be paused directly.
 ///
 /// # Errors
 ///
 /// A message if an item is still open, which is a bug.
-pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<ItemWarning>), String> {
+pub(super) fn pause_all(
+    ledgers: &mut [Ledger],
+) -> Result<(Vec<ItemName>, Vec<ItemWarning>), String> {
     let open = |ledgers: &[Ledger]| -> Vec<ItemSummary> {
         let all = ledgers.iter().flat_map(Ledger::roll);
         all.filter(|entry| entry.mode == Mode::Open && !entry.is_going).collect()
@@ -45,13 +47,29 @@ pub(super) fn pause_all(ledgers: &mut [Ledger]) -> Result<(usize, Vec<ItemWarnin
     };
     let doubts = pause_directly(ledgers, divergent_copies);
     match open(ledgers).first() {
-        None => Ok((homes.len(), doubts)),
+        None => Ok((homes.into_iter().map(|entry| entry.name).collect(), doubts)),
         Some(entry) => Err(format!(
             "item {} of tenant {} cannot be paused: report this, with the output of `holdfast \
              doctor`",
             entry.name.item, entry.name.tenant
         )),
     }
+}
+
+/// Closes every item for good, in every copy that its home shard can reach. The other copies are
+/// paused, and only their home shard could resume them.
+pub(super) fn close_all(ledgers: &mut [Ledger]) {
+    let homes = ledgers.iter().flat_map(Ledger::roll).filter(|entry| entry.is_home);
+    for entry in homes.collect::<Vec<_>>() {
+        // A deletion in progress would otherwise refuse the close, and then erase the sales.
+        let delete = Delete { name: entry.name.clone(), item: entry.item.item };
+        if entry.is_going {
+            apply_command(ledgers, entry.item.home, Command::DeleteAbort(delete));
+        }
+        set_mode(ledgers, &entry, Mode::Closed);
+    }
+    restore_copies(ledgers);
+    while settle_copies(ledgers) {}
 }
 
 fn set_mode(ledgers: &mut [Ledger], entry: &ItemSummary, mode: Mode) {

@@ -3,27 +3,46 @@
 //! | step | reason for its place |
 //! |---|---|
 //! | suspend the waiting lists | any entry can make offers, even the one that pauses an item |
+//! | confirm the paid holds | each shard's time is still that of its log, so none has expired |
 //! | reconcile carts | a cart whose confirm was lost must be sold before time expires it |
 //! | advance all shards to the latest one's time | expired holds block no deletion or transfer |
 //! | pause every item | the copies that it restores can receive stock |
 //! | reconcile transfers | |
-//! | set the lost ids aside | only this step reads a clock, so the report does not depend on one |
+//! | set the lost ids aside | only this step reads a clock |
+//! | place the other paid sales | their holds must not get the ids of lost ones |
 
+use std::collections::BTreeSet;
+
+use super::sales::{self, PaidSale, SalesReport};
 use super::{ItemWarning, pause, transfers};
+use crate::server::clock::WallClock;
+use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::{BrokenCart, CartHold, reconcile_carts};
-use crate::server::ledger::{Batch, Ledger, LogIndex, UnixMs};
+use crate::server::ledger::{Batch, ItemName, Ledger, LogIndex, UnixMs};
 
 /// The most that a recovery adds to a ledger time that is ahead of the wall clock, in ms. Holds
 /// expire that much earlier.
 const AHEAD_MS_MAX: u64 = 10_000;
 
+/// The changes that an operator asks of a recovery or a restore.
+#[derive(Debug, Default)]
+pub struct RecoveryOptions {
+    /// The sales that the shop knows to be paid, and the clock that dates those which were lost.
+    pub sales: Option<(Vec<PaidSale>, WallClock)>,
+    /// Whether to close every item for good, instead of pausing it.
+    pub closes: bool,
+}
+
 /// The findings of [`reconcile_shards`].
 #[derive(Debug)]
 pub(super) struct Reconciliation {
-    /// The number of items that were open.
-    pub(super) paused: usize,
+    /// The items that were open.
+    pub(super) paused: BTreeSet<ItemName>,
     pub(super) doubts: Vec<ItemWarning>,
     pub(super) broken_carts: Vec<BrokenCart>,
+    pub(super) sales: SalesReport,
+    /// Whether [`set_lost_ids_aside`] has run.
+    pub(super) has_own_ids: bool,
 }
 
 /// Brings `ledgers`, which is indexed by shard, into agreement and pauses every item.
@@ -31,9 +50,15 @@ pub(super) struct Reconciliation {
 /// # Errors
 ///
 /// A message if an item is still open, which is a bug.
-pub(super) fn reconcile_shards(ledgers: &mut [Ledger]) -> Result<Reconciliation, String> {
+pub(super) fn reconcile_shards(
+    ledgers: &mut [Ledger],
+    options: &RecoveryOptions,
+) -> Result<Reconciliation, String> {
     ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
-    let broken_carts = reconcile_carts(ledgers);
+    let paid = options.sales.as_ref().map_or(&[][..], |(sales, _)| sales);
+    let mut sales = sales::confirm_held(ledgers, paid);
+    let mut broken_carts = reconcile_carts(ledgers);
+    sales.find_lost(ledgers);
     let stamp = latest_time(ledgers);
     for ledger in &mut *ledgers {
         ledger
@@ -41,10 +66,20 @@ pub(super) fn reconcile_shards(ledgers: &mut [Ledger]) -> Result<Reconciliation,
     }
     let (paused, mut doubts) = pause::pause_all(ledgers)?;
     doubts.extend(transfers::reconcile(ledgers));
+    if let Some((_, wall)) = &options.sales {
+        set_lost_ids_aside(ledgers, wall.now());
+        sales.place_lost(ledgers, &mut broken_carts);
+    }
+    let sales = sales.into_report();
+    doubts.extend(sales.warnings());
     for cart in &broken_carts {
         doubts.extend(cart.missing.iter().map(|hold| cart_warning(cart, hold)));
     }
-    Ok(Reconciliation { paused, doubts, broken_carts })
+    if options.closes {
+        pause::close_all(ledgers);
+    }
+    let (paused, has_own_ids) = (paused.into_iter().collect_tree(), options.sales.is_some());
+    Ok(Reconciliation { paused, doubts, broken_carts, sales, has_own_ids })
 }
 
 /// Gives the new cluster hold ids of its own. They depend on the moment of the recovery, which must

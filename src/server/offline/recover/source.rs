@@ -150,19 +150,8 @@ fn replay_shard(
         next = end.map_or(behind, |at| at.index.0 + 1);
     }
     let last = end.ok_or("its log is empty")?;
-    let (figures, roll) = (ledger.figures(), ledger.roll());
-    let left = RecoveredShard {
-        shard,
-        from: source.visit.path().display().to_string(),
-        checkpoint: begin.map(|at| at.index.0),
-        last: last.index.0,
-        leader: last.leader,
-        ledger_now_ms: ledger.now().0,
-        items: roll.iter().filter(|entry| entry.is_home).count(),
-        held: figures.units_held,
-        sold: figures.units_sold,
-    };
-    Ok((left, ledger))
+    let left = RecoveredShard::of(&ledger, shard, source.visit.path(), last);
+    Ok((RecoveredShard { checkpoint: begin.map(|at| at.index.0), ..left }, ledger))
 }
 
 /// Loads the newest good database that reaches the purge point.

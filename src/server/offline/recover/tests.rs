@@ -185,7 +185,7 @@ fn units_that_were_accepted_are_taken_from_a_donor_that_does_not_know_it() {
     let mut left = scenario.cut(end);
     assert_eq!(units(&left), 14, "the same four in both buckets");
     let (paused, doubts) = pause_all(&mut left).expect("paused");
-    assert_eq!((paused, doubts), (1, vec![]));
+    assert_eq!((paused.len(), doubts), (1, vec![]));
     assert_eq!(reconcile(&mut left), []);
     let levels = levels(&left);
     assert_eq!(levels.iter().map(|level| level.free).collect::<Vec<_>>(), [6, 4]);
@@ -241,7 +241,10 @@ fn units_that_were_settled_reach_a_receiver_that_does_not_know_it() {
         for end_of_other in [1, 0] {
             let mut left = scenario.cut_both(scenario.end_of_home(), end_of_other);
             assert_eq!(units(&left), 6);
-            assert_eq!(reconcile_shards(&mut left).expect("paused").doubts, []);
+            assert_eq!(
+                reconcile_shards(&mut left, &Default::default()).expect("paused").doubts,
+                []
+            );
             let free: Vec<u64> = levels(&left).iter().map(|level| level.free).collect();
             assert_eq!(free, [6, 4], "{mode:?}, {end_of_other} entries");
             let stopped = if mode == Mode::Closed { mode } else { Mode::Paused };
@@ -257,7 +260,7 @@ fn copy_that_its_home_does_not_know_is_paused_and_named() {
     let mut left = scenario.cut(0);
     assert_eq!(modes(&left), [Mode::Open]);
     let (paused, doubts) = pause_all(&mut left).expect("no item keeps the others back");
-    assert_eq!((paused, doubts.len()), (0, 1), "{doubts:?}");
+    assert_eq!((paused.len(), doubts.len()), (0, 1), "{doubts:?}");
     assert_eq!(doubts[0].item, scenario.name.item);
     assert_eq!(modes(&left), [Mode::Paused]);
     assert_eq!(reconcile(&mut left), []);
@@ -279,7 +282,7 @@ fn copy_that_knows_a_later_revision_than_its_home_is_paused_by_it() {
     }
     let mut left = scenario.cut(end);
     let (paused, doubts) = pause_all(&mut left).expect("paused");
-    assert_eq!((paused, doubts), (1, vec![]));
+    assert_eq!((paused.len(), doubts), (1, vec![]));
     assert_eq!(modes(&left), [Mode::Paused, Mode::Paused]);
     let revisions: Vec<u64> =
         left.iter().flat_map(Ledger::roll).map(|entry| entry.revision).collect();

@@ -133,6 +133,26 @@ fn cover(ledgers: &mut [Ledger], item: ItemRef, shortfall: &UnsentStock) {
     }
 }
 
+/// Moves free units from the item's other buckets until bucket `to` has `units`, or none has more.
+pub(super) fn gather(ledgers: &mut [Ledger], item: ItemRef, to: BucketId, units: u64) {
+    let free_at = |buckets: &[LocatedBucket]| {
+        buckets.iter().find(|it| it.level.bucket == to).map_or(units, |it| it.level.free)
+    };
+    let buckets = buckets_of(ledgers, item);
+    let mut missing = units.saturating_sub(free_at(&buckets));
+    for donor in buckets.iter().filter(|it| it.level.bucket != to && it.level.free > 0) {
+        if missing > 0 {
+            transfer(ledgers, item, (donor.level.bucket, to), missing);
+            missing = units.saturating_sub(free_at(&buckets_of(ledgers, item)));
+        }
+    }
+}
+
+/// Returns the units of an item that are free or held, in all its buckets.
+pub(super) fn unsold(ledgers: &[Ledger], item: ItemRef) -> u64 {
+    buckets_of(ledgers, item).iter().map(|it| it.level.free + it.level.held).sum()
+}
+
 /// Sends up to `units`, as far as the donor may give them, and settles all stock in transit from
 /// the donor to the receiver.
 fn transfer(ledgers: &mut [Ledger], item: ItemRef, pair: (BucketId, BucketId), units: u64) {

@@ -1,4 +1,4 @@
-//! Throttles checkpoint transfers, learner catch-up and regular checkpoints.
+//! Throttles checkpoint transfers, backups, learner catch-up and regular checkpoints.
 //!
 //! This background work competes with buyers. While the node is busy, each step is followed by a
 //! pause proportional to its duration, which gives the work a fixed share of any machine. An idle
@@ -15,6 +15,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::server::ledger::LogIndex;
+use crate::server::raft::group::Group;
 use crate::server::raft::replica::Replica;
 use crate::server::runtime::{self, Instant};
 use crate::server::storage::ShardLog;
@@ -34,8 +35,14 @@ const FRAME_EVERY: Duration = Duration::from_millis(20);
 pub(crate) struct Throttle {
     replica: Arc<Replica>,
     log: ShardLog,
-    /// The indexes of the checkpoints in transit, by target node.
-    in_flight: Arc<Mutex<BTreeMap<u64, LogIndex>>>,
+    pins: Arc<Mutex<LogPins>>,
+}
+
+/// The indexes after which the log is retained, by the serial numbers of their pins.
+#[derive(Debug, Default)]
+struct LogPins {
+    indexes: BTreeMap<u64, LogIndex>,
+    serial: u64,
 }
 
 /// The start of one throttled step.
@@ -46,22 +53,52 @@ pub(crate) struct ThrottledStep {
     frames: u64,
 }
 
-/// Retains the log after a checkpoint in transit, until dropped.
+/// Retains the log after a checkpoint in transit or after a backup's last entry, until dropped.
 #[derive(Debug)]
 pub(crate) struct LogPin {
-    in_flight: Arc<Mutex<BTreeMap<u64, LogIndex>>>,
-    target: u64,
+    pins: Arc<Mutex<LogPins>>,
+    serial: u64,
+}
+
+impl LogPin {
+    /// Retains only the log after `index`. A pin that a full disk has dropped stays dropped.
+    pub(crate) fn advance(&self, index: LogIndex) {
+        if let Some(pinned) = self.pins.lock().indexes.get_mut(&self.serial) {
+            *pinned = index;
+        }
+    }
 }
 
 impl Drop for LogPin {
     fn drop(&mut self) {
-        self.in_flight.lock().remove(&self.target);
+        self.pins.lock().indexes.remove(&self.serial);
+    }
+}
+
+impl Group {
+    /// Retains the log after `index`. Returns `None` if a part of it is already purged.
+    pub(crate) fn retain_log(&self, index: LogIndex) -> Option<LogPin> {
+        let pin = self.throttle.pin_log(index);
+        self.context.log.state().purged.is_none_or(|at| at.index <= index).then_some(pin)
+    }
+
+    /// Returns the shard's log, for reading.
+    pub(crate) fn log(&self) -> ShardLog {
+        self.context.log.clone()
+    }
+
+    /// Runs one step of background work, and then pauses if the node is busy.
+    pub(crate) async fn throttled<T>(&self, work: impl Future<Output = T>) -> T {
+        let step = self.throttle.begin();
+        let result = work.await;
+        runtime::sleep(self.throttle.pause_after(step)).await;
+        result
     }
 }
 
 impl Throttle {
     pub(crate) fn new(replica: Arc<Replica>, log: ShardLog) -> Throttle {
-        Throttle { replica, log, in_flight: Arc::default() }
+        Throttle { replica, log, pins: Arc::default() }
     }
 
     /// Starts a step.
@@ -81,20 +118,23 @@ impl Throttle {
         !stored.membership().voter_ids().any(|voter| voter == target)
     }
 
-    /// Retains the log after `index`, the end of a checkpoint being sent to `target`.
-    pub(crate) fn pin_log(&self, target: u64, index: LogIndex) -> LogPin {
-        self.in_flight.lock().insert(target, index);
-        LogPin { in_flight: Arc::clone(&self.in_flight), target }
+    /// Retains the log after `index`.
+    pub(crate) fn pin_log(&self, index: LogIndex) -> LogPin {
+        let mut pins = self.pins.lock();
+        pins.serial += 1;
+        let serial = pins.serial;
+        pins.indexes.insert(serial, index);
+        LogPin { pins: Arc::clone(&self.pins), serial }
     }
 
     /// Returns the lowest index after which the log is pinned.
     pub(crate) fn lowest_pin(&self) -> Option<LogIndex> {
-        self.in_flight.lock().values().min().copied()
+        self.pins.lock().indexes.values().min().copied()
     }
 
     /// Drops all pins to free disk space. The receivers will need another checkpoint.
     pub(crate) fn drop_pins(&self) {
-        self.in_flight.lock().clear();
+        self.pins.lock().indexes.clear();
     }
 }
 
@@ -171,12 +211,15 @@ mod tests {
             let opened = site.open().await.expect("the site opens");
             let throttle = Throttle::new(opened.empty_replica(), opened.log.shard(ShardId(77)));
             assert_eq!(throttle.lowest_pin(), None);
-            let older = throttle.pin_log(4, LogIndex(7));
-            let newer = throttle.pin_log(5, LogIndex(9));
+            let older = throttle.pin_log(LogIndex(7));
+            let newer = throttle.pin_log(LogIndex(9));
             assert_eq!(throttle.lowest_pin(), Some(LogIndex(7)));
             drop(older);
             assert_eq!(throttle.lowest_pin(), Some(LogIndex(9)));
+            newer.advance(LogIndex(11));
+            assert_eq!(throttle.lowest_pin(), Some(LogIndex(11)));
             throttle.drop_pins();
+            newer.advance(LogIndex(12));
             assert_eq!(throttle.lowest_pin(), None, "the disk is full");
             drop(newer);
             opened.close().await;
@@ -192,7 +235,7 @@ mod tests {
                 alone.group.checkpoint().await.expect("a checkpoint").index
             };
             let (sent, _) = (add(1).await, add(2).await);
-            let kept = alone.group.throttle.pin_log(4, sent);
+            let kept = alone.group.throttle.pin_log(sent);
             for number in 3..6 {
                 add(number).await;
             }

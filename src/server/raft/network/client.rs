@@ -329,7 +329,7 @@ impl RaftClient {
             |error: CheckpointError| StreamingError::Unreachable(Unreachable::from_string(error));
         let (link, header) = (&self.snapshots, pinned.header());
         let end = header.state.position.map(|at| at.index).unwrap_or_default();
-        let _pin = self.throttle.pin_log(link.to().node.0, end);
+        let _pin = self.throttle.pin_log(end);
         let mut step = self.throttle.begin();
         // The first read copies the whole database. Do it before announcing the transfer, or the
         // receiver may time out.

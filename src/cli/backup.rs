@@ -1,0 +1,107 @@
+//! `holdfast backup`: copies a running cluster into files, and checks those files.
+
+mod job;
+mod nodes;
+mod verify;
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+
+use self::job::BackupRun;
+use self::verify::VerifyArgs;
+pub(super) use self::verify::replay;
+use super::{CliError, GlobalArgs, parse};
+use crate::api::Timestamp;
+use crate::server::backup::BackupMark;
+use crate::server::offline::backup::{BackupFileError, BackupJob, FileFault};
+
+#[derive(Debug, Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = "Examples:
+  holdfast backup --to /backup --keep 7d
+  holdfast backup --to /backup --follow
+  holdfast backup --to - | gzip > holdfast.base.gz
+  holdfast backup verify /backup --max-age 26h
+
+Sales go on meanwhile. The first node of --url that can serve sends the whole cluster, so name a
+follower first. If tokens are required, pass one for all tenants with the scope `backup`.
+The files contain every buyer and the cluster's signing key: keep them private.
+
+Exits 4 if the file is written, but the node could not reach the leader of every shard."
+)]
+pub(super) struct BackupArgs {
+    #[command(subcommand)]
+    verb: Option<BackupVerb>,
+    /// The directory for the files, which is created if necessary, or - for stdout.
+    #[arg(long, value_name = "DIR", required = true)]
+    to: Option<PathBuf>,
+    /// Keep copying the log until interrupted, through failures of nodes. Continues the directory's
+    /// newest file, or begins with a base.
+    #[arg(long, short)]
+    follow: bool,
+    /// With --follow, the time between two files, from 1s to 1h.
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = period, requires = "follow")]
+    every: Duration,
+    /// Afterwards, delete the files that no restore to a time within this span needs, such as 7d.
+    #[arg(long, value_name = "SPAN", value_parser = parse::span_ms)]
+    keep: Option<u64>,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupVerb {
+    /// Check that a backup is whole and restores; exits 1 if it does not, or is too old.
+    Verify(VerifyArgs),
+}
+
+fn period(text: &str) -> Result<Duration, &'static str> {
+    let ms = parse::span_ms(text).ok().filter(|ms| (1_000..=3_600_000).contains(ms));
+    ms.map(Duration::from_millis).ok_or("must be from 1s to 1h, with its unit, like 10s")
+}
+
+impl From<BackupFileError> for CliError {
+    fn from(error: BackupFileError) -> CliError {
+        if error.fault == FileFault::Locked {
+            return CliError::Unavailable(error.to_string());
+        }
+        CliError::Usage(error.to_string())
+    }
+}
+
+impl BackupArgs {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
+        if let Some(BackupVerb::Verify(verify)) = self.verb {
+            return verify.run(global.console());
+        }
+        let to = self.to.expect("the command line has a verb or --to");
+        if to != Path::new("-") {
+            let job = if self.follow { BackupJob::Follow(self.every) } else { BackupJob::Base };
+            return BackupRun::new(global, job, self.keep)?.write_directory(&to).await;
+        }
+        if self.follow || self.keep.is_some() || global.json {
+            let cause =
+                "--to - writes one base and nothing else: leave out --follow, --keep and --json";
+            return Err(CliError::Usage(cause.to_owned()));
+        }
+        if std::io::stdout().is_terminal() {
+            let cause = "a backup is binary: send stdout to a file or a pipe, or pass --to DIR";
+            return Err(CliError::Usage(cause.to_owned()));
+        }
+        BackupRun::new(global, BackupJob::Base, None)?.write_stdout().await
+    }
+}
+
+/// Describes what the state at a mark is sure to have.
+pub(super) fn coverage(mark: &BackupMark) -> String {
+    match mark.from {
+        Some(from) => format!("everything acknowledged before {}", Timestamp(from.0)),
+        None => format!(
+            "the state of one node at {}, which could not reach every leader and may have lagged",
+            Timestamp(mark.to.0)
+        ),
+    }
+}

@@ -1,0 +1,292 @@
+//! Runs one backup job: takes streams from the nodes until a base is stored, or for ever.
+
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use indicatif::ProgressBar;
+use serde_json::json;
+
+use super::coverage;
+use super::nodes::{BackupNodes, FrameStream, StreamQuery, is_too_old};
+use crate::api::Timestamp;
+use crate::cli::output::format::{counted, listed, size};
+use crate::cli::output::{Console, progress};
+use crate::cli::serve::stop_signal;
+use crate::cli::{CliError, GlobalArgs};
+use crate::server::backup::{BackupFrame, BackupMark};
+use crate::server::clock::WallClock;
+use crate::server::ledger::UnixMs;
+use crate::server::offline::backup::{BackupJob, BackupWriter, StoredFile};
+use crate::server::routing::uuid_hex;
+use crate::server::runtime::{self, Instant, now, sleep};
+
+/// The pause before a following job asks the nodes again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// A following job looks for a better node after this many marks without a shard's leader.
+const UNCONFIRMED_MARKS_MAX: u32 = 5;
+/// The time between two deletions by a following job. Each lists the whole directory.
+const DELETION_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The state of a job.
+pub(super) struct BackupRun {
+    nodes: BackupNodes,
+    console: Console,
+    job: BackupJob,
+    keep_ms: Option<u64>,
+    deleted_at: Option<Instant>,
+    bar: ProgressBar,
+}
+
+/// The end of one stream.
+enum StreamEnd {
+    /// The base of a job that does not follow is stored.
+    Stored(Box<StoredFile>),
+    Broken(String),
+}
+
+impl BackupRun {
+    pub(super) fn new(
+        global: GlobalArgs,
+        job: BackupJob,
+        keep_ms: Option<u64>,
+    ) -> Result<BackupRun, CliError> {
+        let (console, nodes) = (global.console(), BackupNodes::new(global)?);
+        Ok(BackupRun { nodes, console, job, keep_ms, deleted_at: None, bar: ProgressBar::hidden() })
+    }
+
+    pub(super) async fn write_directory(mut self, dir: &Path) -> Result<(), CliError> {
+        let mut writer = BackupWriter::open(dir, self.job)?;
+        let done = tokio::select! {
+            biased;
+            Ok(_) = stop_signal() => None,
+            done = self.take_streams(&mut writer, dir) => Some(done),
+        };
+        self.bar.finish_and_clear();
+        let last = writer.finish();
+        if let Some(done) = done {
+            return done;
+        }
+        if let Some(file) = last? {
+            self.announce(&writer, &file);
+        }
+        match self.job {
+            BackupJob::Follow(_) => Ok(()),
+            BackupJob::Base => {
+                Err(CliError::Unavailable("interrupted: no file was written".into()))
+            }
+        }
+    }
+
+    async fn take_streams(
+        &mut self,
+        writer: &mut BackupWriter,
+        dir: &Path,
+    ) -> Result<(), CliError> {
+        let (follows, mut streams) = (self.job != BackupJob::Base, 0);
+        loop {
+            self.bar = progress::spinner("asking the nodes");
+            let mut stream = match self.open(writer, follows).await {
+                Err(CliError::Refused(problem)) if problem.slug == "backup-gap" => {
+                    return Err(other_cluster(writer, dir));
+                }
+                Err(CliError::Unavailable(cause)) if follows && streams > 0 => {
+                    self.note(&format!("{cause}; still trying"));
+                    sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                stream => stream?,
+            };
+            streams += 1;
+            let cause = match self.copy(&mut stream, writer).await? {
+                StreamEnd::Stored(file) => return self.conclude(writer, &file).await,
+                StreamEnd::Broken(cause) => cause,
+            };
+            if let Some(file) = writer.finish()? {
+                self.announce(writer, &file);
+            }
+            if !follows && streams >= self.nodes.count() {
+                return Err(CliError::Unavailable(format!("no file was written: {cause}")));
+            }
+            self.note(&format!("{cause}; asking the nodes again"));
+            self.nodes.avoid(&stream);
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Opens a stream that continues the files if the job follows, or else begins with a base.
+    async fn open(
+        &self,
+        writer: &mut BackupWriter,
+        follows: bool,
+    ) -> Result<FrameStream, CliError> {
+        let mut query = StreamQuery { cluster_id: writer.cluster_id(), after: None, follows };
+        while let Some(after) = writer.resume_point().filter(|_| follows).map(<[_]>::to_vec) {
+            if query.after.replace(after.clone()).is_some_and(|tried| tried == after) {
+                self.note("the nodes' logs no longer reach the last file; making a new base");
+                break;
+            }
+            match self.nodes.open(&query).await {
+                // Another job may have stored a newer base.
+                Err(CliError::Refused(problem)) if is_too_old(&problem) => drop(writer.refresh()?),
+                stream => return stream,
+            }
+        }
+        self.nodes.open(&StreamQuery { after: None, ..query }).await
+    }
+
+    async fn copy(
+        &mut self,
+        stream: &mut FrameStream,
+        writer: &mut BackupWriter,
+    ) -> Result<StreamEnd, CliError> {
+        let mut unconfirmed = 0;
+        loop {
+            let frame = match stream.next_frame().await {
+                Ok(frame) => frame,
+                Err(cause) => return Ok(StreamEnd::Broken(cause)),
+            };
+            self.show(&frame, stream);
+            if let Some(file) = writer.push(&frame)? {
+                if self.job == BackupJob::Base {
+                    return Ok(StreamEnd::Stored(Box::new(file)));
+                }
+                self.announce(writer, &file);
+                if let Err(failure) = self.delete_old(writer) {
+                    self.note(&failure.to_string());
+                }
+            }
+            if let BackupFrame::Mark(mark) = &frame {
+                unconfirmed = if mark.unconfirmed.is_empty() { 0 } else { unconfirmed + 1 };
+                if unconfirmed == UNCONFIRMED_MARKS_MAX {
+                    return Ok(StreamEnd::Broken(lack_of_leaders(mark)));
+                }
+            }
+        }
+    }
+
+    pub(super) async fn write_stdout(mut self) -> Result<(), CliError> {
+        self.bar = progress::spinner("asking the nodes");
+        let mut stream = self.nodes.open(&StreamQuery::default()).await?;
+        let incomplete =
+            |cause| CliError::Unavailable(format!("the output is incomplete: {cause}"));
+        let mut cluster_id = [0; 16];
+        let end = loop {
+            let frame = stream.next_frame().await.map_err(incomplete)?;
+            self.show(&frame, &stream);
+            let bytes = frame.encode().map_err(|error| incomplete(error.to_string()))?;
+            let mut stdout = std::io::stdout().lock();
+            let written = stdout.write_all(&bytes).and_then(|()| stdout.flush());
+            written.map_err(|error| CliError::file(Path::new("stdout"), error))?;
+            if let BackupFrame::Head(head) = &frame {
+                cluster_id = head.cluster_id;
+            } else if let BackupFrame::End(end) = frame {
+                break end;
+            }
+        };
+        self.bar.finish_and_clear();
+        self.console.message(&format!("{} with {}", size(stream.received_bytes()), coverage(&end)));
+        self.report(cluster_id, &end).await
+    }
+
+    fn show(&mut self, frame: &BackupFrame, stream: &FrameStream) {
+        if let BackupFrame::Head(head) = frame {
+            self.bar = match head.after {
+                None => progress::bytes(head.page_bytes, "base"),
+                Some(_) => progress::spinner("following the log"),
+            };
+        } else if let BackupFrame::Mark(mark) = frame {
+            if self.bar.length().is_some() {
+                self.bar = progress::spinner("");
+            }
+            self.bar.set_message(format!("following the log at {}", Timestamp(mark.to.0)));
+        } else if let Some(length) = self.bar.length() {
+            // The log after the pages has no known size.
+            self.bar.set_length(length.max(stream.received_bytes()));
+            self.bar.set_position(stream.received_bytes());
+        }
+    }
+
+    /// Prints a stored file. A following job also tells the nodes, without waiting for them.
+    fn announce(&self, writer: &BackupWriter, file: &StoredFile) {
+        let StoredFile { path, is_base, bytes, end } = file;
+        let value = json!({
+            "file": path.display().to_string(),
+            "kind": if *is_base { "base" } else { "log" },
+            "bytes": bytes,
+            "cluster_id": writer.cluster_id().as_ref().map(uuid_hex),
+            "from": end.from.map(|from| Timestamp(from.0)),
+            "to": Timestamp(end.to.0),
+            "unconfirmed_shards": end.unconfirmed,
+        });
+        let text = || format!("{}: {} with {}", path.display(), size(*bytes), coverage(end));
+        self.bar.suspend(|| self.console.report(&value, text));
+        if let (BackupJob::Follow(_), Some(id), Some(from)) =
+            (self.job, writer.cluster_id(), end.from)
+        {
+            drop(runtime::spawn(self.nodes.report(id, from)));
+        }
+    }
+
+    async fn conclude(
+        &mut self,
+        writer: &mut BackupWriter,
+        file: &StoredFile,
+    ) -> Result<(), CliError> {
+        self.bar.finish_and_clear();
+        self.announce(writer, file);
+        self.report(writer.cluster_id().unwrap_or_default(), &file.end).await?;
+        self.delete_old(writer)
+    }
+
+    /// Tells the nodes of a stored base. Fails if the base may lack acknowledged changes.
+    async fn report(&self, cluster_id: [u8; 16], end: &BackupMark) -> Result<(), CliError> {
+        if let Some(from) = end.from
+            && !self.nodes.report(cluster_id, from).await
+        {
+            self.note("no node could be told of this backup, so their metric shows an older one");
+        }
+        if end.unconfirmed.is_empty() {
+            return Ok(());
+        }
+        Err(CliError::Attention(format!(
+            "the backup is written, but {}. It may lack later changes: run `holdfast status`, and \
+             back up again",
+            lack_of_leaders(end)
+        )))
+    }
+
+    fn delete_old(&mut self, writer: &mut BackupWriter) -> Result<(), CliError> {
+        let is_due = self.deleted_at.is_none_or(|at| now() >= at + DELETION_INTERVAL);
+        let Some(keep_ms) = self.keep_ms.filter(|_| is_due) else { return Ok(()) };
+        self.deleted_at = Some(now());
+        let since = UnixMs(WallClock::system().now().0.saturating_sub(keep_ms));
+        let deleted =
+            writer.refresh().and_then(|files| files.delete_older(since)).map_err(|error| {
+                CliError::Attention(format!("the backup is written, but old files remain: {error}"))
+            })?;
+        if deleted > 0 {
+            let text =
+                format!("deleted {} from before {}", counted(deleted, "file"), Timestamp(since.0));
+            self.bar.suspend(|| self.console.message(&text));
+        }
+        Ok(())
+    }
+
+    fn note(&self, text: &str) {
+        self.bar.suspend(|| self.console.message(&format!("note: {text}")));
+    }
+}
+
+fn lack_of_leaders(mark: &BackupMark) -> String {
+    format!("the node could not reach a leader of these shards: {}", listed(&mark.unconfirmed))
+}
+
+fn other_cluster(writer: &BackupWriter, dir: &Path) -> CliError {
+    let own = uuid_hex(&writer.cluster_id().unwrap_or_default());
+    let cause = format!(
+        "its files are of cluster {own}, and the node belongs to another. Nothing was written. \
+         Give each cluster a directory of its own; a restored cluster is a new one"
+    );
+    CliError::file(dir, cause)
+}

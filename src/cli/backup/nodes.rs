@@ -1,0 +1,147 @@
+//! Opens a backup's stream at one of the nodes, reads its frames, and reports stored files.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http::Method;
+use serde_json::json;
+
+use crate::api::Timestamp;
+use crate::cli::output::escape_controls;
+use crate::cli::{CliError, GlobalArgs};
+use crate::client::{CallError, Client, Download, Problem};
+use crate::server::backup::{BackupFrame, FrameDecoder};
+use crate::server::http::Route;
+use crate::server::ledger::{LogIndex, UnixMs};
+use crate::server::routing::uuid_hex;
+use crate::server::runtime::{now, timeout};
+
+/// A node sends a frame at least every two seconds.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// A node needs a second to find that a shard has no leader.
+const ATTEMPT_MIN: Duration = Duration::from_secs(2);
+
+/// The parameters of a stream.
+#[derive(Debug, Default)]
+pub(super) struct StreamQuery {
+    pub(super) cluster_id: Option<[u8; 16]>,
+    pub(super) after: Option<Vec<LogIndex>>,
+    pub(super) follows: bool,
+}
+
+/// The nodes of `--url`, in the order in which they are tried.
+pub(super) struct BackupNodes {
+    global: GlobalArgs,
+    urls: Vec<String>,
+    /// A client for each node.
+    clients: Vec<Client>,
+}
+
+/// The frames from one node.
+pub(super) struct FrameStream {
+    download: Download,
+    decoder: FrameDecoder,
+}
+
+/// Returns whether a node has purged the log that a request continues.
+pub(super) fn is_too_old(problem: &Problem) -> bool {
+    problem.slug == "backup-gap" && problem.reason_code() == Some("too-old")
+}
+
+impl BackupNodes {
+    pub(super) fn new(global: GlobalArgs) -> Result<BackupNodes, CliError> {
+        let clients = global.url.iter().map(|url| global.client_for(std::slice::from_ref(url)));
+        let clients = clients.collect::<Result<_, _>>()?;
+        Ok(BackupNodes { urls: global.url.clone(), global, clients })
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.urls.len()
+    }
+
+    /// Tries the node of a stream last from now on.
+    pub(super) fn avoid(&mut self, stream: &FrameStream) {
+        let node = &stream.download.node;
+        self.urls.sort_by_key(|url| url.trim().trim_end_matches('/').eq_ignore_ascii_case(node));
+    }
+
+    /// Opens a stream. Prefers a node that reaches the leader of every shard.
+    pub(super) async fn open(&self, query: &StreamQuery) -> Result<FrameStream, CliError> {
+        let mut path = format!("{}?follow={}", Route::ReadBackup.path(), query.follows);
+        path.extend(query.cluster_id.map(|id| format!("&cluster_id={}", uuid_hex(&id))));
+        if let Some(after) = &query.after {
+            let indexes: Vec<String> = after.iter().map(ToString::to_string).collect();
+            path += &format!("&after={}", indexes.join(","));
+        }
+        let download = match self.download(&format!("{path}&current=true")).await {
+            Err(CliError::Unavailable(_)) => self.download(&path).await?,
+            download => download?,
+        };
+        Ok(FrameStream { download, decoder: FrameDecoder::default() })
+    }
+
+    async fn download(&self, path: &str) -> Result<Download, CliError> {
+        let least_ms = ATTEMPT_MIN.as_millis() as u64 * self.urls.len() as u64;
+        let global = self.global.with_timeout_ms(least_ms.max(self.global.timeout_ms / 2));
+        let mut refusal = None;
+        // Another node may keep more of its log, or run a newer build.
+        for first in 0..self.urls.len() {
+            match global.client_for(&self.urls[first..])?.download(path).await {
+                Err(CallError::Refused(problem)) if is_too_old(&problem) => {
+                    refusal = Some(CliError::Refused(problem));
+                }
+                Err(CallError::Refused(problem)) if problem.slug == "not-found" => {
+                    let cause = "the node runs a build without backups: upgrade it first";
+                    refusal.get_or_insert(CliError::Unavailable(cause.to_owned()));
+                }
+                Err(CallError::Unavailable(_)) if refusal.is_some() => break,
+                result => return Ok(result?),
+            }
+        }
+        Err(refusal.expect("there is at least one node"))
+    }
+
+    /// Tells every node the time that a stored file covers. Returns whether any has noted it.
+    pub(super) fn report(
+        &self,
+        cluster_id: [u8; 16],
+        from: UnixMs,
+    ) -> impl Future<Output = bool> + Send + use<> {
+        let body = json!({"cluster_id": uuid_hex(&cluster_id), "from": Timestamp(from.0)});
+        let clients = self.clients.clone();
+        async move {
+            let (path, deadline) = (Route::NoteBackup.path(), now() + ATTEMPT_MIN / 2);
+            let send =
+                |client| Client::send(client, Method::POST, path, Some(&body), None, deadline);
+            join_all(clients.iter().map(send)).await.iter().any(Result::is_ok)
+        }
+    }
+}
+
+impl FrameStream {
+    /// Returns the next frame that has content, or the reason why the stream has broken off.
+    pub(super) async fn next_frame(&mut self) -> Result<BackupFrame, String> {
+        let cause = loop {
+            match self.decoder.next_frame() {
+                Ok(Some(BackupFrame::Idle)) => continue,
+                Ok(Some(BackupFrame::Failure(reason))) => break reason,
+                Ok(Some(frame)) => return Ok(frame),
+                Ok(None) => {}
+                Err(error) => break format!("the data at byte {} {error}", self.received_bytes()),
+            }
+            match timeout(SILENCE_MAX, self.download.next_piece()).await {
+                Ok(Ok(Some(piece))) => self.decoder.push(&piece),
+                Ok(Ok(None)) => break "the stream ended early".to_owned(),
+                Ok(Err(error)) => break format!("the connection broke: {error}"),
+                Err(_) => break format!("no data for {} s", SILENCE_MAX.as_secs()),
+            }
+        };
+        let cause = escape_controls(cause.trim_end_matches('.'));
+        Err(format!("{}: {cause}", self.download.node))
+    }
+
+    /// Returns the size of all frames so far.
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.decoder.offset()
+    }
+}

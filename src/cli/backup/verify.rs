@@ -1,0 +1,111 @@
+//! `holdfast backup verify`: reads every byte of a backup, and replays it as a restore would.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+
+use super::coverage;
+use crate::api::Timestamp;
+use crate::cli::output::format::{counted, size, span};
+use crate::cli::output::{Console, progress};
+use crate::cli::{CliError, parse};
+use crate::server::backup::BackupMark;
+use crate::server::clock::WallClock;
+use crate::server::offline::backup::{
+    BackupDirectory, BackupFileError, BackupState, ReplayOptions,
+};
+use crate::server::routing::uuid_hex;
+
+/// The most faults that are printed.
+const FAULTS_SHOWN: usize = 20;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  holdfast backup verify /backup --max-age 26h
+  holdfast backup verify nightly.base
+
+Checks every file, and rebuilds the newest state in memory, which needs about as much as a node has.
+Contacts no node and writes nothing.")]
+pub(in crate::cli) struct VerifyArgs {
+    /// A directory that `holdfast backup` has written, or one base.
+    #[arg(value_name = "BACKUP")]
+    path: PathBuf,
+    /// Fail unless the backup has everything that was acknowledged this long ago, such as 5m.
+    #[arg(long, value_name = "SPAN", value_parser = parse::span_ms)]
+    max_age: Option<u64>,
+}
+
+/// Replays a backup with a progress bar.
+pub(in crate::cli) fn replay(
+    files: &BackupDirectory,
+    options: ReplayOptions,
+) -> Result<BackupState, BackupFileError> {
+    let bar = progress::bytes(0, "rebuilding the state");
+    BackupState::read(files, options, &|done, total| {
+        bar.set_length(total);
+        bar.set_position(done);
+    })
+}
+
+impl VerifyArgs {
+    pub(super) fn run(self, console: Console) -> Result<(), CliError> {
+        let broken = |error: BackupFileError| CliError::Broken(error.to_string());
+        let spinner = progress::spinner("listing the files");
+        let files = BackupDirectory::read(&self.path).map_err(broken)?;
+        drop(spinner);
+        let bar = progress::bytes(files.bytes(), "checking the files");
+        let mut faults = files.check(&|bytes| bar.inc(bytes));
+        drop(bar);
+        let state = replay(&files, ReplayOptions::default());
+        let error = state.as_ref().err();
+        faults.extend(error.filter(|it| faults.iter().all(|fault| fault.path != it.path)).cloned());
+        let mut faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
+        let (bases, logs) = files.counts();
+        let mut value = json!({"bases": bases, "logs": logs, "bytes": files.bytes()});
+        let mut text = format!(
+            "{} and {}, {}",
+            counted(bases, "base"),
+            counted(logs, "log"),
+            size(files.bytes())
+        );
+        if let Ok(BackupState { head, mark, ledgers, .. }) = &state {
+            let now = WallClock::system().now();
+            let age_ms = mark.from.map(|from| now.0.saturating_sub(from.0));
+            faults.extend(self.judge_age(mark, now.0));
+            let held: u64 = ledgers.iter().map(|ledger| ledger.figures().units_held).sum();
+            let sold: u64 = ledgers.iter().map(|ledger| ledger.figures().units_sold).sum();
+            let (id, from) = (uuid_hex(&head.cluster_id), mark.from.map(|from| Timestamp(from.0)));
+            text += &format!(", of cluster {id}\nA restore has {}", coverage(mark));
+            text.extend(age_ms.map(|ms| format!(" ({} ago)", span(ms))));
+            text += &format!(": {held} units held, {sold} sold");
+            value["restores"] = json!({"cluster_id": id, "from": from, "to": Timestamp(mark.to.0),
+                "age_ms": age_ms, "held": held, "sold": sold});
+        }
+        (value["ok"], value["faults"]) = (json!(faults.is_empty()), json!(faults));
+        console.report(&value, || text);
+        let Some(last) = faults.pop() else { return Ok(()) };
+        faults.iter().take(FAULTS_SHOWN).for_each(|fault| console.message(fault));
+        if faults.len() > FAULTS_SHOWN {
+            console.message(&format!("… and {} more", faults.len() - FAULTS_SHOWN));
+        }
+        Err(CliError::Broken(last))
+    }
+
+    fn judge_age(&self, mark: &BackupMark, now_ms: u64) -> Option<String> {
+        let (max_ms, path) = (self.max_age?, self.path.display());
+        let limit = span(max_ms);
+        match mark.from {
+            None => Some(format!("{path}: the backup's age is unknown: no mark had every leader")),
+            Some(from) if from.0.abs_diff(now_ms) <= max_ms => None,
+            Some(from) if from.0 < now_ms => Some(format!(
+                "{path}: the backup is {} old, more than {limit}: check the job that writes it",
+                span(now_ms - from.0)
+            )),
+            Some(from) => Some(format!(
+                "{path}: the backup is dated {} ahead: check the clocks of this machine and the nodes",
+                span(from.0 - now_ms)
+            )),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The output that `recover` and `restore` share: findings, the resume file and the next steps.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::api::Timestamp;
+use crate::cli::item::sheet::cells::{needs_apostrophe, quoted};
+use crate::cli::json::JsonFields;
+use crate::cli::output::advice::shell_quote;
+use crate::cli::output::escape_controls;
+use crate::cli::output::format::counted;
+use crate::cli::{CliError, GlobalArgs};
+use crate::server::ledger::ItemName;
+use crate::server::offline::recover::{
+    ClusterRecovery, ItemWarning, RecoveredCluster, RecoveredShard, SalesReport, UnfitSale,
+};
+use crate::server::storage::{RealDisk, write_durably};
+
+/// The most rows of `--sales` that are printed as text. `--json` has all.
+const ROWS_SHOWN: usize = 100;
+
+/// Describes the end of one shard.
+pub(super) fn shard_line(recovered: &RecoveredShard) -> String {
+    let RecoveredShard { shard, last, leader, from, items, held, sold, .. } = recovered;
+    let (term, node, time) = (leader.term, leader.node, Timestamp(recovered.ledger_now_ms));
+    format!(
+        "shard {shard}: up to index {last} (term {term}, node {node}) from {from}: {items} items, \
+         {held} held, {sold} sold; the newest stamp is {time}"
+    )
+}
+
+/// Describes a restored state, the result of `--sales`, and the items in doubt.
+pub(in crate::cli) fn findings(recovery: &ClusterRecovery, has_sales: bool) -> String {
+    let left = recovery.left();
+    let sum = |figure: fn(&RecoveredShard) -> u64| left.shards.iter().map(figure).sum::<u64>();
+    let items = counted(left.shards.iter().map(|shard| shard.items).sum(), "item");
+    let (held, sold) = (sum(|shard| shard.held), sum(|shard| shard.sold));
+    let mut lines = vec![format!(
+        "Cluster {} had {items}, {} of them on sale, with {held} units held and {sold} sold.",
+        left.cluster_id, left.paused
+    )];
+    lines.extend(has_sales.then(|| sales_lines(recovery.sales())).unwrap_or_default());
+    lines.extend(doubt_lines(&left.doubts));
+    lines.join("\n")
+}
+
+pub(super) fn sales_lines(report: &SalesReport) -> Vec<String> {
+    let SalesReport { known, confirmed, placed, released, unfit } = report;
+    let mut lines = vec![format!(
+        "Paid sales: {known} known, {confirmed} confirmed, {placed} placed again, {} not recorded.",
+        unfit.len()
+    )];
+    if !released.is_empty() {
+        let holds = counted(released.len(), "unpaid hold");
+        lines.push(format!("{holds} had to be released for them; --json lists the ids."));
+    }
+    for UnfitSale { row, tenant, item, key, why } in unfit.iter().take(ROWS_SHOWN) {
+        let why = escape_controls(why);
+        lines.push(format!("  row {row}: key {key:?} on {item:?} of tenant {tenant}: {why}."));
+    }
+    if unfit.len() > ROWS_SHOWN {
+        lines.push(format!("  … and {} more; --json lists all.", unfit.len() - ROWS_SHOWN));
+    }
+    lines
+}
+
+pub(super) fn doubt_lines(doubts: &[ItemWarning]) -> Vec<String> {
+    let heading = doubts.first().map(|_| "Review these items before you resume them:".to_owned());
+    let line = |it: &ItemWarning| format!("  {} of tenant {}: {}.", it.item, it.tenant, it.why);
+    heading.into_iter().chain(doubts.iter().map(line)).collect()
+}
+
+/// Adds the findings to the output for programs.
+pub(in crate::cli) fn add_findings(
+    report: &mut Value,
+    recovery: &ClusterRecovery,
+    has_sales: bool,
+) {
+    report["left"] = json!(recovery.left());
+    report["broken_carts"] = json!(recovery.broken_carts());
+    if has_sales {
+        report["sales"] = json!(recovery.sales());
+    }
+}
+
+/// Writes the resume file, and prints the new cluster with the next steps. A closed copy has no
+/// `resumable` items.
+pub(in crate::cli) fn print_made(
+    global: &GlobalArgs,
+    mut report: Value,
+    made: &RecoveredCluster,
+    resumable: Option<&[ItemName]>,
+) {
+    let console = global.console();
+    let file = resumable.and_then(|items| {
+        let written = write_resume_file(Path::new(&made.dir), items);
+        // The directory exists and works, so this must not read as a failure of the command.
+        written.inspect_err(|error| console.message(&format!("note: no resume file: {error}"))).ok()
+    });
+    let file = file.map(|file| file.display().to_string());
+    (report["made"], report["resume_file"]) = (json!(made), json!(file));
+    let RecoveredCluster { cluster_id, node, dir } = made;
+    let start = format!(
+        "cluster {cluster_id} with node {node} is in {dir}. Next:\n  \
+         1. holdfast serve --set node.data_dir={} (and the rest of your keys)\n  \
+         2. holdfast audit\n",
+        shell_quote(dir)
+    );
+    let resume = match &file {
+        Some(file) => format!("holdfast item resume --from {}", shell_quote(file)),
+        None => "holdfast item resume ITEM, one by one,".to_owned(),
+    };
+    let rest = match resumable {
+        None => {
+            "Every item is closed for good. Beside the live cluster, give the node other ports \
+                 with http.listen and peer.listen.\n\
+                 Bearer tokens are suspended: use the node's operator token."
+                .to_owned()
+        }
+        Some(_) => format!(
+            "  3. {resume} when the figures are right\n  \
+             4. add nodes: holdfast serve --join URL --token T on each\n  \
+             5. back up into a new directory: holdfast backup --to DIR\n\
+             Any bearer tokens are suspended until `holdfast token resume ID`.\n\
+             Never start a node of the old cluster {} again.",
+            report["left"].text("cluster_id")
+        ),
+    };
+    console.report(&report, || start + &rest);
+}
+
+/// Writes `DIR.resume.csv` for `holdfast item resume --from`.
+fn write_resume_file(dir: &Path, items: &[ItemName]) -> Result<PathBuf, CliError> {
+    let cell =
+        |name: &str| quoted(&format!("{}{name}", if needs_apostrophe(name) { "'" } else { "" }));
+    let rows = items.iter().map(|name| format!("{},{}\n", cell(&name.tenant), cell(&name.item)));
+    let text: String = std::iter::once("tenant,item\n".to_owned()).chain(rows).collect();
+    // Without a byte order mark, Excel assumes the system's code page.
+    let text = if text.is_ascii() { text } else { format!("\u{feff}{text}") };
+    let name = format!("{}.resume.csv", dir.file_name().unwrap_or_default().to_string_lossy());
+    let file = dir.with_file_name(&name);
+    write_durably(&RealDisk, dir.parent().unwrap_or(dir), &name, text.as_bytes())
+        .map_err(|error| CliError::file(&file, error))?;
+    Ok(file)
+}

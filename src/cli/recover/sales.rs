@@ -1,0 +1,133 @@
+//! Reads the file of `--sales`: the sales that a shop knows to be paid.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::api::UNITS_MAX;
+use crate::cli::item::sheet::SheetError;
+use crate::cli::item::sheet::cells;
+use crate::cli::item::sheet::table::{TableFormat, TableRow, read_table};
+use crate::cli::{CliError, GlobalArgs};
+use crate::server::clock::WallClock;
+use crate::server::http::NameRule;
+use crate::server::ledger::seats::HOLD_UNITS_MAX;
+use crate::server::ledger::{ItemName, KeyScope, unquoted};
+use crate::server::offline::recover::PaidSale;
+
+const FORMAT: TableFormat = TableFormat {
+    required: &["item", "key"],
+    optional: &["tenant", "region", "buyer", "quantity", "seats"],
+    effect_of_errors: "nothing was written",
+};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct SalesArg {
+    /// A CSV file of paid sales, which are recorded so that their units do not sell again. Columns:
+    /// item, key, quantity or seats, and tenant, region and buyer as in the placement. At most
+    /// 128 MiB and 1,000,000 rows.
+    #[arg(long, value_name = "FILE")]
+    sales: Option<PathBuf>,
+}
+
+impl SalesArg {
+    pub(in crate::cli) fn is_given(&self) -> bool {
+        self.sales.is_some()
+    }
+
+    /// Reads the file, if there is one, and returns its sales with the clock that dates them.
+    pub(in crate::cli) fn read(
+        &self,
+        global: &GlobalArgs,
+    ) -> Result<Option<(Vec<PaidSale>, WallClock)>, CliError> {
+        let Some(file) = &self.sales else { return Ok(None) };
+        let (mut sales, mut positions) = (Vec::<PaidSale>::new(), HashMap::new());
+        read_table(file, &FORMAT, global.console(), |row| {
+            let sale = sale_of(row, global.tenant.as_deref().unwrap_or("default"))?;
+            let KeyScope { name, region, buyer, key } = sale.scope.clone();
+            match positions.entry((name.tenant, name.item, region, buyer, key)) {
+                Entry::Occupied(at) => return merge(&mut sales[*at.get()], sale, row),
+                Entry::Vacant(free) => drop(free.insert(sales.len())),
+            }
+            sales.push(sale);
+            Ok(())
+        })?;
+        Ok(Some((sales, WallClock::system())))
+    }
+}
+
+fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetError> {
+    let name = |column: &'static str| {
+        let read = |_| row.name(column, NameRule::of(column));
+        row.text(column).filter(|text| !text.is_empty()).map(read).transpose()
+    };
+    let tenant = name("tenant")?.unwrap_or_else(|| default_tenant.to_owned());
+    let key = name("key")?.ok_or_else(|| row.error("key", "is empty: give the placement's key"))?;
+    let key = unquoted(&key).unwrap_or(&key).to_owned();
+    let seats = seats_in(row.text("seats").unwrap_or_default());
+    let seats = seats.into_iter().map(|seat| NameRule::Unicode.read(seat.into()).map(String::from));
+    let seats: Vec<String> =
+        seats.collect::<Result<_, _>>().map_err(|rule| row.error("seats", rule))?;
+    let quantity = match row.text("quantity").filter(|text| !text.is_empty()) {
+        Some(text) => cells::number(text, 1, UNITS_MAX).map_err(|it| row.error("quantity", &it))?,
+        None if seats.is_empty() => return Err(row.error("quantity", "is needed without `seats`")),
+        None => seats.len() as u64,
+    };
+    if !seats.is_empty() && quantity != seats.len() as u64 {
+        return Err(row.error("quantity", &format!("must be the number of seats, {}", seats.len())));
+    }
+    let (region, buyer) = (name("region")?, name("buyer")?);
+    let scope = KeyScope { name: ItemName { tenant, item: row.item()? }, region, buyer, key };
+    Ok(PaidSale { row: row.number(), scope, quantity, seats })
+}
+
+/// Splits a list of seats. A space separates only whole ids, because a section's name may have one.
+fn seats_in(text: &str) -> Vec<&str> {
+    let parts = text.trim_matches(['[', ']', '{', '}']).split([',', ';', '|', '\n']);
+    let parts = parts.map(|part| part.trim().trim_matches('"')).filter(|part| !part.is_empty());
+    let split = |part| {
+        let words: Vec<&str> = str::split_whitespace(part).collect();
+        if words.iter().all(|word| word.contains('.')) { words } else { vec![part] }
+    };
+    parts.flat_map(split).collect()
+}
+
+/// Adds the seats of another row of the same hold. Counted rows could be a repetition as well as
+/// further units, and guessing wrong would sell a unit twice or withhold one.
+fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<(), SheetError> {
+    if first.seats.is_empty() || other.seats.is_empty() {
+        let rule = format!(
+            "has the same item and buyer in row {}: give each hold one row, with its whole quantity",
+            first.row
+        );
+        return Err(row.error("key", &rule));
+    }
+    let new: Vec<_> = other.seats.into_iter().filter(|seat| !first.seats.contains(seat)).collect();
+    if first.seats.len() + new.len() > HOLD_UNITS_MAX {
+        let rule =
+            format!("has more than the {HOLD_UNITS_MAX} seats of one hold, from row {}", first.row);
+        return Err(row.error("key", &rule));
+    }
+    first.seats.extend(new);
+    first.quantity = first.seats.len() as u64;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seats_are_split_as_people_and_databases_list_them() {
+        for text in ["A.1 A.2", "A.1,A.2", " A.1; A.2 ;", r#"["A.1", "A.2"]"#, "{A.1,A.2}"] {
+            assert_eq!(seats_in(text), ["A.1", "A.2"], "{text}");
+        }
+        assert_eq!(
+            seats_in("Grand Tier.B.4, Grand Tier.B.5"),
+            ["Grand Tier.B.4", "Grand Tier.B.5"]
+        );
+        assert!(seats_in("").is_empty());
+    }
+}

@@ -1,0 +1,171 @@
+//! `holdfast restore`: builds a new cluster from a backup.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::backup::{coverage, replay};
+use super::output::format::counted;
+use super::output::{progress, prompt};
+use super::recover::survey::OldClusterSurvey;
+use super::recover::{SalesArg, outcome};
+use super::{CliError, GlobalArgs};
+use crate::api::Timestamp;
+use crate::server::clock::WallClock;
+use crate::server::ledger::UnixMs;
+use crate::server::offline::backup::{
+    BackupDirectory, BackupFileError, BackupState, ReplayOptions,
+};
+use crate::server::offline::recover::{
+    ClusterRecovery, RecoverOverrides, RecoveryOptions, require_empty,
+};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  holdfast restore /backup
+  holdfast restore /backup --to /var/lib/holdfast-new --accept-loss --sales paid.csv
+  holdfast restore /backup --to /tmp/copy --closed --until 2026-12-23T09:59:00+01:00
+
+Without --to, the command only reports what the backup has. With --to, it writes one node of a new
+cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume --from`.
+If a data directory survives, even a learner's, `holdfast recover` loses less.
+
+The command refuses while the old cluster sells, but cannot keep its nodes from returning: you
+must. If the old cluster uses TLS or tokens, pass --ca and --token-file.
+A copy made with --closed can never sell, so it may run beside the live cluster.
+
+Exits 4 without --to, and if an item needs a decision or a damaged file was passed over.")]
+pub(super) struct RestoreArgs {
+    /// A directory that `holdfast backup` has written, or one base.
+    #[arg(value_name = "BACKUP")]
+    path: PathBuf,
+    /// Data directory for the new cluster's node. It must be absent or empty.
+    #[arg(long, value_name = "NEW_DIR", requires = "purpose")]
+    to: Option<PathBuf>,
+    /// Accept the loss of everything after the backup, and of the old cluster.
+    #[arg(long, group = "purpose")]
+    accept_loss: bool,
+    /// Close every item for good, to read the copy or to practise.
+    #[arg(long, group = "purpose")]
+    closed: bool,
+    /// Restore the last state that has no change from after this time, which needs its zone.
+    #[arg(long, value_name = "TIME", value_parser = Timestamp::read)]
+    until: Option<Timestamp>,
+    #[command(flatten)]
+    sales: SalesArg,
+    /// Skip a damaged base, and stop before a damaged or missing log. Later changes are lost.
+    #[arg(long)]
+    damaged_log: bool,
+    /// Go on although a cluster that looks restored from this one runs at an old address.
+    #[arg(long, requires = "to")]
+    again: bool,
+    /// Skip the prompt about the old nodes. There is none without a terminal or with --json.
+    #[arg(long, short, requires = "to")]
+    yes: bool,
+}
+
+impl RestoreArgs {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
+        let console = global.console();
+        self.to.as_deref().map(require_empty).transpose()?;
+        let options = RecoveryOptions { sales: self.sales.read(&global)?, closes: self.closed };
+        let state = self.read()?;
+        let (mut report, text) = describe(&state);
+        let has_damage = !state.accepted.is_empty();
+        let spinner = progress::spinner("reconciling the shards");
+        let recovery = ClusterRecovery::from_backup(state, &options)?;
+        drop(spinner);
+        let overrides = RecoverOverrides { again: self.again, despite_majority: false };
+        let survey = match self.closed {
+            true => None,
+            false => Some(OldClusterSurvey::take(&recovery, &global).await?),
+        };
+        let objection = survey.as_ref().and_then(|it| it.objection(recovery.left(), overrides));
+        let objection = objection.map(|it| format!("{it}. For a copy beside it, pass --closed"));
+        console.message(&text);
+        console.message(&outcome::findings(&recovery, self.sales.is_given()));
+        if let Some(survey) = &survey {
+            console.message(&survey.report());
+            if objection.is_none() {
+                console.message(
+                    &survey.condition("try `holdfast recover` first: their logs may be longer"),
+                );
+            }
+        }
+        outcome::add_findings(&mut report, &recovery, self.sales.is_given());
+        report["survey"] = json!(survey);
+        let Some(to) = self.to else {
+            if console.is_json() {
+                console.line(&report.to_string());
+            }
+            let flag = if self.closed { "" } else { " --accept-loss" };
+            let next = objection.unwrap_or_else(|| {
+                format!("To proceed, repeat the command with --to NEW_DIR{flag}")
+            });
+            return Err(CliError::Attention(format!("nothing was written. {next}")));
+        };
+        if let Some(objection) = objection {
+            return Err(CliError::Usage(format!("nothing was written. {objection}")));
+        }
+        if !self.closed && !self.yes {
+            prompt::confirm(console, "Are all nodes of the old cluster gone for good?")?;
+        }
+        let doubts = recovery.left().doubts.len();
+        let resumable = (!self.closed).then(|| recovery.resumable());
+        let spinner = progress::spinner("writing the new directory");
+        let made = recovery.write(&to, &WallClock::system(), overrides).await?;
+        drop(spinner);
+        outcome::print_made(&global, report, &made, resumable.as_deref());
+        match (doubts, has_damage) {
+            (1.., _) if !self.closed => Err(CliError::Attention(format!(
+                "{} above must be settled before you resume the items concerned, which the resume \
+                 file leaves out",
+                counted(doubts, "finding")
+            ))),
+            (_, true) => Err(CliError::Attention("a damaged file was passed over".to_owned())),
+            (_, false) => Ok(()),
+        }
+    }
+
+    fn read(&self) -> Result<BackupState, CliError> {
+        let until = self.until.map(|time| UnixMs(time.0));
+        let options = ReplayOptions { until, accepts_damage: self.damaged_log };
+        let state = BackupDirectory::read(&self.path).and_then(|files| replay(&files, options));
+        state.map_err(|error: BackupFileError| {
+            let advice = match error.fault.is_damage() && !self.damaged_log && self.path.is_dir() {
+                true => " Fetch the file again, or pass --damaged-log to restore what precedes it",
+                false => "",
+            };
+            let error = error.to_string();
+            CliError::Usage(format!(
+                "{}. Nothing was written.{advice}",
+                error.trim_end_matches('.')
+            ))
+        })
+    }
+}
+
+/// Describes the state that was read, as JSON and as text.
+fn describe(state: &BackupState) -> (Value, String) {
+    let BackupState { mark, base, logs, accepted, .. } = state;
+    let to = Timestamp(mark.to.0);
+    let passed: Vec<String> = accepted.iter().map(ToString::to_string).collect();
+    let mut lines: Vec<String> =
+        passed.iter().map(|fault| format!("Passed over {fault}.")).collect();
+    lines.push(format!(
+        "{} and {} have {}. They know nothing after {to}: later holds, confirmations, returns and \
+         item changes are lost.",
+        base.display(),
+        counted(*logs, "log"),
+        coverage(mark)
+    ));
+    let backup = json!({
+        "base": base.display().to_string(),
+        "logs": logs,
+        "from": mark.from.map(|from| Timestamp(from.0)),
+        "to": to,
+        "passed_over": passed,
+    });
+    (json!({"backup": backup}), lines.join("\n"))
+}

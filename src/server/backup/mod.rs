@@ -1,0 +1,17 @@
+//! A node's side of a backup: a stream of its checkpoints, its log and *marks*.
+//!
+//! A mark names one index for each shard. The state at those indexes has every change that was
+//! acknowledged before the mark's `from`, and none that was proposed after its `to`. The shards of
+//! a mark are milliseconds apart, which a restore reconciles as a recovery does. `offline/backup`
+//! writes and reads the files.
+
+mod frame;
+mod marks;
+mod source;
+mod stream;
+
+pub(crate) use frame::FRAME_TRAILER_BYTES;
+pub use frame::{BackupFrame, BackupHead, BackupMark, FrameDecoder, FrameError, ShardEnd};
+pub use source::BackupSource;
+pub(crate) use source::{BackupError, BackupParts, BackupRequest, STORED_FILE};
+pub(crate) use stream::{BackupStream, READER_PAUSE_MAX};

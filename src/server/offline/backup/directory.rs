@@ -1,0 +1,252 @@
+//! Lists the files of a backup, checks that they fit together, and deletes those that are too old.
+
+use std::path::{Path, PathBuf};
+
+use super::file::{FileReader, FileSummary};
+use super::{BackupFileError, FileFault};
+use crate::api::Timestamp;
+use crate::server::backup::BackupMark;
+use crate::server::ledger::access::AccessMark;
+use crate::server::ledger::{LogIndex, UnixMs};
+use crate::server::routing::uuid_hex;
+use crate::server::storage::identity::IDENTITY_FILE;
+
+/// The most files in one directory: 115 days of a log file every ten seconds.
+const FILES_MAX: usize = 1_000_000;
+
+/// The bases and logs of one cluster, or a single base.
+#[derive(Debug)]
+pub struct BackupDirectory {
+    pub(super) path: PathBuf,
+    /// From the least to the most advanced. Damaged ones come first.
+    pub(super) bases: Vec<FileSummary>,
+    /// In the order of their names, which is the order in which they were written.
+    pub(super) logs: Vec<FileSummary>,
+    /// The name of a file that looks like a compressed base.
+    packed: Option<String>,
+}
+
+/// Returns the name of a file that ends at `time`. Names sort by time, and have no colon.
+pub(super) fn file_name(time: UnixMs, is_base: bool) -> String {
+    let time = Timestamp(time.0).to_string().replace(['-', ':'], "");
+    format!("{time}.{}", if is_base { "base" } else { "log" })
+}
+
+fn time_in_name(stem: &str) -> Option<UnixMs> {
+    let part = |range| stem.get(range).filter(|_| stem.len() == "20261223T020000.000Z".len());
+    let [year, month, day, minute, rest] = [0..4, 4..6, 6..11, 11..13, 13..20].map(part);
+    let text = format!("{}-{}-{}:{}:{}", year?, month?, day?, minute?, rest?);
+    Timestamp::read(&text).ok().map(|time| UnixMs(time.0))
+}
+
+/// Orders states. One that reaches another has at least its sum.
+fn progress(mark: &BackupMark) -> (u128, UnixMs) {
+    (mark.indexes().iter().map(|index| u128::from(index.0)).sum(), mark.to)
+}
+
+impl BackupDirectory {
+    /// Reads the beginning and the end of each `*.base` and `TIME.log` in a directory, or of one
+    /// file. Other files are ignored.
+    ///
+    /// # Errors
+    ///
+    /// The path cannot be read, or has files of two clusters. A damaged file is not an error yet.
+    pub fn read(path: &Path) -> Result<BackupDirectory, BackupFileError> {
+        let failed = |error: std::io::Error| FileFault::from(error).at(path);
+        let (mut files, mut packed) = (Vec::new(), None);
+        let kind = std::fs::metadata(path).map_err(failed)?;
+        if kind.is_file() {
+            files.push(FileSummary::read(path.to_path_buf(), true, None));
+        } else if !kind.is_dir() {
+            let cause = "a backup is read more than once, so save this stream in a file first";
+            return Err(FileFault::Io(cause.to_owned()).at(path));
+        } else {
+            for entry in std::fs::read_dir(path).map_err(failed)? {
+                let file = entry.map_err(failed)?.path();
+                let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+                // Copying on macOS leaves `._NAME` beside each file.
+                let (stem, extension) = name.rsplit_once('.').unwrap_or_default();
+                let (is_base, named_at) = (extension == "base", time_in_name(stem));
+                if !name.starts_with('.') && (is_base || (extension == "log" && named_at.is_some()))
+                {
+                    files.push(FileSummary::read(file, is_base, named_at));
+                } else if stem.ends_with(".base") {
+                    packed = Some(name);
+                }
+                if files.len() > FILES_MAX {
+                    let cause = format!("more than {FILES_MAX} files: move the oldest away");
+                    return Err(FileFault::Io(cause).at(path));
+                }
+            }
+        }
+        // Another job may delete old files at any time.
+        files.retain(|file| !matches!(file.end, Err(FileFault::Absent)));
+        files.sort_by(|a, b| a.path.cmp(&b.path));
+        let (mut bases, logs): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.is_base);
+        bases.sort_by_key(|base| base.end.as_ref().ok().map(progress));
+        let directory = BackupDirectory { path: path.to_path_buf(), bases, logs, packed };
+        if let Some((cluster_id, first)) = directory.cluster() {
+            directory.require_cluster(cluster_id, &first.name())?;
+        }
+        Ok(directory)
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &FileSummary> {
+        self.bases.iter().chain(&self.logs)
+    }
+
+    /// Returns the cluster and one of its files, unless no file has a readable head.
+    pub(super) fn cluster(&self) -> Option<([u8; 16], &FileSummary)> {
+        self.files().find_map(|file| Some((file.head.as_ref()?.cluster_id, file)))
+    }
+
+    /// Refuses a file of another cluster than that of `other`. Their log indexes would look alike.
+    pub(super) fn require_cluster(
+        &self,
+        expected: [u8; 16],
+        other: &str,
+    ) -> Result<(), BackupFileError> {
+        let clusters = self.files().filter_map(|it| Some((it.head.as_ref()?.cluster_id, it)));
+        let Some((found, file)) = clusters.into_iter().find(|(id, _)| *id != expected) else {
+            return Ok(());
+        };
+        let (found, expected) = (uuid_hex(&found), uuid_hex(&expected));
+        Err(FileFault::OtherCluster { found, other: other.to_owned(), expected }.at(&file.path))
+    }
+
+    /// Returns the numbers of bases and of logs.
+    pub fn counts(&self) -> (usize, usize) {
+        (self.bases.len(), self.logs.len())
+    }
+
+    /// Returns the size of all files, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.files().map(|file| file.bytes).sum()
+    }
+
+    /// Returns the newest access mode that any file knows.
+    pub(super) fn access(&self) -> AccessMark {
+        let ends = self.files().filter_map(|file| file.end.as_ref().ok());
+        ends.map(|end| end.access).fold(AccessMark::default(), AccessMark::merge)
+    }
+
+    /// Explains that there is no base, or none that ends by `until`.
+    pub(super) fn no_base(&self, until: Option<UnixMs>) -> BackupFileError {
+        let oldest = self.bases.iter().filter_map(FileSummary::time).min();
+        let cause = match (until.zip(oldest), &self.packed) {
+            (Some((until, oldest)), _) => format!(
+                "no base ends by {}: the oldest ends at {}",
+                Timestamp(until.0),
+                Timestamp(oldest.0)
+            ),
+            (None, Some(name)) => format!("there is no file *.base: unpack {name:?} first"),
+            (None, None) if self.path.join(IDENTITY_FILE).exists() => {
+                "this is a node's data directory, not a backup: use `holdfast recover`".to_owned()
+            }
+            (None, None) if self.logs.is_empty() => "there is no file *.base".to_owned(),
+            (None, None) => "a log file needs a base: name the directory that has both".to_owned(),
+        };
+        FileFault::NoBase(cause).at(&self.path)
+    }
+
+    /// Returns the end of the newest base and of the logs that continue it. Returns `None` without
+    /// a base, and if a later file is missing or cut: only a new base makes the directory whole.
+    pub fn resume_point(&self) -> Option<Vec<LogIndex>> {
+        let base = self.bases.last()?;
+        let mut end = base.end.as_ref().ok()?;
+        let mut reached = end.indexes();
+        let is_newer = |file: &&FileSummary| file.time() > base.time();
+        if self.files().filter(is_newer).any(|file| file.end.is_err()) {
+            return None;
+        }
+        for (_, after, next) in self.whole_logs() {
+            if !covers(&reached, after) {
+                return None;
+            }
+            extend(&mut reached, next);
+            end = if next.reaches(&end.indexes()) { next } else { end };
+        }
+        Some(end.indexes())
+    }
+
+    fn whole_logs(&self) -> impl Iterator<Item = (&FileSummary, &[LogIndex], &BackupMark)> {
+        self.logs.iter().filter_map(|log| {
+            Some((log, log.head.as_ref()?.after.as_deref()?, log.end.as_ref().ok()?))
+        })
+    }
+
+    /// Returns whether a log begins exactly at the end of a base, as it does after a pause of the
+    /// following job.
+    pub(super) fn continues_base(&self, after: &[LogIndex]) -> bool {
+        self.bases.iter().any(|base| base.end.as_ref().is_ok_and(|end| end.indexes() == after))
+    }
+
+    /// Checks every byte of every file, and that no log is missing after the oldest base. Returns
+    /// all faults. `progress` gets the number of bytes of each step.
+    pub fn check(&self, progress: &dyn Fn(u64)) -> Vec<BackupFileError> {
+        let mut faults = Vec::new();
+        for file in self.files() {
+            let read = || FileReader::open(&file.path)?.0.read_to_end(progress);
+            match file.end.clone().and_then(|_| read()) {
+                Ok(_) | Err(FileFault::Absent) => {}
+                Err(fault) => faults.push(fault.at(&file.path)),
+            }
+        }
+        let oldest = self.bases.iter().find_map(|base| base.end.as_ref().ok());
+        // A damaged file explains the gap that it leaves.
+        if let Some(oldest) = oldest.filter(|_| faults.is_empty()) {
+            let mut reached = oldest.indexes();
+            for (log, after, end) in self.whole_logs() {
+                if !covers(&reached, after) && !self.continues_base(after) {
+                    faults.push(FileFault::Gap.at(&log.path));
+                }
+                extend(&mut reached, end);
+            }
+        }
+        faults
+    }
+
+    /// Deletes the files that no restore to `since` or later needs, and returns their number. The
+    /// newest base that ends by then stays, so a job that has failed for long deletes no last copy.
+    ///
+    /// # Errors
+    ///
+    /// A file cannot be deleted. Bases go first, so the remaining files are whole at any moment.
+    pub fn delete_older(&self, since: UnixMs) -> Result<usize, BackupFileError> {
+        let ends = self.bases.iter().filter_map(|base| Some((base, base.end.as_ref().ok()?)));
+        let mut candidates = ends.filter(|(_, end)| end.to <= since && end.unconfirmed.is_empty());
+        let Some((base, kept)) = candidates.next_back() else { return Ok(0) };
+        let is_older = |file: &&FileSummary| {
+            let is_reached = file.end.as_ref().is_ok_and(|end| kept.reaches(&end.indexes()));
+            // A file with another name was put here by a person.
+            file.named_at.is_some()
+                && file.path != base.path
+                && file.time() <= Some(kept.to)
+                && (is_reached || file.end.as_ref().is_err_and(FileFault::is_damage))
+        };
+        let old: Vec<_> = self.files().filter(is_older).collect();
+        if old.is_empty() {
+            return Ok(0);
+        }
+        // The older files are the only way around damage inside that base.
+        FileReader::open(&base.path)
+            .and_then(|(mut reader, _)| reader.read_to_end(&|_| ()))
+            .map_err(|fault| fault.at(&base.path))?;
+        for file in &old {
+            match std::fs::remove_file(&file.path).map_err(FileFault::from) {
+                Ok(()) | Err(FileFault::Absent) => {}
+                Err(fault) => return Err(fault.at(&file.path)),
+            }
+        }
+        Ok(old.len())
+    }
+}
+
+/// Returns whether `reached` includes every index of `after`.
+pub(super) fn covers(reached: &[LogIndex], after: &[LogIndex]) -> bool {
+    reached.iter().zip(after).all(|(reached, after)| reached >= after)
+}
+
+fn extend(reached: &mut [LogIndex], end: &BackupMark) {
+    reached.iter_mut().zip(end.indexes()).for_each(|(reached, end)| *reached = end.max(*reached));
+}

@@ -1,0 +1,245 @@
+//! Reads one file of a backup, and names what is wrong with it.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use crate::server::backup::{
+    BackupFrame, BackupHead, BackupMark, FRAME_TRAILER_BYTES, FrameDecoder, FrameError,
+};
+use crate::server::ledger::{SchemaVersion, UnixMs};
+
+/// Bytes read in one step. A head or a mark usually fits the first, smaller read.
+const READ_BYTES: usize = 1 << 20;
+const FIRST_READ_BYTES: usize = 4 << 10;
+
+/// A file or directory that cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}: {fault}", path.display())]
+pub struct BackupFileError {
+    /// The file or directory.
+    pub path: PathBuf,
+    /// The cause.
+    pub fault: FileFault,
+}
+
+/// The fault of a file or directory.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FileFault {
+    /// The file system failed.
+    #[error("{0}")]
+    Io(String),
+    /// The file was deleted after it was listed.
+    #[error("there is no such file or directory")]
+    Absent,
+    /// Another job is writing the directory.
+    #[error("another `holdfast backup` of this kind is writing to this directory")]
+    Locked,
+    /// The file does not begin like a backup.
+    #[error("the file is not a Holdfast backup{0}")]
+    Foreign(&'static str),
+    /// A frame cannot be decoded.
+    #[error("the file is damaged: the data at byte {0} {1}")]
+    Frame(u64, FrameError),
+    /// The frames are intact, but do not fit together.
+    #[error("the file is damaged: {0}")]
+    Inconsistent(String),
+    /// The last mark is missing.
+    #[error("the file is cut off: it ends after {0} bytes, without its last mark")]
+    Cut(u64),
+    /// The file is a saved stream that failed.
+    #[error("the file is incomplete, because the node ended the stream: {0}")]
+    Failed(String),
+    /// The file needs a newer build.
+    #[error(
+        "the backup has schema version {0}, and this build reads up to {newest}: install a newer \
+         build",
+        newest = SchemaVersion::NEWEST
+    )]
+    Schema(SchemaVersion),
+    /// The directory has files of two clusters.
+    #[error(
+        "the file is of cluster {found}, but {other} is of cluster {expected}. Keep each \
+         cluster's backups in a directory of their own; a restored cluster is a new one"
+    )]
+    OtherCluster {
+        /// This file's cluster.
+        found: String,
+        /// The name of the other file, or the URL of the node.
+        other: String,
+        /// The other one's cluster.
+        expected: String,
+    },
+    /// A file between two others is missing.
+    #[error("a log file is missing before this one: no earlier file reaches its start")]
+    Gap,
+    /// There is nothing to start from.
+    #[error("{0}")]
+    NoBase(String),
+}
+
+impl FileFault {
+    /// Attributes the fault to a path.
+    pub fn at(self, path: &Path) -> BackupFileError {
+        BackupFileError { path: path.to_path_buf(), fault: self }
+    }
+
+    /// Returns whether the file's bytes are wrong or missing. Earlier files may still be right.
+    pub fn is_damage(&self) -> bool {
+        use FileFault::*;
+        matches!(self, Foreign(_) | Frame(..) | Inconsistent(_) | Cut(_) | Failed(_) | Gap)
+    }
+}
+
+impl From<io::Error> for FileFault {
+    fn from(error: io::Error) -> FileFault {
+        if error.kind() == io::ErrorKind::NotFound {
+            FileFault::Absent
+        } else {
+            FileFault::Io(error.to_string())
+        }
+    }
+}
+
+/// Reads the frames of a file in order, and checks that they begin with a head and end with a mark.
+pub(super) struct FileReader {
+    file: File,
+    decoder: FrameDecoder,
+    buffer: Vec<u8>,
+    read_bytes: u64,
+}
+
+impl FileReader {
+    pub(super) fn open(path: &Path) -> Result<(FileReader, BackupHead), FileFault> {
+        let (file, buffer) = (File::open(path)?, vec![0; FIRST_READ_BYTES]);
+        let mut reader =
+            FileReader { file, decoder: FrameDecoder::default(), buffer, read_bytes: 0 };
+        match reader.next_frame() {
+            Ok(BackupFrame::Head(head)) => Ok((reader, head)),
+            Ok(_) => Err(FileFault::Inconsistent("its beginning is missing".to_owned())),
+            Err(FileFault::Frame(0, FrameError::Foreign)) => Err(foreign(&reader.buffer)),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    /// Returns the next frame that has content. The caller stops after [`BackupFrame::End`].
+    pub(super) fn next_frame(&mut self) -> Result<BackupFrame, FileFault> {
+        loop {
+            let offset = self.decoder.offset();
+            match self.decoder.next_frame().map_err(|error| FileFault::Frame(offset, error))? {
+                Some(BackupFrame::Idle) => {}
+                Some(BackupFrame::Failure(reason)) => {
+                    return Err(FileFault::Failed(reason.escape_debug().to_string()));
+                }
+                Some(BackupFrame::End(_)) if !self.decoder.is_empty() || self.fill()? => {
+                    let offset = self.decoder.offset();
+                    let cause = format!("more data follows its last mark, at byte {offset}");
+                    return Err(FileFault::Inconsistent(cause));
+                }
+                Some(frame) => return Ok(frame),
+                None if self.fill()? => {}
+                None => return Err(FileFault::Cut(self.read_bytes)),
+            }
+        }
+    }
+
+    /// Returns the number of bytes that are decoded.
+    pub(super) fn offset(&self) -> u64 {
+        self.decoder.offset()
+    }
+
+    /// Reads more bytes. Returns whether there were any.
+    fn fill(&mut self) -> io::Result<bool> {
+        if self.read_bytes >= FIRST_READ_BYTES as u64 {
+            self.buffer.resize(READ_BYTES, 0);
+        }
+        let count = self.file.read(&mut self.buffer)?;
+        self.decoder.push(&self.buffer[..count]);
+        self.read_bytes += count as u64;
+        Ok(count > 0)
+    }
+
+    /// Reads to the end, which checks every byte. Reports each frame's size to `progress`.
+    pub(super) fn read_to_end(&mut self, progress: &dyn Fn(u64)) -> Result<BackupMark, FileFault> {
+        loop {
+            let (before, frame) = (self.offset(), self.next_frame()?);
+            progress(self.offset() - before);
+            if let BackupFrame::End(mark) = frame {
+                return Ok(mark);
+            }
+        }
+    }
+
+    /// Reads the last mark through its trailer. Returns `None` if the file does not end with one.
+    fn last_mark(&self, length: u64) -> Option<BackupMark> {
+        let mut trailer = [0; FRAME_TRAILER_BYTES];
+        let end = length.checked_sub(FRAME_TRAILER_BYTES as u64)?;
+        self.file.read_exact_at(&mut trailer, end).ok()?;
+        let size = u32::from_le_bytes(trailer).min(READ_BYTES as u32);
+        let mut bytes = vec![0; size as usize + FRAME_TRAILER_BYTES];
+        self.file.read_exact_at(&mut bytes, end.checked_sub(size.into())?).ok()?;
+        let mut decoder = FrameDecoder::default();
+        decoder.push(&bytes);
+        let Ok(Some(BackupFrame::End(mark))) = decoder.next_frame() else { return None };
+        decoder.is_empty().then_some(mark)
+    }
+}
+
+/// Describes a file that begins with other bytes than a backup.
+fn foreign(start: &[u8]) -> FileFault {
+    FileFault::Foreign(match start {
+        [0x1F, 0x8B, ..]
+        | [0x28, 0xB5, 0x2F, 0xFD, ..]
+        | [0xFD, b'7', b'z', ..]
+        | [b'P', b'K', ..] => ": it is compressed, so unpack it first",
+        [b'{' | b'<', ..] => ": it is text, perhaps an error that was saved in its place",
+        [0xFF, 0xFE, ..] => ": a shell has converted it to UTF-16. Write it with --to DIR",
+        _ => ", or its first bytes are damaged",
+    })
+}
+
+/// The beginning and the end of a file.
+#[derive(Debug, Clone)]
+pub(super) struct FileSummary {
+    pub(super) path: PathBuf,
+    pub(super) is_base: bool,
+    pub(super) bytes: u64,
+    /// The time in the file's name, if it has one.
+    pub(super) named_at: Option<UnixMs>,
+    pub(super) head: Option<BackupHead>,
+    /// The last mark, or the fault that keeps it or the head from being read.
+    pub(super) end: Result<BackupMark, FileFault>,
+}
+
+impl FileSummary {
+    /// Reads a file's head and last mark, in a time that does not depend on an intact file's size.
+    pub(super) fn read(path: PathBuf, is_base: bool, named_at: Option<UnixMs>) -> FileSummary {
+        let (mut head, mut bytes) = (None, 0);
+        let end = FileReader::open(&path).and_then(|(mut reader, found)| {
+            bytes = reader.file.metadata()?.len();
+            let found = head.insert(found);
+            // Only the whole file shows why its end is missing.
+            let end = reader.last_mark(bytes).map_or_else(|| reader.read_to_end(&|_| ()), Ok)?;
+            let shards = usize::from(found.settings.shards);
+            if end.shards.len() != shards
+                || found.after.as_ref().is_some_and(|it| it.len() != shards)
+            {
+                return Err(FileFault::Inconsistent("its shards are not the cluster's".to_owned()));
+            }
+            Ok(end)
+        });
+        let is_base = head.as_ref().map_or(is_base, |head| head.after.is_none());
+        FileSummary { path, is_base, bytes, named_at, head, end }
+    }
+
+    /// Returns the file's name.
+    pub(super) fn name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    /// Returns the time at which the file ends, even if it is damaged.
+    pub(super) fn time(&self) -> Option<UnixMs> {
+        self.end.as_ref().ok().map(|end| end.to).or(self.named_at)
+    }
+}

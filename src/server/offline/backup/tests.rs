@@ -1,0 +1,1 @@
+//! Files that are written, damaged, deleted and replayed.

@@ -1,0 +1,252 @@
+//! Stores the frames of a stream as files.
+//!
+//! A file is written under a hidden name, synced and then renamed, so a kill or a full disk never
+//! harms a finished one. The next job of the same kind overwrites the hidden file.
+
+use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
+use std::io::{self, Seek, SeekFrom, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::directory::file_name;
+use super::{BackupDirectory, BackupFileError, FileFault};
+use crate::server::backup::{BackupFrame, BackupHead, BackupMark};
+use crate::server::ledger::{LogIndex, UnixMs};
+use crate::server::storage::{Disk, RealDisk, create_dir_durably, is_full};
+
+/// Marks are a second apart, give or take this much, in ms.
+const MARK_JITTER_MS: u64 = 500;
+
+/// The kinds of job. One of each may write to a directory at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackupJob {
+    /// Writes one base.
+    Base,
+    /// Writes a log file after each such time, and a base when the log does not continue.
+    Follow(Duration),
+}
+
+/// A finished file.
+#[derive(Debug, Clone)]
+pub struct StoredFile {
+    /// The file.
+    pub path: PathBuf,
+    /// Whether it is a base.
+    pub is_base: bool,
+    /// Its size, in bytes.
+    pub bytes: u64,
+    /// Its last mark.
+    pub end: BackupMark,
+}
+
+/// The file that is being written.
+#[derive(Debug)]
+struct PartialFile {
+    file: File,
+    is_base: bool,
+    bytes: u64,
+    /// The time of the mark before the file's first, or else of its first.
+    began: Option<UnixMs>,
+    /// The last mark, and its offset.
+    mark: Option<(BackupMark, u64)>,
+}
+
+/// One job's access to a directory.
+#[derive(Debug)]
+pub struct BackupWriter {
+    directory: BackupDirectory,
+    job: BackupJob,
+    partial_path: PathBuf,
+    /// The head of the next file, and the time of the last file's end.
+    next: Option<(BackupHead, Option<UnixMs>)>,
+    cluster_id: Option<[u8; 16]>,
+    resume: Option<Vec<LogIndex>>,
+    partial: Option<PartialFile>,
+    /// The time in the newest log's name. Names keep their order if a clock goes back.
+    last_named: Option<UnixMs>,
+    _lock: File,
+}
+
+impl BackupWriter {
+    /// Creates the directory if necessary, locks it for this kind of job and lists its files.
+    ///
+    /// # Errors
+    ///
+    /// The directory cannot be written, is locked, or has files of two clusters.
+    pub fn open(dir: &Path, job: BackupJob) -> Result<BackupWriter, BackupFileError> {
+        let failed = |error| write_fault(error).at(dir);
+        if dir.exists() && !dir.is_dir() {
+            return Err(FileFault::Io("this is a file: name a directory".to_owned()).at(dir));
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
+        create_dir_durably(&RealDisk, &std::path::absolute(dir).map_err(failed)?)
+            .map_err(failed)?;
+        let kind = if job == BackupJob::Base { "base" } else { "follow" };
+        let lock = private_file(&dir.join(format!(".{kind}.lock"))).map_err(failed)?;
+        match lock.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Err(FileFault::Locked.at(dir)),
+            Err(TryLockError::Error(error)) => return Err(failed(error)),
+        }
+        let directory = BackupDirectory::read(dir)?;
+        Ok(BackupWriter {
+            job,
+            partial_path: dir.join(format!(".{kind}.partial")),
+            next: None,
+            cluster_id: directory.cluster().map(|(id, _)| id),
+            resume: directory.resume_point(),
+            partial: None,
+            last_named: directory.logs.last().and_then(|log| log.named_at),
+            directory,
+            _lock: lock,
+        })
+    }
+
+    /// Returns the cluster of the directory's files, if it has any.
+    pub fn cluster_id(&self) -> Option<[u8; 16]> {
+        self.cluster_id
+    }
+
+    /// Returns each shard's last index, if a stream can continue the files.
+    pub fn resume_point(&self) -> Option<&[LogIndex]> {
+        self.resume.as_deref()
+    }
+
+    /// Lists the files again, because another job may have added a base.
+    ///
+    /// # Errors
+    ///
+    /// As [`BackupDirectory::read`].
+    pub fn refresh(&mut self) -> Result<&BackupDirectory, BackupFileError> {
+        self.directory = BackupDirectory::read(&self.directory.path)?;
+        if self.next.is_none() {
+            self.resume = self.directory.resume_point();
+        }
+        Ok(&self.directory)
+    }
+
+    /// Takes the next frame of a stream. Returns the file that it completes, if any.
+    ///
+    /// # Errors
+    ///
+    /// The disk fails or is full, or the stream is of another cluster than the directory.
+    pub fn push(&mut self, frame: &BackupFrame) -> Result<Option<StoredFile>, BackupFileError> {
+        if let BackupFrame::Head(head) = frame {
+            if self.cluster_id.is_some_and(|id| id != head.cluster_id) {
+                self.refresh()?.require_cluster(head.cluster_id, "the node")?;
+            }
+            self.cluster_id = Some(head.cluster_id);
+            (self.partial, self.next) = (None, Some((head.clone(), None)));
+            return Ok(None);
+        }
+        self.write(frame).map_err(|error| self.abandon(error))
+    }
+
+    /// Ends a stream that has broken off. Stores an unfinished log up to its last mark.
+    ///
+    /// # Errors
+    ///
+    /// The disk fails or is full.
+    pub fn finish(&mut self) -> Result<Option<StoredFile>, BackupFileError> {
+        let stored = self.store().map_err(|error| self.abandon(error))?;
+        self.discard();
+        Ok(stored)
+    }
+
+    fn write(&mut self, frame: &BackupFrame) -> io::Result<Option<StoredFile>> {
+        let (mark, mut is_due) = match frame {
+            BackupFrame::Head(_) | BackupFrame::Idle | BackupFrame::Failure(_) => return Ok(None),
+            BackupFrame::Checkpoint { .. }
+            | BackupFrame::Pages(_)
+            | BackupFrame::Entries { .. } => (None, false),
+            BackupFrame::Mark(mark) => (Some(mark), false),
+            BackupFrame::End(mark) => (Some(mark), true),
+        };
+        let job = self.job;
+        let partial = self.partial()?;
+        if let Some(mark) = mark {
+            let age_ms = mark.to.0.abs_diff(partial.began.get_or_insert(mark.to).0);
+            let age = Duration::from_millis(age_ms + MARK_JITTER_MS);
+            is_due |= matches!(job, BackupJob::Follow(every) if age >= every);
+            partial.mark = Some((mark.clone(), partial.bytes));
+        }
+        if is_due { self.store() } else { partial.append(frame).map(|()| None) }
+    }
+
+    /// Returns the file that is being written, and begins one if there is none.
+    fn partial(&mut self) -> io::Result<&mut PartialFile> {
+        let partial = match (self.partial.take(), &self.next) {
+            (Some(partial), _) => partial,
+            (None, Some((head, began))) => {
+                let (file, is_base) = (private_file(&self.partial_path)?, head.after.is_none());
+                let mut partial =
+                    PartialFile { file, is_base, bytes: 0, began: *began, mark: None };
+                partial.append(&BackupFrame::Head(head.clone()))?;
+                partial
+            }
+            (None, None) => return Err(io::Error::other("the stream does not begin with a head")),
+        };
+        Ok(self.partial.insert(partial))
+    }
+
+    /// Ends the file at its last mark, and gives it its name. Does nothing without a mark.
+    fn store(&mut self) -> io::Result<Option<StoredFile>> {
+        let Some(mut partial) = self.partial.take() else { return Ok(None) };
+        let Some((end, offset)) = partial.mark.take() else { return Ok(None) };
+        partial.file.set_len(offset)?;
+        partial.bytes = partial.file.seek(SeekFrom::Start(offset))?;
+        partial.append(&BackupFrame::End(end.clone()))?;
+        partial.file.sync_all()?;
+        let PartialFile { is_base, bytes, .. } = partial;
+        let floor = self.last_named.filter(|_| !is_base).map_or(0, |last| last.0 + 1);
+        let dir = &self.directory.path;
+        let names =
+            (end.to.0.max(floor)..).map(|ms| (ms, dir.join(file_name(UnixMs(ms), is_base))));
+        let (named, path) =
+            names.into_iter().find(|(_, it)| !it.exists()).expect("names are endless");
+        std::fs::rename(&self.partial_path, &path)?;
+        RealDisk.sync_dir(dir)?;
+        self.last_named = if is_base { self.last_named } else { Some(UnixMs(named)) };
+        self.resume = Some(end.indexes());
+        if let Some((head, began)) = &mut self.next {
+            (head.after, head.page_bytes, *began) = (Some(end.indexes()), 0, Some(end.to));
+        }
+        Ok(Some(StoredFile { path, is_base, bytes, end }))
+    }
+
+    /// Frees the space of the unfinished file, and describes the error.
+    fn abandon(&mut self, error: io::Error) -> BackupFileError {
+        self.discard();
+        write_fault(error).at(&self.directory.path)
+    }
+
+    fn discard(&mut self) {
+        (self.partial, self.next) = (None, None);
+        // There may be none, and the next job overwrites one that remains.
+        let _ = std::fs::remove_file(&self.partial_path);
+    }
+}
+
+impl PartialFile {
+    fn append(&mut self, frame: &BackupFrame) -> io::Result<()> {
+        let bytes = frame.encode().map_err(io::Error::other)?;
+        self.file.write_all(&bytes)?;
+        self.bytes += bytes.len() as u64;
+        Ok(())
+    }
+}
+
+/// Creates or empties a file that only its owner can read: a backup has the cluster's key.
+fn private_file(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
+}
+
+fn write_fault(error: io::Error) -> FileFault {
+    if is_full(&error) {
+        let advice =
+            "the disk is full. The earlier files are whole: free some space, or pass --keep";
+        return FileFault::Io(advice.to_owned());
+    }
+    error.into()
+}

@@ -1,0 +1,172 @@
+//! Takes the units of a paid sale whose hold is lost or has expired.
+//!
+//! The lost log had granted the sale, so only stock may refuse it now. That log may also have moved
+//! units between buckets and released holds. Free units are therefore fetched from any bucket, and
+//! a hold that is not paid gives way.
+
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::{OPERATION, PaidSale, confirm, decide, describe, hold_of, unit_ids};
+use crate::server::ledger::seats::UnitChoice;
+use crate::server::ledger::{
+    Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, ItemName, ItemRef,
+    KeyScope, Ledger, Place, PlaceOptions, Query, Refusal, Release, ShardId, home_shard,
+};
+use crate::server::offline::recover::pause::apply_command;
+use crate::server::offline::recover::transfers;
+
+/// Places sales one after another.
+pub(super) struct SalePlacer<'a> {
+    ledgers: &'a mut [Ledger],
+    /// For each item and shard, the last hold that gave way. No earlier one is held.
+    searched: BTreeMap<(ItemRef, ShardId), Option<HoldId>>,
+    /// The ids of the holds and carts that gave way.
+    pub(super) released: Vec<String>,
+}
+
+impl<'a> SalePlacer<'a> {
+    pub(super) fn new(ledgers: &'a mut [Ledger]) -> SalePlacer<'a> {
+        SalePlacer { ledgers, searched: BTreeMap::new(), released: Vec::new() }
+    }
+
+    /// Records a sale, or returns the reason why it does not fit.
+    pub(super) fn place(&mut self, sale: &PaidSale) -> Result<(), String> {
+        let (mut scope, name) = (sale.scope.clone(), &sale.scope.name);
+        let mut expired = None;
+        if let Some((shard, hold)) = hold_of(self.ledgers, &scope) {
+            if hold.state == HoldState::Expired && hold.cart().is_none() {
+                expired = Some(hold.id);
+            } else {
+                // The key belongs to a wait, an ended cart or another line of the same cart.
+                if hold.state == HoldState::Waiting {
+                    self.release(shard, &hold);
+                }
+                let text = format!("{} {} {:?}", scope.key, sale.quantity, sale.seats);
+                scope.key = format!("paid-{:032x}", xxh3_128(text.as_bytes()));
+            }
+        }
+        let (item, bucket) = self.owner(&scope)?;
+        let ledger = &self.ledgers[usize::from(item.home.0)];
+        if ledger.has_named_units(name.borrowed(), item.item)
+            && sale.seats.is_empty()
+            && expired.is_none()
+        {
+            return Err("the item's units have names, and the row has no `seats`".to_owned());
+        }
+        let mut has_gathered = false;
+        loop {
+            let refusal = match expired {
+                Some(hold) => confirm(self.ledgers, bucket.shard, hold, sale),
+                None => self.sell(bucket.shard, &scope, sale),
+            };
+            let Err(refusal) = refusal else { return Ok(()) };
+            let is_short = matches!(
+                refusal,
+                Refusal::SoldOut { .. }
+                    | Refusal::SoldOutWithList { .. }
+                    | Refusal::InsufficientStock { .. }
+            );
+            let may_fit = if let Refusal::UnitsTaken { units, may_return } = &refusal {
+                *may_return && self.free_seats(item.home, name, units)
+            } else {
+                is_short
+                    && transfers::unsold(self.ledgers, item) >= sale.quantity
+                    && (!std::mem::replace(&mut has_gathered, true) || self.free_any(item, name))
+            };
+            if !may_fit {
+                return Err(describe(refusal));
+            }
+            transfers::gather(self.ledgers, item, bucket.bucket, sale.quantity);
+        }
+    }
+
+    /// Finds the item and the bucket that owns a key.
+    fn owner(&self, scope: &KeyScope) -> Result<(ItemRef, BucketPlacement), String> {
+        let shards = u16::try_from(self.ledgers.len()).unwrap_or(u16::MAX);
+        let home = &self.ledgers[usize::from(home_shard(scope.name.borrowed(), shards).0)];
+        let Found::Item(view) = home.run_query(&Query::Item(scope.name.clone())) else {
+            return Err("there is no such item: it was created later, or deleted".to_owned());
+        };
+        let bucket = view.owner(scope.region.as_deref(), scope.buyer.as_deref(), &scope.key);
+        let bucket = bucket.ok_or("the item has no such region")?;
+        Ok((ItemRef { home: view.home, item: view.number }, bucket))
+    }
+
+    fn sell(&mut self, shard: ShardId, scope: &KeyScope, sale: &PaidSale) -> Result<(), Refusal> {
+        let KeyScope { name, region, buyer, key } = scope.clone();
+        // The shop finds a sale with a substitute key by its reference.
+        let reference = (key != sale.scope.key).then(|| sale.scope.key.clone());
+        let options = PlaceOptions {
+            choice: unit_ids(sale).map(UnitChoice::Named),
+            ..PlaceOptions::default()
+        };
+        let quantity = sale.quantity;
+        let place = Place { name, region, buyer, key, quantity, ttl_ms: None, reference, options };
+        let answer = decide(self.ledgers, shard, Command::Place(place))?;
+        let id = if let Answer::Placed(placed) = &answer {
+            placed.id
+        } else if let Answer::Hold { hold, .. } = &answer {
+            hold.id
+        } else {
+            return Err(Refusal::HoldNotFound);
+        };
+        confirm(self.ledgers, shard, id, sale)
+    }
+
+    /// Releases the holds that have these seats. Returns whether there were any.
+    fn free_seats(&mut self, shard: ShardId, name: &ItemName, seats: &[String]) -> bool {
+        let before = self.released.len();
+        for seat in seats {
+            let holder = self.ledgers[usize::from(shard.0)].hold_of_unit(name.borrowed(), seat);
+            if let Ok(Some(hold)) = holder {
+                self.displace(shard, &hold);
+            }
+        }
+        self.released.len() > before
+    }
+
+    /// Releases the next held hold of an item. Returns whether there was one.
+    fn free_any(&mut self, item: ItemRef, name: &ItemName) -> bool {
+        for shard in (0..).map(ShardId).take(self.ledgers.len()) {
+            let searched = self.searched.entry((item, shard)).or_insert(Some(HoldId::default()));
+            let Some(after) = *searched else { continue };
+            let (name, state) = (name.clone(), Some(HoldState::Held));
+            let query = Query::Holds { name, buyer: None, state, after: Some(after), limit: 1 };
+            let found = self.ledgers[usize::from(shard.0)].run_query(&query);
+            let hold = if let Found::Holds { mut holds, .. } = found { holds.pop() } else { None };
+            *searched = hold.as_ref().map(|hold| hold.id);
+            if let Some(hold) = hold {
+                self.displace(shard, &hold);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Releases a held hold, with the whole cart that it belongs to.
+    fn displace(&mut self, shard: ShardId, hold: &HoldView) {
+        let cart = hold.facts.as_ref().and_then(|facts| facts.line).map(|line| line.cart);
+        let query = Query::Hold { id: cart.unwrap_or(hold.id), tenant: hold.name.tenant.clone() };
+        let found = (0..).map(ShardId).zip(&*self.ledgers).find_map(|(shard, ledger)| {
+            let Found::Hold(hold) = ledger.run_query(&query) else { return None };
+            Some((shard, hold))
+        });
+        let (shard, hold) = found.unwrap_or_else(|| (shard, Box::new(hold.clone())));
+        if self.release(shard, &hold) {
+            for line in hold.lines() {
+                apply_command(self.ledgers, line.site.shard, line.end(false));
+            }
+            self.released.push(hold.id.to_string());
+        }
+    }
+
+    /// Releases a hold. Returns whether this has ended it.
+    fn release(&mut self, shard: ShardId, hold: &HoldView) -> bool {
+        let (tenant, key) = (hold.name.tenant.clone(), OPERATION.to_owned());
+        let release = Release { hold: hold.id, tenant, key, reason: Some(OPERATION.to_owned()) };
+        let answer = decide(self.ledgers, shard, Command::Release(release));
+        matches!(answer, Ok(Answer::Hold { replayed: false, .. }))
+    }
+}
