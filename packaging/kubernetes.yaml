@@ -1,4 +1,5 @@
-# Three Holdfast nodes with TLS and tokens. docs/deploy/kubernetes.md creates the two Secrets.
+# Three Holdfast nodes with TLS, tokens and a nightly backup. docs/deploy/kubernetes.md creates the
+# three Secrets.
 apiVersion: v1
 kind: Service
 metadata:
@@ -91,7 +92,7 @@ spec:
                 matchLabels: {app.kubernetes.io/name: holdfast}
       containers:
         - name: holdfast
-          # Replace this with the image that you built and pushed.
+          # Replace this, here and in the CronJob, with the image that you built and pushed.
           image: example.com/holdfast:0.1.0
           args: [serve, --config, /etc/holdfast/node.toml]
           env:
@@ -158,3 +159,92 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 20Gi}
+---
+# Choose a storage class that outlives the nodes' volumes and has the reclaim policy Retain.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: holdfast-backup
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 20Gi}
+---
+# Writes one base every night, then verifies the directory.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: holdfast-backup
+spec:
+  schedule: "0 3 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      # A job that hangs would keep the next one from starting.
+      activeDeadlineSeconds: 21600
+      template:
+        metadata:
+          # Not the nodes' label: the Services and the disruption budget select by it.
+          labels: {app.kubernetes.io/name: holdfast-backup}
+        spec:
+          restartPolicy: Never
+          enableServiceLinks: false
+          automountServiceAccountToken: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
+            fsGroup: 65532
+            # The default policy would make the earlier files readable for the group.
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: {type: RuntimeDefault}
+          initContainers:
+            - name: backup
+              image: example.com/holdfast:0.1.0
+              args: [backup, --to, /var/backups/holdfast, --keep, 7d]
+              env:
+                - name: NAMESPACE
+                  valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+                - {name: NODES, value: "holdfast-nodes.$(NAMESPACE).svc:7101"}
+                # Each node by name, so that all of them learn the time of the backup.
+                - name: HOLDFAST_URL
+                  value: "https://holdfast-2.$(NODES),https://holdfast-1.$(NODES),\
+                    https://holdfast-0.$(NODES)"
+                - {name: HOLDFAST_CA, value: /run/holdfast/ca/ca.crt}
+                - {name: HOLDFAST_TOKEN_FILE, value: /run/holdfast/backup/token}
+              resources:
+                requests: {cpu: 500m, memory: 256Mi}
+                limits: {memory: 256Mi}
+              securityContext:
+                readOnlyRootFilesystem: true
+                allowPrivilegeEscalation: false
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: backups, mountPath: /var/backups}
+                - {name: authority, mountPath: /run/holdfast/ca, readOnly: true}
+                - {name: backup-token, mountPath: /run/holdfast/backup, readOnly: true}
+          containers:
+            - name: verify
+              image: example.com/holdfast:0.1.0
+              args: [backup, verify, /var/backups/holdfast]
+              # `verify` loads the whole state: give it the memory of a node.
+              resources:
+                requests: {cpu: 500m, memory: 2Gi}
+                limits: {memory: 2Gi}
+              securityContext:
+                readOnlyRootFilesystem: true
+                allowPrivilegeEscalation: false
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: backups, mountPath: /var/backups, readOnly: true}
+          volumes:
+            - name: backups
+              persistentVolumeClaim: {claimName: holdfast-backup}
+            # Only the authority's certificate: the Secret also has the nodes' key.
+            - name: authority
+              secret:
+                secretName: holdfast-tls
+                items: [{key: ca.crt, path: ca.crt}]
+            - name: backup-token
+              secret: {secretName: holdfast-backup, defaultMode: 0440}

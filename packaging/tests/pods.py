@@ -26,7 +26,10 @@ OBJECTS = list(yaml.safe_load_all(MANIFEST.read_text()))
 STATEFUL_SET = next(one for one in OBJECTS if one["kind"] == "StatefulSet")["spec"]
 POD = STATEFUL_SET["template"]["spec"]
 CONTAINER = POD["containers"][0]
+CRON_JOB = next(one for one in OBJECTS if one["kind"] == "CronJob")["spec"]
+JOB_TEMPLATE = CRON_JOB["jobTemplate"]["spec"]["template"]
 NAMESPACE = "shop"
+WORKDIR = "/var/lib/holdfast"
 DOMAIN = f"{STATEFUL_SET['serviceName']}.{NAMESPACE}.svc"
 BINARY = Path(os.environ.get("BINARY", "target/release/holdfast")).resolve()
 
@@ -35,13 +38,13 @@ def url(pod: int) -> str:
     return f"https://holdfast-{pod}.{DOMAIN}:7101"
 
 
-def environment(pod: int) -> dict[str, str]:
-    fields = {"metadata.name": f"holdfast-{pod}", "metadata.namespace": NAMESPACE}
+def environment(name: str, container: Any) -> dict[str, str]:
+    fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
     image = (PACKAGING.parent / "Containerfile").read_text()
     variables: dict[str, str] = dict(re.findall(r"(HOLDFAST_\w+)=(\S+)", image))
-    for entry in CONTAINER["env"]:
+    for entry in container.get("env", []):
         value = entry.get("value") or fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
-        variables[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda name: variables[name[1]], value)
+        variables[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda used: variables[used[1]], value)
     return variables
 
 
@@ -82,20 +85,22 @@ class Pods:
         return self.root / f"data-holdfast-{pod}"
 
     def sandbox(self, pod: int) -> list[str]:
+        volumes = {one["name"]: self.root / one["name"] for one in POD["volumes"]}
+        return self.confine(f"holdfast-{pod}", POD, CONTAINER, {**volumes, "data": self.claim(pod)})
+
+    def confine(self, pod: str, spec: Any, container: Any, volumes: dict[str, Path]) -> list[str]:
         line: list[object] = ["bwrap", "--die-with-parent", "--clearenv", "--cap-drop", "ALL"]
-        line += ["--unshare-user", "--uid", POD["securityContext"]["runAsUser"], "--dev", "/dev"]
+        line += ["--unshare-user", "--uid", spec["securityContext"]["runAsUser"], "--dev", "/dev"]
         line += ["--ro-bind", BINARY, "/holdfast"]
         for path in ("/usr", "/lib", "/lib64", "/proc"):
             line += ["--ro-bind-try", path, path]
         for name in ("hosts", "nsswitch.conf"):
             line += ["--ro-bind", self.root / name, f"/etc/{name}"]
-        for mount in CONTAINER["volumeMounts"]:
-            target = mount["mountPath"]
-            if mount.get("readOnly"):
-                line += ["--ro-bind", self.root / mount["name"], target]
-            else:
-                line += ["--bind", self.claim(pod), target, "--chdir", target]
-        for name, value in environment(pod).items():
+        line += ["--dir", WORKDIR, "--chdir", WORKDIR]
+        for mount in container["volumeMounts"]:
+            bind = "--ro-bind" if mount.get("readOnly") else "--bind"
+            line += [bind, volumes[mount["name"]], mount["mountPath"]]
+        for name, value in environment(pod, container).items():
             line += ["--setenv", name, value]
         return [*map(str, line), "--remount-ro", "/"]
 
@@ -148,3 +153,33 @@ class Pods:
         done = subprocess.run(line, capture_output=True, text=True, timeout=120)
         assert done.returncode == code, f"{command}: {done.stdout}{done.stderr}"
         return json.loads(done.stdout)
+
+    def run_job(self) -> dict[str, int]:
+        """Runs the CronJob's containers in order until one fails. Returns their exit codes."""
+        spec = JOB_TEMPLATE["spec"]
+        volumes = {one["name"]: self.job_volume(one) for one in spec["volumes"]}
+        codes = {}
+        for container in spec["initContainers"] + spec["containers"]:
+            sandbox = self.confine("holdfast-backup-1", spec, container, volumes)
+            done = subprocess.run([*sandbox, "/holdfast", *container["args"]], timeout=120)
+            codes[container["name"]] = done.returncode
+            if done.returncode != 0:
+                break
+        return codes
+
+    def job_volume(self, volume: Any) -> Path:
+        """Returns a claim of the manifest, or a copy of the chosen keys of a Secret."""
+        if claim := volume.get("persistentVolumeClaim", {}).get("claimName"):
+            declared = [one for one in OBJECTS if one["kind"] == "PersistentVolumeClaim"]
+            assert claim in [one["metadata"]["name"] for one in declared]
+            folder = self.root / f"claim-{claim}"
+            (folder / "lost+found").mkdir(parents=True, exist_ok=True)
+            return folder
+        secret = self.root / volume["secret"]["secretName"].removeprefix("holdfast-")
+        if "items" not in volume["secret"]:
+            return Path(secret)
+        files = {
+            one["path"]: (secret / one["key"]).read_text() for one in volume["secret"]["items"]
+        }
+        self.project(volume["name"], files)
+        return Path(self.root, volume["name"])

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from pods import BINARY, DOMAIN, MANIFEST, Pods, url
+from pods import BINARY, DOMAIN, JOB_TEMPLATE, MANIFEST, STATEFUL_SET, Pods, url
 
 
 def wait_until(condition: Callable[[], bool]) -> None:
@@ -132,3 +132,35 @@ def test_stateful_set_keeps_every_hold_through_each_event(pods: Pods) -> None:
     sell_with_voters(1, 3, 4, 6)
 
     wait_until(lambda: ssl.get_server_certificate((pods.running[0].address, 7101)) in renewed)
+
+
+def test_cron_job_backs_up_beside_a_dead_pod_and_fails_without_a_backup(pods: Pods) -> None:
+    assert (
+        JOB_TEMPLATE["metadata"]["labels"]
+        .items()
+        .isdisjoint(STATEFUL_SET["selector"]["matchLabels"].items())
+    )
+    for pod in range(3):
+        start_unready(pods, pod, "no cluster yet")
+    pods.exec(0, f"cluster init --shards 2 --nodes {url(0)},{url(1)},{url(2)}")
+    pods.exec(0, "item create ticket --total 1000 --buckets 2")
+    backups = pods.root / "claim-holdfast-backup/holdfast"
+
+    def grant(scope: str) -> None:
+        created = pods.exec(0, f"token create --all-tenants --scope {scope} --name {scope}")
+        pods.project("backup", {"token": created["token"] + "\n"})
+
+    grant("read")
+    assert pods.run_job().keys() == {"backup"}
+    assert not list(backups.glob("*.base"))
+
+    grant("backup")
+    assert pods.run_job() == {"backup": 0, "verify": 0}
+    status = pods.exec(0, "status")
+    assert ["backup_age_ms" in view for view in status["views"]] == [True, True]
+
+    # The first node of the job's list is down.
+    assert pods.stop(2) == 0
+    pods.exec(0, "hold place ticket")
+    assert pods.run_job() == {"backup": 0, "verify": 0}
+    assert [base.stat().st_mode & 0o777 for base in backups.glob("*.base")] == [0o600, 0o600]
