@@ -143,3 +143,27 @@ groups:
         annotations:
           summary: A webhook has stopped, or is more than ten minutes behind.
           runbook_url: docs/operations.md#webhook-stuck
+
+      # The newest backup that any node has reported, even a node that is down or replaced by now.
+      # The window ends when HoldfastBackupMissing takes over. 26 hours suit a nightly job.
+      - alert: HoldfastBackupStale
+        expr: |
+          time() - max by (job) (max_over_time((time() - holdfast_backup_age_seconds)[28h:5m]))
+            > 26 * 3600
+          and on (job) holdfast_shard_leading
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
+          runbook_url: docs/deploy/backup.md#when-the-backup-alert-fires
+
+      # A node exports the age only after a backup has reported to it.
+      - alert: HoldfastBackupMissing
+        expr: |
+          group by (job) (holdfast_shard_leading)
+          unless on (job) last_over_time(holdfast_backup_age_seconds[26h])
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: No node of {{ $labels.job }} knows of a backup.
+          runbook_url: docs/deploy/backup.md#when-the-backup-alert-fires

@@ -73,6 +73,10 @@ impl Status {
         if cluster.is_object() {
             cluster["views"] = views[1..].into();
         }
+        // A backup reports only to the nodes that it knows and can reach.
+        if let Some(ms) = views.iter().filter_map(|view| view["backup_age_ms"].as_u64()).min() {
+            cluster["backup_age_ms"] = ms.into();
+        }
         show(console, &cluster, &views, &alerts);
         if let Some(why) = cluster["stopped"].as_str() {
             return Err(CliError::Unavailable(format!("this node takes no part: {why}")));
@@ -215,9 +219,13 @@ fn head(cluster: &Value, views: &[Value]) -> String {
     let up = cluster.list("nodes").iter().filter(|node| view_of(views, node).is_some()).count();
     let active = cluster.pointer("/schema/active").and_then(Value::as_u64).unwrap_or(1);
     let more = may_fail(cluster, views);
+    let backup = match cluster["backup_age_ms"].as_u64() {
+        Some(ms) => format!("last backup {} ago", span(ms)),
+        None => "no backup is known: see `holdfast backup --help`".to_owned(),
+    };
     format!(
         "cluster {id}   schema version {active}\n{up} of {nodes} nodes answer, {shards} shards; \
-         {more} more may fail"
+         {more} more may fail\n{backup}"
     )
 }
 

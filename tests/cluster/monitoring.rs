@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::harness::{Fleet, Plan, SOON, holdfast, pass, wait_for};
 
 #[tokio::test]
@@ -18,6 +20,29 @@ async fn status_finds_the_members_in_a_directory_and_compares_their_timings() {
     for expected in ["2 of 3 nodes answer", "DOWN", "raft.heartbeat_ms", "41 on node 3"] {
         assert!(text.contains(expected), "{expected}: {text}");
     }
+}
+
+#[tokio::test]
+async fn status_shows_the_newest_backup_that_any_node_knows_of() {
+    let fleet = Fleet::start(Plan::new(3, 1).calm()).await;
+    let status = async |flags: &[&str]| {
+        wait_for("nothing needs attention", SOON, async || {
+            let done = holdfast(&[&["status", "--url", &fleet.url(1)], flags].concat());
+            if done.code == Some(0) { Ok(done.stdout) } else { Err(done.output()) }
+        })
+        .await
+    };
+    assert!(status(&[]).await.contains("no backup is known"));
+    let dir = fleet.dir().join("backups").display().to_string();
+    for node in [3, 2] {
+        let done = holdfast(&["backup", "--to", &dir, "--url", &fleet.url(node)]);
+        assert_eq!(done.code, Some(0), "{}", done.output());
+    }
+    assert!(status(&[]).await.contains("last backup "));
+    let shown: Value = serde_json::from_str(&status(&["--json"]).await).expect("JSON");
+    let others = shown["views"].as_array().expect("a list").iter();
+    let ages: Vec<_> = others.map(|view| view["backup_age_ms"].as_u64().expect("an age")).collect();
+    assert_eq!(shown["backup_age_ms"].as_u64(), ages.into_iter().min());
 }
 
 #[tokio::test]

@@ -359,3 +359,89 @@ tests:
               runbook_url: docs/operations.md#webhook-stuck
       - {alertname: HoldfastWebhookStuck, eval_time: 15m, exp_alerts: []}
       - {alertname: HoldfastWebhookStuck, eval_time: 16m, exp_alerts: *stuck}
+
+  # From here on, samples are five minutes apart: 12 an hour.
+  - name: a backup is stale after 26 hours on every node, until the next one
+    interval: 5m
+    input_series:
+      - series: holdfast_shard_leading{job="holdfast",instance="a",shard="0"}
+        values: 1x60
+      - series: holdfast_backup_age_seconds{job="holdfast",instance="a"}
+        values: 90000+300x35 0+300x24
+      # A node that missed the last backups.
+      - series: holdfast_backup_age_seconds{job="holdfast",instance="b"}
+        values: 900000+300x60
+      # Another cluster's backup does not count.
+      - series: holdfast_shard_leading{job="holdfast-test",instance="c",shard="0"}
+        values: 1x60
+      - series: holdfast_backup_age_seconds{job="holdfast-test",instance="c"}
+        values: 10x60
+    alert_rule_test:
+      - {alertname: HoldfastBackupStale, eval_time: 1h10m, exp_alerts: []}
+      - alertname: HoldfastBackupStale
+        eval_time: 2h
+        exp_alerts: &stale
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: The last backup of holdfast is 1d 3h 0m 0s old.
+              runbook_url: docs/deploy/backup.md#when-the-backup-alert-fires
+      - {alertname: HoldfastBackupMissing, eval_time: 2h, exp_alerts: []}
+      - {alertname: HoldfastBackupStale, eval_time: 3h, exp_alerts: []}
+
+  - name: a cluster without any backup fires beside one that has one
+    interval: 5m
+    input_series:
+      - series: holdfast_shard_leading{job="holdfast",instance="a",shard="0"}
+        values: 1x30
+      - series: holdfast_backup_age_seconds{job="holdfast",instance="a"}
+        values: _x24 0+300x6
+      - series: holdfast_shard_leading{job="holdfast-test",instance="c",shard="0"}
+        values: 1x30
+      - series: holdfast_backup_age_seconds{job="holdfast-test",instance="c"}
+        values: 0+300x30
+    alert_rule_test:
+      - {alertname: HoldfastBackupMissing, eval_time: 59m, exp_alerts: []}
+      - alertname: HoldfastBackupMissing
+        eval_time: 1h
+        exp_alerts: &missing
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: No node of holdfast knows of a backup.
+              runbook_url: docs/deploy/backup.md#when-the-backup-alert-fires
+      - {alertname: HoldfastBackupStale, eval_time: 1h, exp_alerts: []}
+      - {alertname: HoldfastBackupMissing, eval_time: 2h, exp_alerts: []}
+
+  - name: a backup ages as usual when the only node that knew of it is dead or replaced
+    interval: 5m
+    input_series:
+      - series: holdfast_backup_age_seconds{job="holdfast",instance="a"}
+        values: 0 300 stale
+      - series: holdfast_shard_leading{job="holdfast",instance="b",shard="0"}
+        values: 1x360
+    alert_rule_test:
+      - {alertname: HoldfastBackupStale, eval_time: 26h, exp_alerts: []}
+      - {alertname: HoldfastBackupMissing, eval_time: 26h, exp_alerts: []}
+      - {alertname: HoldfastBackupStale, eval_time: 27h, exp_alerts: *stale}
+      - {alertname: HoldfastBackupMissing, eval_time: 28h, exp_alerts: *missing}
+      - {alertname: HoldfastBackupStale, eval_time: 29h, exp_alerts: []}
+
+  - name: a restart neither raises nor clears a backup alert, and a retired cluster has none
+    interval: 5m
+    input_series:
+      - series: holdfast_shard_leading{job="holdfast",instance="b",shard="0"}
+        values: 1x30
+      - series: holdfast_backup_age_seconds{job="holdfast",instance="a"}
+        values: 90000+300x22 stale _ 97500+300x5
+      - series: holdfast_shard_leading{job="holdfast-test",instance="c",shard="0"}
+        values: 1x30
+      - series: holdfast_backup_age_seconds{job="holdfast-test",instance="c"}
+        values: 0 stale _x23 7500+300x5
+      - series: holdfast_backup_age_seconds{job="holdfast-test",instance="d"}
+        values: 900000+300x30
+      - series: holdfast_shard_leading{job="holdfast-retired",instance="e",shard="0"}
+        values: 1 stale
+      - series: holdfast_backup_age_seconds{job="holdfast-retired",instance="e"}
+        values: 90000 stale
+    alert_rule_test:
+      - {alertname: HoldfastBackupStale, eval_time: 2h, exp_alerts: *stale}
+      - {alertname: HoldfastBackupMissing, eval_time: 2h, exp_alerts: []}

@@ -41,12 +41,13 @@ HEALTHY = {
     "holdfast_shard_leading": 1,
     "holdfast_shard_paused": 0,
     "holdfast_invariant_failures": 0,
+    "holdfast_backup_age_seconds": 60,
 }
 # The next sample of `up` and of the node's own metrics, and then the value of each tile.
 OUTAGES: dict[str, tuple[str, str | None, list[int | None]]] = {
-    "none": ("1", None, [0, 1, 0, 0]),
-    "every node is down": ("0", "stale", [1, None, None, None]),
-    "the targets are gone": ("stale", "stale", [None, None, None, None]),
+    "none": ("1", None, [0, 1, 0, 0, 60]),
+    "every node is down": ("0", "stale", [1, None, None, None, None]),
+    "the targets are gone": ("stale", "stale", [None, None, None, None, None]),
 }
 
 
@@ -54,7 +55,7 @@ OUTAGES: dict[str, tuple[str, str | None, list[int | None]]] = {
 def scrape(
     binary: Path, start_cluster: Callable[..., list[str]], tmp_path_factory: pytest.TempPathFactory
 ) -> str:
-    """The metrics of a node that has a certificate, has sold, and has polled its peers' clocks."""
+    """The metrics of a node that has a certificate, a sale, a backup and its peers' clocks."""
     tls = tmp_path_factory.mktemp("tls")
     for verb in ("ca ca", "node ca --host 127.0.0.1 --to node"):
         subprocess.run([binary, "tls", *verb.split()], cwd=tls, check=True)
@@ -68,6 +69,8 @@ def scrape(
     client.confirm(placed.hold.id, key="pay")
     batch = [{"op": "place", "item": "x", "key": "batched", "quantity": 1}]
     client.request("POST", "/v1/holds:batch", {"operations": batch}, key="batch")
+    backups = tmp_path_factory.mktemp("backups")
+    subprocess.run([binary, "backup", "--to", backups, "--url", url], check=True)
     deadline = time.monotonic() + 60
     while True:
         with urlopen(f"{url}/metrics", timeout=60) as response:
@@ -158,7 +161,10 @@ def test_misspelled_names_are_noticed(scrape: str) -> None:
 
 @pytest.mark.parametrize("name", RULES)
 def test_alert_links_to_its_section_of_the_manual(name: str) -> None:
-    [anchor] = re.findall(r"runbook_url: docs/operations\.md#(.*)", RULES[name])
-    headings = re.findall(r"(?m)^#+ (.*)", (ROOT / "docs/operations.md").read_text())
+    [(page, anchor)] = re.findall(r"runbook_url: (docs/.*)#(.*)", RULES[name])
+    headings = re.findall(r"(?m)^#+ (.*)", (ROOT / page).read_text())
     assert anchor in [heading.lower().replace(" ", "-") for heading in headings]
-    assert name.lower() == "holdfast" + anchor.replace("-", "")
+    if name.startswith("HoldfastBackup"):
+        assert page == "docs/deploy/backup.md"
+    else:
+        assert name.lower() == "holdfast" + anchor.replace("-", "")

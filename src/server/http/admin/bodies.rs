@@ -54,6 +54,10 @@ pub(crate) struct ClusterBody {
     pub wall_clock: api::Timestamp,
     /// The time since the node started, in ms.
     pub uptime_ms: u64,
+    /// The age of the last backup that was reported to this node, in ms; absent if none was.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub backup_age_ms: Option<u64>,
     /// The reason why the node has stopped serving.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -39,6 +39,7 @@ pub(super) fn failures_tolerated(status: &NodeStatus) -> u64 {
 }
 
 fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
+    let backup_age = state.node.backups().and_then(|backups| backups.age());
     ClusterBody {
         cluster_id: status.cluster_id.clone(),
         node: status.node.0,
@@ -65,6 +66,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         troubles: alerts::alerts(status, state.node.abstention().as_ref()),
         wall_clock: response::time(status.wall_clock),
         uptime_ms: status.uptime_ms,
+        backup_age_ms: backup_age.map(|age| age.as_millis() as u64),
         stopped: status.stopped.clone(),
         open_on_public_address: state.access.is_open_on_public_address(),
     }
