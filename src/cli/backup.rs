@@ -45,7 +45,8 @@ pub(super) struct BackupArgs {
     #[arg(long, short)]
     follow: bool,
     /// With --follow, the time between two files, from 1s to 1h.
-    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = period, requires = "follow")]
+    #[arg(long, requires = "follow")]
+    #[arg(value_name = "SPAN", default_value = "10s", value_parser = period)]
     every: Duration,
     /// Afterwards, delete the files that no restore to a time within this span needs, such as 7d.
     #[arg(long, value_name = "SPAN", value_parser = parse::span_ms)]

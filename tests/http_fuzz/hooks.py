@@ -53,10 +53,17 @@ def _shorten_waits(case):
         case.query["wait_ms"] = int(wait) % 20
 
 
+def _end_backups(case):
+    """Keeps a backup from following the log, which never ends."""
+    if (case.query or {}).get("follow") in (True, "true"):
+        case.query["follow"] = "false"
+
+
 @schemathesis.hook
 def before_call(context, case, kwargs):
     _spare_the_cluster(case)
     _shorten_waits(case)
+    _end_backups(case)
     if _is_negative(case):
         return
     path = case.path_parameters or {}

@@ -103,7 +103,7 @@ impl VerifyArgs {
                 span(now_ms - from.0)
             )),
             Some(from) => Some(format!(
-                "{path}: the backup is dated {} ahead: check the clocks of this machine and the nodes",
+                "{path}: the backup is dated {} ahead: check this clock and those of the nodes",
                 span(from.0 - now_ms)
             )),
         }

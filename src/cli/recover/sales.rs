@@ -99,7 +99,7 @@ fn seats_in(text: &str) -> Vec<&str> {
 fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<(), SheetError> {
     if first.seats.is_empty() || other.seats.is_empty() {
         let rule = format!(
-            "has the same item and buyer in row {}: give each hold one row, with its whole quantity",
+            "has the same item and buyer in row {}: give each hold one row with all its units",
             first.row
         );
         return Err(row.error("key", &rule));

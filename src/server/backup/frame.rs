@@ -116,7 +116,7 @@ impl BackupMark {
 
 /// The reason why bytes are not a frame. Each message is a sentence without its subject.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FrameError {
+pub enum FrameFault {
     /// The bytes do not begin like a frame.
     #[error("is not a frame of a backup")]
     Foreign,
@@ -170,21 +170,21 @@ impl FrameDecoder {
     ///
     /// # Errors
     ///
-    /// [`FrameError`]. No later frame can be read.
-    pub fn next_frame(&mut self) -> Result<Option<BackupFrame>, FrameError> {
+    /// [`FrameFault`]. No later frame can be read.
+    pub fn next_frame(&mut self) -> Result<Option<BackupFrame>, FrameFault> {
         let opening = MAGIC.into_iter().chain(FRAME_KIND.to_le_bytes());
         if opening.zip(&self.buffer).any(|(expected, found)| expected != *found) {
-            return Err(FrameError::Foreign);
+            return Err(FrameFault::Foreign);
         }
         let Some(mut header) = self.buffer.get(MAGIC.len() + 2..ENVELOPE_HEADER_BYTES) else {
             return Ok(None);
         };
         let (version, payload_bytes) = (header.get_u16_le(), header.get_u32_le());
         if version != FRAME_VERSION {
-            return Err(FrameError::Version(version));
+            return Err(FrameFault::Version(version));
         }
         if u64::from(payload_bytes) > RECORD_BYTES_MAX {
-            return Err(FrameError::Damaged);
+            return Err(FrameFault::Damaged);
         }
         let length = ENVELOPE_HEADER_BYTES + payload_bytes as usize;
         let Some(mut trailer) = self.buffer.get(length..length + FRAME_TRAILER_BYTES) else {
@@ -193,7 +193,7 @@ impl FrameDecoder {
         let frame = codec::open(FRAME_KIND, FRAME_VERSION, &self.buffer[..length]);
         let frame = frame.and_then(codec::decode).ok();
         let frame = frame.filter(|_| trailer.get_u32_le() as usize == length);
-        let frame = frame.ok_or(FrameError::Damaged)?;
+        let frame = frame.ok_or(FrameFault::Damaged)?;
         self.buffer.advance(length + FRAME_TRAILER_BYTES);
         self.decoded_bytes += (length + FRAME_TRAILER_BYTES) as u64;
         Ok(Some(frame))
@@ -213,7 +213,7 @@ mod tests {
         frames().iter().flat_map(|frame| frame.encode().expect("small")).collect()
     }
 
-    fn decode(bytes: &[u8], piece: usize) -> Result<Vec<BackupFrame>, FrameError> {
+    fn decode(bytes: &[u8], piece: usize) -> Result<Vec<BackupFrame>, FrameFault> {
         let (mut decoder, mut frames) = (FrameDecoder::default(), Vec::new());
         for piece in bytes.chunks(piece) {
             decoder.push(piece);

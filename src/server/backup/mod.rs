@@ -11,7 +11,7 @@ mod source;
 mod stream;
 
 pub(crate) use frame::FRAME_TRAILER_BYTES;
-pub use frame::{BackupFrame, BackupHead, BackupMark, FrameDecoder, FrameError, ShardEnd};
+pub use frame::{BackupFrame, BackupHead, BackupMark, FrameDecoder, FrameFault, ShardEnd};
 pub use source::BackupSource;
 pub(crate) use source::{BackupError, BackupParts, BackupRequest, STORED_FILE};
 pub(crate) use stream::{BackupStream, READER_PAUSE_MAX};

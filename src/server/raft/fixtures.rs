@@ -27,8 +27,8 @@ use crate::server::peer::{LocalIdentity, Network, PeerId, PeerLimits};
 use crate::server::runtime;
 use crate::server::storage::pages::{PageStore, SimPages};
 use crate::server::storage::{
-    CheckpointOrigin, Checkpoints, Disk, LogError, LogOptions, LogPosition, NodeLog, PageWorker,
-    ShardLog, SimDisk,
+    CheckpointOrigin, Checkpoints, Disk, LogEntry, LogError, LogOptions, LogPosition, NodeLog,
+    PageWorker, ShardLog, SimDisk,
 };
 
 pub(crate) const CLUSTER: [u8; 16] = [3; 16];
@@ -267,6 +267,11 @@ pub(crate) fn entry(term: u64, index: u64) -> EntryOf<TypeConfig> {
         EntryPayload::Normal(builder.finish(UnixMs(1_000 * index)))
     };
     EntryOf::<TypeConfig> { log_id: log_id_of(position(term, index)), payload }
+}
+
+/// Returns a sample entry as the log stores it.
+pub(crate) fn log_entry(index: u64) -> LogEntry {
+    to_log(&entry(1, index)).expect("a small entry")
 }
 
 /// Applies an entry as the state machine does.

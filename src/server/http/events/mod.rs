@@ -34,7 +34,7 @@ pub(crate) const CURSOR_EXPIRED: ProblemType = ProblemType {
     retryable: false,
     retry_same_key: false,
     explanation: "`reason` is too-old (no node has the events any more) or other-cluster (the \
-                  cursor is from another cluster, or from before `holdfast recover`). Take a \
+                  cursor is from another cluster, or from before a recovery or restore). Take a \
                   snapshot: keep `next` of `GET /v1/events?after=now`; list `/v1/items` and each \
                   item's `/v1/holds` with `consistency=linearizable`, and overwrite your rows; \
                   then read on from the kept cursor. After other-cluster, first set all stored \

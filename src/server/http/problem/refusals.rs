@@ -11,9 +11,15 @@ use crate::server::ledger::{HoldState, HoldView, Refusal, UnixMs};
 
 const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
 
+impl From<Refusal> for HttpError {
+    fn from(refused: Refusal) -> HttpError {
+        failure_of(refused)
+    }
+}
+
 /// Returns the problem for a refusal.
 pub(crate) fn refusal(refused: Refusal) -> ProblemBody {
-    *HttpError::from(refused).problem
+    *failure_of(refused).problem
 }
 
 /// Returns a refusal's cause as the API words it, for a report.
@@ -21,111 +27,105 @@ pub(crate) fn describe_refusal(refused: Refusal) -> String {
     refusal(refused).detail.trim_end_matches('.').to_owned()
 }
 
-impl From<Refusal> for HttpError {
-    fn from(refused: Refusal) -> HttpError {
-        HttpError::from(match refused {
-            Refusal::NotAdmitted(excluded) => return excluded.into(),
-            Refusal::Throttled(throttled) => return throttled.into(),
-            Refusal::UnitsTaken { units, may_return } => {
-                return seats::units_taken(units, may_return);
-            }
-            Refusal::NotAdjacent => return seats::not_adjacent(),
-            Refusal::UnitsAreNamed => return seats::units_are_named(),
-            Refusal::Waiting { ahead } => return waiting::hold_waiting(ahead),
-            Refusal::WaitingListFull { max } => return waiting::list_full(max),
-            Refusal::SoldOutWithList { may_return, waiting } => {
-                return waiting::sold_out(may_return, waiting);
-            }
-            Refusal::OpenWaits { waiting } => return waiting::open_waits(waiting),
-            Refusal::Gathering => return holds::gathering(),
-            Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
-            Refusal::SoldOut { may_return } => sold_out(may_return),
-            Refusal::InsufficientStock { available } => insufficient_stock(available),
-            Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),
-            Refusal::ItemPaused { reason } => paused(reason.word()),
-            Refusal::ItemClosed => ProblemBody::new(
-                K::ItemClosed,
-                "The item is closed permanently and takes no new holds. Existing holds remain valid.",
-            ),
-            Refusal::RegionClosed => ProblemBody::new(
-                K::RegionClosed,
-                "The region is closed until it gets a quota above 0. Other regions are not affected.",
-            ),
-            Refusal::SaleNotOpen { opens_at, closes_at } => not_open(opens_at, closes_at),
-            Refusal::KeyVoided => ProblemBody::new(
-                K::KeyVoided,
-                "The key was voided and made no hold. Use a fresh key for a new attempt.",
-            ),
-            Refusal::KeyReused { field } => {
-                let detail = format!(
-                    "The key was already used with a different `{field}`. Repeat the first request \
+fn failure_of(refused: Refusal) -> HttpError {
+    HttpError::from(match refused {
+        Refusal::NotAdmitted(excluded) => return excluded.into(),
+        Refusal::Throttled(throttled) => return throttled.into(),
+        Refusal::UnitsTaken { units, may_return } => return seats::units_taken(units, may_return),
+        Refusal::NotAdjacent => return seats::not_adjacent(),
+        Refusal::UnitsAreNamed => return seats::units_are_named(),
+        Refusal::Waiting { ahead } => return waiting::hold_waiting(ahead),
+        Refusal::WaitingListFull { max } => return waiting::list_full(max),
+        Refusal::SoldOutWithList { may_return, waiting } => {
+            return waiting::sold_out(may_return, waiting);
+        }
+        Refusal::OpenWaits { waiting } => return waiting::open_waits(waiting),
+        Refusal::Gathering => return holds::gathering(),
+        Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
+        Refusal::SoldOut { may_return } => sold_out(may_return),
+        Refusal::InsufficientStock { available } => insufficient_stock(available),
+        Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),
+        Refusal::ItemPaused { reason } => paused(reason.word()),
+        Refusal::ItemClosed => ProblemBody::new(
+            K::ItemClosed,
+            "The item is closed permanently and takes no new holds. Existing holds remain valid.",
+        ),
+        Refusal::RegionClosed => ProblemBody::new(
+            K::RegionClosed,
+            "The region is closed until it gets a quota above 0. Other regions are not affected.",
+        ),
+        Refusal::SaleNotOpen { opens_at, closes_at } => not_open(opens_at, closes_at),
+        Refusal::KeyVoided => ProblemBody::new(
+            K::KeyVoided,
+            "The key was voided and made no hold. Use a fresh key for a new attempt.",
+        ),
+        Refusal::KeyReused { field } => {
+            let detail = format!(
+                "The key was already used with a different `{field}`. Repeat the first request \
                  unchanged, or use a fresh key for this one."
-                );
-                ProblemBody { field: Some(field), ..ProblemBody::new(K::KeyReused, detail) }
-            }
-            Refusal::HoldExpired { hold } => hold_problem(K::HoldExpired, hold),
-            Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
-            Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
-            Refusal::NotSold { hold } => hold_problem(K::HoldNotSold, hold),
-            Refusal::ExtendBudgetSpent { extends_used, latest } => {
-                let latest = response::time(latest);
-                let detail = format!(
-                    "Extensions used: {extends_used}. The hold can last until {latest} at most. \
+            );
+            ProblemBody { field: Some(field), ..ProblemBody::new(K::KeyReused, detail) }
+        }
+        Refusal::HoldExpired { hold } => hold_problem(K::HoldExpired, hold),
+        Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
+        Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
+        Refusal::NotSold { hold } => hold_problem(K::HoldNotSold, hold),
+        Refusal::ExtendBudgetSpent { extends_used, latest } => {
+            let latest = response::time(latest);
+            let detail = format!(
+                "Extensions used: {extends_used}. The hold can last until {latest} at most. \
                  Confirm or release it."
-                );
-                let problem = ProblemBody::new(K::ExtendBudgetSpent, detail);
-                ProblemBody { extends_used: Some(extends_used), latest: Some(latest), ..problem }
-            }
-            Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
-            Refusal::Infeasible { field, obstacle } => {
-                let problem = validation(vec![api::FieldError { field, rule: obstacle.rule() }]);
-                return HttpError { obstacle: Some(Box::new(obstacle)), ..problem.into() };
-            }
-            Refusal::ItemNotFound => not_found("item"),
-            Refusal::RegionNotFound => not_found("region"),
-            Refusal::HoldNotFound => not_found("hold"),
-            Refusal::StockCommitted { needed, available, held, sold } => {
-                let detail = format!(
-                    "Units needed: {needed}. Available: {available}, held: {held}, sold: {sold}. \
+            );
+            let problem = ProblemBody::new(K::ExtendBudgetSpent, detail);
+            ProblemBody { extends_used: Some(extends_used), latest: Some(latest), ..problem }
+        }
+        Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
+        Refusal::Infeasible { field, obstacle } => {
+            let problem = validation(vec![api::FieldError { field, rule: obstacle.rule() }]);
+            return HttpError { obstacle: Some(Box::new(obstacle)), ..problem.into() };
+        }
+        Refusal::ItemNotFound => not_found("item"),
+        Refusal::RegionNotFound => not_found("region"),
+        Refusal::HoldNotFound => not_found("hold"),
+        Refusal::StockCommitted { needed, available, held, sold } => {
+            let detail = format!(
+                "Units needed: {needed}. Available: {available}, held: {held}, sold: {sold}. \
                  Remove fewer units, or wait for holds to end."
-                );
-                let [needed, available, held, sold] = [needed, available, held, sold].map(Some);
-                ProblemBody {
-                    needed,
-                    available,
-                    held,
-                    sold,
-                    ..ProblemBody::new(K::StockCommitted, detail)
-                }
+            );
+            let [needed, available, held, sold] = [needed, available, held, sold].map(Some);
+            ProblemBody {
+                needed,
+                available,
+                held,
+                sold,
+                ..ProblemBody::new(K::StockCommitted, detail)
             }
-            Refusal::OpenHolds { held } => {
-                let detail =
-                    units_are(held) + " held. Close the item; delete it once its holds end.";
-                ProblemBody { held: Some(held), ..ProblemBody::new(K::StockCommitted, detail) }
+        }
+        Refusal::OpenHolds { held } => {
+            let detail = units_are(held) + " held. Close the item; delete it once its holds end.";
+            ProblemBody { held: Some(held), ..ProblemBody::new(K::StockCommitted, detail) }
+        }
+        Refusal::UseAdjustments { total } => {
+            let detail = format!("The total is {total}. Omit `total`, or POST to …/adjustments.");
+            ProblemBody { total: Some(total), ..ProblemBody::new(K::UseAdjustments, detail) }
+        }
+        Refusal::RevisionMismatch { revision } => {
+            let detail = format!("The current revision is {revision}. Read the item again.");
+            ProblemBody {
+                revision: Some(revision),
+                ..ProblemBody::new(K::RevisionMismatch, detail)
             }
-            Refusal::UseAdjustments { total } => {
-                let detail =
-                    format!("The total is {total}. Omit `total`, or POST to …/adjustments.");
-                ProblemBody { total: Some(total), ..ProblemBody::new(K::UseAdjustments, detail) }
-            }
-            Refusal::RevisionMismatch { revision } => {
-                let detail = format!("The current revision is {revision}. Read the item again.");
-                ProblemBody {
-                    revision: Some(revision),
-                    ..ProblemBody::new(K::RevisionMismatch, detail)
-                }
-            }
-            Refusal::TransferRefused { rule } => {
-                ProblemBody::new(K::StockCommitted, format!("Nothing was moved: {rule}."))
-            }
-            Refusal::NotOwner | Refusal::UnderWay { .. } | Refusal::NotAnswered { .. } => {
-                paused("moving")
-            }
-            Refusal::NotUnderWay | Refusal::LowerInSteps => {
-                ProblemBody::new(K::Internal, "The steps of an operation ran out of order.")
-            }
-        })
-    }
+        }
+        Refusal::TransferRefused { rule } => {
+            ProblemBody::new(K::StockCommitted, format!("Nothing was moved: {rule}."))
+        }
+        Refusal::NotOwner | Refusal::UnderWay { .. } | Refusal::NotAnswered { .. } => {
+            paused("moving")
+        }
+        Refusal::NotUnderWay | Refusal::LowerInSteps => {
+            ProblemBody::new(K::Internal, "The steps of an operation ran out of order.")
+        }
+    })
 }
 
 /// Returns the detail of a refused placement without its advice to retry with the same key, or

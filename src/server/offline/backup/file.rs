@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use crate::server::backup::{
-    BackupFrame, BackupHead, BackupMark, FRAME_TRAILER_BYTES, FrameDecoder, FrameError,
+    BackupFrame, BackupHead, BackupMark, FRAME_TRAILER_BYTES, FrameDecoder, FrameFault,
 };
 use crate::server::ledger::{SchemaVersion, UnixMs};
 
@@ -41,7 +41,7 @@ pub enum FileFault {
     Foreign(&'static str),
     /// A frame cannot be decoded.
     #[error("the file is damaged: the data at byte {0} {1}")]
-    Frame(u64, FrameError),
+    Frame(u64, FrameFault),
     /// The frames are intact, but do not fit together.
     #[error("the file is damaged: {0}")]
     Inconsistent(String),
@@ -118,7 +118,7 @@ impl FileReader {
         match reader.next_frame() {
             Ok(BackupFrame::Head(head)) => Ok((reader, head)),
             Ok(_) => Err(FileFault::Inconsistent("its beginning is missing".to_owned())),
-            Err(FileFault::Frame(0, FrameError::Foreign)) => Err(foreign(&reader.buffer)),
+            Err(FileFault::Frame(0, FrameFault::Foreign)) => Err(foreign(&reader.buffer)),
             Err(fault) => Err(fault),
         }
     }

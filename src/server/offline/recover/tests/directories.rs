@@ -136,7 +136,7 @@ fn recovery_that_was_interrupted_is_done_by_the_same_command_and_by_no_other() {
         write_node(&old, 1, 10).await;
         let read = || ClusterRecovery::read(std::slice::from_ref(&old), files.path(), false);
         // Simulate an interruption between the markers and the new directory.
-        retire(&read().expect("it reads").sources, "c1", &new).expect("marked");
+        retire(&read().expect("it reads").old.sources, "c1", &new).expect("marked");
         let recovery = read().expect("it reads again");
         assert!(!recovery.left().voters.is_majority, "no node starts there any more");
         let elsewhere = files.path().join("elsewhere");
