@@ -5,6 +5,7 @@
 //! regenerate them: a build that cannot read them cannot upgrade a running cluster.
 //! `HOLDFAST_MAKE_FORMATS=vN` creates the files of a new version, once.
 
+mod backup;
 mod sales;
 
 use std::fs;
@@ -148,20 +149,13 @@ async fn ask(fleet: &Fleet, path: &str, key: &str, body: &Value) -> Value {
     answer.body
 }
 
-/// Makes one node write every kind of record, and stops it with each kind in the log after the
-/// checkpoint.
-async fn make(name: &str) {
-    let mut fleet = Fleet::start_empty(
-        Plan::new(1, 1)
-            .set("log.segment_bytes", 1 << 20)
-            .set("peer.append_bytes_max", 1 << 18)
-            .set("checkpoint.interval_ms", 500)
-            .set("events.webhook_origins", sales::WEBHOOK_ORIGIN),
-    )
-    .await;
+/// Founds a cluster of one node at a schema version.
+async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
+    let mut fleet =
+        Fleet::start_empty(plan.set("events.webhook_origins", sales::WEBHOOK_ORIGIN)).await;
     // The retention is years long, so no record expires.
-    let settings = json!({"shards": 1, "tag_key": "5a".repeat(16), "slots": 16, "sweep_max": 512,
-        "receipt_retention_ms": 366 * 86_400_000_u64,
+    let settings = json!({"shards": shards, "tag_key": "5a".repeat(16), "slots": 16,
+        "sweep_max": 512, "receipt_retention_ms": 366 * 86_400_000_u64,
         "sold_retention_ms": 3_660 * 86_400_000_u64});
     let offer = json!({"cluster_id": "f0".repeat(16), "node": 1, "settings": settings});
     let adopted = ask(&fleet, "/admin/v1/adopt", "k", &offer).await;
@@ -169,10 +163,21 @@ async fn make(name: &str) {
         "peer_addr": "127.0.0.1:7201", "http_addr": "127.0.0.1:7101"});
     ask(&fleet, "/admin/v1/begin", "k", &json!({"members": [own]})).await;
     fleet.wait_ready().await;
-    let version: u16 = name[1..].trim_end_matches("-sales").parse().expect("a version");
     for next in 1..version {
         ask(&fleet, "/admin/v1/cluster/upgrade", &format!("k{next}"), &json!({})).await;
     }
+    fleet
+}
+
+/// Makes one node write every kind of record, and stops it with each kind in the log after the
+/// checkpoint.
+async fn make(name: &str) {
+    let plan = Plan::new(1, 1)
+        .set("log.segment_bytes", 1 << 20)
+        .set("peer.append_bytes_max", 1 << 18)
+        .set("checkpoint.interval_ms", 500);
+    let version: u16 = name[1..].trim_end_matches("-sales").parse().expect("a version");
+    let mut fleet = start_sample(plan, 1, version).await;
     fleet.put_item("ticket", &json!({"total": 100, "limit_per_buyer": 90})).await;
     let (mut sold, mut tokens) = (Vec::new(), Vec::new());
     for round in 0..2 {

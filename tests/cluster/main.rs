@@ -1,6 +1,7 @@
 //! Clusters of real processes on the loopback: races, kills, stops, resizing and upgrades.
 
 mod access;
+mod backup;
 mod between;
 mod cart_rules;
 mod carts;

@@ -15,10 +15,10 @@ use crate::skip::skip;
 use serde_json::json;
 
 /// A small file system in memory, unmounted when it is dropped.
-struct SmallDisk(PathBuf);
+pub(super) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    fn mount(at: &Path, megabytes: u64) -> Option<SmallDisk> {
+    pub(super) fn mount(at: &Path, megabytes: u64) -> Option<SmallDisk> {
         fs::create_dir_all(at).expect("a directory");
         let size = format!("size={megabytes}m");
         let mut mount = Command::new("mount");
@@ -28,7 +28,7 @@ impl SmallDisk {
     }
 
     /// Fills the disk, leaving about `left` bytes.
-    fn fill(&self, left: usize) {
+    pub(super) fn fill(&self, left: usize) {
         let mut file = fs::File::create(self.0.join("fill")).expect("a file");
         let zeros = vec![0; 64 << 10];
         while file.write_all(&zeros).is_ok() {}
@@ -36,7 +36,7 @@ impl SmallDisk {
         file.set_len(size.saturating_sub(left as u64)).expect("shorter");
     }
 
-    fn free(&self) {
+    pub(super) fn free(&self) {
         fs::remove_file(self.0.join("fill")).expect("it is there");
     }
 }

@@ -1,6 +1,7 @@
 //! Tests that take long or check the timers of a node. `make test-long` runs them.
 
 mod access;
+mod backup;
 mod between;
 mod carts;
 mod certificates;

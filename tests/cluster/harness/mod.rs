@@ -23,7 +23,7 @@ mod witness;
 
 pub(crate) use crate::dice::Dice;
 pub(crate) use browser::Browser;
-pub(crate) use command::{Finished, binary, command, holdfast, holdfast_with_cluster};
+pub(crate) use command::{Finished, binary, command, finish, holdfast, holdfast_with_cluster};
 pub(crate) use fleet::{Fleet, Plan, try_again};
 pub(crate) use metrics::Metrics;
 pub(crate) use records::{BuyerRecords, Buying, Ended, Kept, all_holds};

@@ -1,0 +1,158 @@
+//! Bases that take long, are interrupted, or come from a node that cannot lead.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::backup::{
+    Job, checkpoint, exits, has_age, is_refused, names_in, report_of, verified_sales,
+};
+use crate::drills::disk::SmallDisk;
+use crate::harness::{Fleet, Plan, SOON, pass, wait_for};
+use crate::sales::sell;
+use crate::skip::skip;
+
+/// The batches of a base that exceeds the buffers of a socket and a pipe, about 5 MB.
+const BATCHES: usize = 60;
+
+/// Starts a node with a base of over 10 MB.
+async fn large_node(plan: Plan) -> Fleet {
+    let fleet = Fleet::start(plan.calm()).await;
+    fleet.put_item("gig", &json!({"total": 1_000_000, "buckets": 2})).await;
+    for batch in 0..BATCHES {
+        let place = |n| {
+            let text = format!("{batch:064}{n:064}");
+            json!({"op": "place", "item": "gig", "quantity": 1, "ttl_ms": 600_000,
+                   "key": text, "buyer": text, "reference": text})
+        };
+        fleet.place_batch(1, &(0..500).map(place).collect::<Vec<_>>()).await;
+    }
+    checkpoint(&fleet, 2).await;
+    fleet
+}
+
+/// Starts a base into a pipe, and copies its first byte into a file.
+fn begin_base(fleet: &Fleet, name: &str) -> (Job, impl Read + use<>, File) {
+    let mut job = Job::piped(fleet, "backup --to -");
+    let mut pipe = job.child.stdout.take().expect("a pipe");
+    let mut file = File::create(fleet.dir().join(name)).expect("a file");
+    copy_some(&mut pipe, &mut file, 1);
+    (job, pipe, file)
+}
+
+fn copy_some(pipe: &mut impl Read, file: &mut File, count: usize) {
+    let mut bytes = vec![0; count];
+    pipe.read_exact(&mut bytes).expect("the base goes on");
+    file.write_all(&bytes).expect("written");
+}
+
+#[tokio::test]
+async fn base_that_outlasts_many_checkpoints_succeeds_and_excludes_a_second() {
+    let fleet = large_node(Plan::new(1, 2).set("checkpoint.interval_ms", 500)).await;
+    let (job, mut pipe, mut file) = begin_base(&fleet, "slow.base");
+    let second = Job::start(&fleet, "backup --to second --timeout-ms 1000");
+    let (began, mut sold) = (Instant::now(), 0);
+    while began.elapsed() < Duration::from_secs(10) {
+        sell(&fleet, "gig", json!({"quantity": 1})).await;
+        sold += 1;
+        copy_some(&mut pipe, &mut file, 1_000);
+        pass(Duration::from_millis(10)).await;
+    }
+    let refusal = second.exits(3).await;
+    assert!(refusal.contains("already sending a base"), "{refusal}");
+    assert_eq!(names_in(&fleet, "second", ".base"), [""; 0]);
+    let before = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
+    io::copy(&mut pipe, &mut file).expect("copied");
+    job.exits(0).await;
+    assert_eq!(verified_sales(&fleet, "slow.base"), sold);
+    wait_for("the retained log is purged", SOON, async || {
+        sell(&fleet, "gig", json!({"quantity": 1})).await;
+        let purged = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
+        if purged > before { Ok(()) } else { Err(format!("up to {purged}")) }
+    })
+    .await;
+}
+
+/// Returns whether a directory has a file with content that is not a finished one.
+fn has_unfinished(fleet: &Fleet, dir: &str) -> bool {
+    let has_content = |name: &String| {
+        fs::metadata(fleet.dir().join(dir).join(name)).is_ok_and(|file| file.len() > 0)
+    };
+    names_in(fleet, dir, "").iter().filter(|name| !name.ends_with(".base")).any(has_content)
+}
+
+#[tokio::test]
+async fn kill_or_full_disk_during_a_base_leaves_the_earlier_files_whole() {
+    let mut fleet = large_node(Plan::new(1, 2)).await;
+    sell(&fleet, "gig", json!({"quantity": 7})).await;
+    exits(&fleet, "backup --to backup", 0);
+    // A base that finishes before the kill is one more earlier file.
+    wait_for("a kill in the middle of a file", SOON, async || {
+        let mut job = Job::start(&fleet, "backup --to backup");
+        while !has_unfinished(&fleet, "backup") && job.child.try_wait().unwrap().is_none() {
+            pass(Duration::from_millis(1)).await;
+        }
+        drop(job);
+        if has_unfinished(&fleet, "backup") { Ok(()) } else { Err("too late".to_owned()) }
+    })
+    .await;
+    assert_eq!(verified_sales(&fleet, "backup"), 7);
+    exits(&fleet, "backup --to backup", 0);
+    assert!(!has_unfinished(&fleet, "backup"), "the next job frees the space");
+
+    if let Some(disk) = SmallDisk::mount(&fleet.dir().join("small"), 48) {
+        exits(&fleet, "backup --to small/backup", 0);
+        sell(&fleet, "gig", json!({"quantity": 1})).await;
+        disk.fill(1 << 20);
+        for flags in ["", "--keep 1s"] {
+            is_refused(&fleet, &format!("backup --to small/backup {flags}"), 2, &["disk is full"]);
+        }
+        assert!(!has_unfinished(&fleet, "small/backup"));
+        assert_eq!(verified_sales(&fleet, "small/backup"), 7);
+        disk.free();
+        exits(&fleet, "backup --to small/backup", 0);
+        assert_eq!(verified_sales(&fleet, "small/backup"), 8);
+    } else {
+        skip("the right to mount a tmpfs");
+    }
+
+    let (job, mut pipe, mut file) = begin_base(&fleet, "cut.base");
+    fleet.kill(1);
+    io::copy(&mut pipe, &mut file).expect("copied");
+    assert!(job.exits(3).await.contains("incomplete"));
+    is_refused(&fleet, "backup verify cut.base", 1, &["cut.base", "cut off"]);
+}
+
+#[tokio::test]
+async fn learner_gives_a_current_base_and_a_node_without_quorum_one_that_says_so() {
+    let mut fleet = Fleet::start(Plan::new(2, 2).spares(1)).await;
+    fleet.put_item("gig", &json!({"total": 100, "buckets": 2})).await;
+    let invited = report_of(&fleet, "node add --learner --no-wait", 0);
+    fleet.join(3, 1, invited["token"].as_str().expect("a token")).await;
+    fleet.done(invited["operation"]["id"].as_u64().expect("an id")).await;
+    assert_eq!(fleet.state_of(3).await, "learner");
+    sell(&fleet, "gig", json!({"quantity": 5})).await;
+    exits(&fleet, &format!("backup --to learner --url {}", fleet.url(3)), 0);
+    assert_eq!(verified_sales(&fleet, "learner"), 5);
+
+    fleet.settle().await;
+    fleet.kill_all(&[2, 3]);
+    wait_for("node 1 has lost its quorum", SOON, async || {
+        let view = fleet.view(1).await?;
+        let leads = view.shards.iter().any(|it| it.role == "leader" && it.paused.is_none());
+        if leads { Err(format!("{view:?}")) } else { Ok(()) }
+    })
+    .await;
+    let report = report_of(
+        &fleet,
+        &format!("backup --to alone --timeout-ms 1000 --url {}", fleet.url(1)),
+        4,
+    );
+    assert_eq!([&report["from"], &report["unconfirmed_shards"]], [&json!(null), &json!([0, 1])]);
+    assert_eq!(verified_sales(&fleet, "alone"), 5);
+    is_refused(&fleet, "backup verify alone --max-age 1h", 1, &["age is unknown"]);
+    assert!(!has_age(&fleet, 1).await, "this backup must not silence the alert");
+}

@@ -1,0 +1,8 @@
+//! Backups through damage, kills and full disks, and the clusters that are restored from them.
+
+mod access;
+mod bases;
+mod copy;
+mod damage;
+mod follow;
+mod sale;

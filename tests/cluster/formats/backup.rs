@@ -1,0 +1,139 @@
+//! This build restores the backups of every earlier one.
+//!
+//! `tests/formats/backup-v5` has a base and a log file of a cluster with two shards and every kind
+//! of record. `backup-v5.json` has the answers of that cluster. [`make`] wrote both, with the first
+//! build that had backups. Never regenerate them: users keep such files for years.
+//! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{
+    add_version_4_records, add_version_5_records, ask, formats, rights, sales, start_sample,
+};
+use crate::access::{call, id_of};
+use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
+use crate::harness::{Fleet, Plan};
+
+const SHARDS: u16 = 2;
+/// The records of the first round are pages, those of the second are entries of the base, and those
+/// of the third are entries of the log file.
+const ROUNDS: u32 = 3;
+
+/// Writes a spread item with regions, a transfer, a cart across shards and another tenant's sale.
+async fn add_spread_records(fleet: &Fleet, round: u32) {
+    let item = format!("pass-{round}");
+    let regions = json!({"eu": {"quota": 60, "floor": 4, "buckets": 2}, "us": {"quota": 40}});
+    fleet.put_item(&item, &json!({"total": 100, "limit_per_buyer": 4, "regions": regions})).await;
+    let moved = json!({"from": 0, "to": 1, "quantity": 2});
+    ask(fleet, &format!("/v1/items/{item}/transfers"), "move", &moved).await;
+    for (buyer, region) in [("ann", "eu"), ("bob", "eu"), ("cem", "eu"), ("zoë", "us")] {
+        let lines = json!([{"item": format!("hall-{round}"), "quantity": 1}]);
+        let order = json!({"quantity": 2, "buyer": buyer, "region": region, "lines": lines});
+        let cart = ask(fleet, &format!("/v1/items/{item}/holds"), "cart", &order).await;
+        let path = format!("/v1/holds/{}/confirm", cart["id"].as_str().expect("an id"));
+        ask(fleet, &path, "pay", &json!({"reference": "paid"})).await;
+    }
+    let own = |line: &str| call("", line).header("Holdfast-Tenant", &format!("shop{round}"));
+    own("PUT /v1/items/mug").json(json!({"total": 9})).gets(201, fleet, 1).await;
+    let order = json!({"quantity": 3, "buyer": "ann"});
+    let hold = own("POST /v1/items/mug/holds").key("k").json(order).gets(201, fleet, 1).await;
+    let confirm = own(&format!("POST /v1/holds/{}/confirm", hold.text_of("id")));
+    confirm.key("pay").json(json!({})).gets(200, fleet, 1).await;
+}
+
+/// Returns what callers can read of the records, without the parts that time or a restore changes.
+async fn read_back(fleet: &Fleet) -> Value {
+    let mut lines = Vec::new();
+    for round in 0..ROUNDS {
+        let items = ["hall", "lamp", "drop", "named", "pass"];
+        let items = items.map(|stem| ("default".to_owned(), format!("{stem}-{round}")));
+        for (tenant, item) in items.into_iter().chain([(format!("shop{round}"), "mug".to_owned())])
+        {
+            let read = async |path: String| {
+                let read = call("", &format!("GET {path}")).header("Holdfast-Tenant", &tenant);
+                read.gets(200, fleet, 1).await.body
+            };
+            let rules = read(format!("/v1/items/{item}")).await;
+            let audit = read(format!("/v1/items/{item}/audit")).await;
+            let [limit, waiting] = [&rules["limit_per_buyer"], &rules["waiting"]["max"]];
+            let [total, sold] = [&audit["total"], &audit["sold"]];
+            lines.push(json!([tenant, item, limit, waiting, total, sold]).to_string());
+            let page = read(format!("/v1/holds?item={item}&state=sold")).await;
+            for hold in page["holds"].as_array().expect("a list") {
+                let members = ["id", "buyer", "region", "sold", "units", "cart", "placed_at"];
+                lines.push(json!(members.map(|name| &hold[name])).to_string());
+            }
+        }
+        let draw = fleet.read(1, &format!("/v1/items/drop-{round}/draw?buyer=ann")).await.body;
+        let hook = fleet.read(1, &format!("/v1/webhooks/hook-{round}")).await.body;
+        let plan = fleet.read(1, &format!("/v1/items/hall-{round}/sections/A")).await.body;
+        lines.push(
+            json!([draw["number"], hook["url"], plan["category"], plan["blocked"]]).to_string(),
+        );
+    }
+    json!(lines)
+}
+
+async fn make(name: &str) {
+    let fleet = start_sample(Plan::new(1, SHARDS), SHARDS, super::NEWEST).await;
+    let mut tokens = Vec::new();
+    for round in 0..ROUNDS {
+        add_version_4_records(&fleet, round).await;
+        tokens.extend(add_version_5_records(&fleet, round).await);
+        sales::add_records(&fleet, round).await;
+        add_spread_records(&fleet, round).await;
+        match round {
+            0 => checkpoint(&fleet, SHARDS).await,
+            1 => drop(exits(&fleet, "backup --to backup", 0)),
+            _ => {}
+        }
+    }
+    fleet.settle().await;
+    let answers = read_back(&fleet).await;
+    Job::follow(&fleet, "").await.stop().await;
+    let mut restores = report_of(&fleet, "backup verify backup", 0)["restores"].take();
+    restores["age_ms"].take();
+    let dir = formats().join(name);
+    fs::create_dir(&dir).expect("a sample is made only once");
+    for file in [".base", ".log"].iter().flat_map(|kind| names_in(&fleet, "backup", kind)) {
+        fs::copy(fleet.dir().join("backup").join(&file), dir.join(file)).expect("copied");
+    }
+    let known = json!({"restores": restores, "answers": answers, "tokens": tokens});
+    let text = serde_json::to_string_pretty(&known).expect("JSON") + "\n";
+    fs::write(dir.with_extension("json"), text).expect("written");
+}
+
+#[tokio::test]
+async fn backup_of_each_version_is_restored_to_its_known_contents() {
+    if let Ok(name) = std::env::var("HOLDFAST_MAKE_BACKUP") {
+        Box::pin(make(&name)).await;
+    }
+    Box::pin(is_restored("backup-v5")).await;
+}
+
+async fn is_restored(name: &str) {
+    let sample = formats().join(name);
+    let known = fs::read_to_string(sample.with_extension("json")).expect("it is kept");
+    let known: Value = serde_json::from_str(&known).expect("JSON");
+    let mut fleet = Fleet::prepare(Plan::new(1, SHARDS));
+    std::os::unix::fs::symlink(sample, fleet.dir().join("backup")).expect("a link");
+    let mut verified = report_of(&fleet, "backup verify backup", 0);
+    verified["restores"]["age_ms"].take();
+    assert_eq!(verified["restores"], known["restores"], "{name}");
+    // Any other restore would query the sample's addresses, which are not this test's.
+    let report = report_of(&fleet, "restore backup --to new --closed", 0);
+    assert_eq!([&report["backup"]["logs"], &report["left"]["doubts"]], [&json!(1), &json!([])]);
+    serve(&mut fleet, 1, "new").await;
+    assert_eq!(read_back(&fleet).await, known["answers"], "{name}");
+    for kept in known["tokens"].as_array().expect("a list") {
+        let token = format!("hft_{}", kept["after_prefix"].as_str().expect("text"));
+        if kept["rights"][0].is_null() {
+            assert_eq!(rights(&fleet, &token).await[0], "suspended", "{name}");
+            exits(&fleet, &format!("token resume {}", id_of(&token)), 0);
+        }
+        assert_eq!(rights(&fleet, &token).await, kept["rights"], "{name}");
+    }
+    exits(&fleet, "audit", 0);
+}
