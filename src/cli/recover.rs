@@ -99,8 +99,8 @@ impl Recover {
             && (consent.despite_majority || !left.voters.is_majority);
         if objection.is_none() {
             console.message(&summary(&left, self.despite_majority));
-            if self.sales.is_given() {
-                console.message(&outcome::sales_lines(recovery.sales()).join("\n"));
+            if !left.voters.is_majority || self.despite_majority {
+                console.message(&outcome::sales_lines(&recovery, self.sales.is_given()).join("\n"));
             }
         }
         console.message(&survey.report());

@@ -84,7 +84,7 @@ impl RestoreArgs {
         let objection = survey.as_ref().and_then(|it| it.objection(recovery.left(), overrides));
         let objection = objection.map(|it| format!("{it}. For a copy beside it, pass --closed"));
         console.message(&text);
-        console.message(&outcome::findings(&recovery, self.sales.is_given()));
+        console.message(&outcome::findings(&recovery, self.sales.is_given(), self.closed));
         if let Some(survey) = &survey {
             console.message(&survey.report());
             if objection.is_none() {

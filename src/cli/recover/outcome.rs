@@ -1,5 +1,6 @@
 //! The output that `recover` and `restore` share: findings, the resume file and the next steps.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -9,8 +10,9 @@ use crate::cli::item::sheet::cells::{needs_apostrophe, quoted};
 use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::escape_controls;
-use crate::cli::output::format::counted;
+use crate::cli::output::format::{counted, listed};
 use crate::cli::{CliError, GlobalArgs};
+use crate::server::collect::CollectTree;
 use crate::server::ledger::ItemName;
 use crate::server::offline::recover::{
     ClusterRecovery, ItemWarning, RecoveredCluster, RecoveredShard, SalesReport, UnfitSale,
@@ -31,7 +33,11 @@ pub(super) fn shard_line(recovered: &RecoveredShard) -> String {
 }
 
 /// Describes a restored state, the result of `--sales`, and the items in doubt.
-pub(in crate::cli) fn findings(recovery: &ClusterRecovery, has_sales: bool) -> String {
+pub(in crate::cli) fn findings(
+    recovery: &ClusterRecovery,
+    has_sales: bool,
+    is_closed: bool,
+) -> String {
     let left = recovery.left();
     let sum = |figure: fn(&RecoveredShard) -> u64| left.shards.iter().map(figure).sum::<u64>();
     let items = counted(left.shards.iter().map(|shard| shard.items).sum(), "item");
@@ -40,13 +46,23 @@ pub(in crate::cli) fn findings(recovery: &ClusterRecovery, has_sales: bool) -> S
         "Cluster {} had {items}, {} of them on sale, with {held} units held and {sold} sold.",
         left.cluster_id, left.paused
     )];
-    lines.extend(has_sales.then(|| sales_lines(recovery.sales())).unwrap_or_default());
+    if has_sales || !is_closed {
+        lines.extend(sales_lines(recovery, has_sales));
+    }
     lines.extend(doubt_lines(&left.doubts));
     lines.join("\n")
 }
 
-pub(super) fn sales_lines(report: &SalesReport) -> Vec<String> {
-    let SalesReport { known, confirmed, placed, released, unfit } = report;
+/// Describes the result of `--sales`, or the file that it would need.
+pub(super) fn sales_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
+    if !has_sales {
+        return vec![format!(
+            "Units whose confirm is lost can sell again. To prevent that, pass the orders paid \
+             since {} with --sales.",
+            Timestamp(recovery.unconfirmed_since().0)
+        )];
+    }
+    let SalesReport { known, confirmed, placed, released, unfit } = recovery.sales();
     let mut lines = vec![format!(
         "Paid sales: {known} known, {confirmed} confirmed, {placed} placed again, {} not recorded.",
         unfit.len()
@@ -79,6 +95,7 @@ pub(in crate::cli) fn add_findings(
 ) {
     report["left"] = json!(recovery.left());
     report["broken_carts"] = json!(recovery.broken_carts());
+    report["sales_since"] = json!(Timestamp(recovery.unconfirmed_since().0));
     if has_sales {
         report["sales"] = json!(recovery.sales());
     }
@@ -107,22 +124,30 @@ pub(in crate::cli) fn print_made(
          2. holdfast audit\n",
         shell_quote(dir)
     );
+    let tenants: BTreeSet<_> = resumable.into_iter().flatten().map(|it| &it.tenant).collect_tree();
+    let start = match tenants.iter().any(|tenant| *tenant != "default") {
+        true => format!("{} --tenant NAME, for each of: {}\n", start.trim_end(), listed(tenants)),
+        false => start,
+    };
+    let tokens = format!(
+        "Any bearer tokens are suspended until `holdfast token resume ID`. Until then pass \
+         --token-file {}, or the file of access.operator_token_file.",
+        shell_quote(&format!("{dir}/operator-token"))
+    );
     let resume = match &file {
         Some(file) => format!("holdfast item resume --from {}", shell_quote(file)),
         None => "holdfast item resume ITEM, one by one,".to_owned(),
     };
     let rest = match resumable {
-        None => {
+        None => format!(
             "Every item is closed for good. Beside the live cluster, give the node other ports \
-                 with http.listen and peer.listen.\n\
-                 Bearer tokens are suspended: use the node's operator token."
-                .to_owned()
-        }
+             with http.listen and peer.listen.\n{tokens}"
+        ),
         Some(_) => format!(
             "  3. {resume} when the figures are right\n  \
              4. add nodes: holdfast serve --join URL --token T on each\n  \
              5. back up into a new directory: holdfast backup --to DIR\n\
-             Any bearer tokens are suspended until `holdfast token resume ID`.\n\
+             {tokens}\n\
              Never start a node of the old cluster {} again.",
             report["left"].text("cluster_id")
         ),

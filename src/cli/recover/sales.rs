@@ -18,16 +18,16 @@ use crate::server::ledger::{ItemName, KeyScope, unquoted};
 use crate::server::offline::recover::PaidSale;
 
 const FORMAT: TableFormat = TableFormat {
-    required: &["item", "key"],
-    optional: &["tenant", "region", "buyer", "quantity", "seats"],
+    required: &["item", "buyer", "key"],
+    optional: &["tenant", "region", "quantity", "seats"],
     effect_of_errors: "nothing was written",
 };
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SalesArg {
     /// A CSV file of paid sales, which are recorded so that their units do not sell again. Columns:
-    /// item, key, quantity or seats, and tenant, region and buyer as in the placement. At most
-    /// 128 MiB and 1,000,000 rows.
+    /// item, buyer and key as in the placement, quantity or seats, and optionally tenant and
+    /// region. At most 128 MiB and 1,000,000 rows.
     #[arg(long, value_name = "FILE")]
     sales: Option<PathBuf>,
 }

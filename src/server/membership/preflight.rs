@@ -32,7 +32,9 @@ pub fn plan(order: &Order, view: &ClusterView) -> Result<OrderPlan, RuleViolatio
     let view = after.as_ref().unwrap_or(view);
     let mut warnings = Vec::new();
     match order {
-        Order::Add { region, .. } => add(region.as_deref(), view, &mut warnings)?,
+        Order::Add { region, learner, .. } => {
+            add(region.as_deref(), *learner, view, &mut warnings)?
+        }
         Order::Promote { node } => promote(*node, view, &mut warnings)?,
         Order::Demote { node, fewer } => {
             warnings.push(check_vote_loss("demoting", *node, *fewer, view)?)
@@ -112,7 +114,12 @@ fn require_voter(node: NodeId, view: &ClusterView) -> RuleCheck {
     }
 }
 
-fn add(region: Option<&str>, view: &ClusterView, warnings: &mut Vec<String>) -> RuleCheck {
+fn add(
+    region: Option<&str>,
+    is_learner: bool,
+    view: &ClusterView,
+    warnings: &mut Vec<String>,
+) -> RuleCheck {
     let needs = SchemaVersion::REGION_INVITED;
     if let Some(region) = region.filter(|_| view.schema < needs) {
         let what = format!("an invitation for region {region}");
@@ -120,7 +127,7 @@ fn add(region: Option<&str>, view: &ClusterView, warnings: &mut Vec<String>) -> 
         return violation("schema-version", view.schema.lacks(&what, needs, danger));
     }
     let voters = view.voters().len();
-    if voters % 2 == 1 {
+    if voters % 2 == 1 && !is_learner {
         warnings.push(format!(
             "{} voters survive no more failures than {voters}: plan for an odd number",
             voters + 1
@@ -474,5 +481,7 @@ mod tests {
         let valid = Duration::from_secs(60);
         let add = Order::Add { learner: false, valid, region: None };
         assert!(plan(&add, &seen).is_ok(), "an invitation waits for its turn");
+        let learner = Order::Add { learner: true, valid, region: None };
+        assert_eq!(plan(&learner, &seen).expect("a plan").warnings, [""; 0], "it has no vote");
     }
 }

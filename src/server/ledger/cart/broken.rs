@@ -73,6 +73,16 @@ pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
     broken.into_values().collect()
 }
 
+/// Returns the sold lines whose cart is lost or forgotten. No key leads to them any more.
+pub(crate) fn orphaned_lines(ledgers: &[Ledger]) -> Vec<HoldView> {
+    let records = ledgers.iter().flat_map(|it| it.sold_records().map(move |record| (it, record)));
+    let orphans = records.filter_map(|(ledger, (at, record))| {
+        let (cart, line) = (record.parts.get::<LinePart>()?.cart, ledger.view_at(at)?);
+        ledgers.iter().all(|it| it.is_cart(&cart, &line.name.tenant).is_none()).then_some(*line)
+    });
+    orphans.collect()
+}
+
 /// Compares a cart with its lines. The cart or one of its lines must be sold.
 fn inspect(ledgers: &[Ledger], cart: &HoldView) -> Option<BrokenCart> {
     let latest = UnixMs(cart.placed_at.0.saturating_add(cart.cart()?.terms.life_ms));

@@ -18,7 +18,7 @@ pub(super) mod index;
 mod recovery;
 mod rules;
 
-pub(crate) use self::broken::{BrokenCart, CartHold};
+pub(crate) use self::broken::{BrokenCart, CartHold, orphaned_lines};
 pub(crate) use self::driver::{
     CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal,
 };

@@ -5,7 +5,12 @@
 //! placement, so a lost id never matches a new hold.
 
 use crate::server::ledger::bucket::Bucket;
-use crate::server::ledger::{Batch, BucketRef, HoldId, Ledger, LogIndex, UnixMs};
+use crate::server::ledger::record::RecordStatus;
+use crate::server::ledger::{
+    Batch, BucketRef, HoldId, HoldView, Ledger, LogIndex, NameRef, UnixMs,
+};
+
+type KeyVisitor<'a> = dyn FnMut(&str, &dyn Fn() -> Option<HoldView>) + 'a;
 
 impl Ledger {
     /// Returns the time of the last recovery before `placed_at`.
@@ -28,6 +33,16 @@ impl Ledger {
     /// for a recovery, which records sales that the lost log has already granted under those rules.
     pub(crate) fn waive_sale_rules(&mut self) {
         self.context.waives_sale_rules = true;
+    }
+
+    /// Calls `visit` with the key of each held or sold hold of an item, and a way to get its view.
+    pub(crate) fn visit_keys(&self, name: NameRef<'_>, visit: &mut KeyVisitor<'_>) {
+        let Some((item, _)) = self.named(name) else { return };
+        for (at, record) in self.buckets_of(item).flat_map(Bucket::records) {
+            if matches!(record.status, RecordStatus::Held | RecordStatus::Sold) {
+                visit(record.key, &|| self.view_at(at).map(|view| *view));
+            }
+        }
     }
 
     /// Returns the id of a hold in a bucket.

@@ -1,5 +1,6 @@
 //! Lists the files of a backup, checks that they fit together, and deletes those that are too old.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::file::{FileReader, FileSummary};
@@ -13,6 +14,8 @@ use crate::server::storage::identity::IDENTITY_FILE;
 
 /// The most files in one directory: 115 days of a log file every ten seconds.
 const FILES_MAX: usize = 1_000_000;
+/// The most listings of a directory whose files disappear meanwhile.
+const LISTINGS_MAX: u32 = 3;
 
 /// The bases and logs of one cluster, or a single base.
 #[derive(Debug)]
@@ -39,6 +42,56 @@ fn time_in_name(stem: &str) -> Option<UnixMs> {
     Timestamp::read(&text).ok().map(|time| UnixMs(time.0))
 }
 
+/// Returns the names in a directory that are not hidden. Copying on macOS leaves `._NAME` files.
+fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+    let entries = std::fs::read_dir(dir)?.take(FILES_MAX + 1);
+    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    if names.len() > FILES_MAX {
+        return Err(io::Error::other(format!("more than {FILES_MAX} files: move the oldest away")));
+    }
+    names.retain(|name| !name.starts_with('.'));
+    Ok(names)
+}
+
+/// Summarises the files of a directory, while other jobs may add and delete some. Also returns the
+/// name of a compressed base.
+fn summarise(dir: &Path) -> io::Result<(Vec<FileSummary>, Option<String>)> {
+    let log_time = |name: &String| time_in_name(name.strip_suffix(".log")?);
+    let mut attempts = LISTINGS_MAX;
+    loop {
+        // A listing may miss one new log and show the next. A second one has all before the
+        // first's.
+        let newest = names_in(dir)?.iter().filter_map(log_time).max();
+        let names = names_in(dir)?;
+        let summary = |name: &String| match (name.strip_suffix(".base"), log_time(name)) {
+            (Some(stem), _) => Some(FileSummary::read(dir.join(name), true, time_in_name(stem))),
+            (None, Some(time)) if Some(time) <= newest => {
+                Some(FileSummary::read(dir.join(name), false, Some(time)))
+            }
+            (None, _) => None,
+        };
+        let (mut whole, gone): (Vec<_>, Vec<_>) =
+            names.iter().filter_map(summary).partition(|file| file.end != Err(FileFault::Absent));
+        attempts -= 1;
+        // The base of a deleted log may have been read just before its own deletion.
+        if gone.is_empty() || attempts == 0 {
+            let newest = whole.iter().filter_map(|file| file.named_at).max();
+            whole.extend(names.iter().filter_map(|name| renamed(dir, name, newest)));
+            return Ok((whole, names.into_iter().find(|name| name.contains(".base."))));
+        }
+    }
+}
+
+/// Describes a file like `TIME.log.gz` that is newer than all usable ones. Ignoring it would
+/// restore an older state in silence.
+fn renamed(dir: &Path, name: &str, newest: Option<UnixMs>) -> Option<FileSummary> {
+    let (stem, _) = name.split_once(".log.").or_else(|| name.split_once(".base."))?;
+    let named_at = time_in_name(stem).filter(|time| Some(*time) > newest);
+    let (path, is_base, end) = (dir.join(name), name.contains(".base."), Err(FileFault::Renamed));
+    named_at.map(|_| FileSummary { path, is_base, bytes: 0, named_at, head: None, end })
+}
+
 /// Orders states. One that reaches another has at least its sum.
 fn progress(mark: &BackupMark) -> (u128, UnixMs) {
     (mark.indexes().iter().map(|index| u128::from(index.0)).sum(), mark.to)
@@ -52,35 +105,16 @@ impl BackupDirectory {
     ///
     /// The path cannot be read, or has files of two clusters. A damaged file is not an error yet.
     pub fn read(path: &Path) -> Result<BackupDirectory, BackupFileError> {
-        let failed = |error: std::io::Error| FileFault::from(error).at(path);
-        let (mut files, mut packed) = (Vec::new(), None);
+        let failed = |error: io::Error| FileFault::from(error).at(path);
         let kind = std::fs::metadata(path).map_err(failed)?;
-        if kind.is_file() {
-            files.push(FileSummary::read(path.to_path_buf(), true, None));
-        } else if !kind.is_dir() {
+        let (mut files, packed) = if kind.is_file() {
+            (vec![FileSummary::read(path.to_path_buf(), true, None)], None)
+        } else if kind.is_dir() {
+            summarise(path).map_err(failed)?
+        } else {
             let cause = "a backup is read more than once, so save this stream in a file first";
             return Err(FileFault::Io(cause.to_owned()).at(path));
-        } else {
-            for entry in std::fs::read_dir(path).map_err(failed)? {
-                let file = entry.map_err(failed)?.path();
-                let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                // Copying on macOS leaves `._NAME` beside each file.
-                let (stem, extension) = name.rsplit_once('.').unwrap_or_default();
-                let (is_base, named_at) = (extension == "base", time_in_name(stem));
-                if !name.starts_with('.') && (is_base || (extension == "log" && named_at.is_some()))
-                {
-                    files.push(FileSummary::read(file, is_base, named_at));
-                } else if stem.ends_with(".base") {
-                    packed = Some(name);
-                }
-                if files.len() > FILES_MAX {
-                    let cause = format!("more than {FILES_MAX} files: move the oldest away");
-                    return Err(FileFault::Io(cause).at(path));
-                }
-            }
-        }
-        // Another job may delete old files at any time.
-        files.retain(|file| !matches!(file.end, Err(FileFault::Absent)));
+        };
         files.sort_by(|a, b| a.path.cmp(&b.path));
         let (mut bases, logs): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.is_base);
         bases.sort_by_key(|base| base.end.as_ref().ok().map(progress));
@@ -144,6 +178,7 @@ impl BackupDirectory {
                 "this is a node's data directory, not a backup: use `holdfast recover`".to_owned()
             }
             (None, None) if self.logs.is_empty() => "there is no file *.base".to_owned(),
+            (None, None) if self.path.is_dir() => "there are logs, but no file *.base".to_owned(),
             (None, None) => "a log file needs a base: name the directory that has both".to_owned(),
         };
         FileFault::NoBase(cause).at(&self.path)

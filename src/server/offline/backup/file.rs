@@ -39,6 +39,9 @@ pub enum FileFault {
     /// The file does not begin like a backup.
     #[error("the file is not a Holdfast backup{0}")]
     Foreign(&'static str),
+    /// The file's name has an addition.
+    #[error("the file is compressed or renamed: unpack it, or take the addition off its name")]
+    Renamed,
     /// A frame cannot be decoded.
     #[error("the file is damaged: the data at byte {0} {1}")]
     Frame(u64, FrameFault),
@@ -88,7 +91,10 @@ impl FileFault {
     /// Returns whether the file's bytes are wrong or missing. Earlier files may still be right.
     pub fn is_damage(&self) -> bool {
         use FileFault::*;
-        matches!(self, Foreign(_) | Frame(..) | Inconsistent(_) | Cut(_) | Failed(_) | Gap)
+        matches!(
+            self,
+            Foreign(_) | Renamed | Frame(..) | Inconsistent(_) | Cut(_) | Failed(_) | Gap
+        )
     }
 }
 

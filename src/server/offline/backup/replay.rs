@@ -128,6 +128,9 @@ impl BackupState {
         until: Option<UnixMs>,
         progress: &dyn Fn(u64),
     ) -> Result<(), LogStop> {
+        if let (None, Err(fault)) = (&log.head, &log.end) {
+            return Err(LogStop::Unreadable(fault.clone()));
+        }
         let (mut reader, head) = FileReader::open(&log.path).map_err(LogStop::Unreadable)?;
         let mut is_counted = false;
         loop {

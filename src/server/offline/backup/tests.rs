@@ -301,6 +301,19 @@ fn other_files_are_ignored_or_named() {
 }
 
 #[test]
+fn compressed_file_at_the_end_is_not_passed_over_in_silence() {
+    let (dir, files) = followed();
+    let packed = files[3].with_extension("log.gz");
+    std::fs::copy(&files[3], &packed).expect("copied");
+    assert_eq!(faults(dir.path()), [], "beside its original it does no harm");
+    std::fs::remove_file(&files[3]).expect("a log");
+    let fault = FileFault::Renamed.at(&packed);
+    assert_eq!(faults(dir.path()), std::slice::from_ref(&fault));
+    assert_eq!(read(dir.path(), None, false).expect_err("a newer file"), fault);
+    assert_eq!(second_of(read(dir.path(), None, true)), 6);
+}
+
+#[test]
 fn deletion_keeps_every_mark_of_its_span_and_the_last_base() {
     for since in [0, 3, 4, 6, 8, 1_000_000] {
         let (dir, _) = followed();

@@ -13,6 +13,7 @@ use super::directory::file_name;
 use super::{BackupDirectory, BackupFileError, FileFault};
 use crate::server::backup::{BackupFrame, BackupHead, BackupMark};
 use crate::server::ledger::{LogIndex, UnixMs};
+use crate::server::storage::identity::IDENTITY_FILE;
 use crate::server::storage::{Disk, RealDisk, create_dir_durably, is_full};
 
 /// Marks are a second apart, give or take this much, in ms.
@@ -78,6 +79,10 @@ impl BackupWriter {
         let failed = |error| write_fault(error).at(dir);
         if dir.exists() && !dir.is_dir() {
             return Err(FileFault::Io("this is a file: name a directory".to_owned()).at(dir));
+        }
+        if dir.join(IDENTITY_FILE).exists() {
+            let cause = "this is a node's data directory: keep backups on another disk";
+            return Err(FileFault::Io(cause.to_owned()).at(dir));
         }
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
         create_dir_durably(&RealDisk, &std::path::absolute(dir).map_err(failed)?)

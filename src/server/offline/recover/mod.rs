@@ -45,7 +45,9 @@ use crate::server::collect::CollectTree;
 use crate::server::config::NodeConfig;
 use crate::server::ledger::access::AccessMark;
 use crate::server::ledger::cart::BrokenCart;
-use crate::server::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, ShardId};
+use crate::server::ledger::{
+    Found, ItemName, LeaderId, Ledger, LogIndex, NodeId, Query, ShardId, UnixMs,
+};
 use crate::server::node::files;
 use crate::server::node::limits;
 use crate::server::node::running::member_of;
@@ -340,6 +342,23 @@ impl ClusterRecovery {
         self.found.paused.iter().filter(is_sure).cloned().collect()
     }
 
+    /// Returns the time from which a payment may lack its confirm. A shop takes the payment first,
+    /// so that is one lifetime of a hold before the earliest end of a shard.
+    pub(crate) fn unconfirmed_since(&self) -> UnixMs {
+        let lifetime = |ledger: &Ledger| {
+            let items = ledger.roll().into_iter().filter_map(|item| {
+                let Found::Item(view) = ledger.run_query(&Query::Item(item.name)) else {
+                    return None;
+                };
+                Some(view.definition.rules.lifetime_ms_max)
+            });
+            items.max()
+        };
+        let longest_ms = self.ledgers.iter().filter_map(lifetime).max().unwrap_or(0);
+        let ends = self.left.shards.iter().map(|shard| shard.ledger_now_ms).filter(|ms| *ms > 0);
+        UnixMs(ends.min().unwrap_or(0).saturating_sub(longest_ms))
+    }
+
     /// Returns the ledger of each shard.
     #[doc(hidden)]
     pub fn ledgers(&self) -> &[Ledger] {
@@ -426,10 +445,14 @@ impl ClusterRecovery {
 /// Refuses a path that cannot become the new data directory.
 pub(crate) fn require_empty(to: &Path) -> Result<(), RecoverError> {
     let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
-    if to.exists() && std::fs::read_dir(to).map_err(failed)?.next().is_some() {
-        return Err(refusal(format!("{} already exists and is not empty", to.display())));
-    }
-    Ok(())
+    let first = to.exists().then(|| std::fs::read_dir(to)?.next().transpose());
+    let Some(entry) = first.transpose().map_err(failed)?.flatten() else { return Ok(()) };
+    // The new directory is renamed into place, which a mount point does not allow.
+    let (name, to) = (entry.file_name(), to.display());
+    Err(refusal(format!(
+        "{to} already exists and is not empty: it has {name:?}. Name a new directory, also on a \
+         fresh disk, such as {to}/data"
+    )))
 }
 
 fn staging_dir(to: &Path) -> PathBuf {

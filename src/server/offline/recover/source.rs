@@ -6,6 +6,7 @@ use std::path::Path;
 use super::{RecoverError, RecoveredShard, refusal};
 use crate::server::ledger::{Ledger, SchemaRange, SchemaVersion, ShardId, Turn};
 use crate::server::node::files;
+use crate::server::offline::backup::BackupDirectory;
 use crate::server::offline::pages::load_ledger;
 use crate::server::raft::replay;
 use crate::server::routing::MemberSpec;
@@ -35,7 +36,10 @@ impl SourceDirectory {
         let visit = ReadOnlyDir::begin(dir)?;
         let disk = visit.disk();
         let in_dir = |what: &dyn Display| refusal(format!("{}: {what}", dir.display()));
-        let identity = Identity::read(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
+        let identity = Identity::read(disk.as_ref(), dir).map_err(|error| {
+            let is_backup = BackupDirectory::read(dir).is_ok_and(|files| files.counts() != (0, 0));
+            in_dir(if is_backup { &"this is a backup: use `holdfast restore`" } else { &error })
+        })?;
         let active = files::read_schema(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
         let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
         if !reads.has(active) {

@@ -12,7 +12,7 @@ use super::ItemWarning;
 use super::pause::apply_command;
 use crate::server::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, Found, ItemName, ItemRef, Ledger, Level,
-    PairLevel, Query, SendStock, SettleStock, ShardId,
+    PairLevel, Query, RegionOrdinal, SendStock, SettleStock, ShardId,
 };
 
 /// A bucket and its shard.
@@ -148,9 +148,13 @@ pub(super) fn gather(ledgers: &mut [Ledger], item: ItemRef, to: BucketId, units:
     }
 }
 
-/// Returns the units of an item that are free or held, in all its buckets.
-pub(super) fn unsold(ledgers: &[Ledger], item: ItemRef) -> u64 {
-    buckets_of(ledgers, item).iter().map(|it| it.level.free + it.level.held).sum()
+/// Returns the free and held units of an item that could reach a region. Others keep their floors.
+pub(super) fn reachable(ledgers: &[Ledger], item: ItemRef, region: RegionOrdinal) -> u64 {
+    let units = |LocatedBucket { level, .. }: &LocatedBucket| {
+        let floor = if level.region == region { 0 } else { level.floor };
+        (level.free + level.held).saturating_sub(floor.saturating_sub(level.sold))
+    };
+    buckets_of(ledgers, item).iter().map(units).sum()
 }
 
 /// Sends up to `units`, as far as the donor may give them, and settles all stock in transit from

@@ -159,6 +159,11 @@ impl Twins {
 
     fn compare_hall(&self, name: NameRef<'_>) {
         self.agree(name, |it| {
+            let mut keys = Vec::new();
+            it.visit_keys(name, &mut |key, view| keys.push((key.to_owned(), view())));
+            keys
+        });
+        self.agree(name, |it| {
             let hall = it.hall_view(name).ok()?;
             Some((
                 Vec::from_iter(hall.records().cloned()),

@@ -10,16 +10,19 @@
 //! The lines of a cart have keys of their own, which the shop does not know. Sales with the buyer
 //! and key of a cart are therefore compared with that cart's lines.
 
+mod lookalikes;
 mod placing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use self::lookalikes::lookalikes;
 use self::placing::SalePlacer;
 use super::ItemWarning;
 use super::pause::apply_command;
-use crate::server::ledger::cart::BrokenCart;
+use crate::server::collect::CollectTree;
+use crate::server::ledger::cart::{BrokenCart, orphaned_lines};
 use crate::server::ledger::seats::UnitIds;
 use crate::server::ledger::{
     Answer, Command, Confirm, FinishUnits, Found, Gathered, HoldId, HoldState, HoldView, ItemName,
@@ -83,8 +86,10 @@ struct PaidOrder<'a> {
 #[derive(Default)]
 pub(super) struct SalesWork<'a> {
     orders: Vec<PaidOrder<'a>>,
-    /// The units that are still to be taken, each with the id of the cart that lacks them.
-    lost: Vec<(PaidSale, Option<String>)>,
+    /// The units that are still to be taken, each with the ids of its order's carts.
+    lost: Vec<(PaidSale, Vec<String>)>,
+    /// The holds that rows have named exactly.
+    claimed: BTreeSet<HoldId>,
     report: SalesReport,
 }
 
@@ -98,16 +103,20 @@ pub(super) fn confirm_held<'a>(ledgers: &mut [Ledger], sales: &'a [PaidSale]) ->
     let mut work = SalesWork::default();
     for sales in orders.into_values() {
         let mut order = PaidOrder { sales: Vec::new(), was_unsold: false };
-        let ended_cart = cart_of(ledgers, &sales).filter(|it| it.1.state == HoldState::Released);
+        let (ended, live): (Vec<_>, Vec<_>) =
+            carts_of(ledgers, &sales).into_iter().partition(|it| it.state == HoldState::Released);
+        let live_parts = parts_of(ledgers, &live);
         for sale in sales {
+            let is_in_live_cart = live_parts.iter().any(|part| part.name == sale.scope.name);
             let outcome = match receipt(ledgers, &sale.scope) {
-                _ if ended_cart.is_some() => Err("its cart was released".to_owned()),
                 Some((_, Receipt::Voided)) => Err("its key was voided".to_owned()),
                 Some((shard, Receipt::Committed(hold))) => {
+                    work.claimed.insert(hold.id);
                     order.was_unsold |= !is_sold(&hold);
                     confirm_if_held(ledgers, shard, &hold, sale)
                 }
-                Some((_, Receipt::Unknown)) | None => Ok(()),
+                Some((_, Receipt::Unknown)) | None if ended.is_empty() || is_in_live_cart => Ok(()),
+                Some((_, Receipt::Unknown)) | None => Err("its cart was released".to_owned()),
             };
             match outcome {
                 Ok(()) => order.sales.push(sale),
@@ -145,52 +154,94 @@ fn confirm_if_held(
 impl SalesWork<'_> {
     /// Finds the paid units that are not sold. Carts must be reconciled, and no time has passed.
     pub(super) fn find_lost(&mut self, ledgers: &[Ledger]) {
-        for PaidOrder { sales, was_unsold } in std::mem::take(&mut self.orders) {
-            let cart = cart_of(ledgers, &sales).map(|(_, cart)| cart);
-            let parts = cart.iter().flat_map(|cart| parts_of(ledgers, cart)).collect::<Vec<_>>();
-            let cart_id = cart.as_ref().map(|cart| cart.id.to_string());
-            for sale in &sales {
-                let own = hold_of(ledgers, &sale.scope).filter(|(_, hold)| hold.cart().is_none());
-                let own = own.as_ref().map(|(_, hold)| &**hold);
-                let holds = parts.iter().filter(|part| part.name == sale.scope.name).chain(own);
-                let rest = holds.filter(|hold| is_sold(hold)).fold((*sale).clone(), without);
-                match own.filter(|hold| is_sold(hold)) {
-                    _ if rest.quantity == 0 && was_unsold => self.report.confirmed += 1,
-                    _ if rest.quantity == 0 => self.report.known += 1,
-                    Some(hold) => {
-                        let why = format!("its key bought other units, in hold {}", hold.id);
-                        self.report.refuse(sale, why);
-                    }
-                    None => self.lost.push((rest, cart_id.clone())),
-                }
-            }
-            // A cart is paid as a whole, even if the file has only the row of its own item.
-            let is_unlisted = |part: &&HoldView| sales.iter().all(|it| it.scope.name != part.name);
-            for part in parts.iter().filter(|part| !is_sold(part)).filter(is_unlisted) {
-                let scope = KeyScope {
-                    name: part.name.clone(),
-                    region: Some(part.region.clone()),
-                    ..sales[0].scope.clone()
-                };
-                let (quantity, seats) = (part.quantity, seats_of(part).to_vec());
-                self.lost.push((
-                    PaidSale { row: sales[0].row, scope, quantity, seats },
-                    cart_id.clone(),
-                ));
-            }
+        if self.orders.is_empty() {
+            return;
+        }
+        let orphans = orphaned_lines(ledgers).into_iter();
+        let orphans = orphans.map(|line| ((line.name, line.buyer), line.id)).collect_tree();
+        for order in std::mem::take(&mut self.orders) {
+            self.compare(ledgers, &order, &orphans);
         }
         self.lost.sort_by_key(|(sale, _)| sale.row);
+        self.refuse_lookalikes(ledgers);
+    }
+
+    /// Lists the lost sales that resemble a known one, with the other lost rows of their orders.
+    fn refuse_lookalikes(&mut self, ledgers: &[Ledger]) {
+        let found = lookalikes(ledgers, self.lost.iter().map(|(sale, _)| sale), &self.claimed);
+        let order = |sale: &PaidSale| {
+            let KeyScope { name, buyer, key, .. } = sale.scope.clone();
+            (name.tenant, buyer, key)
+        };
+        let orders = self.lost.iter().filter_map(|(it, _)| Some((order(it), found.get(&it.row)?)));
+        let orders: BTreeMap<_, _> = orders.collect_tree();
+        self.lost.retain(|(sale, _)| {
+            let Some((key, hold)) = orders.get(&order(sale)) else { return true };
+            let buyer =
+                hold.buyer.as_ref().map_or("no buyer".to_owned(), |it| format!("buyer {it:?}"));
+            let why = format!(
+                "it looks like hold {} with key {key:?}, {buyer} and region {:?}. Spell the row \
+                 exactly like that, or add that hold's own row if it is another sale",
+                hold.id, hold.region
+            );
+            self.report.refuse(sale, why);
+            false
+        });
+    }
+
+    /// Compares one order with the ledgers. `orphans` has the sold lines without a cart, by item
+    /// and buyer.
+    fn compare(
+        &mut self,
+        ledgers: &[Ledger],
+        PaidOrder { sales, was_unsold }: &PaidOrder<'_>,
+        orphans: &BTreeMap<(ItemName, Option<String>), HoldId>,
+    ) {
+        let carts = carts_of(ledgers, sales);
+        let parts = parts_of(ledgers, &carts);
+        let cart_ids: Vec<String> = carts.iter().map(|cart| cart.id.to_string()).collect();
+        for sale in sales {
+            let KeyScope { name, buyer, .. } = &sale.scope;
+            let own = hold_of(ledgers, &sale.scope).filter(|(_, hold)| hold.cart().is_none());
+            let own = own.as_ref().map(|(_, hold)| &**hold);
+            let holds: Vec<_> = parts.iter().filter(|part| part.name == *name).chain(own).collect();
+            let sold = holds.iter().copied().filter(|hold| is_sold(hold));
+            let rest = sold.fold((*sale).clone(), without);
+            let orphan = orphans.get(&(name.clone(), buyer.clone())).filter(|_| holds.is_empty());
+            match (own.filter(|hold| is_sold(hold)), orphan) {
+                _ if rest.quantity == 0 && *was_unsold => self.report.confirmed += 1,
+                _ if rest.quantity == 0 => self.report.known += 1,
+                (Some(hold), _) => {
+                    let why = format!("its key bought other units, in hold {}", hold.id);
+                    self.report.refuse(sale, why);
+                }
+                (None, Some(line)) => {
+                    let why = format!("it may be {line}, a sold line whose cart is gone");
+                    self.report.refuse(sale, why);
+                }
+                (None, None) => self.lost.push((rest, cart_ids.clone())),
+            }
+        }
+        // A cart is paid as a whole, even if the file has only the row of its own item.
+        let is_unlisted = |part: &&HoldView| sales.iter().all(|it| it.scope.name != part.name);
+        for part in parts.iter().filter(|part| !is_sold(part)).filter(is_unlisted) {
+            let (name, region) = (part.name.clone(), Some(part.region.clone()));
+            let scope = KeyScope { name, region, ..sales[0].scope.clone() };
+            let (row, quantity, seats) = (sales[0].row, part.quantity, seats_of(part).to_vec());
+            self.lost.push((PaidSale { row, scope, quantity, seats }, cart_ids.clone()));
+        }
     }
 
     /// Takes the units of the lost sales, and removes from `carts` the lines that this repairs.
     pub(super) fn place_lost(&mut self, ledgers: &mut [Ledger], carts: &mut Vec<BrokenCart>) {
         ledgers.iter_mut().for_each(Ledger::waive_sale_rules);
         let (mut placer, mut repaired) = (SalePlacer::new(ledgers), BTreeSet::new());
-        for (sale, cart) in std::mem::take(&mut self.lost) {
+        for (sale, cart_ids) in std::mem::take(&mut self.lost) {
             match placer.place(&sale) {
                 Ok(()) => {
                     self.report.placed += 1;
-                    repaired.extend(cart.map(|cart| (cart, Some(sale.scope.name.item))));
+                    let item = Some(sale.scope.name.item);
+                    repaired.extend(cart_ids.into_iter().map(|cart| (cart, item.clone())));
                 }
                 Err(why) => self.report.refuse(&sale, why),
             }
@@ -268,16 +319,17 @@ fn hold_of(ledgers: &[Ledger], scope: &KeyScope) -> Option<(ShardId, Box<HoldVie
     Some((shard, hold))
 }
 
-fn cart_of(ledgers: &[Ledger], sales: &[&PaidSale]) -> Option<(ShardId, Box<HoldView>)> {
-    let mut holds = sales.iter().filter_map(|sale| hold_of(ledgers, &sale.scope));
-    holds.find(|(_, hold)| hold.cart().is_some())
+/// Returns the carts of an order. Keys count within an item, so there may be several.
+fn carts_of(ledgers: &[Ledger], sales: &[&PaidSale]) -> Vec<HoldView> {
+    let holds = sales.iter().filter_map(|sale| hold_of(ledgers, &sale.scope));
+    holds.map(|(_, hold)| *hold).filter(|hold| hold.cart().is_some()).collect()
 }
 
-/// Returns a cart's own hold and those of its lines that are not lost.
-fn parts_of(ledgers: &[Ledger], cart: &HoldView) -> Vec<HoldView> {
-    let lines = cart.lines().into_iter();
+/// Returns the carts' own holds, and those of their lines that are not lost.
+fn parts_of(ledgers: &[Ledger], carts: &[HoldView]) -> Vec<HoldView> {
+    let lines = carts.iter().flat_map(HoldView::lines);
     let lines = lines.filter_map(|it| ledgers.get(usize::from(it.site.shard.0))?.line_view(&it));
-    std::iter::once(cart.clone()).chain(lines.map(|line| *line)).collect()
+    carts.iter().cloned().chain(lines.map(|line| *line)).collect()
 }
 
 /// Sells the paid units of a hold. An expired hold takes them again.

@@ -1,8 +1,8 @@
 //! Takes the units of a paid sale whose hold is lost or has expired.
 //!
-//! The lost log had granted the sale, so only stock may refuse it now. That log may also have moved
-//! units between buckets and released holds. Free units are therefore fetched from any bucket, and
-//! a hold that is not paid gives way.
+//! The lost log had granted the sale, so the rules of its time no longer apply. That log may also
+//! have moved units between buckets and released holds. Free units are therefore fetched from any
+//! bucket, and a hold that is not paid gives way.
 
 use std::collections::BTreeMap;
 
@@ -72,14 +72,29 @@ impl<'a> SalePlacer<'a> {
                 *may_return && self.free_seats(item.home, name, units)
             } else {
                 is_short
-                    && transfers::unsold(self.ledgers, item) >= sale.quantity
+                    && transfers::reachable(self.ledgers, item, bucket.region) >= sale.quantity
                     && (!std::mem::replace(&mut has_gathered, true) || self.free_any(item, name))
             };
             if !may_fit {
-                return Err(describe(refusal));
+                return Err(self.explain(refusal, item.home, name));
             }
             transfers::gather(self.ledgers, item, bucket.bucket, sale.quantity);
         }
+    }
+
+    /// Explains a refusal. For a seat it names the other buyer, whom the operator has to call.
+    fn explain(&self, refusal: Refusal, shard: ShardId, name: &ItemName) -> String {
+        let Refusal::UnitsTaken { units, .. } = &refusal else { return describe(refusal) };
+        let holder = |seat: &String| match self.ledgers[usize::from(shard.0)]
+            .hold_of_unit(name.borrowed(), seat)
+        {
+            Ok(Some(hold)) => {
+                let (state, buyer) = (hold.state.word(), hold.buyer.unwrap_or_default());
+                format!("seat {seat} is {state} to {buyer:?} in hold {}", hold.id)
+            }
+            Ok(None) | Err(_) => format!("seat {seat} is blocked"),
+        };
+        units.iter().map(holder).collect::<Vec<_>>().join("; ")
     }
 
     /// Finds the item and the bucket that owns a key.
@@ -90,7 +105,8 @@ impl<'a> SalePlacer<'a> {
             return Err("there is no such item: it was created later, or deleted".to_owned());
         };
         let bucket = view.owner(scope.region.as_deref(), scope.buyer.as_deref(), &scope.key);
-        let bucket = bucket.ok_or("the item has no such region")?;
+        let region = scope.region.as_deref().unwrap_or_default();
+        let bucket = bucket.ok_or_else(|| format!("the item has no region {region:?}"))?;
         Ok((ItemRef { home: view.home, item: view.number }, bucket))
     }
 

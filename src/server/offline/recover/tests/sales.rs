@@ -8,9 +8,9 @@ use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey};
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
 use crate::server::ledger::{
-    Answer, Batch, Command, Confirm, Define, Definition, Found, HoldId, HoldState, HoldView,
-    ItemName, ItemSettings, KeyScope, Ledger, LogIndex, Mode, Place, PlaceOptions, Query, Release,
-    SetMode, SetSection, ShardId, UnixMs, Void, WaitingRules, home_shard,
+    Answer, Batch, Command, Confirm, Define, DefineSpread, Definition, Found, HoldId, HoldState,
+    HoldView, ItemName, ItemSettings, KeyScope, Ledger, LogIndex, Mode, Place, PlaceOptions, Query,
+    RegionPlan, Release, SetMode, SetSection, ShardId, UnixMs, Void, WaitingRules, home_shard,
 };
 use crate::server::offline::recover::pause::apply_command;
 use crate::server::offline::recover::reconciliation::{Reconciliation, reconcile_shards};
@@ -100,7 +100,11 @@ impl Shop {
 
     /// Runs `steps` of a cart of item 0 with a line on item 1: the cart, the line, its completion.
     fn cart(&mut self, buyer: &str, steps: usize) {
-        let order = CartOrder { cart: place(0, buyer, 1), lines: vec![place(1, buyer, 2)] };
+        self.cart_on(0, buyer, steps);
+    }
+
+    fn cart_on(&mut self, own: u16, buyer: &str, steps: usize) {
+        let order = CartOrder { cart: place(own, buyer, 1), lines: vec![place(1, buyer, 2)] };
         let (site, life_ms) = self.0[1].site_of(&order.lines[0]).expect("an item");
         let (sites, doubtful) = (vec![site], Vec::new());
         let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by: UnixMs(0) };
@@ -242,6 +246,31 @@ fn sale_that_contradicts_the_ledger_is_listed_with_its_item() {
 }
 
 #[test]
+fn known_sale_in_another_spelling_is_listed_instead_of_sold_again() {
+    let row = |buyer: Option<&str>, key: &str| Place {
+        buyer: buyer.map(str::to_owned),
+        key: key.to_owned(),
+        ..place(0, "", 1)
+    };
+    for (rows, expected) in [
+        (vec![row(None, "0042")], ([0, 0, 0], vec![0])),
+        (vec![row(Some("7"), "42")], ([0, 0, 0], vec![0])),
+        (vec![row(Some("'007"), "'0042")], ([0, 0, 0], vec![0])),
+        // Another buyer may use the same key.
+        (vec![row(Some("8"), "0042")], ([0, 0, 1], vec![])),
+        (vec![row(Some("007"), "0042"), row(Some("7"), "42")], ([1, 0, 1], vec![])),
+    ] {
+        let mut shop = Shop::plain(9);
+        shop.sell(&row(Some("007"), "0042"));
+        assert_eq!(counts(&shop.recover(&rows)), expected, "{rows:?}");
+    }
+    let mut shop = Shop::plain(9);
+    shop.cart("ann", 3);
+    let rows = [0, 1].map(|number| Place { buyer: None, ..place(number, "ann", 1) });
+    assert_eq!(counts(&shop.recover(&rows)), ([0, 0, 0], vec![0, 1]), "a cart's line too");
+}
+
+#[test]
 fn paid_seats_are_taken_from_an_unpaid_hold_but_never_from_a_sale() {
     let mut shop = Shop::hall();
     shop.sell(&seats("ann", "A.1"));
@@ -289,6 +318,42 @@ fn cart_that_lost_a_line_without_a_row_is_listed() {
 }
 
 #[test]
+fn two_carts_with_one_key_are_each_sold_once() {
+    let mut shop = Shop::plain(9);
+    shop.cart_on(0, "ann", 3);
+    shop.cart_on(2, "ann", 3);
+    let found = shop.recover(&[place(0, "ann", 1), place(2, "ann", 1), place(1, "ann", 4)]);
+    assert_eq!(counts(&found), ([0, 3, 0], vec![]));
+    assert_eq!([0, 1, 2].map(|number| shop.sold(number)), ["ann 1", "ann 2, ann 2", "ann 1"]);
+}
+
+#[test]
+fn sold_line_of_a_lost_cart_is_listed_instead_of_sold_again() {
+    let paid = [place(0, "ann", 1), place(1, "ann", 2)];
+    let (mut ahead, mut shop) = (Shop::plain(9), Shop::plain(9));
+    ahead.cart("ann", 3);
+    ahead.recover(&paid);
+    shop.0[1] = ahead.0.remove(1);
+    assert_eq!(counts(&shop.recover(&paid)), ([0, 0, 1], vec![1]));
+    assert_eq!([shop.sold(0), shop.sold(1)], ["ann 1", "ann 2"]);
+}
+
+#[test]
+fn no_hold_gives_way_for_units_that_another_regions_floor_keeps() {
+    let mut shop = Shop::plain(0);
+    let plan = |quota, floor| RegionPlan { quota, floor, buckets: 1 };
+    let regions = BTreeMap::from([("eu".into(), plan(1, 0)), ("us".into(), plan(5, 5))]);
+    let shards = regions.keys().map(|name: &String| (name.clone(), vec![HOME])).collect();
+    let definition = Definition::default();
+    let define = Define { name: item(4), total: Some(6), regions, definition, if_revision: None };
+    shop.send(4, Command::DefineSpread(DefineSpread { define, shards }));
+    let in_europe = |buyer, units| Place { region: Some("eu".into()), ..place(4, buyer, units) };
+    shop.hold(&in_europe("x", 1));
+    let found = shop.recover(&[in_europe("ann", 2)]);
+    assert_eq!((counts(&found), found.sales.released.len()), (([0, 0, 0], vec![0]), 0));
+}
+
+#[test]
 fn unpaid_cart_gives_way_as_a_whole() {
     let mut shop = Shop::plain(2);
     shop.cart("x", 3);
@@ -302,12 +367,12 @@ fn unpaid_cart_gives_way_as_a_whole() {
 fn sales_on_a_spread_item_get_their_units_from_any_bucket() {
     let Scenario { ledgers, name, .. } = Scenario::begin();
     let mut shop = Shop(ledgers);
-    let of = |buyer| Place { name: name.clone(), ..place(0, &format!("b{buyer}"), 1) };
+    let of = |buyer| Place { name: name.clone(), ..place(0, &format!("buyer-{buyer}"), 1) };
     let found = shop.recover(&(0..11).map(of).collect::<Vec<_>>());
     assert_eq!(counts(&found), ([0, 0, 10], vec![10]));
     let sold = shop.holds(&name, HoldState::Sold);
     let buckets: BTreeSet<_> = sold.iter().map(|hold| hold.id.bucket).collect();
-    assert_eq!((sold.len(), buckets.len()), (10, 2), "{sold:?}");
+    assert_eq!((sold.len(), buckets.len()), (10, 2));
 }
 
 #[test]
