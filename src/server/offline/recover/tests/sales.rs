@@ -8,12 +8,14 @@ use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey};
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
 use crate::server::ledger::{
-    Answer, Batch, Command, Confirm, Define, DefineSpread, Definition, Found, HoldId, HoldState,
-    HoldView, ItemName, ItemSettings, KeyScope, Ledger, LogIndex, Mode, Place, PlaceOptions, Query,
-    RegionPlan, Release, SetMode, SetSection, ShardId, UnixMs, Void, WaitingRules, home_shard,
+    Answer, Batch, BucketId, Command, Confirm, Define, DefineSpread, Definition, Found, HoldId,
+    HoldState, HoldView, ItemName, ItemRef, ItemSettings, KeyScope, Ledger, LogIndex, Mode, Place,
+    PlaceOptions, Query, RegionPlan, Release, SetMode, SetSection, ShardId, UnixMs, Void,
+    WaitingRules, home_shard,
 };
 use crate::server::offline::recover::pause::apply_command;
 use crate::server::offline::recover::reconciliation::{Reconciliation, reconcile_shards};
+use crate::server::offline::recover::transfers::gather;
 use crate::server::offline::recover::{PaidSale, RecoveryOptions};
 
 /// Two shards whose time is the present, so that their holds are live at the recovery.
@@ -348,7 +350,9 @@ fn no_hold_gives_way_for_units_that_another_regions_floor_keeps() {
     let define = Define { name: item(4), total: Some(6), regions, definition, if_revision: None };
     shop.send(4, Command::DefineSpread(DefineSpread { define, shards }));
     let in_europe = |buyer, units| Place { region: Some("eu".into()), ..place(4, buyer, units) };
-    shop.hold(&in_europe("x", 1));
+    let id = shop.hold(&in_europe("x", 1));
+    // All stock begins in the first bucket.
+    gather(&mut shop.0, ItemRef { home: id.home, item: id.item }, BucketId(1), 5);
     let found = shop.recover(&[in_europe("ann", 2)]);
     assert_eq!((counts(&found), found.sales.released.len()), (([0, 0, 0], vec![0]), 0));
 }
