@@ -54,6 +54,8 @@ async fn job_follows_through_kills_and_its_files_restore_every_feature() {
         fleet.wait_ready().await;
     }
     workload.round_with(2, async { drop(job) }).await;
+    // This round replaces the items that the operator has closed.
+    workload.round(0).await;
     let safe = workload.prepare_for_loss().await;
     let job = Job::follow(&fleet, "").await;
     assert_eq!(bases(&fleet), 2, "no kill needs a new base");
