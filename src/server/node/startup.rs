@@ -168,7 +168,7 @@ impl NodeStartup<'_> {
             router: Arc::clone(&service.router),
             access: Arc::clone(&self.controller.access),
             identity: self.identity.clone(),
-            clock: Box::new(move || clocks.median()),
+            clock: Box::new(move || clocks.proven_median()),
             disk: Arc::clone(&self.controller.parts.disk),
             dir: self.controller.dir().to_path_buf(),
             free_bytes_min: self.spare_bytes_min(),

@@ -41,6 +41,8 @@ const SAMPLES_KEPT: usize = 4;
 const SILENT_AFTER: u32 = 3;
 /// Older samples are ignored.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
+/// The most by which rounding to whole milliseconds changes an offset.
+const ROUNDING_MS: u128 = 3;
 
 /// The response to a time request.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -77,6 +79,15 @@ pub(crate) fn agreement(others: &[Option<i64>], offset_ms_max: u64) -> ClockAgre
     let agreeing = 1 + known().filter(|offset| near(offset)).count();
     let differing = known().filter(|offset| !near(offset)).count();
     ClockAgreement { agrees: agreeing >= majority, wild: differing >= majority }
+}
+
+/// Returns the median of `wall` and the clocks at these offsets from it, in ms.
+fn median_of(wall: UnixMs, others: impl Iterator<Item = i64>) -> UnixMs {
+    let mut offsets: Vec<i64> = others.chain([0]).collect();
+    offsets.sort_unstable();
+    // Of two middle clocks, the one nearer to this node's counts.
+    let median = 0_i64.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
+    UnixMs(wall.0.saturating_add_signed(median))
 }
 
 /// The local wall clock and its offsets to the other members, shared by all threads.
@@ -131,12 +142,18 @@ impl Clocks {
     /// Returns the median of the members' wall clocks.
     pub(crate) fn median(&self) -> UnixMs {
         let wall = self.wall.now();
-        let others = self.offsets(wall, runtime::now()).into_iter().flatten();
-        let mut offsets: Vec<i64> = others.chain([0]).collect();
-        offsets.sort_unstable();
-        // Of two middle clocks, the one nearer to this node's counts.
-        let median = 0_i64.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
-        UnixMs(wall.0.saturating_add_signed(median))
+        median_of(wall, self.offsets(wall, runtime::now()).into_iter().flatten())
+    }
+
+    /// Returns the median without the part of each offset that the network's delay may explain. It
+    /// equals the local clock while all clocks are right, however slow the polls were.
+    pub(crate) fn proven_median(&self) -> UnixMs {
+        let wall = self.wall.now();
+        let proven = |(offset, round_trip): (i64, Duration)| {
+            let error = i64::try_from(round_trip.as_millis() / 2 + ROUNDING_MS).unwrap_or(i64::MAX);
+            offset - offset.clamp(-error, error)
+        };
+        median_of(wall, self.measurements(wall, runtime::now()).into_iter().flatten().map(proven))
     }
 
     /// Returns whether the local clock is skewed. The flag is set when a majority disagrees with
@@ -178,6 +195,11 @@ impl Clocks {
 
     /// Returns, for each other member, its clock minus this node's in ms, if it is known.
     fn offsets(&self, wall: UnixMs, now: Instant) -> Vec<Option<i64>> {
+        self.measurements(wall, now).into_iter().map(|measured| Some(measured?.0)).collect()
+    }
+
+    /// Returns each offset with the round trip that measured it.
+    fn measurements(&self, wall: UnixMs, now: Instant) -> Vec<Option<(i64, Duration)>> {
         let own = signed(wall).saturating_sub(self.monotonic_ms(now));
         // A suspension shifts every wall clock against the monotonic one.
         let fresh = |sample: &&ClockSample| {
@@ -188,7 +210,8 @@ impl Clocks {
         let best = samples
             .values()
             .map(|samples| samples.iter().filter(fresh).min_by_key(|sample| sample.round_trip));
-        best.map(|sample| Some(sample?.against_monotonic.saturating_sub(own))).collect()
+        let measure = |it: &ClockSample| (it.against_monotonic.saturating_sub(own), it.round_trip);
+        best.map(|sample| sample.map(measure)).collect()
     }
 
     /// Polls all other members concurrently and updates the skew flag.
@@ -401,6 +424,22 @@ mod tests {
         clocks.record_sample(NodeId(2), report(wall.now(), 90_000), now, later(300));
         let offset = clocks.status().offset_ms[0].1;
         assert!((89_000..=91_000).contains(&offset), "{offset}");
+    }
+
+    /// A mark was dated 90 ms late after slow polls, and so promised sales that it lacked.
+    #[test]
+    fn slow_polls_do_not_move_the_proven_median_but_a_wrong_clock_does() {
+        let offset = Arc::new(AtomicI64::new(0));
+        let (wall, right) = (WallClock::with_offset(Arc::clone(&offset)), WallClock::system());
+        let clocks = Clocks::new(NodeId(1), wall, BOUND, &members(3), Abstaining::default());
+        let (now, round_trip) = (runtime::now(), Duration::from_secs(60));
+        for node in [2, 3] {
+            clocks.record_sample(NodeId(node), report(right.now(), 0), now, now + round_trip);
+        }
+        let (before, proven) = (right.now(), clocks.proven_median());
+        assert!(clocks.median() < before && (before..=right.now()).contains(&proven));
+        offset.store(3_600_000, Ordering::Relaxed);
+        assert!(clocks.proven_median().0.abs_diff(right.now().0) < 60_000);
     }
 
     #[test]
