@@ -299,6 +299,24 @@ fn cut_off_leader_posts_nothing_to_a_removed_webhook() {
 }
 
 #[test]
+fn backup_restores_at_every_mark_all_that_was_acknowledged_before_it() {
+    let runs = play_seeds("backup", number("SIM_BACKUP_SEEDS").unwrap_or(5));
+    let counted = [
+        ("restored marks", "with an unconfirmed shard"),
+        ("items at confirmed marks", "listed"),
+        ("items at unconfirmed marks", "listed"),
+        ("paid sales", "listed"),
+    ];
+    for (label, part) in counted {
+        let counts = runs.iter().filter_map(|run| run.orders.get(label));
+        let (all, some) = counts.fold((0, 0), |sum, run| (sum.0 + run.0, sum.1 + run.1));
+        println!("{} seeds: {all} {label}, {some} {part}", runs.len());
+    }
+    assert_reached(&runs, &["cart", "seats", "wait", "base", "continued stream"]);
+    assert_reached(&runs, &["restored marks", "lost sale"]);
+}
+
+#[test]
 fn late_and_reordered_messages_break_no_law() {
     play_seeds("slow-links", 6);
 }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use axum::body::Body;
-use holdfast::server::runtime::life;
+use axum::body::{Body, Bytes};
+use holdfast::server::runtime::life::{self, Life};
 use holdfast::server::runtime::{self, now};
 use http_body_util::BodyExt as _;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tower::ServiceExt as _;
 
 use super::world::World;
@@ -144,13 +144,7 @@ impl World {
 
     /// Delivers a request to a node without delay and checks the response.
     pub(crate) async fn carry_out(self: &Arc<World>, at: usize, ask: Ask) -> CallResult {
-        let (life, router) = {
-            let node = self.machines[at].node.lock();
-            match (&node.life, &node.open) {
-                (Some(life), Some((_, router))) => (life.clone(), router.clone()),
-                (Some(_) | None, _) => return CallResult::Refused,
-            }
-        };
+        let Some((life, router)) = self.router(at) else { return CallResult::Refused };
         let request = ask.request();
         let arrived = now();
         // A stopped process cannot meet a deadline.
@@ -202,6 +196,35 @@ impl World {
             self.broken(why);
         }
         CallResult::Answer(answer)
+    }
+
+    /// Sends a request whose response is a stream. Returns its status and the pieces of its body,
+    /// or `None` if the node does not answer by the deadline.
+    pub(crate) async fn open_stream(
+        &self,
+        at: usize,
+        ask: Ask,
+    ) -> Option<(u16, mpsc::Receiver<Bytes>)> {
+        let ((life, router), request) = (self.router(at)?, ask.request());
+        let (done, answered) = oneshot::channel();
+        drop(life.spawn(async move {
+            let response = router.oneshot(request).await.expect("the router cannot fail");
+            let (sender, pieces) = mpsc::channel(1);
+            done.send((response.status().as_u16(), pieces)).ok();
+            let mut body = response.into_body();
+            while let Some(Ok(frame)) = body.frame().await {
+                if sender.send(frame.into_data().unwrap_or_default()).await.is_err() {
+                    return;
+                }
+            }
+        }));
+        runtime::timeout(Duration::from_millis(ask.deadline_ms), answered).await.ok()?.ok()
+    }
+
+    /// Returns the life and the routes of a machine's node, if it is open.
+    fn router(&self, at: usize) -> Option<(Life, axum::Router)> {
+        let node = self.machines[at].node.lock();
+        Some((node.life.clone()?, node.open.as_ref()?.1.clone()))
     }
 }
 

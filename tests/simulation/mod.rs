@@ -6,6 +6,7 @@
 //!
 //! A seed and a [`Cut`] determine the trace, in any process.
 
+pub(crate) mod backup;
 pub(crate) mod buyers;
 pub(crate) mod call;
 pub(crate) mod carts;

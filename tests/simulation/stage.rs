@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 30] = [
+pub(crate) const SCENES: [(&str, Scene); 31] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -58,6 +58,7 @@ pub(crate) const SCENES: [(&str, Scene); 30] = [
     ("webhooks", super::webhooks::scene),
     ("webhook-out-of-step", super::webhooks::out_of_step),
     ("webhook-removal", super::webhooks::removal),
+    ("backup", super::backup::scene),
 ];
 
 /// Plays a scene by its name.
