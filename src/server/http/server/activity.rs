@@ -119,3 +119,21 @@ impl Activity {
 pub(super) fn check_interval(limits: &Limits) -> Duration {
     limits.header_timeout.min(limits.write_timeout).max(Duration::from_millis(1))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stream_may_extend_the_write_timeout_of_its_connection() {
+        let limits = Limits { write_timeout: Duration::ZERO, ..Limits::default() };
+        crate::server::raft::fixtures::run(async {
+            let activity = Activity::new();
+            activity.begin(false);
+            activity.wrote(true);
+            assert_eq!(activity.check_timeouts(&limits), Err("the response write timed out"));
+            activity.extend_write_timeout(WriteTimeout(Duration::from_secs(3_600)));
+            assert!(activity.check_timeouts(&limits).is_ok());
+        });
+    }
+}

@@ -179,7 +179,7 @@ fn every_flipped_byte_and_every_cut_is_found_and_stops_all_shards_at_one_mark() 
             for damaged in [&flipped[..], &whole[..at]] {
                 std::fs::write(file, damaged).expect("written");
                 let found: Vec<_> = faults(dir.path()).into_iter().map(|it| it.path).collect();
-                assert_eq!(found, [file.clone()], "byte {at}");
+                assert_eq!(found, std::slice::from_ref(file), "byte {at}");
                 assert_eq!(&read(dir.path(), None, false).expect_err("damaged").path, file);
                 match (read(dir.path(), None, true), before) {
                     (Err(error), None) => assert_eq!(&error.path, file),

@@ -15,8 +15,10 @@
 
 mod access;
 mod addresses;
+mod directory;
 mod majority;
 mod pause;
+mod plan;
 mod reconciliation;
 mod retirement;
 mod roster;
@@ -29,12 +31,14 @@ mod transfers;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf, absolute};
-use std::sync::Arc;
-
-use serde::Serialize;
 
 pub(crate) use self::addresses::members_in;
+pub(crate) use self::directory::require_empty;
+use self::directory::{staging_dir, write_new};
 pub use self::majority::Voters;
+pub use self::plan::{
+    ItemWarning, RecoverOverrides, RecoveredCluster, RecoveredShard, RecoveryPlan,
+};
 pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
 pub use self::retirement::RetiredDirectory;
@@ -42,22 +46,14 @@ pub use self::sales::{PaidSale, SalesReport, UnfitSale};
 use self::source::{SourceDirectory, recover_shard};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
-use crate::server::config::NodeConfig;
 use crate::server::ledger::access::AccessMark;
 use crate::server::ledger::cart::BrokenCart;
-use crate::server::ledger::{
-    Found, ItemName, LeaderId, Ledger, LogIndex, NodeId, Query, ShardId, UnixMs,
-};
+use crate::server::ledger::{Found, ItemName, Ledger, NodeId, Query, ShardId, UnixMs};
 use crate::server::node::files;
-use crate::server::node::limits;
-use crate::server::node::running::member_of;
 use crate::server::offline::backup::BackupState;
-use crate::server::raft::{StoredVote, bootstrap_recovered};
+use crate::server::raft::StoredVote;
 use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
-use crate::server::storage::pages::SledPages;
-use crate::server::storage::{
-    Checkpoints, DataDirError, Disk, Identity, LogPosition, NodeLog, PageWorker, RealDisk,
-};
+use crate::server::storage::{DataDirError, Disk, Identity, RealDisk};
 
 /// The reason a recovery failed.
 #[derive(Debug, thiserror::Error)]
@@ -72,112 +68,6 @@ pub enum RecoverError {
 
 fn refusal(what: impl Into<String>) -> RecoverError {
     RecoverError::Words(what.into())
-}
-
-/// The recovered state of one shard.
-#[derive(Debug, Clone, Serialize)]
-pub struct RecoveredShard {
-    /// The shard.
-    pub shard: ShardId,
-    /// The directory with the most advanced state.
-    pub from: String,
-    /// The index of the checkpoint from which the log was replayed.
-    pub checkpoint: Option<u64>,
-    /// The last recovered index. Later entries on other nodes are lost.
-    pub last: u64,
-    /// The leadership that wrote it.
-    pub leader: LeaderId,
-    /// Ledger time at that index, in Unix ms. Writes acknowledged later may be missing.
-    pub ledger_now_ms: u64,
-    /// The number of items whose home is this shard.
-    pub items: usize,
-    /// Units held.
-    pub held: u64,
-    /// Units sold.
-    pub sold: u64,
-}
-
-impl RecoveredShard {
-    /// Describes a ledger that was read `from` a path, up to the entry at `last`.
-    fn of(ledger: &Ledger, shard: ShardId, from: &Path, last: LogPosition) -> RecoveredShard {
-        let figures = ledger.figures();
-        RecoveredShard {
-            shard,
-            from: from.display().to_string(),
-            checkpoint: None,
-            last: last.index.0,
-            leader: last.leader,
-            ledger_now_ms: ledger.now().0,
-            items: ledger.roll().iter().filter(|entry| entry.is_home).count(),
-            held: figures.units_held,
-            sold: figures.units_sold,
-        }
-    }
-
-    /// Returns the last recovered position.
-    fn end(&self) -> LogPosition {
-        LogPosition { leader: self.leader, index: LogIndex(self.last) }
-    }
-}
-
-/// An item that needs an operator's decision before it is resumed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ItemWarning {
-    /// The tenant.
-    pub tenant: String,
-    /// The item id.
-    pub item: String,
-    /// Units that are held and sold beyond its total.
-    pub units_over: u64,
-    /// The problem and its remedy.
-    pub why: String,
-}
-
-impl ItemWarning {
-    fn new(name: &ItemName, units_over: u64, why: String) -> ItemWarning {
-        ItemWarning { tenant: name.tenant.clone(), item: name.item.clone(), units_over, why }
-    }
-}
-
-/// The state that a recovery would preserve.
-#[derive(Debug, Clone, Serialize)]
-pub struct RecoveryPlan {
-    /// The cluster id, in hex.
-    pub cluster_id: String,
-    /// The members recorded in the directories.
-    pub members: Vec<u64>,
-    /// The nodes whose directories were given.
-    pub given: Vec<u64>,
-    /// The shards, in order.
-    pub shards: Vec<RecoveredShard>,
-    /// The number of items that the recovery pauses.
-    pub paused: usize,
-    /// The items that need an operator's decision.
-    pub doubts: Vec<ItemWarning>,
-    /// Directories retired by an earlier recovery.
-    pub given_up: Vec<RetiredDirectory>,
-    /// The voters, and whether a majority survives.
-    pub voters: Voters,
-}
-
-/// Operator overrides for the safety checks of a recovery.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct RecoverOverrides {
-    /// The cluster previously recovered from these directories is permanently gone.
-    pub again: bool,
-    /// Recover even though a majority of the old cluster survives.
-    pub despite_majority: bool,
-}
-
-/// The cluster that a recovery created.
-#[derive(Debug, Clone, Serialize)]
-pub struct RecoveredCluster {
-    /// The new cluster id, in hex.
-    pub cluster_id: String,
-    /// The cluster's only node.
-    pub node: NodeId,
-    /// The new data directory.
-    pub dir: String,
 }
 
 /// The state of every shard, with every item paused, ready to be written.
@@ -440,55 +330,4 @@ impl ClusterRecovery {
         retirement::mark_complete(&self.old.sources, &cluster_id, to);
         Ok(RecoveredCluster { cluster_id, node: self.node, dir: to.display().to_string() })
     }
-}
-
-/// Refuses a path that cannot become the new data directory.
-pub(crate) fn require_empty(to: &Path) -> Result<(), RecoverError> {
-    let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
-    let first = to.exists().then(|| std::fs::read_dir(to)?.next().transpose());
-    let Some(entry) = first.transpose().map_err(failed)?.flatten() else { return Ok(()) };
-    // The new directory is renamed into place, which a mount point does not allow.
-    let (name, to) = (entry.file_name(), to.display());
-    Err(refusal(format!(
-        "{to} already exists and is not empty: it has {name:?}. Name a new directory, also on a \
-         fresh disk, such as {to}/data"
-    )))
-}
-
-fn staging_dir(to: &Path) -> PathBuf {
-    let mut name = to.file_name().unwrap_or_default().to_os_string();
-    name.push(".unfinished");
-    to.with_file_name(name)
-}
-
-async fn write_new(
-    dir: &Path,
-    identity: &Identity,
-    spec: &MemberSpec,
-    ledgers: Vec<Ledger>,
-    term: u64,
-) -> io::Result<()> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    std::fs::create_dir_all(dir)?;
-    let options = limits::log_options(&NodeConfig::default());
-    let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
-        .map_err(io::Error::other)?;
-    let page_worker = PageWorker::start()?;
-    let member = member_of(spec).ok_or_else(|| io::Error::other("a member without a log"))?;
-    let leader = LeaderId { term, node: identity.node };
-    for (shard, ledger) in (0..identity.settings.shards).map(ShardId).zip(ledgers) {
-        let store = SledPages::new(dir.join(format!("shard-{shard}"))).map_err(io::Error::other)?;
-        let origin = identity.origin(shard);
-        let checkpoints = Checkpoints::open(Arc::new(store), origin, page_worker.clone()).await?;
-        // The new membership entry follows all recovered entries.
-        let index = LogIndex(ledger.applied().0 + 1);
-        let position = LogPosition { leader, index };
-        let state = (shard, identity.settings.clone(), ledger);
-        bootstrap_recovered(&log.shard(shard), &checkpoints, state, position, member.clone())
-            .await?;
-        checkpoints.settle().await?;
-    }
-    log.close().await?;
-    files::MEMBERS.write(disk.as_ref(), dir, &vec![spec.clone()])?;
-    identity.create(disk.as_ref(), dir).map_err(io::Error::other)
 }

@@ -127,6 +127,27 @@ async fn kill_or_full_disk_during_a_base_leaves_the_earlier_files_whole() {
 }
 
 #[tokio::test]
+async fn node_without_room_for_the_copy_of_a_checkpoint_refuses_a_base() {
+    let mut fleet = Fleet::prepare(Plan::new(1, 1).set("log.ballast_bytes", 0));
+    let Some(disk) = SmallDisk::mount(&fleet.data_dir(1), 512) else {
+        skip("the right to mount a tmpfs");
+        return;
+    };
+    fleet.start_node(1);
+    fleet.wait_up(1).await;
+    fleet.found().await;
+    fleet.wait_ready().await;
+    fleet.put_item("gig", &json!({"total": 9})).await;
+    sell(&fleet, "gig", json!({"quantity": 2})).await;
+    checkpoint(&fleet, 1).await;
+    disk.fill(1 << 20);
+    is_refused(&fleet, "backup --to backup --timeout-ms 1000", 3, &["more free bytes"]);
+    disk.free();
+    exits(&fleet, "backup --to backup", 0);
+    assert_eq!(verified_sales(&fleet, "backup"), 2);
+}
+
+#[tokio::test]
 async fn learner_gives_a_current_base_and_a_node_without_quorum_one_that_says_so() {
     let mut fleet = Fleet::start(Plan::new(2, 2).spares(1)).await;
     fleet.put_item("gig", &json!({"total": 100, "buckets": 2})).await;

@@ -133,9 +133,9 @@ impl Shop {
     fn holds(&self, name: &ItemName, state: HoldState) -> Vec<HoldView> {
         let (name, state) = (name.clone(), Some(state));
         let query = Query::Holds { name, buyer: None, state, after: None, limit: 99 };
-        let of = |ledger: &Ledger| match ledger.run_query(&query) {
-            Found::Holds { holds, .. } => holds,
-            _ => Vec::new(),
+        let of = |ledger: &Ledger| {
+            let Found::Holds { holds, .. } = ledger.run_query(&query) else { return Vec::new() };
+            holds
         };
         self.0.iter().flat_map(of).collect()
     }
