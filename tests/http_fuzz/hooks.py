@@ -85,7 +85,8 @@ def before_call(context, case, kwargs):
 
 @schemathesis.hook
 def after_call(context, case, response):
-    for found in HOLD_ID.findall(response.text or ""):
+    # A backup is not text.
+    for found in HOLD_ID.findall(response.content.decode(errors="replace")):
         if found not in HOLDS:
             HOLDS.append(found)
     key = (case.headers or {}).get("Idempotency-Key")
