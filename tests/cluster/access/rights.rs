@@ -11,6 +11,7 @@ fn expected_roles(method: &str, path: &str) -> Value {
     match (path.starts_with("/v1/"), method) {
         (true, "get") => json!(["read"]),
         (true, _) => json!([if sells { "sell" } else { "configure" }]),
+        (false, _) if path.starts_with("/admin/v1/backup") => json!(["backup", "all-tenants"]),
         (false, "get") if is_admin => json!(["read", "all-tenants"]),
         (false, _) if is_admin => json!(["operate", "all-tenants"]),
         (false, _) => Value::Null,
