@@ -179,7 +179,7 @@ impl CsvRecord<'_> {
         let is_runaway = |cell: &str| {
             cell.contains('\n')
                 && (self.source.len() > LINE_BYTES_MAX
-                    || !self.source.contains(&format!("\"{}\"", cell.replace('"', "\"\""))))
+                    || !self.source.contains(&cells::quoted(cell)))
         };
         if let Some(at) = self.cells.iter().position(is_runaway) {
             return fail(at, "the quotation mark that opens this cell is not closed");

@@ -65,8 +65,7 @@ impl SalesFeed {
         loop {
             let page = match read_page(&self.client, &query).await {
                 Err(CallError::Refused(problem)) if problem.slug == "cursor-expired" => {
-                    let is_foreign =
-                        problem.members.get("reason").is_some_and(|it| it == "other-cluster");
+                    let is_foreign = problem.reason_code() == Some("other-cluster");
                     return Ok(Err(if is_foreign {
                         SalesGap::OtherCluster
                     } else {

@@ -83,10 +83,7 @@ async fn node_killed_on_a_full_disk_starts_by_its_ballast_or_asks_for_space() {
             skip("the right to mount a tmpfs");
             return;
         };
-        fleet.start_node(1);
-        fleet.wait_up(1).await;
-        fleet.found().await;
-        fleet.wait_ready().await;
+        fleet.unite().await;
         fleet.put_units("filler", 1_000_000).await;
         let mut round = 0;
         wait_for("a purged log", SOON + SOON, async || {

@@ -140,8 +140,8 @@ impl BackupDirectory {
         expected: [u8; 16],
         other: &str,
     ) -> Result<(), BackupFileError> {
-        let clusters = self.files().filter_map(|it| Some((it.head.as_ref()?.cluster_id, it)));
-        let Some((found, file)) = clusters.into_iter().find(|(id, _)| *id != expected) else {
+        let mut clusters = self.files().filter_map(|it| Some((it.head.as_ref()?.cluster_id, it)));
+        let Some((found, file)) = clusters.find(|(id, _)| *id != expected) else {
             return Ok(());
         };
         let (found, expected) = (uuid_hex(&found), uuid_hex(&expected));

@@ -133,10 +133,7 @@ async fn node_without_room_for_the_copy_of_a_checkpoint_refuses_a_base() {
         skip("the right to mount a tmpfs");
         return;
     };
-    fleet.start_node(1);
-    fleet.wait_up(1).await;
-    fleet.found().await;
-    fleet.wait_ready().await;
+    fleet.unite().await;
     fleet.put_item("gig", &json!({"total": 9})).await;
     sell(&fleet, "gig", json!({"quantity": 2})).await;
     checkpoint(&fleet, 1).await;
