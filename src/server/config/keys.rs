@@ -129,7 +129,7 @@ keys! {
         /// The newest schema version that this node reads and writes. A lower value makes the node
         /// act like an older build, for drills or to keep a rollback possible: `holdfast cluster
         /// upgrade` is refused while any node sets one.
-        schema_max: u16 = 5, integer(1, 5);
+        schema_max: u16 = 6, integer(1, 6);
     }
 
     /// The listener for services and operators.

@@ -15,6 +15,7 @@
 //! | 3 | packed rows of placements in entries |
 //! | 4 | budgets in entries (`entry/rules.rs`); `buyer_required`; deletion at a revision |
 //! | 5 | tokens and tenants, webhooks, seats, carts, waiting lists, draws |
+//! | 6 | tagged values; shipments, counts, replacements, bundles, seats on request |
 
 use std::fmt;
 
@@ -30,7 +31,7 @@ impl SchemaVersion {
     /// The active version until the first upgrade.
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
-    pub const NEWEST: SchemaVersion = SchemaVersion(5);
+    pub const NEWEST: SchemaVersion = SchemaVersion(6);
     /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
     pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.
@@ -49,6 +50,8 @@ impl SchemaVersion {
     pub(crate) const TRACED_FORWARD: SchemaVersion = SchemaVersion(5);
     /// The first with tokens, webhooks, seats, carts, waiting lists and draws.
     pub(crate) const FIFTH: SchemaVersion = SchemaVersion(5);
+    /// The first with tagged values, shipments, counts, replacements and bundles.
+    pub(crate) const SIXTH: SchemaVersion = SchemaVersion(6);
 
     /// Returns the message for a feature `what` that needs a newer version than this active one.
     /// `since` describes the consequence of using the feature too early.

@@ -12,6 +12,7 @@
 
 mod cursor;
 mod filter;
+mod form;
 mod reader;
 pub(super) mod recorder;
 
@@ -42,4 +43,6 @@ mod tag {
     pub(super) const PLACED_WITH_REFERENCE: u8 = 8;
     /// The facts of a hold with parts, after the offset at which its `HOLD` note ends.
     pub(super) const FACTS: u8 = 9;
+    /// Added to `ITEM`, `DELETED` and `FACTS` if the value has no old form, and is tagged.
+    pub(super) const TAGGED: u8 = 0x80;
 }

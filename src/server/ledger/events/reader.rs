@@ -4,14 +4,13 @@
 //! events on a node of another build. The order is: holds by bucket, slot and sequence, with each
 //! hold's own changes in their order; stock by bucket; items by number. New kinds go last.
 
-use super::{EventFilter, EventKind, tag};
+use super::{EventFilter, EventKind, form, tag};
 use crate::server::ledger::hold::view::hold_view;
-use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::VarintReader;
 use crate::server::ledger::record::{HoldOperation, HoldRecord};
 use crate::server::ledger::{
     BucketId, BucketRef, HoldId, HoldView, ItemName, ItemNumber, ItemView, RegionOrdinal, ShardId,
-    UnixMs, frozen,
+    UnixMs,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -68,7 +67,8 @@ struct HoldNote<'a> {
     own: &'a [u8],
     /// The offset of the note's end.
     end: usize,
-    facts: Option<&'a [u8]>,
+    /// The first byte and the content of the note with the hold's facts.
+    facts: Option<(u8, &'a [u8])>,
 }
 
 /// The events of one entry that pass a filter.
@@ -112,8 +112,8 @@ impl<'a> EntryEvents<'a> {
     }
 
     fn parse_summaries(&mut self, mut notes: VarintReader<'a>) -> Option<()> {
-        while let Some(tag) = notes.u8() {
-            let kind = match tag {
+        while let Some(first) = notes.u8() {
+            let kind = match first & !tag::TAGGED {
                 tag::BUCKET => {
                     self.buckets.push(bucket_note(&mut notes, self.filter)?);
                     continue;
@@ -122,7 +122,7 @@ impl<'a> EntryEvents<'a> {
                 tag::DELETED => EventKind::ItemDeleted,
                 _ => return None,
             };
-            self.items.push((kind, value::decode::<frozen::ItemView>(notes.bytes()?)?.into()));
+            self.items.push((kind, form::decode(first, notes.bytes()?)?));
         }
         self.buckets.sort_by_key(|bucket| bucket.key);
         self.items.sort_by_key(|(_, item)| item.number);
@@ -134,7 +134,7 @@ impl<'a> EntryEvents<'a> {
         let length = notes.rest().len();
         let offset = |notes: &VarintReader<'_>| length.saturating_sub(notes.rest().len());
         while let Some(tag) = notes.u8() {
-            match tag {
+            match tag & !tag::TAGGED {
                 tag::SELECT => {
                     let key = bucket_key(&mut notes)?;
                     bucket = self.buckets.binary_search_by_key(&key, |bucket| bucket.key).ok();
@@ -149,7 +149,7 @@ impl<'a> EntryEvents<'a> {
                 tag::FACTS => {
                     let end = usize::try_from(notes.u64()?).ok()?;
                     let at = self.holds.binary_search_by_key(&end, |hold| hold.end).ok()?;
-                    self.holds[at].facts = Some(notes.bytes()?);
+                    self.holds[at].facts = Some((tag, notes.bytes()?));
                 }
                 tag::PLACED | tag::PLACED_WITH_REFERENCE => {
                     let at = (bucket?, slot(&mut notes)?, notes.u64()?);
@@ -216,8 +216,8 @@ impl<'a> EntryEvents<'a> {
         let id = HoldId { tag: id.tag_of(self.tag_key, recovered.copied()), ..id };
         let name = ItemName { tenant: note.tenant.to_owned(), item: note.item.to_owned() };
         let mut view = hold_view(id, name, note.region, &record, self.time);
-        if let Some(facts) = hold.facts {
-            view.set_facts(value::decode::<frozen::HoldFacts>(facts)?.into());
+        if let Some((first, facts)) = hold.facts {
+            view.set_facts(form::decode(first, facts)?);
         }
         let returned = record.operations.iter().find_map(|receipt| {
             let HoldOperation::Return { quantity } = receipt.arguments else { return None };

@@ -6,11 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use super::{EventKind, tag};
+use super::{EventKind, form, tag};
 use crate::server::ledger::bucket::Bucket;
-use crate::server::ledger::frozen::Freeze;
 use crate::server::ledger::item::{ItemKey, ItemRecord};
-use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::{put_bytes, put_u64};
 use crate::server::ledger::record::encoding::{OperationReceipts, RecordTemplate};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
@@ -208,10 +206,10 @@ impl Ledger {
         for range in events.with_parts.remove(&key).unwrap_or_default() {
             let record = events.holds.get(range.clone()).and_then(HoldRecord::decode);
             let Some((bucket, record)) = self.buckets.get(&key).zip(record) else { continue };
-            let facts = self.facts_of(bucket, &record).roughly();
-            events.holds.push(tag::FACTS);
+            let (first, facts) = form::encode(tag::FACTS, self.facts_of(bucket, &record));
+            events.holds.push(first);
             put_u64(&mut events.holds, range.end as u64);
-            value::encode_with_length(&facts, &mut events.holds);
+            put_bytes(&mut events.holds, &facts);
         }
         self.context.events = Some(events);
     }
@@ -250,10 +248,9 @@ impl Ledger {
         if before.is_some_and(|before| before == now || before.retired) {
             return;
         }
-        let Some(view) = item.view(key).and_then(|view| value::to_bytes(&view.roughly())) else {
-            return;
-        };
-        events.summaries.push(if now.retired { tag::DELETED } else { tag::ITEM });
+        let Some(view) = item.view(key) else { return };
+        let (first, view) = form::encode(if now.retired { tag::DELETED } else { tag::ITEM }, view);
+        events.summaries.push(first);
         put_bytes(&mut events.summaries, &view);
         events.has_events = true;
     }

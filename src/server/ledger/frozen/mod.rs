@@ -47,7 +47,6 @@ pub use self::answer::{Answer, Precheck};
 pub use self::batch::{Batch, BatchOf, BatchRef, Commands};
 pub(crate) use self::codec::{OldOrTagged, old_form};
 pub use self::command::{Command, CommandOf};
-pub(crate) use self::hold::HoldFacts;
 pub use self::hold::{HoldState, HoldView};
 pub use self::item::{Configure, Define, DefineSpread, Definition, ItemView, OpenBucket};
 pub use self::place::{Place, PlaceRef, Placement};

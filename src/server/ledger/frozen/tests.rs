@@ -1,4 +1,4 @@
-//! Every value of today's engine has an exact old form, and any value has a tagged one.
+//! Every value of schema versions 1 to 5 has an exact old form, and any value has a tagged one.
 //!
 //! `tests/ledger/recorded` checks the other direction, with the release's own values.
 
@@ -26,11 +26,14 @@ fn assert_has_old_form<T: Freeze + Clone + Debug>(value: &T) {
     assert!(value.clone().exactly().is_some(), "an older node could not read {value:?}");
 }
 
-/// Asserts that a command and its answer are written in their old forms, and that both the old and
-/// the tagged forms keep them whole.
-pub(in crate::server::ledger) fn assert_both_forms_keep((command, answer): (&Command, &Answer)) {
+/// Asserts that a command and its answer have old forms, so that older nodes read them.
+pub(in crate::server::ledger) fn assert_old_forms((command, answer): (&Command, &Answer)) {
     assert_has_old_form(command);
     assert_has_old_form(answer);
+}
+
+/// Asserts that both the written and the tagged forms keep a command and its answer whole.
+pub(in crate::server::ledger) fn assert_both_forms_keep((command, answer): (&Command, &Answer)) {
     assert_eq!(transmitted(command), *command);
     let mut received = transmitted(answer);
     command.reply_decoder().inspect(|decoder| decoder.decode(&mut received));

@@ -25,8 +25,7 @@ pub struct HoldFacts {
 }
 
 impl HoldFacts {
-    /// Returns the first schema version that has these facts. The notes of events store only those
-    /// of version 5.
+    /// Returns the first schema version that has these facts.
     pub(in crate::server::ledger) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
         let HoldFacts {

@@ -6,6 +6,7 @@ pub(super) mod dirty;
 pub(super) mod load;
 mod set;
 pub(super) mod singleton;
+pub(super) mod tagged;
 pub(super) mod value;
 pub(super) mod varint;
 

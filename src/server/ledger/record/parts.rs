@@ -23,6 +23,9 @@ pub(crate) enum PartTag {
     Wait = 4,
 }
 
+/// The greatest tag that this build reads.
+const TAG_MAX: u8 = 9;
+
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,000 bytes.
 pub(crate) trait RecordPart: Serialize + DeserializeOwned {
     const TAG: PartTag;
@@ -38,7 +41,7 @@ impl<'a> RecordParts<'a> {
     pub(super) fn read(bytes: &'a [u8]) -> Option<RecordParts<'a>> {
         let (mut reader, mut last) = (VarintReader::new(bytes), 0);
         while !reader.is_done() {
-            last = reader.u8().filter(|tag| last < *tag && *tag <= PartTag::Wait as u8)?;
+            last = reader.u8().filter(|tag| last < *tag && *tag <= TAG_MAX)?;
             reader.bytes()?;
         }
         Some(RecordParts(bytes))

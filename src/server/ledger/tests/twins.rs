@@ -21,7 +21,7 @@ mod reads;
 
 use self::history::{Goods, Market};
 use super::*;
-use crate::server::ledger::frozen::tests::assert_both_forms_keep;
+use crate::server::ledger::frozen::tests::{assert_both_forms_keep, assert_old_forms};
 
 const SHARDS: u16 = 3;
 /// The histories of one run, unless `LAWS_CASES` is set.
@@ -119,6 +119,10 @@ impl Twins {
         assert_eq!(loaded, running, "loaded and running, entry {index}: {:?}", entry.0);
         self.agree("timers", |it| (it.next_due(), it.next_turn()));
         entry.0.commands.iter().zip(&running.0).for_each(assert_both_forms_keep);
+        let mut all = self.past.iter().chain(&entry.0.commands);
+        if all.all(|command| command.since() <= SchemaVersion::FIFTH) {
+            entry.0.commands.iter().zip(&running.0).for_each(assert_old_forms);
+        }
         self.past.extend(entry.0.commands);
         running.0
     }
