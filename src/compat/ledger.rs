@@ -143,6 +143,10 @@ impl<B: Commands> engine::Commands for ConvertedBatch<'_, B> {
         self.batch.budget()
     }
 
+    fn written_in(&self) -> Option<SchemaVersion> {
+        self.batch.written_in()
+    }
+
     fn count(&self) -> usize {
         self.commands.len()
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use holdfast::ledger::{
     Adjust, Answer, Change, Command, Confirm, Define, Definition, HoldId, HoldRules, ItemName,
-    Ledger, LogIndex, Place, Retire, SchemaVersion, Settings, ShardId, UnixMs,
+    Ledger, LogIndex, Place, Retire, SchemaVersion, Settings, ShardId, Turn, UnixMs,
 };
 use holdfast::raft::{EntryBuilder, packed};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -104,4 +104,16 @@ pub(crate) fn place(item: &str, key: &str, quantity: u64) -> Place {
 pub(crate) fn confirm(hold: HoldId) -> Confirm {
     let (tenant, key, reference) = ("t".to_owned(), "pay".to_owned(), Some("pay-1".to_owned()));
     Confirm { hold, tenant, key, quantity: None, reacquire: true, reference }
+}
+
+/// Replaces the ledger with one loaded from its pages, which must have the same digest.
+pub(crate) fn restart(log: &mut Log) {
+    log.ledger.begin_cut(Turn::A, true);
+    let steps = std::iter::repeat_with(|| log.ledger.take_cut(64));
+    let pages: BTreeMap<_, _> = steps.take_while(|pages| !pages.is_empty()).flatten().collect();
+    assert!(pages.values().flatten().all(|page| page.len() <= 16 << 10));
+    let pages = pages.into_iter().filter_map(|(key, page)| Some((key, page?)));
+    let loaded = Ledger::load(ShardId(0), SETTINGS, pages).expect("its own pages");
+    assert_eq!(loaded.digest(), log.ledger.digest());
+    log.ledger = loaded;
 }

@@ -12,3 +12,4 @@ mod recorded;
 mod replay;
 mod retention;
 mod version_4;
+mod version_6;

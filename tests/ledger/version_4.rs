@@ -1,28 +1,13 @@
 //! The rules of schema version 4.
 
-use std::collections::BTreeMap;
-
 use holdfast::ledger::{
-    Answer, Change, Command, Commands, Confirm, Delete, EntryBudget, Extend, Ledger, LogIndex,
-    Place, PlaceRef, Precheck, QUANTITY_MAX, Refusal, RegionOrdinal, Return, SchemaVersion,
-    ShardId, Turn, UnixMs,
+    Answer, Change, Command, Commands, Confirm, Delete, EntryBudget, Extend, LogIndex, Place,
+    PlaceRef, Precheck, QUANTITY_MAX, Refusal, RegionOrdinal, Return, SchemaVersion, UnixMs,
 };
 
 use crate::log::{
-    Log, SETTINGS, TTL_MS, TWO_DAYS_MS, adjust, confirm, define, limited, name, place, retire,
+    Log, TTL_MS, TWO_DAYS_MS, adjust, confirm, define, limited, name, place, restart, retire,
 };
-
-/// Replaces the ledger with one loaded from its pages, which must have the same digest.
-fn restart(log: &mut Log) {
-    log.ledger.begin_cut(Turn::A, true);
-    let steps = std::iter::repeat_with(|| log.ledger.take_cut(64));
-    let pages: BTreeMap<_, _> = steps.take_while(|pages| !pages.is_empty()).flatten().collect();
-    assert!(pages.values().flatten().all(|page| page.len() <= 16 << 10));
-    let pages = pages.into_iter().filter_map(|(key, page)| Some((key, page?)));
-    let loaded = Ledger::load(ShardId(0), SETTINGS, pages).expect("its own pages");
-    assert_eq!(loaded.digest(), log.ledger.digest());
-    log.ledger = loaded;
-}
 
 /// Applies a command after checking that the gate decides the same.
 fn decide(log: &mut Log, command: Command) -> Answer {

@@ -108,7 +108,7 @@ impl Payload {
         let commands = decoded.whole().commands.exactly();
         let commands = commands.ok_or(CodecError::Envelope("a command has no released form"))?;
         let batch = Batch { stamp: decoded.stamp(), commands };
-        Ok(DecodedBatch { batch, budget: decoded.budget() })
+        Ok(DecodedBatch { batch, budget: decoded.budget(), written_in: decoded.written_in() })
     }
 }
 
@@ -117,6 +117,7 @@ impl Payload {
 pub struct DecodedBatch {
     batch: Batch,
     budget: Option<EntryBudget>,
+    written_in: Option<SchemaVersion>,
 }
 
 impl Commands for DecodedBatch {
@@ -128,6 +129,10 @@ impl Commands for DecodedBatch {
 
     fn budget(&self) -> Option<EntryBudget> {
         self.budget
+    }
+
+    fn written_in(&self) -> Option<SchemaVersion> {
+        self.written_in
     }
 
     fn count(&self) -> usize {

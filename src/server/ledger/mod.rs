@@ -139,6 +139,8 @@ pub struct Ledger {
     recoveries: Singleton<Vec<UnixMs>>,
     /// Has a page from the first entry of schema version 4 on.
     revisions: Singleton<DeletedRevisions>,
+    /// The greatest version that an entry has named. Has a page from schema version 6 on.
+    rules_version: Singleton<SchemaVersion>,
     access: AccessPages,
     webhooks: WebhookPages,
 }
@@ -219,6 +221,7 @@ impl Ledger {
             schema: Singleton::new(PageKind::Schema),
             recoveries: Singleton::new(PageKind::Recoveries),
             revisions: Singleton::new(PageKind::Revisions),
+            rules_version: Singleton::new(PageKind::RulesVersion),
             access: AccessPages::new(),
             webhooks: WebhookPages::new(PageKind::Webhooks),
         };

@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! settings sweep_max=2 …        before anything else; the cluster has one shard, or `shards=3` …
+//! schema 6                      every shard follows that version's rules from here on, not 1's
 //! at 1000                       stamp of the entries from here on, ms (also 10m, 24h+5m, …)
 //! on home | on away | on away2  which shard the next lines go to (with `shards=3`)
 //! define shop/x total=10 …      a command; one entry each, or one entry for all of `entry … end`
@@ -167,6 +168,10 @@ impl World {
         let line = Line::parse(text)?;
         match line.verb {
             "settings" => self.settings_line(&line)?,
+            "schema" => {
+                let version = SchemaVersion(line.place(0)?.parse().map_err(|e| format!("{e}"))?);
+                self.shards.iter_mut().for_each(|it| laws::switch_rules(&mut it.ledger, version));
+            }
             "at" => self.at = UnixMs(number(line.place(0)?)?),
             "on" => self.on_line(&line)?,
             "restart" => {

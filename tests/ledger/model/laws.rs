@@ -160,7 +160,12 @@ pub(crate) fn floors_add_up(item: &ItemView, levels: &[Levels]) {
 /// Returns an empty ledger that follows the rules of this schema version.
 pub(crate) fn ledger_of(shard: ShardId, settings: &Settings, schema: SchemaVersion) -> Ledger {
     let mut ledger = Ledger::new(shard, settings.clone());
-    let empty = holdfast::server::raft::EntryBuilder::new(usize::MAX, schema).finish(UnixMs(0));
-    ledger.apply_entry(LogIndex(0), &empty.decode().expect("a batch"));
+    switch_rules(&mut ledger, schema);
     ledger
+}
+
+/// Applies an empty entry of a schema version, which takes neither time nor a log index.
+pub(crate) fn switch_rules(ledger: &mut Ledger, schema: SchemaVersion) {
+    let empty = holdfast::server::raft::EntryBuilder::new(usize::MAX, schema).finish(UnixMs(0));
+    ledger.apply_entry(ledger.applied(), &empty.decode().expect("a batch"));
 }

@@ -1,6 +1,6 @@
 //! The commands of one log entry.
 
-use crate::server::ledger::{Answer, Command, EntryBudget, PlaceRef, UnixMs};
+use crate::server::ledger::{Answer, Command, EntryBudget, PlaceRef, SchemaVersion, UnixMs};
 
 /// One log entry: the leader's timestamp and the commands, in order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,6 +19,12 @@ pub trait Commands {
     /// Returns the budget that an entry of schema version 4 carries. The first entry with a budget
     /// switches the ledger to the rules of that version.
     fn budget(&self) -> Option<EntryBudget> {
+        None
+    }
+
+    /// Returns the schema version that an entry names from version 6 on. The ledger then follows
+    /// the rules of that version for good.
+    fn written_in(&self) -> Option<SchemaVersion> {
         None
     }
 

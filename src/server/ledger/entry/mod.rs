@@ -40,7 +40,7 @@ impl Ledger {
             self.context.now.max(batch.stamp())
         };
         self.context.swept = 0;
-        self.begin_entry(batch.budget(), batch.count());
+        self.begin_entry(batch);
         self.sweep_due();
         self.forget_old();
         self.serve_due_lists();

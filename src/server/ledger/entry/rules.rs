@@ -12,12 +12,15 @@
 //! | text of a confirm or release | only hashed | stored with the hold |
 //! | expired receipt of an adjustment | removed | kept as history, without its key |
 //! | stock figure of a refusal | units that the entry can sweep | all free units |
+//!
+//! From version 6 on, an entry also names the version in which it was written. A shard keeps the
+//! greatest one on a page, because a new leader that lags on shard 0 may write older entries again.
 
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::Ledger;
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
+use crate::server::ledger::{Commands, Ledger, SchemaVersion};
 
 /// Upper bounds on the clean-up work of one log entry.
 ///
@@ -61,16 +64,23 @@ impl Ledger {
         self.revisions.page().is_some()
     }
 
+    /// Returns whether this shard has switched to the rules of schema version 6.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_v6_rules(&self) -> bool {
+        *self.rules_version.get() >= SchemaVersion::SIXTH
+    }
+
     /// Sets the rules and the budget for the entry that is about to be applied.
-    pub(in crate::server::ledger) fn begin_entry(
-        &mut self,
-        carried: Option<EntryBudget>,
-        commands: usize,
-    ) {
+    pub(in crate::server::ledger) fn begin_entry(&mut self, entry: &impl Commands) {
+        let carried = entry.budget();
         if carried.is_some() && !self.has_v4_rules() {
             self.start_tracking_revisions();
         }
-        self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(commands));
+        if let Some(newer) = entry.written_in().filter(|it| it > self.rules_version.get()) {
+            self.rules_version.update(&mut self.context, |version| *version = newer);
+        }
+        self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(entry.count()));
         self.context.sweeps_left = self.context.budget.swept_holds;
     }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, CommandOf, Place, PlaceRef, Placement};
-use crate::server::ledger::{EntryBudget, UnixMs};
+use crate::server::ledger::{EntryBudget, SchemaVersion, UnixMs};
 
 /// One log entry: the leader's timestamp and the commands, in order. `P` is the representation of a
 /// placement ([`Placement`]).
@@ -38,6 +38,13 @@ pub trait Commands {
     /// Returns the budget that an entry of schema version 4 carries. The first entry with a budget
     /// switches the ledger to the rules of that version.
     fn budget(&self) -> Option<EntryBudget> {
+        None
+    }
+
+    /// Returns the schema version that an entry names from version 6 on. The ledger then follows
+    /// the rules of that version for good.
+    #[doc(hidden)]
+    fn written_in(&self) -> Option<SchemaVersion> {
         None
     }
 

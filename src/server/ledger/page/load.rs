@@ -83,8 +83,9 @@ impl PageLoader {
     fn load_page(&mut self, page: PageId, bytes: &[u8]) -> Result<(), LoadError> {
         let invalid = || LoadError(format!("the page {page:?} is not valid"));
         let body = bytes.strip_prefix(&[PAGE_VERSION]).ok_or_else(invalid)?;
-        let Ledger { roster, schema, recoveries, revisions, access, context, .. } =
-            &mut self.ledger;
+        let Ledger {
+            roster, schema, recoveries, revisions, rules_version, access, context, ..
+        } = &mut self.ledger;
         let loaded = match page.kind {
             PageKind::Meta => {
                 self.meta = value::decode(body).filter(|_| page == PageId::META);
@@ -106,6 +107,9 @@ impl PageLoader {
                 recoveries.load(page, body, context, |times| times.is_sorted() && !times.is_empty())
             }
             PageKind::Revisions => revisions.load(page, body, context, |_| true),
+            PageKind::RulesVersion => {
+                rules_version.load(page, body, context, |read| *read > SchemaVersion::FIRST)
+            }
             PageKind::Access => access.header.load(page, body, context, |_| true),
             PageKind::Tokens => access.tokens.load(page, body, context),
             PageKind::Tenants => access.tenants.load(page, body, context),

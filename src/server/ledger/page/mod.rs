@@ -59,6 +59,8 @@ pub(super) enum PageKind {
     Draw = 16,
     /// A webhook, on shard 0.
     Webhooks = 17,
+    /// The schema version whose rules the shard follows.
+    RulesVersion = 18,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -140,6 +142,7 @@ impl PageId {
             PageKind::Section,
             PageKind::Draw,
             PageKind::Webhooks,
+            PageKind::RulesVersion,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

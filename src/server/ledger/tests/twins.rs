@@ -32,7 +32,7 @@ fn several_shards() -> Settings {
     Settings { shards: SHARDS, slots: 2, sweep_max: 1, ..settings() }
 }
 
-/// An entry of schema version 4 or later. Its budget is small, so loads meet unfinished clean-ups.
+/// An entry of the newest schema version. Its budget is small, so loads meet unfinished clean-ups.
 struct BudgetedBatch(Batch);
 
 impl Commands for BudgetedBatch {
@@ -42,6 +42,10 @@ impl Commands for BudgetedBatch {
 
     fn budget(&self) -> Option<EntryBudget> {
         Some(EntryBudget { forgotten_records: 3, ..EntryBudget::proposed(self.count()) })
+    }
+
+    fn written_in(&self) -> Option<SchemaVersion> {
+        Some(SchemaVersion::NEWEST)
     }
 
     fn count(&self) -> usize {

@@ -7,17 +7,20 @@ use std::num::NonZeroU32;
 
 use super::encode::{
     BUDGET_BYTES, BUYER, LONG, NUMBER_BYTES, PLACE, PLACE_NUMBER, QUANTITY, REFERENCE, REGION,
-    TERMS, TTL, UNUSED,
+    TERMS, TTL, UNUSED, VERSION_BYTES,
 };
 use crate::server::codec::{self, CodecError};
 use crate::server::ledger::frozen::PlaceRef;
-use crate::server::ledger::{self, Command, Commands, EntryBudget, NameRef, PlaceOptions, UnixMs};
+use crate::server::ledger::{
+    self, Command, Commands, EntryBudget, NameRef, PlaceOptions, SchemaVersion, UnixMs,
+};
 
 /// The commands of an entry.
 #[derive(Debug)]
 pub struct Unpacked<'a> {
     stamp: UnixMs,
     budget: Option<EntryBudget>,
+    written_in: Option<SchemaVersion>,
     terms: Vec<Terms<'a>>,
     /// The lifetime and the options of each placement that has options.
     options: Vec<(Option<u64>, PlaceOptions)>,
@@ -55,6 +58,10 @@ impl Commands for Unpacked<'_> {
 
     fn budget(&self) -> Option<EntryBudget> {
         self.budget
+    }
+
+    fn written_in(&self) -> Option<SchemaVersion> {
+        self.written_in
     }
 
     fn count(&self) -> usize {
@@ -241,6 +248,16 @@ pub(crate) fn read_budgeted(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     Ok(Unpacked { budget: Some(codec::decode(budget)?), ..read_rows(rows)? })
 }
 
+/// Reads a batch that ends with its schema version.
+pub(crate) fn read_versioned(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
+    let (rest, version) = bytes.split_last_chunk::<VERSION_BYTES>().ok_or_else(truncated)?;
+    let version = SchemaVersion(u16::from_le_bytes(*version));
+    if !(SchemaVersion::SIXTH..=SchemaVersion::NEWEST).contains(&version) {
+        return Err(CodecError::Envelope("an entry of an unknown schema version"));
+    }
+    Ok(Unpacked { written_in: Some(version), ..read_budgeted(rest)? })
+}
+
 /// Reads the stamp, the count and the commands, each at least `bytes_min` long.
 fn read_all<'a>(
     bytes: &'a [u8],
@@ -254,7 +271,7 @@ fn read_all<'a>(
     let count = usize::try_from(count).ok().filter(|count| *count <= rest.len() / bytes_min);
     let count = count.ok_or_else(truncated)?;
     let (terms, options, commands) = (Vec::new(), Vec::new(), Vec::with_capacity(count));
-    let mut into = Unpacked { stamp, budget: None, terms, options, commands };
+    let mut into = Unpacked { stamp, budget: None, written_in: None, terms, options, commands };
     for _ in 0..count {
         read(&mut rest, &mut into)?;
     }

@@ -3,7 +3,9 @@
 //! The first byte names the format. The long form is the bincode of a [`BatchOf`]. In the compact
 //! form, written from schema version 3 on, a placement omits its *terms* (item, region and
 //! lifetime) if they equal the previous placement's. Both decode to the same commands. From schema
-//! version 4 on, the compact form has its own tag and ends with the [`EntryBudget`].
+//! version 4 on, the compact form has its own tag and ends with the [`EntryBudget`]. From version 6
+//! on, it has a third tag, and the version follows the budget. A reader takes those last two bytes
+//! first, so a later version can change everything before them.
 //!
 //! A command without an old form is written in the long form too, as a tagged value
 //! (`ledger/frozen/codec.rs`).
@@ -13,7 +15,7 @@
 use bytes::Bytes;
 
 use super::packed::{PackedCommand, PackedPlace};
-use super::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS};
+use super::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS, TAG_VERSIONED};
 use crate::server::codec;
 use crate::server::ledger::frozen::PlaceRef;
 use crate::server::ledger::{EntryBudget, NameRef, SchemaVersion, UnixMs};
@@ -31,6 +33,8 @@ pub struct EntryBuilder {
     terms: Option<PackedPlace>,
     is_compact: bool,
     has_budget: bool,
+    /// The schema version, if the entry names it.
+    version: Option<SchemaVersion>,
 }
 
 /// Returns whether two placements have the same item, region and lifetime.
@@ -50,6 +54,8 @@ pub(crate) const NUMBER_BYTES: usize = 4;
 const BATCH_HEADER_BYTES: usize = 1 + 8 + 8;
 /// The encoded size of an [`EntryBudget`].
 pub(crate) const BUDGET_BYTES: usize = 3 * 4;
+/// The encoded size of a [`SchemaVersion`].
+pub(crate) const VERSION_BYTES: usize = 2;
 
 /// In the compact form a command starts with a placement's flags, or with 0 if the long form
 /// follows.
@@ -79,7 +85,10 @@ impl EntryBuilder {
         let is_compact = writes >= SchemaVersion::PLACES_IN_ROWS;
         let has_budget =
             writes >= SchemaVersion::BUDGET_IN_ENTRY || is_compact && planted(Fault::EarlyFormat);
-        let bytes_max = bytes_max.saturating_sub(if has_budget { BUDGET_BYTES } else { 0 });
+        let version = (writes >= SchemaVersion::SIXTH).then_some(writes);
+        let bytes_max = bytes_max
+            .saturating_sub(if has_budget { BUDGET_BYTES } else { 0 })
+            .saturating_sub(version.map_or(0, |_| VERSION_BYTES));
         EntryBuilder {
             bytes,
             count: 0,
@@ -88,6 +97,7 @@ impl EntryBuilder {
             terms: None,
             is_compact,
             has_budget,
+            version,
         }
     }
 
@@ -143,6 +153,10 @@ impl EntryBuilder {
             self.bytes[0] = TAG_BUDGETED;
             let budget = EntryBudget::proposed(usize::try_from(self.count).unwrap_or(usize::MAX));
             codec::encode_into(&mut self.bytes, &budget).expect("three integers fit a record");
+        }
+        if let Some(version) = self.version {
+            self.bytes[0] = TAG_VERSIONED;
+            self.bytes.extend_from_slice(&version.0.to_le_bytes());
         }
         // The log's cache keeps the buffer, and counts only its length.
         self.bytes.shrink_to_fit();

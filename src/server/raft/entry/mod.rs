@@ -57,6 +57,7 @@ impl Payload {
             Some((&TAG_BATCH, bytes)) => decode::read_batch(bytes),
             Some((&TAG_ROWS, bytes)) => decode::read_rows(bytes),
             Some((&TAG_BUDGETED, bytes)) => decode::read_budgeted(bytes),
+            Some((&TAG_VERSIONED, bytes)) => decode::read_versioned(bytes),
             Some(_) | None => Err(CodecError::Envelope("not a command batch")),
         }
     }
@@ -94,6 +95,8 @@ const TAG_MEMBERSHIP: u8 = 2;
 pub(super) const TAG_ROWS: u8 = 3;
 /// A batch in the compact form, followed by its budget.
 pub(super) const TAG_BUDGETED: u8 = 4;
+/// A batch in the compact form, followed by its budget and its schema version.
+pub(super) const TAG_VERSIONED: u8 = 5;
 
 pub(crate) fn position_of(id: &LogIdOf<TypeConfig>) -> LogPosition {
     LogPosition { leader: leader_of(id.committed_leader_id()), index: LogIndex(id.index()) }
@@ -125,7 +128,7 @@ pub(crate) fn to_log(entry: &EntryOf<TypeConfig>) -> Result<LogEntry, CodecError
 pub(crate) fn from_log(entry: LogEntry) -> Result<EntryOf<TypeConfig>, CodecError> {
     let payload = match entry.payload.first() {
         Some(&TAG_BLANK) if entry.payload.len() == 1 => EntryPayload::Blank,
-        Some(&(TAG_BATCH | TAG_ROWS | TAG_BUDGETED)) => {
+        Some(&(TAG_BATCH | TAG_ROWS | TAG_BUDGETED | TAG_VERSIONED)) => {
             EntryPayload::Normal(Payload(entry.payload))
         }
         Some(&TAG_MEMBERSHIP) => EntryPayload::Membership(codec::decode(&entry.payload[1..])?),

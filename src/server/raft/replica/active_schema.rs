@@ -35,6 +35,13 @@ impl ActiveSchema {
     /// Returns whether the next entry changes the ledger's rules. A refusal from memory would
     /// then follow outdated rules.
     pub(crate) fn is_ahead_of(&self, ledger: &Ledger) -> bool {
-        !ledger.has_v4_rules() && self.version() >= SchemaVersion::BUDGET_IN_ENTRY
+        if ledger.has_v6_rules() {
+            return false;
+        }
+        let switch = match ledger.has_v4_rules() {
+            true => SchemaVersion::SIXTH,
+            false => SchemaVersion::BUDGET_IN_ENTRY,
+        };
+        self.version() >= switch
     }
 }

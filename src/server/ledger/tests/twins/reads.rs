@@ -64,7 +64,9 @@ impl Twins {
         self.compare_query(Query::Roster);
         self.compare_query(Query::Duties { after: None, limit: 100 });
         self.agree("position", |it| (it.now(), it.applied(), it.digest(), it.cluster_key()));
-        self.agree("versions", |it| (it.schema(), it.has_v4_rules(), it.roster()));
+        self.agree("versions", |it| {
+            (it.schema(), it.has_v4_rules(), it.has_v6_rules(), it.roster())
+        });
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
         self.agree("spread items", |it| it.spread_from(ItemCursor::default(), 100));
