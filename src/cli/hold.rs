@@ -1,5 +1,6 @@
 //! `holdfast hold`: places, changes and looks up holds.
 
+mod list;
 mod place;
 
 use std::path::{Path, PathBuf};
@@ -100,33 +101,12 @@ pub(super) enum HoldVerb {
         #[command(flatten)]
         hold: HoldArgs,
     },
-    /// List an item's holds.
+    /// List an item's holds, or a buyer's holds of all items.
     #[command(after_help = "Examples:
   holdfast hold list ticket-1 --state held
-  holdfast hold list --item ticket-1 --buyer ann --json")]
-    List {
-        /// The item's id.
-        #[arg(required_unless_present = "item_named")]
-        item: Option<String>,
-        /// The item, given as a flag instead of an argument.
-        #[arg(long = "item", value_name = "ITEM", conflicts_with = "item")]
-        item_named: Option<String>,
-        /// List only this buyer's holds.
-        #[arg(long)]
-        buyer: Option<String>,
-        /// List only the hold that has this unit.
-        #[arg(long)]
-        unit: Option<String>,
-        /// List only holds in this state.
-        #[arg(long, value_parser = ["waiting", "held", "sold", "released", "expired", "returned"])]
-        state: Option<String>,
-        /// Maximum number of holds to list.
-        #[arg(long, default_value_t = 100)]
-        limit: u32,
-        /// Continue from the cursor that the previous page printed.
-        #[arg(long)]
-        cursor: Option<String>,
-    },
+  holdfast hold list --item ticket-1 --buyer ann --json
+  holdfast hold list --buyer ann --state sold")]
+    List(list::HoldListArgs),
     /// Look up the outcome of a placement by its idempotency key.
     #[command(after_help = "Example:
   holdfast hold receipt 7c9e --item ticket-1 --buyer ann")]
@@ -195,25 +175,7 @@ impl HoldVerb {
             HoldVerb::Return { quantity, units, hold } => {
                 hold.change(&client, console, Step::Return { quantity }, units).await?;
             }
-            HoldVerb::List { item, item_named, buyer, unit, state, limit, cursor } => {
-                let query = query(&[
-                    ("item", item.or(item_named)),
-                    ("buyer", buyer),
-                    ("unit", unit),
-                    ("state", state),
-                    ("limit", Some(limit.to_string())),
-                    ("cursor", cursor),
-                ]);
-                let body = client.get(&format!("/v1/holds?{query}")).await?.body;
-                let holds = list_in(&body);
-                let mut columns =
-                    vec!["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
-                columns.extend(holds.iter().any(|hold| hold.has("units")).then_some("units"));
-                console.data(&body, || rows(holds, &columns));
-                if let Some(next) = body["next_cursor"].as_str() {
-                    console.message(&format!("more: --cursor {next}"));
-                }
-            }
+            HoldVerb::List(list) => list.run(&client, console).await?,
             HoldVerb::Receipt(scope) => {
                 let query = query(&[
                     ("item", Some(scope.item)),

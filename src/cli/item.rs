@@ -11,6 +11,7 @@ mod resume;
 mod rules;
 pub(super) mod sections;
 pub(super) mod sheet;
+mod stock;
 mod waiting;
 
 use clap::{Args, Subcommand};
@@ -169,6 +170,13 @@ hall.json:
         #[arg(long)]
         buckets: bool,
     },
+    /// Show the stock of several items, from the contacted node's replicas.
+    ///
+    /// Exits 1 if a named item does not exist; the others are still shown.
+    #[command(after_help = "Examples:
+  holdfast item stock mug cup poster
+  holdfast item stock --prefix mug/ --json")]
+    Stock(stock::StockArgs),
     #[command(flatten)]
     Layout(layout::LayoutVerb),
     /// Show an item's conservation sums. Exits 1 if they do not balance.
@@ -282,6 +290,7 @@ impl ItemVerb {
                 let tail = format!("/availability?consistency={consistency}{detail}");
                 client.get(&item_path(&item, &tail)).await?.body
             }
+            ItemVerb::Stock(stock) => return stock.run(&client, console).await,
             ItemVerb::Layout(verb) => return verb.run(&client, console).await,
             ItemVerb::Audit(ItemArg { item }) => {
                 return super::audit::show_item(&client, console, &item).await;

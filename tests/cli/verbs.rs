@@ -311,6 +311,20 @@ fn a_list_of_holds_takes_its_item_with_and_without_its_flag() {
 }
 
 #[test]
+fn list_of_a_buyers_holds_follows_the_cursor_of_an_empty_page() {
+    let server = Scripted::start(vec![
+        json(200, r#"{"holds":[{"id":"h1","item":"cup"}],"next_cursor":"c1"}"#),
+        json(200, r#"{"holds":[],"next_cursor":"c2"}"#),
+        json(200, r#"{"holds":[{"id":"h2","item":"mug"}]}"#),
+    ]);
+    let output = holdfast(&server.url(), &["hold", "list", "--buyer", "ann"]);
+    assert_eq!(code(&output), 0, "{}", stderr(&output));
+    let table = String::from_utf8_lossy(&output.stdout);
+    assert!(table.contains("cup") && table.contains("mug"), "{table}");
+    assert!(server.got()[2].line.contains("buyer=ann&limit=99&cursor=c2"), "{:?}", server.got());
+}
+
+#[test]
 fn a_wrong_command_line_exits_2() {
     for line in [
         &["hold", "place", "x", "--quantity", "0"][..],

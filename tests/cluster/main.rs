@@ -18,6 +18,7 @@ mod identity;
 mod layout;
 mod leadership;
 mod machine;
+mod many_items;
 mod monitoring;
 mod race;
 mod released;

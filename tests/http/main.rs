@@ -5,6 +5,7 @@ mod bad_input;
 mod bodies;
 mod contract;
 mod item_rules;
+mod many_items;
 mod messages;
 mod names_and_keys;
 mod openapi;

@@ -77,7 +77,8 @@ def before_call(context, case, kwargs):
             path[name] = pool[number % len(pool)]
     query = case.query or {}
     if "item" in query and _number(query["item"]) % 5:
-        query["item"] = ITEMS[_number(query["item"]) % len(ITEMS)]
+        item = ITEMS[_number(query["item"]) % len(ITEMS)]
+        query["item"] = [item, *query["item"][1:]] if isinstance(query["item"], list) else item
     body = case.body
     if isinstance(body, dict) and isinstance(body.get("item"), str) and _number(body["item"]) % 5:
         body["item"] = ITEMS[_number(body["item"]) % len(ITEMS)]

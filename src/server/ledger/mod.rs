@@ -78,6 +78,7 @@ pub(crate) use key::quotes::{respelled, unquoted};
 pub(crate) use key::usage::KeyUse;
 pub(crate) use page::load::PageLoader;
 pub(crate) use query::attainable::Attainable;
+pub(crate) use query::buyer_holds::{BuyerHolds, BuyerSearch, SearchPoint};
 pub use query::duties::DutyCursor;
 pub use query::*;
 pub use refusal::*;

@@ -80,6 +80,7 @@ async fn hidden_positions_appear_in_no_header_and_no_body() {
         call(&token, &format!("POST {path}/confirm")).key("c"),
         call(&token, &format!("POST {path}/release")).key("r"),
         call(&token, "GET /v1/holds?item=ticket"),
+        call(&token, "GET /v1/holds?buyer=ann"),
         call(&token, "GET /v1/receipts/b-0?item=ticket&buyer=ann"),
         call(&token, "GET /v1/items/ticket/audit"),
     ] {

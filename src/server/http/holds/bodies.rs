@@ -207,9 +207,9 @@ impl Serialize for HoldBody {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = HoldList)]
 pub(crate) struct HoldPage {
-    /// The holds, in the order of their ids.
+    /// An item's holds in the order of their ids, or a buyer's in the order of their items.
     pub holds: Vec<HoldBody>,
-    /// The cursor of the next page; absent on the last.
+    /// The cursor of the next page; absent on the last. Without `item`, an empty page may have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_cursor: Option<String>,

@@ -2,6 +2,7 @@
 
 pub(super) mod bodies;
 pub(super) mod keys;
+mod of_buyer;
 pub(super) mod receipts;
 pub(super) mod requests;
 pub(super) mod shortage;
@@ -240,11 +241,17 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
 }
 
-/// `GET /v1/holds?item=…`
+/// The query parameters of `GET /v1/holds`.
+const LIST_PARAMETERS: [&str; 7] =
+    ["item", "buyer", "state", "unit", "limit", "cursor", "consistency"];
+
+/// `GET /v1/holds`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let known = ["item", "buyer", "state", "unit", "limit", "cursor", "consistency"];
-    let parameters = call.query(&known)?;
-    let (page, origin) = match call.literal_query(&known) {
+    let parameters = call.query(&LIST_PARAMETERS)?;
+    if parameters.text("item").is_none() {
+        return of_buyer::list(state, call, &parameters).await;
+    }
+    let (page, origin) = match call.literal_query(&LIST_PARAMETERS) {
         None => page(state, call, &parameters).await?,
         Some(literal) => {
             // The two readings may name items with different leaders.

@@ -9,11 +9,17 @@ use utoipa::ToSchema;
 use super::bodies::StockBody;
 use super::stock::sum_stock;
 use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
+use crate::server::http::request::readings::NameReadings;
+use crate::server::http::request::{HttpCall, Parameters};
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{NameRef, ShardId};
 use crate::server::service::LocalStock;
+
+/// The most `item` parameters of a request.
+pub(crate) const NAMED_ITEMS_MAX: usize = 100;
+/// The parameters that select a page. None goes with `item`.
+const PAGE_PARAMETERS: [&str; 4] = ["limit", "cursor", "prefix", "order"];
 
 /// A page of items with their stock.
 #[derive(Serialize, ToSchema)]
@@ -28,12 +34,18 @@ pub(crate) struct StockList {
 
 /// `GET /v1/stock`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let parameters = call.query(&["limit", "cursor", "prefix", "order"])?;
+    let known = [&["item"][..], &PAGE_PARAMETERS].concat();
+    let (parameters, named) = (call.query_beside("item", &known)?, call.readings("item", &known)?);
     let (tenant, limit) = (call.tenant()?, parameters.limit()?);
     let (after, prefix) = (parameters.id("cursor")?, parameters.id("prefix")?);
     // The route never waits, but refuses a malformed deadline like the others.
     call.deadline()?;
     let shards = state.all_shards()?;
+    if !named.is_empty() {
+        check_named(&parameters, named.len())?;
+        let items = stock_of_named(state, tenant, &named, &shards);
+        return response::ok(&StockList { items, next_cursor: None });
+    }
     let mut names = match parameters.text("order") {
         None | Some("name") => {
             let (after, prefix) = (after.as_deref(), prefix.as_deref().unwrap_or_default());
@@ -51,6 +63,39 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let next_cursor = response::truncate_page(&mut names, limit).cloned();
     let items = names.iter().filter_map(|item| stock_of(state, NameRef { tenant, item }, &shards));
     response::ok(&StockList { items: items.collect(), next_cursor })
+}
+
+/// Refuses too many names, and names beside the parameters of a page.
+fn check_named(parameters: &Parameters, count: usize) -> Result<(), HttpError> {
+    if let Some(other) = PAGE_PARAMETERS.into_iter().find(|it| parameters.text(it).is_some()) {
+        return Err(HttpError::malformed(format!(
+            "`item` returns the named items on one page, in the order of the query. Leave out \
+             `{other}`."
+        )));
+    }
+    if count > NAMED_ITEMS_MAX {
+        return Err(HttpError::malformed(format!(
+            "The query gives `item` {count} times, and at most {NAMED_ITEMS_MAX} are allowed. \
+             Split the names among several calls."
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the stock of the items that exist, each once, in the order of their first mention.
+fn stock_of_named(
+    state: &HttpState,
+    tenant: &str,
+    named: &[NameReadings],
+    shards: &[ShardId],
+) -> Vec<StockBody> {
+    let mut items: Vec<StockBody> = Vec::new();
+    for readings in named {
+        let stock = |item: &String| stock_of(state, NameRef { tenant, item }, shards);
+        let found = readings.iter().find_map(stock);
+        items.extend(found.filter(|it| items.iter().all(|earlier| earlier.item != it.item)));
+    }
+    items
 }
 
 /// Sums an item's buckets. Returns `None` if the item has just been deleted.

@@ -4,7 +4,7 @@ use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 use utoipa::openapi::path::Parameter;
-use utoipa::openapi::schema::{Object, Type};
+use utoipa::openapi::schema::{ArrayBuilder, Object, Type};
 
 pub(crate) use super::access::*;
 pub(crate) use super::backup::*;
@@ -25,7 +25,7 @@ use crate::server::http::holds::requests::{
     BatchRequest, ConfirmRequest, PlaceRequest, ReturnRequest,
 };
 use crate::server::http::items::bodies::{ItemBody, ItemPage, ItemRequest, StockBody};
-use crate::server::http::items::overview::StockList;
+use crate::server::http::items::overview::{NAMED_ITEMS_MAX, StockList};
 use crate::server::http::problem::draws::NOT_ADMITTED;
 use crate::server::http::problem::holds::{HOLD_GATHERING, PART_OF_CART};
 use crate::server::http::problem::waiting::{HOLD_WAITING, WAITING_LIST_FULL};
@@ -154,7 +154,11 @@ pub(crate) fn list_sold_out() -> RouteDoc {
 pub(crate) fn list_stock() -> RouteDoc {
     let order = "`name` by default. `busy` lists the items whose holds changed most recently, on \
                  one page and without `cursor` or `prefix`.";
+    let names = ArrayBuilder::new().items(unicode_name()).max_items(Some(NAMED_ITEMS_MAX));
+    let named = "Only these items, each once, in this order. Unknown items are omitted. Takes no \
+                 other parameter.";
     RouteDoc::read("items", "Lists items with their stock, from this node's replicas")
+        .with(query("item", names.into(), named))
         .with(limit())
         .with(cursor())
         .with(query("prefix", unicode_name(), "Filters by the beginning of the name."))
@@ -178,9 +182,11 @@ pub(crate) fn place_hold() -> RouteDoc {
 
 pub(crate) fn list_holds() -> RouteDoc {
     let states = one_of(&["waiting", "held", "sold", "released", "expired", "returned"]);
-    RouteDoc::read("holds", "Lists an item's holds")
-        .with(item_in_query())
-        .with(query("buyer", unicode_name(), "Filters by buyer."))
+    let buyer = "Filters by buyer. Without `item`, lists the buyer's holds of all items: follow \
+                 `next_cursor` until it is absent, also after an empty page.";
+    RouteDoc::read("holds", "Lists an item's holds, or a buyer's")
+        .with(query("item", unicode_name(), "The item. Required without `buyer`, and with `unit`."))
+        .with(query("buyer", unicode_name(), buyer))
         .with(query("state", states, "Filters by state."))
         .with(query("unit", unicode_name(), "Finds the hold that has this named unit now."))
         .paged()

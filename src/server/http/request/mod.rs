@@ -9,6 +9,7 @@ pub(super) mod explain;
 pub(super) mod fields;
 pub(super) mod json;
 pub(super) mod names;
+pub(super) mod readings;
 
 use std::borrow::Cow;
 use std::time::Duration;

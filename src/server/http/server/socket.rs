@@ -85,7 +85,7 @@ fn replace_bare_response(bytes: &[u8], head_bytes_max: usize) -> Option<Vec<u8>>
     } else {
         let message = format!(
             "The head of the request is larger than {head_bytes_max} bytes, or has more than 100 \
-             lines. Nothing was done; send fewer or shorter headers."
+             lines. Nothing was done; send a shorter URL, or fewer or shorter headers."
         );
         (ProblemBody::new(ProblemKind::HeadTooLarge, message), "Request Header Fields Too Large")
     };

@@ -293,9 +293,9 @@ impl Ledger {
     }
 }
 
-struct HoldFilter<'a> {
-    buyer: Option<&'a str>,
-    state: Option<HoldState>,
+pub(super) struct HoldFilter<'a> {
+    pub(super) buyer: Option<&'a str>,
+    pub(super) state: Option<HoldState>,
 }
 
 impl HoldFilter<'_> {
@@ -320,7 +320,7 @@ impl HoldFilter<'_> {
             .filter(move |(_, _, record)| self.names(record, ledger.context.now.0))
     }
 
-    fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {
+    pub(super) fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {
         let Some(state) = record.status_at(now).hold_state() else { return false };
         self.state.is_none_or(|wanted| wanted == state)
             && self.buyer.is_none_or(|buyer| record.buyer == Some(buyer))

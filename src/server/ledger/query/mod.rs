@@ -1,6 +1,7 @@
 //! Read-only queries and their results. Each result reflects one applied index.
 
 pub(super) mod attainable;
+pub(super) mod buyer_holds;
 pub(super) mod duties;
 pub(super) mod find;
 

@@ -4,6 +4,7 @@
 //! that needs a fresh result calls `Gateway::catch_up` first. Local reads send nothing to peers, so
 //! they also work without a quorum, and in a cluster of mixed builds.
 
+mod buyer_holds;
 pub(super) mod cluster;
 pub(super) mod draws;
 pub(super) mod estimate;

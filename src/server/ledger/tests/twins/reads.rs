@@ -91,6 +91,8 @@ impl Twins {
         self.agree(tenant, |it| {
             (it.remembered_holds(tenant), it.names_at_home(tenant, "", None, 99))
         });
+        let search = BuyerSearch { tenant, buyer: "b1", state: None };
+        self.agree(search, |it| it.buyer_holds(search, &SearchPoint::default()));
         self.agree(tenant, |it| {
             let has_buyers = |item: &String| {
                 let stock = it.stock_here(NameRef { tenant, item });

@@ -1,0 +1,89 @@
+//! `holdfast hold list`: an item's holds, or a buyer's holds over all items.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::query;
+use crate::api::LIST_LIMIT_MAX;
+use crate::cli::CliError;
+use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::output::{Console, list_in, rows};
+use crate::client::Client;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct HoldListArgs {
+    /// The item's id. Without it, --buyer lists that buyer's holds of all items.
+    #[arg(required_unless_present_any = ["item_named", "buyer"])]
+    item: Option<String>,
+    /// The item, given as a flag instead of an argument.
+    #[arg(long = "item", value_name = "ITEM", conflicts_with = "item")]
+    item_named: Option<String>,
+    /// List only this buyer's holds.
+    #[arg(long)]
+    buyer: Option<String>,
+    /// List only the hold that has this unit of the item.
+    #[arg(long)]
+    unit: Option<String>,
+    /// List only holds in this state.
+    #[arg(long, value_parser = ["waiting", "held", "sold", "released", "expired", "returned"])]
+    state: Option<String>,
+    /// Maximum number of holds to list.
+    #[arg(long, default_value_t = 100)]
+    limit: u32,
+    /// Continue from the cursor that the previous page printed.
+    #[arg(long)]
+    cursor: Option<String>,
+}
+
+impl HoldListArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let mut columns = vec!["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
+        let body = if self.item.is_some() || self.item_named.is_some() {
+            self.page(client, self.limit, self.cursor.clone()).await?
+        } else if self.unit.is_some() {
+            return Err(CliError::Usage("--unit needs the item that has the unit".into()));
+        } else {
+            columns.retain(|column| *column != "buyer");
+            columns.insert(1, "item");
+            self.pages_of_buyer(client).await?
+        };
+        let holds = list_in(&body);
+        columns.extend(holds.iter().any(|hold| hold.has("units")).then_some("units"));
+        console.data(&body, || rows(holds, &columns));
+        if let Some(next) = body["next_cursor"].as_str() {
+            console.message(&format!("more: --cursor {next}"));
+        }
+        Ok(())
+    }
+
+    /// Joins pages, which may be short or empty, until the limit or the end is reached.
+    async fn pages_of_buyer(&self, client: &Client) -> Result<Value, CliError> {
+        let (mut holds, mut cursor, mut left) = (Vec::new(), self.cursor.clone(), self.limit);
+        loop {
+            let page = self.page(client, left.min(LIST_LIMIT_MAX), cursor).await?;
+            holds.extend_from_slice(page.list("holds"));
+            left = left.saturating_sub(page.list("holds").len() as u32);
+            cursor = page["next_cursor"].as_str().map(str::to_owned);
+            if left == 0 || cursor.is_none() {
+                return Ok(without_nulls(json!({"holds": holds, "next_cursor": cursor})));
+            }
+        }
+    }
+
+    async fn page(
+        &self,
+        client: &Client,
+        limit: u32,
+        cursor: Option<String>,
+    ) -> Result<Value, CliError> {
+        let query = query(&[
+            ("item", self.item.clone().or_else(|| self.item_named.clone())),
+            ("buyer", self.buyer.clone()),
+            ("unit", self.unit.clone()),
+            ("state", self.state.clone()),
+            ("limit", Some(limit.to_string())),
+            ("cursor", cursor),
+        ]);
+        Ok(client.get(&format!("/v1/holds?{query}")).await?.body)
+    }
+}

@@ -1,0 +1,62 @@
+//! `holdfast item stock`: the stock of several items in one table.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use serde_json::{Value, json};
+use unicode_normalization::UnicodeNormalization;
+
+use crate::api::LIST_LIMIT_MAX;
+use crate::cli::CliError;
+use crate::cli::json::JsonFields;
+use crate::cli::output::{Console, rows};
+use crate::cli::request::for_each_listed;
+use crate::client::{Client, path_segment};
+
+/// The names in one request. So many of the longest fit the 8 KiB that proxies allow a URL.
+const NAMES_AT_ONCE: usize = 20;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct StockArgs {
+    /// The items' ids.
+    #[arg(value_name = "ITEM", required_unless_present = "prefix")]
+    items: Vec<String>,
+    /// Show all items whose ids begin with this text instead.
+    #[arg(long, conflicts_with = "items")]
+    prefix: Option<String>,
+}
+
+impl StockArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let mut seen = BTreeSet::new();
+        let names = self.items.iter().map(|name| name.nfc().collect::<String>());
+        let mut names: Vec<String> = names.filter(|name| seen.insert(name.clone())).collect();
+        let by_name = names.chunks(NAMES_AT_ONCE).map(|names| {
+            let pairs = names.iter().map(|name| format!("item={}", path_segment(name)));
+            pairs.collect::<Vec<_>>().join("&")
+        });
+        let by_prefix = self.prefix.as_deref().map(path_segment);
+        let by_prefix = by_prefix.map(|prefix| format!("prefix={prefix}&limit={LIST_LIMIT_MAX}"));
+        let mut items: Vec<Value> = Vec::new();
+        for query in by_name.chain(by_prefix) {
+            for_each_listed(client, &format!("/v1/stock?{query}"), async |item| {
+                items.push(item.clone());
+                Ok(())
+            })
+            .await?;
+        }
+        let mut columns = vec!["item", "state", "available", "held", "sold", "total"];
+        let optional = ["shipped", "on_hand", "allowance", "short", "revision"];
+        columns.extend(optional.into_iter().filter(|it| items.iter().any(|item| item.has(it))));
+        console.data(&json!({"items": items}), || rows(&items, &columns));
+        for item in &items {
+            seen.remove(item.text("item"));
+        }
+        names.retain(|name| seen.contains(name));
+        if names.is_empty() {
+            return Ok(());
+        }
+        let quoted: Vec<String> = names.iter().map(|name| format!("{name:?}")).collect();
+        Err(CliError::Broken(format!("no such item: {}", quoted.join(", "))))
+    }
+}
