@@ -11,8 +11,9 @@ use super::time::Timestamp;
 pub struct ItemAdjustment {
     /// When the change took effect.
     pub at: Timestamp,
-    /// Units added (positive) or removed (negative). Absent only for a `set_total` from before
-    /// schema version 4.
+    /// Units added (positive) or removed (negative). On a tracked item it is the change of
+    /// `on_hand` plus `allowance`. Absent for a `set_total` from before schema version 4, or on an
+    /// item whose wanted total was negative.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub delta: Option<i64>,
@@ -26,6 +27,18 @@ pub struct ItemAdjustment {
     pub region: Option<String>,
     /// The reason given in the request; empty if there was none.
     pub reason: String,
+    /// The units on the shelf, if the request was a count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub on_hand: Option<i64>,
+    /// With `on_hand`: the shipped units that the caller had read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub shipped: Option<u64>,
+    /// The allowance, if the request set it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub allowance: Option<i64>,
 }
 
 /// A page of an item's adjustments (`GET /v1/items/{item}/adjustments`).

@@ -3,30 +3,29 @@
 use crate::server::ledger as engine;
 use crate::server::ledger::frozen::Freeze;
 pub use crate::server::ledger::frozen::{
-    Answer, Batch, BatchOf, BatchRef, Command, CommandOf, Commands, Configure, Define,
-    DefineSpread, Definition, Duty, Found, HoldState, HoldView, ItemView, OpenBucket, Place,
-    PlaceRef, Placement, Precheck, Query, Receipt, Refusal,
+    Answer, Audit, Batch, BatchOf, BatchRef, BucketAudit, Command, CommandOf, Commands, Configure,
+    CountMismatch, Define, DefineSpread, Definition, Duty, Found, HoldState, HoldView, ItemView,
+    OpenBucket, Place, PlaceRef, Placement, Precheck, Query, Receipt, Recount, Refusal,
 };
 pub use crate::server::ledger::{
-    AcceptStock, Adjust, Audit, Availability, BucketAudit, BucketId, BucketPlacement, BucketRef,
-    BucketStock, Change, CommitPoint, Confirm, CopyAnswered, CopyState, CopyView, CountMismatch,
-    Delete, Demand, DutyCursor, ENDED_OPERATIONS_MAX, EntryBudget, EraseCopy, Extend, Figures,
-    HoldId, HoldIdText, HoldRules, HoldTerms, ItemCursor, ItemName, ItemNumber, ItemRef,
-    ItemSummary, KeyHasher, KeyScope, LeaderId, Ledger, Level, Levels, LoadError, LogIndex,
-    LowerBegin, LowerEnd, Mode, NameRef, NodeId, NodeOperation, NotAHoldId, Operation,
-    OperationKind, OperationState, OperationStep, PREFETCH_MAX, PageKey, PairLevel, PauseReason,
-    Placed, Prefetched, QUANTITY_MAX, ROSTER_NODES_MAX, ROSTER_SHARD, Recount, RegionInfo,
-    RegionOrdinal, RegionPlan, Release, Retire, Return, Roster, RosterNode, RosterRole,
-    SchemaRange, SchemaVersion, Scope, ScopeRef, SendStock, SetLayout, SetMode, SetRoster,
-    SetSchema, Settings, SettleStock, ShardId, SoldOutItem, Ticket, Turn, UnixMs, Void, home_shard,
+    AcceptStock, Adjust, Availability, BucketId, BucketPlacement, BucketRef, BucketStock, Change,
+    CommitPoint, Confirm, CopyAnswered, CopyState, CopyView, Delete, Demand, DutyCursor,
+    ENDED_OPERATIONS_MAX, EntryBudget, EraseCopy, Extend, Figures, HoldId, HoldIdText, HoldRules,
+    HoldTerms, ItemCursor, ItemName, ItemNumber, ItemRef, ItemSummary, KeyHasher, KeyScope,
+    LeaderId, Ledger, Level, Levels, LoadError, LogIndex, LowerBegin, LowerEnd, Mode, NameRef,
+    NodeId, NodeOperation, NotAHoldId, Operation, OperationKind, OperationState, OperationStep,
+    PREFETCH_MAX, PageKey, PairLevel, PauseReason, Placed, Prefetched, QUANTITY_MAX,
+    ROSTER_NODES_MAX, ROSTER_SHARD, RegionInfo, RegionOrdinal, RegionPlan, Release, Retire, Return,
+    Roster, RosterNode, RosterRole, SchemaRange, SchemaVersion, Scope, ScopeRef, SendStock,
+    SetLayout, SetMode, SetRoster, SetSchema, Settings, SettleStock, ShardId, SoldOutItem, Ticket,
+    Turn, UnixMs, Void, home_shard,
 };
 
 // Earlier names and paths.
-pub use self::Precheck as Foreseen;
+pub use self::{CountMismatch as Astray, Precheck as Foreseen};
 pub use crate::server::ledger::{
-    CountMismatch as Astray, ItemSummary as RollEntry, KeyHasher as KeyNames,
-    PREFETCH_MAX as LOOKED_AT_MAX, Prefetched as Seen, ROSTER_NODES_MAX as SEATS_MAX,
-    RosterNode as Seat, RosterRole as SeatRole,
+    ItemSummary as RollEntry, KeyHasher as KeyNames, PREFETCH_MAX as LOOKED_AT_MAX,
+    Prefetched as Seen, ROSTER_NODES_MAX as SEATS_MAX, RosterNode as Seat, RosterRole as SeatRole,
 };
 
 impl Ledger {

@@ -28,6 +28,7 @@ mod retryable;
 mod sales;
 mod seat_verbs;
 mod seats;
+mod shelf;
 #[path = "../skip/mod.rs"]
 mod skip;
 mod stock;

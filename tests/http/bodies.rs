@@ -51,7 +51,11 @@ async fn bodies_with_newer_members_decode_as_the_released_types() {
     let newer = ["/items/1/buyer_required", "/items/1/waiting"];
     decodes_as::<api::ItemList>(&shop.get("/v1/items").await, &newer);
     let stock = shop.get("/v1/items/ticket/availability?detail=buckets").await;
-    decodes_as::<api::Availability>(&stock, &["/waiting", "/waiting_holds"]);
+    decodes_as::<api::Availability>(
+        &stock,
+        &["/waiting", "/waiting_holds", "/revision", "/shipped"],
+    );
+    decodes_as::<api::Audit>(&shop.get("/v1/items/ticket/audit").await, &["/shipped", "/excess"]);
     let refused = shop.place("ticket", "bob", r#"{"quantity":1,"buyer":"bob"}"#).await;
     decodes_as::<api::Problem>(&refused, &["/waiting"]);
 
@@ -111,6 +115,7 @@ fn each_member_of_a_released_type_is_in_the_schema_of_the_server() {
         assert!(is_relaxed || current["required"] == released["required"], "{}", T::name());
     }
     let checks = [
+        check::<api::AdjustItem>,
         check::<api::Availability>,
         check::<api::Cluster>,
         check::<api::ConfirmHold>,
@@ -136,9 +141,10 @@ fn each_member_that_may_be_a_log_position_is_hidden_or_known_to_be_safe() {
     let refused_to_such_tenants = "Digest.applied ItemEvent.revision ReplicaOf.applied \
                                    Shard.applied Shard.last_log ShardMembers.committed \
                                    StockEvent.revision";
-    let no_positions = "AccessChange.revision AccessStatus.revision Item.revision \
-                        ItemLayout.revision LayoutPlan.revision NodeAccess.revision \
-                        Problem.revision Section.revision TenantLimits.hide_positions";
+    let no_positions = "AccessChange.revision AccessStatus.revision Availability.revision \
+                        Item.revision ItemLayout.revision LayoutPlan.revision \
+                        NodeAccess.revision Problem.revision Section.revision \
+                        TenantLimits.hide_positions";
     let known = [hidden, refused_to_such_tenants, no_positions];
     let mut found = BTreeSet::new();
     for (schema, body) in schemas().as_object().expect("schemas") {

@@ -11,5 +11,6 @@ mod properties;
 mod recorded;
 mod replay;
 mod retention;
+mod shelf;
 mod version_4;
 mod version_6;

@@ -4,8 +4,9 @@
 //! hold's last change, and the bits of a hold's id.
 
 use holdfast::server::ledger::{
-    Answer, Audit, Availability, BucketAudit, Configure, CopyState, Demand, Duty, Found, HoldId,
-    HoldState, HoldView, ItemView, Levels, Mode, Precheck, Receipt, Refusal, SoldOutItem, UnixMs,
+    Answer, Audit, Availability, BucketAudit, BucketStock, Configure, CopyState, Demand, Duty,
+    Found, HoldId, HoldState, HoldView, ItemView, Levels, Mode, Precheck, Receipt, Refusal,
+    ShelfFigures, SoldOutItem, UnixMs,
 };
 
 /// Maps a hold's id to its name in the script.
@@ -69,6 +70,7 @@ fn refused(refusal: &Refusal, name: Naming) -> String {
         Refusal::HoldConfirmed { hold } => format!("hold-confirmed: {}", view(hold, name)),
         Refusal::HoldReleased { hold } => format!("hold-released: {}", view(hold, name)),
         Refusal::NotSold { hold } => format!("not-sold: {}", view(hold, name)),
+        Refusal::HoldShipped { hold } => format!("hold-shipped: {}", view(hold, name)),
         Refusal::ExtendBudgetSpent { extends_used, latest } => {
             format!("extend-budget-spent used={extends_used} latest={latest}")
         }
@@ -112,6 +114,9 @@ pub(crate) fn view(hold: &HoldView, name: Naming) -> String {
     if hold.state == HoldState::Held {
         text += &format!(" left={}", hold.extends_left);
     }
+    if hold.shipped() > 0 {
+        text += &format!(" shipped={}", hold.shipped());
+    }
     if let Some(buyer) = &hold.buyer {
         text += &format!(" buyer={buyer}");
     }
@@ -145,7 +150,14 @@ fn item_view(item: &ItemView) -> String {
     for (key, value) in &item.definition.metadata {
         text += &format!(" meta.{key}={value}");
     }
-    text
+    text + &shelf(item.shelf)
+}
+
+fn shelf(figures: Option<ShelfFigures>) -> String {
+    let Some(ShelfFigures { on_hand, allowance, short, .. }) = figures else {
+        return String::new();
+    };
+    format!(" on_hand={on_hand} allowance={allowance} short={short}")
 }
 
 /// Returns what was found as a script writes it, one line each.
@@ -160,6 +172,12 @@ pub(crate) fn found(found: &Found, name: Naming) -> Vec<String> {
             items.iter().map(|item| format!("{} {}", item.name, item_view(item))).collect()
         }
         Found::Availability(stock) => availability(stock),
+        Found::Stock(stock, facts) => {
+            let BucketStock { available, held, sold, .. } = stock.buckets[0];
+            let (revision, shipped, shelf) = (facts.revision, facts.shipped, shelf(facts.shelf));
+            let units = format!("available={available} held={held} sold={sold} shipped={shipped}");
+            vec![format!("revision={revision} {units}{shelf}")]
+        }
         Found::Audit(audit) => audit.buckets.iter().map(|b| audit_line(audit, b)).collect(),
         Found::Recount(recount) => {
             vec![format!("astray={} done={}", recount.astray.len(), recount.next.is_none())]

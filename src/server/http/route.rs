@@ -160,12 +160,13 @@ routes! {
     RemoveWebhook DELETE "/v1/webhooks/{name}" remove_webhook => webhooks::remove;
     ReadBackup GET "/admin/v1/backup" read_backup => backup::read;
     NoteBackup POST "/admin/v1/backup/stored" note_backup => backup::note_stored;
+    ShipHold POST "/v1/holds/{id}/ship" ship_hold => holds::transition, HoldAction::Ship;
 }
 
 impl Route {
     /// Returns whether the request, or each operation in it, has an idempotency key.
     pub(crate) fn has_keys(self) -> bool {
-        advice::action_of(self).is_some()
+        advice::action_of(self).is_some_and(HoldAction::has_key)
             || matches!(self, Route::BatchHolds | Route::AdjustItem | Route::MoveStock)
     }
 }

@@ -242,9 +242,9 @@ impl HttpState {
 fn refuse(route: Route, call: &HttpCall, mut failure: HttpError) -> Response {
     failure.problem.show(call.positions());
     explain::request(&mut failure, &call.body);
+    let mut failure = if route.has_keys() { failure } else { failure.for_keyless_change() };
     if let Some(action) = advice::action_of(route) {
         advice::advise(&mut failure.problem, action);
     }
-    let failure = if route.has_keys() { failure } else { failure.for_keyless_change() };
     failure.into_response(&call.parts.uri)
 }

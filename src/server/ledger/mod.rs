@@ -12,6 +12,7 @@
 //! | `item/` | definitions, layouts, copies, lowering, deletion |
 //! | `bucket/` | stock counters, transfers, expiry, retention |
 //! | `hold/` | ids, grants, the limit per buyer, transitions |
+//! | `shelf/` | shipments, counts, allowances, write-offs |
 //! | `waiting/` | waiting lists |
 //! | `seats/` | distinct items: sections, named and best units, the map |
 //! | `draw/` | draws: buyers' numbers and the mark |
@@ -51,6 +52,7 @@ mod refusal;
 mod roster;
 mod schema;
 pub(crate) mod seats;
+mod shelf;
 mod slot;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -84,6 +86,7 @@ pub use query::*;
 pub use refusal::*;
 pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion};
+pub use shelf::ShelfFigures;
 pub(crate) use waiting::rules::WaitingRules;
 pub(crate) use waiting::{HoldWait, WaitingFigures, WaitingTotals};
 

@@ -146,6 +146,8 @@ pub enum Refusal {
     Throttled(Throttled),
     /// A value is well formed, but the state of the hold or item does not allow it.
     Infeasible { field: String, obstacle: Obstacle },
+    /// The units to bring back have shipped.
+    HoldShipped { hold: Box<HoldView> },
 }
 
 impl Refusal {

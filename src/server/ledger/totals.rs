@@ -50,9 +50,9 @@ impl TotalsShare {
     pub(super) const NONE: TotalsShare = TotalsShare { counters: [0; 5], ranked: None };
 }
 
-fn counters(Bucket { stock, holds, .. }: &Bucket) -> [u64; 6] {
-    let counts = holds.counts;
-    [stock.available, stock.held, stock.sold, counts.held, counts.sold, counts.ended]
+fn counters(bucket @ Bucket { stock, holds, .. }: &Bucket) -> [u64; 6] {
+    let (available, counts) = (stock.available.saturating_sub(bucket.excess()), holds.counts);
+    [available, stock.held, stock.sold, counts.held, counts.sold, counts.ended]
 }
 
 /// Returns the [`counters`] with which a bucket is currently counted.

@@ -200,6 +200,14 @@ faults! {
     MarkSkipsReplica "mark-skips-replica" "4: a backup's mark does not wait for its replica",
     BaseRetainsNoLog "base-retains-no-log" "4: the log is purged while a base is being read",
 
+    // Shipments and counts.
+    ShipFalls "ship-falls" "9: a late shipment lowers a hold's running total",
+    CountUsesPresent "count-uses-present" "2: a count adds the units that shipped after it",
+    PreOrderForgotten "pre-order-forgotten" "2: a tracked item forgets an unshipped sale",
+    RunSellsExcess "run-sells-excess" "2: a run of placements sells units that the shelf lacks",
+    ShortfallForgotten "shortfall-forgotten" "2: a short item sells the units that come back",
+    WriteOffRestocks "write-off-restocks" "2: a return without restock puts its units on sale",
+
     // The partition suite.
     SmallWaitFirst "small-wait-first" "13: a small wait passes an older one that the units cover",
     OfferEntryLate "offer-entry-late" "13: released or returned units idle until the next entry",

@@ -15,6 +15,7 @@ fn named(statement: &Statement) -> Destination<'_> {
             Query::Receipt(scope) => Destination::Owner(scope.borrowed()),
             Query::Item(name)
             | Query::Availability(name)
+            | Query::Stock(name)
             | Query::Audit(name)
             | Query::Sums(name)
             | Query::Recount { name, .. }

@@ -61,6 +61,7 @@ refusal_labels! {
     LowerInSteps => "lower-in-steps",
     RegionClosed => "region-closed",
     NotAdmitted => "not-admitted",
+    HoldShipped => "hold-shipped",
 }
 
 #[derive(Debug)]

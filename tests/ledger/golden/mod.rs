@@ -139,6 +139,9 @@ fn every_command_and_every_refusal_of_the_ledger_has_a_script() {
         "delete_abort",
         "delete_commit",
         "move",
+        "ship",
+        "count",
+        "write_off",
     ];
     let refusals = [
         "sold-out",
@@ -169,6 +172,7 @@ fn every_command_and_every_refusal_of_the_ledger_has_a_script() {
         "not-under-way",
         "not-answered",
         "lower-in-steps",
+        "hold-shipped",
     ];
     let has = |start: String| all.lines().any(|line| line.starts_with(&start));
     for command in commands {

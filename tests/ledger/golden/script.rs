@@ -29,6 +29,8 @@ use holdfast::server::ledger::*;
 use crate::model::laws;
 use crate::notation;
 
+#[path = "shelf.rs"]
+mod shelf;
 #[path = "spread.rs"]
 mod spread;
 
@@ -204,7 +206,7 @@ impl World {
             "figures" => return Ok(vec![self.figures()]),
             "image" => return self.name_image(&line),
             "hold" | "receipt" | "item" | "items" | "availability" | "audit" | "holds"
-            | "sold_out" | "levels" | "duties" => {
+            | "sold_out" | "levels" | "duties" | "stock" => {
                 let query = self.query(&line)?;
                 let found = self.shards[self.on].ledger.run_query(&query);
                 return Ok(notation::found(&found, &self.naming()));
@@ -383,6 +385,7 @@ impl World {
                 Query::Items { tenant, after: line.text("after"), limit }
             }
             "availability" => Query::Availability(line.item()?),
+            "stock" => Query::Stock(line.item()?),
             "audit" => Query::Audit(line.item()?),
             "holds" => Query::Holds {
                 name: line.item()?,
@@ -443,6 +446,7 @@ impl World {
                 let (hold, quantity) = (self.hold(line)?, line.number("qty")?);
                 Command::Return(Return { hold, tenant, key, quantity })
             }
+            "ship" | "count" | "write_off" => self.shelf(line, key)?,
             "void" => Command::Void(Void { scope: World::scope(line)? }),
             "advance" => Command::Advance,
             "open" | "send" | "move" | "accept" | "settle" | "claim" | "by_hand" => {

@@ -44,7 +44,7 @@ impl Route {
             | ListStock | ListEvents | ReadSelf | ReadSection | ListSections | ReadUnits
             | ReadDraw | ListWebhooks | ReadWebhook => Permission::Tenant(Scopes::READ),
             PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
-            | VoidKey => Permission::Tenant(Scopes::SELL),
+            | VoidKey | ShipHold => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
             | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
             | RemoveWebhook => Permission::Tenant(Scopes::CONFIGURE),

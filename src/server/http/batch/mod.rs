@@ -53,7 +53,9 @@ pub(super) fn charge(
     batch: Option<&ParsedBatch>,
 ) -> Result<Option<InFlightPermit>, HttpError> {
     let is_finish = |operation: &ParsedOperation| match operation {
-        ParsedOperation::Other(action, _) => *action != HoldAction::Return,
+        ParsedOperation::Other(action, _) => {
+            !matches!(action, HoldAction::Return | HoldAction::Ship)
+        }
         ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
     };
     let is_urgent = batch.is_some_and(|batch| batch.parsed.iter().all(is_finish));
@@ -305,13 +307,14 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         Some("confirm") => HoldAction::Confirm,
         Some("release") => HoldAction::Release,
         Some("return") => HoldAction::Return,
+        Some("ship") => HoldAction::Ship,
         Some("void") => HoldAction::Void,
         Some(_) | None => {
-            let rule = "must be place, extend, confirm, release, return or void";
+            let rule = "must be place, extend, confirm, release, return, ship or void";
             return Err(HttpError::invalid("op", rule));
         }
     };
-    let has_key = fields.has("key");
+    let has_key = fields.has("key") || !action.has_key();
     let key = fields.id_text("key").unwrap_or_default();
     if action == HoldAction::Place {
         let item = fields.required().id_text("item").unwrap_or_default();
@@ -382,7 +385,8 @@ fn result_of(
     classified.map_err(|failure| advised(action, failure))
 }
 
-fn advised(action: HoldAction, mut failure: HttpError) -> HttpError {
+fn advised(action: HoldAction, failure: HttpError) -> HttpError {
+    let mut failure = if action.has_key() { failure } else { failure.for_keyless_change() };
     advice::advise(&mut failure.problem, action);
     failure
 }

@@ -32,8 +32,8 @@ struct EventBody {
     id: String,
     /// Names the cluster.
     source: String,
-    /// `hold.` and waiting, gathering, placed, extended, confirmed, released, expired or returned;
-    /// `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
+    /// `hold.` and waiting, gathering, placed, extended, confirmed, released, expired, returned or
+    /// shipped; `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
     #[serde(rename = "type")]
     kind: &'static str,
     /// The item.
@@ -82,6 +82,22 @@ struct StockEvent {
     held: u64,
     /// Units sold.
     sold: u64,
+    /// Of a tracked item: the sold units that have shipped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    shipped: Option<u64>,
+    /// Of a tracked item: the units on the shelf, including held and unshipped ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    on_hand: Option<i64>,
+    /// Of a tracked item: the units sold beyond the shelf; if negative, the safety stock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    allowance: Option<i64>,
+    /// Of a tracked item: the held and unshipped units that the shelf lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    short: Option<u64>,
     /// The log index of the change.
     revision: u64,
     /// The number of the event within its revision.
@@ -112,7 +128,7 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
             let hold = HoldBody::new(*view, Positions::Visible);
             EventState::Hold(Box::new(HoldEvent { hold, returned, step }))
         }
-        EventData::Stock { bucket, region, available, held, sold } => {
+        EventData::Stock { bucket, region, available, held, sold, shelf } => {
             EventState::Stock(StockEvent {
                 item: item.to_owned(),
                 number: bucket.item.0,
@@ -121,6 +137,10 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
                 available,
                 held,
                 sold,
+                shipped: shelf.map(|shelf| shelf.shipped),
+                on_hand: shelf.map(|shelf| shelf.on_hand),
+                allowance: shelf.map(|shelf| shelf.allowance),
+                short: shelf.map(|shelf| shelf.short),
                 revision,
                 step,
             })

@@ -104,12 +104,16 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String, format = DateTime)]
     offered_at: Option<Timestamp>,
+    /// The sold units that have shipped; absent while there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    shipped: Option<u64>,
 }
 
 impl HoldBody {
     pub(crate) fn new(mut view: HoldView, positions: Positions) -> HoldBody {
-        let (note, facts) = (view.note.clone(), view.facts.take());
-        let mut body = HoldBody::basic(view, positions);
+        let (note, shipped, facts) = (view.note.clone(), view.shipped(), view.facts.take());
+        let mut body = HoldBody::basic(view, shipped, positions);
         if body.state == HoldStateName::Released {
             body.release_reason = note;
         } else {
@@ -130,7 +134,8 @@ impl HoldBody {
     /// Returns the short form of a hold inside a problem. A waiting hold is `held` there, so that
     /// every problem decodes as [`crate::api::Problem`].
     pub(crate) fn in_problem(view: HoldView) -> HoldBody {
-        let mut body = HoldBody::basic(view, Positions::Hidden);
+        let shipped = view.shipped();
+        let mut body = HoldBody::basic(view, shipped, Positions::Hidden);
         if body.state == HoldStateName::Waiting {
             body.state = HoldStateName::Held;
         }
@@ -149,8 +154,8 @@ impl HoldBody {
         body
     }
 
-    /// Returns a hold without its note and its facts.
-    fn basic(view: HoldView, positions: Positions) -> HoldBody {
+    /// Returns a hold without its note and its other facts.
+    fn basic(view: HoldView, shipped: u64, positions: Positions) -> HoldBody {
         let left_ms = view.expires_at.0.saturating_sub(view.now.0);
         let (state, expires_in_ms) = match view.state {
             HoldState::Waiting => (HoldStateName::Waiting, left_ms),
@@ -187,6 +192,7 @@ impl HoldBody {
             ahead: None,
             wait_ms: None,
             offered_at: None,
+            shipped: Some(shipped).filter(|units| *units > 0),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Hold routes: place, read, list, extend, confirm, release and return.
+//! Hold routes: place, read, list, extend, confirm, release, return and ship.
 
 pub(super) mod bodies;
 pub(super) mod keys;
@@ -23,9 +23,10 @@ use super::request::{HttpCall, Parameters, explain};
 use super::response::{self, HandlerResult};
 use super::seats::{self, choice};
 use super::state::HttpState;
+use crate::api::UNITS_MAX;
 use crate::server::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
-    PlaceOptions, PlaceRef, Query, Release, Return,
+    PlaceOptions, PlaceRef, Query, Release, Return, ReturnOptions, Ship,
 };
 use crate::server::raft::{PackedCommand, PackedPlace};
 use crate::server::service::StockRequest;
@@ -42,7 +43,15 @@ pub(crate) enum HoldAction {
     Confirm,
     Release,
     Return,
+    Ship,
     Void,
+}
+
+impl HoldAction {
+    /// Returns whether the operation needs an idempotency key.
+    pub(crate) fn has_key(self) -> bool {
+        self != HoldAction::Ship
+    }
 }
 
 /// The result of a successful operation.
@@ -72,7 +81,7 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
             return Err(HttpError::unexpected(&hold));
         }
         (HoldAction::Place | HoldAction::Extend | HoldAction::Confirm, _) => require_held(hold)?,
-        (HoldAction::Release | HoldAction::Return | HoldAction::Void, _) => hold,
+        (HoldAction::Release | HoldAction::Return | HoldAction::Ship | HoldAction::Void, _) => hold,
     };
     let status = match action == HoldAction::Place {
         // Also for a replay: callers take 200 and 201 to mean that units are set aside.
@@ -155,7 +164,12 @@ pub(crate) fn transition_command(
         }),
         HoldAction::Return => {
             let quantity = fields.units("quantity");
-            choice::give_back(Return { hold, tenant, key, quantity }, fields)
+            let write_off = fields.boolean("restock") == Some(false);
+            let options = ReturnOptions { write_off, lines: fields.flag("lines") };
+            choice::give_back(Return { hold, tenant, key, quantity }, options, fields)
+        }
+        HoldAction::Ship => {
+            Command::Ship(Ship { hold, tenant, shipped: fields.integer("shipped", 0, UNITS_MAX) })
         }
         HoldAction::Place | HoldAction::Void => {
             unreachable!("place and void are not transitions")
@@ -183,14 +197,15 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     respond(call, HoldAction::Place, answer.expanded(place), None, &origin)
 }
 
-/// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`
+/// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`, `/ship`
 pub(crate) async fn transition(
     state: &HttpState,
     call: &HttpCall,
     action: HoldAction,
 ) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.into_owned());
+    let tenant = call.tenant()?.to_owned();
+    let key = if action.has_key() { call.key()?.into_owned() } else { String::new() };
     let mut fields = call.optional_fields()?;
     let hold = call.hold()?;
     let command = transition_command(action, &mut fields, hold, tenant, key);

@@ -106,12 +106,26 @@ pub(crate) struct ConfirmRequest {
 #[serde(deny_unknown_fields)]
 #[schema(as = ReturnHold)]
 pub(crate) struct ReturnRequest {
-    /// The units to return; by default all that are still sold.
+    /// The units to return; by default all that are sold and not shipped.
     #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     quantity: Option<u64>,
     /// The named units to act on; all when absent.
     #[schema(nullable = false, min_items = 1, max_items = 64)]
     units: Option<Vec<String>>,
+    /// False keeps the units off sale: they are written off, or blocked if they have names.
+    restock: Option<bool>,
+    /// True also returns the lines of a cart.
+    lines: Option<bool>,
+}
+
+/// Records that sold units have left (`POST /v1/holds/{id}/ship`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ShipHold)]
+pub(crate) struct ShipRequest {
+    /// The hold's units that have shipped so far; by default all that are sold. It never falls.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    shipped: Option<u64>,
 }
 
 /// Up to 1,000 independent operations (`POST /v1/holds:batch`).
@@ -208,6 +222,10 @@ enum OperationRequest {
         /// The named units to act on; all when absent.
         #[schema(nullable = false, min_items = 1, max_items = 64)]
         units: Option<Vec<String>>,
+        /// False keeps the units off sale: they are written off, or blocked if they have names.
+        restock: Option<bool>,
+        /// True also returns the lines of a cart.
+        lines: Option<bool>,
     },
     /// Voids a placing key permanently.
     Void {
@@ -219,5 +237,12 @@ enum OperationRequest {
         buyer: Option<String>,
         /// The region that the placement named.
         region: Option<String>,
+    },
+    /// Records that sold units have left. Needs no key.
+    Ship {
+        /// The hold's id.
+        hold: String,
+        /// The hold's units that have shipped so far; by default all that are sold.
+        shipped: Option<u64>,
     },
 }

@@ -1,10 +1,10 @@
-//! Answers an extend, confirm, release or return, for single calls and batches alike.
+//! Answers an extend, confirm, release, return or ship, for single calls and batches alike.
 //!
 //! The answers to logged entries never change, so the ledger's misleading ones are corrected here.
 
 use super::HoldAction;
 use super::shortage;
-use crate::server::http::problem::{HttpError, Origin, map_answer};
+use crate::server::http::problem::{HttpError, Origin, holds, map_answer};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{Answer, Command, Extend, HoldView, Refusal};
 use crate::server::runtime::Instant;
@@ -46,6 +46,10 @@ pub(crate) async fn conclude(
                     false => Answer::Refused(Refusal::HoldConfirmed { hold }),
                 };
             }
+        } else if let (HoldAction::Ship, Answer::Refused(Refusal::NotSold { hold })) =
+            (action, &*answer)
+        {
+            return Err(holds::not_sold_for_shipping((**hold).clone()).with_origin(origin));
         } else if let Answer::Refused(Refusal::Invalid { field, rule }) = answer
             && field == "key"
             && let Some(Command::Extend(extend)) = subject

@@ -1,15 +1,21 @@
-//! Adjustment routes: change an item's total, and list past changes.
+//! Adjustment routes: change an item's total, count it, and list past changes.
 
 use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::conditions::{self, IfMatch};
 use super::{item_response, multi_step, spread};
 use crate::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
-use crate::server::http::problem::{HttpError, not_found};
+use crate::server::http::problem::{HttpError, Origin, map_answer, not_found};
 use crate::server::http::request::HttpCall;
+use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::{Adjust, AdjustmentView, Change, ItemName};
+use crate::server::ledger::{
+    Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, ItemName, ItemView,
+    ShelfReport,
+};
 use crate::server::shard::Consistency;
 
 /// `GET /v1/items/{item}/adjustments`
@@ -37,12 +43,43 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 fn adjustment(view: AdjustmentView) -> ItemAdjustment {
-    let AdjustmentView { at, delta, set_total, region, reason, number: _ } = view;
-    ItemAdjustment { at: response::time(at), delta, set_total, region, reason }
+    let AdjustmentView { at, delta, set_total, region, report, reason, number: _ } = view;
+    let (on_hand, shipped) = report.counted.map(|it| (it.on_hand, it.shipped)).unzip();
+    let (at, allowance) = (response::time(at), report.allowance);
+    ItemAdjustment { at, delta, set_total, region, reason, on_hand, shipped, allowance }
 }
 
 /// The longest reason of an adjustment, in bytes.
 const REASON_BYTES_MAX: usize = 256;
+
+/// Changes an item's stock (`POST /v1/items/{item}/adjustments`): by `delta` and `reason`, or, with
+/// `If-Match`, by `set_total`, or by `on_hand` and `shipped`, `allowance`, or both.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = AdjustItem)]
+pub(crate) struct AdjustRequest {
+    /// The units to add (positive) or remove (negative); not 0.
+    #[schema(nullable = false)]
+    delta: Option<i64>,
+    /// The new total. Requires `If-Match`.
+    #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    set_total: Option<u64>,
+    /// The region whose quota changes with the total; with `delta` only.
+    #[schema(nullable = false, min_length = 1, max_length = 128)]
+    region: Option<String>,
+    /// The reason, at most 256 bytes; required with `delta`.
+    #[schema(nullable = false, min_length = 1, max_length = 256)]
+    reason: Option<String>,
+    /// The units counted on the shelf, including held and unshipped ones. Makes the item tracked.
+    #[schema(nullable = false)]
+    on_hand: Option<i64>,
+    /// Required with `on_hand`: the item's `shipped`, as read before counting.
+    #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    shipped: Option<u64>,
+    /// The units to sell beyond the shelf; if negative, the safety stock. Makes the item tracked.
+    #[schema(nullable = false)]
+    allowance: Option<i64>,
+}
 
 /// `POST /v1/items/{item}/adjustments`
 pub(crate) async fn adjust(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -55,6 +92,16 @@ pub(crate) async fn adjust(state: &HttpState, call: &HttpCall) -> HandlerResult 
         Some(IfMatch::OneOf(_)) => conditions::revision(state, call).await?,
     };
     let mut fields = call.fields()?;
+    if ["on_hand", "shipped", "allowance"].into_iter().any(|field| fields.has(field)) {
+        let (report, reason) = read_report(fields)?;
+        let if_revision = if_match.ok_or_else(count_needs_revision)?;
+        let count = Count { name, key, if_revision, report, reason };
+        let (answer, origin) = map_answer(state.submit(call, Command::Count(count)).await?)?;
+        let Answer::Item { item, replayed, .. } = answer else {
+            return Err(HttpError::unexpected(&answer));
+        };
+        return respond((item, replayed, origin));
+    }
     let region = fields.id("region");
     let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
     if has_delta == has_total {
@@ -90,10 +137,38 @@ pub(crate) async fn adjust(state: &HttpState, call: &HttpCall) -> HandlerResult 
     };
     state.require_storable(&[&name.item, &key], call.deadline()?).await?;
     let adjust = Adjust { name, key, change, reason: reason.unwrap_or_default().into_owned() };
-    let (item, replayed, origin) = multi_step::adjust(state, call, adjust).await?;
+    respond(multi_step::adjust(state, call, adjust).await?)
+}
+
+fn respond((item, replayed, origin): (Box<ItemView>, bool, Origin)) -> HandlerResult {
     let mut response = item_response(StatusCode::OK, *item, &origin);
     response::mark_replayed(&mut response, replayed);
     Ok(response)
+}
+
+/// Reads a count or an allowance, and its reason.
+fn read_report(mut fields: Fields<'_>) -> Result<(ShelfReport, String), HttpError> {
+    if fields.has("on_hand") && !fields.has("shipped") {
+        let rule = "must be given with `on_hand`: send the item's `shipped` as it was before the \
+                    count, from /v1/stock";
+        fields.reject("shipped", rule);
+    } else if fields.has("shipped") && !fields.has("on_hand") {
+        fields.reject("shipped", "must be left out without `on_hand`");
+    }
+    for other in ["delta", "set_total", "region"] {
+        fields.read(other, |_| Err::<(), _>("must be left out with `on_hand` or `allowance`"));
+    }
+    let counted = fields.signed("on_hand").zip(fields.integer("shipped", 0, UNITS_MAX));
+    let counted = counted.map(|(on_hand, shipped)| CountedUnits { on_hand, shipped });
+    let report = ShelfReport { counted, allowance: fields.signed("allowance") };
+    let reason = fields.text("reason", REASON_BYTES_MAX).unwrap_or_default().into_owned();
+    fields.finish().map(|()| (report, reason))
+}
+
+fn count_needs_revision() -> HttpError {
+    let detail = "`on_hand` and `allowance` need If-Match with the item's `revision`, as read \
+                  before the count, so that they cannot overwrite a delivery. `*` is not enough.";
+    HttpError::new(ProblemKind::PreconditionRequired, detail)
 }
 
 /// Returns the change for a `delta`. If a region is named, its quota changes with the total.

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::spread::find_shards;
 use crate::api::{self, ProblemKind};
@@ -12,12 +14,50 @@ use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs,
+    BucketAudit, BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs,
 };
 use crate::server::shard::Consistency;
 
 /// The most attempts at an audit while the layout keeps changing.
 const AUDITS_MAX: usize = 3;
+
+/// The conservation sums of an item (`GET /v1/items/{item}/audit`).
+#[derive(Serialize, ToSchema)]
+#[schema(as = Audit)]
+pub(crate) struct AuditBody {
+    /// The item.
+    item: String,
+    /// The item's number.
+    number: u64,
+    /// Whether all conservation checks pass.
+    conserved: bool,
+    /// A description of each failed check.
+    broken: Vec<String>,
+    /// The total stock.
+    total: u64,
+    /// Available units in all buckets. Expired units that are not yet swept count as held.
+    available: u64,
+    /// Held units in all buckets.
+    held: u64,
+    /// Sold units in all buckets.
+    sold: u64,
+    /// Written-off units in all buckets.
+    written_off: u64,
+    /// Units sent minus units accepted, over all pairs of buckets.
+    in_transit: i64,
+    /// Each bucket's equation.
+    buckets: Vec<api::BucketAudit>,
+    /// The totals of each ordered pair of buckets that has transferred stock.
+    transfers: Vec<api::PairAudit>,
+    /// The ledger time of the last entry on the item's shards. On an idle shard this time is old,
+    /// although the figures are current.
+    as_of: api::Timestamp,
+    /// The sold units that have shipped. A forgotten sale counts as shipped.
+    shipped: u64,
+    /// The part of `total` that a tracked item's shelf and allowance do not cover. Available units
+    /// stay off sale up to this number.
+    excess: u64,
+}
 
 /// `GET /v1/items/{item}/audit`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -93,6 +133,8 @@ fn sum_audit(
                     for (_, one) in mismatches.iter().filter(of) {
                         bucket.held_counted = bucket.held_counted.saturating_add_signed(one.held);
                         bucket.sold_counted = bucket.sold_counted.saturating_add_signed(one.sold);
+                        let shipped = &mut bucket.shipped_counted;
+                        *shipped = shipped.saturating_add_signed(one.shipped);
                     }
                     sums.add(shard, positions.index(audit.applied), bucket);
                 }
@@ -112,15 +154,15 @@ struct AuditSums {
     buckets: Vec<api::BucketAudit>,
     /// (donor, receiver) → (sent, accepted).
     pairs: BTreeMap<(BucketId, BucketId), (u64, u64)>,
+    shipped: u64,
+    excess: u64,
+    /// The failed checks of shipments.
+    broken: Vec<String>,
 }
 
 impl AuditSums {
-    fn add(
-        &mut self,
-        shard: ShardId,
-        applied: Position,
-        bucket: crate::server::ledger::BucketAudit,
-    ) {
+    fn add(&mut self, shard: ShardId, applied: Position, bucket: BucketAudit) {
+        self.add_shipments(&bucket);
         for (donor, units) in &bucket.accepted {
             self.pairs.entry((*donor, bucket.bucket)).or_default().1 = *units;
         }
@@ -149,9 +191,23 @@ impl AuditSums {
         });
     }
 
-    fn check(mut self, item: String, number: u64, total: u64, as_of: UnixMs) -> api::Audit {
+    fn add_shipments(&mut self, bucket: &BucketAudit) {
+        let [shipped, counted] = [bucket.shipped, bucket.shipped_counted]
+            .map(|it| it.saturating_add(bucket.sold_forgotten));
+        let (id, sold) = (bucket.bucket.0, bucket.sold);
+        if shipped != counted {
+            self.broken.push(format!("bucket {id}: shipped {shipped} but {counted} counted"));
+        }
+        if shipped > sold {
+            self.broken.push(format!("bucket {id}: shipped {shipped} of {sold} sold"));
+        }
+        self.shipped = self.shipped.saturating_add(shipped);
+        self.excess = self.excess.saturating_add(bucket.excess);
+    }
+
+    fn check(mut self, item: String, number: u64, total: u64, as_of: UnixMs) -> AuditBody {
         self.buckets.sort_by_key(|bucket| bucket.id);
-        let mut broken = Vec::new();
+        let mut broken = self.broken;
         let wide = |n: u64| i128::from(n);
         for b in &self.buckets {
             let name = format!("bucket {}", b.id);
@@ -190,7 +246,7 @@ impl AuditSums {
         let transfers = self.pairs.into_iter().map(|((from, to), (sent, accepted))| {
             api::PairAudit { from: from.0, to: to.0, sent, accepted }
         });
-        api::Audit {
+        AuditBody {
             item,
             number,
             conserved: broken.is_empty(),
@@ -204,6 +260,8 @@ impl AuditSums {
             buckets: self.buckets,
             transfers: transfers.collect(),
             as_of: response::time(as_of),
+            shipped: self.shipped,
+            excess: self.excess,
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::api::{
 };
 use crate::server::collect::CollectTree;
 use crate::server::http::response::time;
-use crate::server::ledger::{ItemSettings, ItemView, Mode, RegionPlan, WaitingTotals};
+use crate::server::ledger::{ItemSettings, ItemView, Mode, RegionPlan, StockFacts, WaitingTotals};
 
 /// Creates or configures an item (`PUT /v1/items/{item}`). The body replaces the whole definition:
 /// omitted fields get their defaults.
@@ -103,6 +103,22 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     waiting: Option<WaitingList>,
+    /// After a change of a tracked item: the units that have shipped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    shipped: Option<u64>,
+    /// With `shipped`: the units on the shelf, including held and unshipped ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    on_hand: Option<i64>,
+    /// With `shipped`: the units sold beyond the shelf; if negative, the safety stock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    allowance: Option<i64>,
+    /// With `shipped`: the held and unshipped units that the shelf lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    short: Option<u64>,
 }
 
 impl From<ItemView> for ItemBody {
@@ -152,6 +168,10 @@ impl From<ItemView> for ItemBody {
             metadata: definition.metadata,
             layout: Layout { home_shard: view.home.0, buckets: buckets.collect() },
             created_at: time(view.created_at),
+            shipped: view.shelf.map(|shelf| shelf.shipped),
+            on_hand: view.shelf.map(|shelf| shelf.on_hand),
+            allowance: view.shelf.map(|shelf| shelf.allowance),
+            short: view.shelf.map(|shelf| shelf.short),
         }
     }
 }
@@ -188,7 +208,8 @@ pub(crate) struct StockBody {
     pub sold: u64,
     /// Units in transit between buckets.
     pub in_transit: u64,
-    /// Units that no placement could take: set aside for a lower total, or blocked.
+    /// Units that no placement could take: set aside for a lower total, blocked, or not on the
+    /// shelf.
     pub earmarked: u64,
     /// The total stock.
     pub total: u64,
@@ -218,9 +239,44 @@ pub(crate) struct StockBody {
     /// Present and true if the item has sections.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub named_units: bool,
+    /// The item's revision, for the `If-Match` of a count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision: Option<u64>,
+    /// The sold units that have shipped. A forgotten sale counts as shipped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub shipped: Option<u64>,
+    /// Of a tracked item: the units on the shelf, including held and unshipped ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub on_hand: Option<i64>,
+    /// Of a tracked item: the units sold beyond the shelf; if negative, the safety stock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub allowance: Option<i64>,
+    /// Of a tracked item: the held and unshipped units that the shelf lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub short: Option<u64>,
 }
 
 impl StockBody {
+    /// Adds the facts of the home shard, whose `shipped` is the sum over all shards.
+    pub(super) fn with_facts(
+        self,
+        StockFacts { revision, shipped, shelf }: StockFacts,
+    ) -> StockBody {
+        StockBody {
+            revision: Some(revision),
+            shipped: Some(shipped),
+            on_hand: shelf.map(|shelf| shelf.on_hand),
+            allowance: shelf.map(|shelf| shelf.allowance),
+            short: shelf.map(|shelf| shelf.short),
+            ..self
+        }
+    }
+
     /// Adds the size of the item's waiting list, if it has one.
     pub(super) fn with_list(self, list: Option<WaitingTotals>) -> StockBody {
         let (waiting, waiting_holds) = list.map(|list| (list.units, list.holds)).unzip();

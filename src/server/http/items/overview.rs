@@ -100,9 +100,9 @@ fn stock_of_named(
 
 /// Sums an item's buckets. Returns `None` if the item has just been deleted.
 fn stock_of(state: &HttpState, name: NameRef<'_>, shards: &[ShardId]) -> Option<StockBody> {
-    let LocalStock { at_home, parts, waiting, mark, has_named_units } =
+    let LocalStock { at_home, parts, facts, waiting, mark, has_named_units } =
         state.gateway.local_stock(name, shards)?;
-    let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false);
+    let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false).with_facts(facts);
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));

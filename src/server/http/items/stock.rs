@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 
 use super::bodies::StockBody;
-use crate::api::{self, SaleState};
+use crate::api::{self, ProblemKind, SaleState};
 use crate::server::http::items;
-use crate::server::http::problem::HttpError;
+use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::{Availability, Found, Mode, Query, ShardId};
+use crate::server::ledger::{
+    Availability, Found, ItemName, Mode, Query, SchemaVersion, ShardId, StockFacts,
+};
 use crate::server::service::shards_of;
 use crate::server::shard::Consistency;
 
@@ -27,13 +29,15 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
     let name = call.item()?;
     let (item, _) = state.find_item(call, &name, consistency).await?;
     let shards = shards_of(&item);
-    let query = Query::Availability(name.clone());
-    let found = state.find_in(call, &shards, &query, consistency).await?;
-    let mut read = Vec::with_capacity(found.len());
+    let found = find_stock(state, call, &name, &shards, consistency).await?;
+    let (mut read, mut facts) = (Vec::with_capacity(found.len()), Vec::new());
     let (home, mut home_origin) = (shards[0], found[0].1);
     for (&shard, (found, _)) in shards.iter().zip(found) {
         if let Found::Availability(stock) = found {
             read.push((shard, *stock));
+        } else if let Found::Stock(stock, more) = found {
+            read.push((shard, *stock));
+            facts.push(more);
         } else if found != Found::NotFound {
             return Err(HttpError::unexpected(&found));
         }
@@ -55,7 +59,29 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
     }
     let mut answer = sum_stock(name.item, at_home.clone(), &read, detail).with_list(list);
     answer.named_units = state.gateway.is_distinct(&item);
+    let answer = match facts.into_iter().reduce(StockFacts::with_copy) {
+        Some(facts) => answer.with_facts(facts),
+        None => StockBody { revision: Some(item.revision), ..answer },
+    };
     Ok(response::json(StatusCode::OK, &answer, &home_origin))
+}
+
+/// Reads an item's stock on each shard, with its shipments if every node can tell them.
+async fn find_stock(
+    state: &HttpState,
+    call: &HttpCall,
+    name: &ItemName,
+    shards: &[ShardId],
+    consistency: Consistency,
+) -> Result<Vec<(Found, Origin)>, HttpError> {
+    if state.node.schema() >= SchemaVersion::SIXTH {
+        match state.find_in(call, shards, &Query::Stock(name.clone()), consistency).await {
+            // A program's own `NodeApi` knows only the released queries.
+            Err(failure) if failure.problem.status == ProblemKind::NotImplemented.status() => {}
+            result => return result,
+        }
+    }
+    state.find_in(call, shards, &Query::Availability(name.clone()), consistency).await
 }
 
 pub(super) fn sum_stock(
@@ -112,6 +138,11 @@ pub(super) fn sum_stock(
         waiting_holds: None,
         mark: None,
         named_units: false,
+        revision: None,
+        shipped: None,
+        on_hand: None,
+        allowance: None,
+        short: None,
     }
 }
 

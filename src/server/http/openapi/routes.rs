@@ -22,12 +22,14 @@ use crate::server::http::admin::bodies::{ClusterBody, JoinedBody};
 use crate::server::http::batch::bodies::BatchBody;
 use crate::server::http::holds::bodies::{HoldBody, HoldPage, ReceiptBody};
 use crate::server::http::holds::requests::{
-    BatchRequest, ConfirmRequest, PlaceRequest, ReturnRequest,
+    BatchRequest, ConfirmRequest, PlaceRequest, ReturnRequest, ShipRequest,
 };
+use crate::server::http::items::adjustments::AdjustRequest;
+use crate::server::http::items::audit::AuditBody;
 use crate::server::http::items::bodies::{ItemBody, ItemPage, ItemRequest, StockBody};
 use crate::server::http::items::overview::{NAMED_ITEMS_MAX, StockList};
 use crate::server::http::problem::draws::NOT_ADMITTED;
-use crate::server::http::problem::holds::{HOLD_GATHERING, PART_OF_CART};
+use crate::server::http::problem::holds::{HOLD_GATHERING, HOLD_SHIPPED, PART_OF_CART};
 use crate::server::http::problem::waiting::{HOLD_WAITING, WAITING_LIST_FULL};
 use crate::server::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
@@ -70,11 +72,11 @@ pub(crate) fn delete_item() -> RouteDoc {
 }
 
 pub(crate) fn adjust_item() -> RouteDoc {
-    RouteDoc::change("items", "Changes an item's total")
+    RouteDoc::change("items", "Changes an item's total, counts it or sets its allowance")
         .keyed()
         .conditional()
         .or(&[UNITS_ARE_NAMED])
-        .body::<api::AdjustItem>(Required::True)
+        .body::<AdjustRequest>(Required::True)
         .example(json!({"delta": 50, "reason": "second batch"}))
         .returns::<ItemBody>(200, "Changed.")
         .or(&[K::StockCommitted, K::PreconditionRequired, K::NotImplemented])
@@ -104,7 +106,7 @@ pub(crate) fn read_availability() -> RouteDoc {
 }
 
 pub(crate) fn audit_item() -> RouteDoc {
-    lookup::<api::Audit>("items", "Checks that every unit of an item is accounted for")
+    lookup::<AuditBody>("items", "Checks that every unit of an item is accounted for")
 }
 
 pub(crate) fn read_layout() -> RouteDoc {
@@ -224,6 +226,16 @@ pub(crate) fn release_hold() -> RouteDoc {
 pub(crate) fn return_hold() -> RouteDoc {
     transition::<ReturnRequest>("Returns sold units to stock")
         .example(json!({"quantity": 1}))
+        .or(&ENDED)
+        .or(&[K::HoldNotSold])
+        .or(&[HOLD_WAITING, HOLD_SHIPPED])
+}
+
+pub(crate) fn ship_hold() -> RouteDoc {
+    RouteDoc::change("holds", "Records that sold units have left")
+        .body::<ShipRequest>(Required::False)
+        .example(json!({"shipped": 1}))
+        .returns::<HoldBody>(200, "The hold's current state.")
         .or(&ENDED)
         .or(&[K::HoldNotSold])
         .or(&[HOLD_WAITING])

@@ -12,12 +12,13 @@ use crate::server::http::route::Route;
 pub(crate) const REPEAT: &str = "The change was proposed and not answered in time: it may be \
     done. Retry with the same key until it is answered.";
 
-const VERBS: [(Route, HoldAction); 6] = [
+const VERBS: [(Route, HoldAction); 7] = [
     (Route::PlaceHold, HoldAction::Place),
     (Route::ExtendHold, HoldAction::Extend),
     (Route::ConfirmHold, HoldAction::Confirm),
     (Route::ReleaseHold, HoldAction::Release),
     (Route::ReturnHold, HoldAction::Return),
+    (Route::ShipHold, HoldAction::Ship),
     (Route::VoidKey, HoldAction::Void),
 ];
 
@@ -55,6 +56,11 @@ pub(crate) fn advice(action: HoldAction) -> (&'static str, &'static str) {
             "return-unanswered",
             "The return was not answered in time: the units may still be sold. Retry with the same \
              key until it is answered, and refund only after 200.",
+        ),
+        HoldAction::Ship => (
+            "ship-unanswered",
+            "The shipment was not answered in time: it may be recorded. Send the same request \
+             until it is answered; a repeat changes nothing.",
         ),
         HoldAction::Void => (
             "void-unanswered",

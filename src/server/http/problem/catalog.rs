@@ -31,6 +31,7 @@ const EXTENSIONS: &[ProblemType] = &[
     waiting::WAITING_LIST_FULL,
     holds::HOLD_GATHERING,
     holds::PART_OF_CART,
+    holds::HOLD_SHIPPED,
 ];
 
 /// A plain request from a client that `http.plain` does not admit.

@@ -1,9 +1,10 @@
-//! The problems of carts.
+//! The problems of carts and shipments.
 
 use super::HttpError;
 use super::body::ProblemBody;
 use super::catalog::ProblemType;
-use crate::server::ledger::HoldId;
+use crate::api::ProblemKind;
+use crate::server::ledger::{HoldId, HoldView};
 
 pub(crate) const HOLD_GATHERING: ProblemType = ProblemType {
     uri: "/problems/hold-gathering",
@@ -23,8 +24,40 @@ pub(crate) const PART_OF_CART: ProblemType = ProblemType {
     retryable: false,
     retry_same_key: false,
     explanation: "A line is extended, confirmed and released with its cart. Send the call to the \
-                  hold that `cart` names. Only a return acts on a line. Nothing was changed.",
+                  hold that `cart` names. Only a return or a shipment acts on a line. Nothing \
+                  was changed.",
 };
+
+pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
+    uri: "/problems/hold-shipped",
+    status: 409,
+    title: "The units have shipped.",
+    retryable: false,
+    retry_same_key: false,
+    explanation: "Only unshipped units can be returned or passed on, because shipping is final. \
+                  When a parcel comes back fit for sale, add its units with a `delta`. Nothing was \
+                  changed.",
+};
+
+pub(super) fn shipped(hold: HoldView) -> HttpError {
+    let (sold, shipped) = (hold.sold, hold.shipped());
+    let detail = format!(
+        "Units sold: {sold}, shipped: {shipped}. Only unshipped units can be returned. When a \
+         parcel comes back fit for sale, add its units with a `delta`."
+    );
+    ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into()
+}
+
+/// Returns the problem of shipping a hold that is still held.
+pub(crate) fn not_sold_for_shipping(hold: HoldView) -> HttpError {
+    let cart = hold.facts.as_ref().and_then(|facts| facts.line).map(|line| line.cart.to_string());
+    let detail = match cart {
+        Some(_) => "The line is not sold yet. If its cart is, the sale reaches it shortly: retry.",
+        None => "The hold is held, not sold. Confirm it before you ship it.",
+    };
+    let problem = ProblemBody::new(ProblemKind::HoldNotSold, detail);
+    ProblemBody { retryable: cart.is_some(), cart, ..problem }.with_hold(hold).into()
+}
 
 pub(super) fn gathering() -> HttpError {
     let detail = "The cart is still gathering its lines. Repeat the placing call with its key.";

@@ -42,6 +42,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::OpenWaits { waiting } => return waiting::open_waits(waiting),
         Refusal::Gathering => return holds::gathering(),
         Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
+        Refusal::HoldShipped { hold } => return holds::shipped(*hold),
         Refusal::SoldOut { may_return } => sold_out(may_return),
         Refusal::InsufficientStock { available } => insufficient_stock(available),
         Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),

@@ -91,14 +91,14 @@ impl<'a> Fields<'a> {
 
     /// Reads a non-zero integer from −(2^53 − 1) to 2^53 − 1.
     pub(crate) fn delta(&mut self, name: &str) -> Option<i64> {
-        self.read(name, |json| {
-            let value = json.number().and_then(|spelling| match spelling.strip_prefix('-') {
-                Some(digits) => 0_i64.checked_sub_unsigned(whole_number(digits)?),
-                None => i64::try_from(whole_number(spelling)?).ok(),
-            });
-            let rule = || format!("must be an integer from -{UNITS_MAX} to {UNITS_MAX} and not 0");
-            value.filter(|value| (1..=UNITS_MAX).contains(&value.unsigned_abs())).ok_or_else(rule)
-        })
+        let rule = || format!("must be an integer from -{UNITS_MAX} to {UNITS_MAX} and not 0");
+        self.read(name, |json| signed_units(&json).filter(|value| *value != 0).ok_or_else(rule))
+    }
+
+    /// Reads an integer from −(2^53 − 1) to 2^53 − 1.
+    pub(crate) fn signed(&mut self, name: &str) -> Option<i64> {
+        let rule = || format!("must be an integer from -{UNITS_MAX} to {UNITS_MAX}");
+        self.read(name, |json| signed_units(&json).ok_or_else(rule))
     }
 
     /// Reads a quantity: an integer from 1 to 2^53 − 1.
@@ -113,10 +113,13 @@ impl<'a> Fields<'a> {
 
     /// Reads a boolean that defaults to `false`.
     pub(crate) fn flag(&mut self, name: &str) -> bool {
-        let value = self.read(name, |json| {
+        self.boolean(name).unwrap_or(false)
+    }
+
+    pub(crate) fn boolean(&mut self, name: &str) -> Option<bool> {
+        self.read(name, |json| {
             if let Json::Bool(value) = json { Ok(value) } else { Err("must be true or false") }
-        });
-        value.unwrap_or(false)
+        })
     }
 
     /// Reads an id under the [`NameRule`] of its field.
@@ -268,6 +271,15 @@ impl<'a> Fields<'a> {
 /// Returns whether a string has 1 to `bytes_max` bytes and no control characters.
 pub(crate) fn is_text(text: &str, bytes_max: usize) -> bool {
     (1..=bytes_max).contains(&text.len()) && !text.contains(char::is_control)
+}
+
+fn signed_units(json: &Json<'_>) -> Option<i64> {
+    let spelling = json.number()?;
+    let value = match spelling.strip_prefix('-') {
+        Some(digits) => 0_i64.checked_sub_unsigned(whole_number(digits)?)?,
+        None => i64::try_from(whole_number(spelling)?).ok()?,
+    };
+    (value.unsigned_abs() <= UNITS_MAX).then_some(value)
 }
 
 /// Returns the exact value of a JSON number if it is a `u64`. Floats would round `1.0…01` to 1.

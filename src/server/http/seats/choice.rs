@@ -8,7 +8,7 @@ use crate::server::http::request::json::Json;
 use crate::server::http::request::names::NameRule;
 use crate::server::ledger::seats::plan::NAME_BYTES_MAX;
 use crate::server::ledger::seats::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
-use crate::server::ledger::{Command, Confirm, FinishUnits, Return};
+use crate::server::ledger::{Command, Confirm, FinishUnits, Return, ReturnOptions, ReturnWith};
 
 const NEEDS_QUOTES: &str = "must be a string: write the number in quotes";
 
@@ -40,8 +40,15 @@ pub(crate) fn confirm(mut confirm: Confirm, fields: &mut Fields<'_>) -> Command 
 }
 
 /// Returns the command for a return, which may name `units`.
-pub(crate) fn give_back(mut returned: Return, fields: &mut Fields<'_>) -> Command {
+pub(crate) fn give_back(
+    mut returned: Return,
+    options: ReturnOptions,
+    fields: &mut Fields<'_>,
+) -> Command {
     match units(fields, &mut returned.quantity) {
+        units if options != ReturnOptions::default() => {
+            Command::ReturnWith(ReturnWith { returned, units, options })
+        }
         Some(ids) => Command::FinishUnits(FinishUnits::Return(returned, ids)),
         None => Command::Return(returned),
     }

@@ -32,9 +32,12 @@ impl Bucket {
         stock.available.saturating_add(stock.held).saturating_add(stock.sold)
     }
 
-    /// Returns the free units reserved for a lowering: at most the units needed, and none that the
-    /// floor protects.
+    /// Returns the free units that are off sale. A tracked item keeps its excess. A lowering takes
+    /// at most the units that it needs, and none that the floor protects.
     pub(crate) fn earmarked(&self, now: u64) -> u64 {
+        if let excess @ 1.. = self.excess() {
+            return excess.min(self.free(now));
+        }
         if self.earmark == 0 {
             return 0;
         }

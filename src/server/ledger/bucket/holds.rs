@@ -25,6 +25,10 @@ pub(in crate::server::ledger) struct BucketHolds {
     pub(in crate::server::ledger) generations: SmallMap<u64, u64>,
     /// Records that are kept for their sale only, by hour of placement.
     pub(in crate::server::ledger) sales: SmallMap<u64, u64>,
+    /// Those of `sales` that have unshipped units.
+    pub(in crate::server::ledger) unshipped: SmallMap<u64, u64>,
+    /// The units that the records have shipped.
+    pub(in crate::server::ledger) shipped: u64,
     /// The slots at which forgetting resumes, for receipts and for sales. Only an optimisation.
     pub(in crate::server::ledger) forget_slot: [u16; 2],
     /// The bucket's timer in `context.forget`.
@@ -40,6 +44,8 @@ impl Empty for BucketHolds {
         counts: HoldCounts { held: 0, sold: 0, ended: 0 },
         generations: SmallMap::new(),
         sales: SmallMap::new(),
+        unshipped: SmallMap::new(),
+        shipped: 0,
         forget_slot: [0; 2],
         forget_at: None,
         totals_share: TotalsShare::NONE,

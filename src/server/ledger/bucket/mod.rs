@@ -27,6 +27,8 @@ use super::page::{PageId, PageKind};
 use super::record::parts::OwnedParts;
 use super::record::{HoldRecord, RecordStatus};
 use super::seats::{Hall, UnitShare};
+use super::shelf::Shelf;
+use super::shelf::shipments::ShipShare;
 use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
 use super::slot::{HoldSlot, chunk};
@@ -60,6 +62,8 @@ pub(super) struct StockCounters {
     pub(super) sold_forgotten: u64,
     /// The cumulative sum of all increases of free stock.
     pub(super) credits: u64,
+    /// Present if the item is tracked.
+    pub(super) shelf: Option<Shelf>,
 }
 
 /// Cumulative counters with one other bucket.
@@ -302,6 +306,7 @@ impl Bucket {
             let hold = WaitListEntry::of(slot, sequence, record);
             self.fault |= !hold.is_some_and(|hold| context.waiting.insert(self.key, hold));
         }
+        self.count_shipments(slot, ShipShare::default(), ShipShare::of(record));
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, context);
     }
 
@@ -339,7 +344,7 @@ impl Bucket {
         };
         let Some(bytes) = records.bytes(sequence) else { return };
         let Some(mut record) = HoldRecord::decode(bytes) else { return };
-        let before = Contribution::of(&record);
+        let (before, shipments_before) = (Contribution::of(&record), ShipShare::of(&record));
         let units_before = UnitShare::of(&record);
         let listed = WaitListEntry::of(slot, sequence, &record);
         let old = context.hash(name, |out| out.extend_from_slice(bytes));
@@ -351,7 +356,7 @@ impl Bucket {
         if let Some(events) = &mut context.events {
             events.hold((self.key, slot, sequence), Some(mark), &record);
         }
-        let after = Contribution::of(&record);
+        let (after, shipments) = (Contribution::of(&record), ShipShare::of(&record));
         let units_after = UnitShare::of(&record);
         if let Some(hold) = listed.filter(|_| record.status != RecordStatus::Waiting) {
             context.waiting.remove(self.key, hold);
@@ -368,6 +373,7 @@ impl Bucket {
         keys.replace(&OperationKeys::of(&record), sequence, records);
         records.rewrite(sequence, context.last_encoded());
         self.account(before, after);
+        self.count_shipments(slot, shipments_before, shipments);
         self.move_units((slot, sequence), units_before.as_ref(), units_after.as_ref(), context);
         self.update_slot(slot, sequence, buyer, before, after, context);
     }
@@ -386,7 +392,7 @@ impl Bucket {
         let Some(bytes) = records.bytes(sequence) else { return };
         let Some(record) = HoldRecord::decode(bytes) else { return };
         let KeyHashes { fragment, buyer, .. } = context.hasher.hashes(record.buyer, record.key);
-        let contribution = Contribution::of(&record);
+        let (contribution, shipments) = (Contribution::of(&record), ShipShare::of(&record));
         let at = (self.key, slot, sequence);
         context.carts.replace(at, CartShare::of(&record), CartShare::default(), context.now);
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
@@ -396,6 +402,7 @@ impl Bucket {
         let newest = records.next == sequence.saturating_add(1);
         self.stock.sold_forgotten = self.stock.sold_forgotten.saturating_add(contribution.sold);
         self.leave_generation(compacted, hour);
+        self.count_shipments(slot, shipments, ShipShare::default());
         self.count(contribution, Contribution::default());
         self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), context);
         let records = self.holds.slots.get_mut(slot);

@@ -3,7 +3,7 @@
 use super::{Bucket, TransferCounters};
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::page::varint::put_u64;
-use crate::server::ledger::page::{PAGE_VERSION, PageId};
+use crate::server::ledger::page::{PAGE_VERSION, PageId, tagged};
 
 /// Transfer counters per page.
 pub(crate) const PAIRS_PER_PAGE: u16 = 128;
@@ -11,7 +11,7 @@ pub(crate) const PAIRS_PER_PAGE: u16 = 128;
 pub(crate) const FLOORS_PER_PAGE: u16 = 512;
 
 impl Bucket {
-    /// Appends the counters' bytes.
+    /// Appends the counters' bytes, and then the shelf of a tracked item.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let stock = &self.stock;
         for value in [
@@ -28,6 +28,9 @@ impl Bucket {
             stock.credits,
         ] {
             put_u64(out, value);
+        }
+        if let Some(shelf) = &stock.shelf {
+            tagged::encode(shelf, out);
         }
     }
 

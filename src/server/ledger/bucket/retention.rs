@@ -97,7 +97,7 @@ impl Ledger {
         let Some(bucket) = self.buckets.get_mut(&key) else { return };
         let first = |generations: &SmallMap<u64, u64>, compacted| {
             let hour = *generations.first_key()?;
-            (!self.context.carts.keeps(key, hour)).then(|| retention.over(hour, compacted))
+            (!bucket.keeps(hour, compacted, &self.context)).then(|| retention.over(hour, compacted))
         };
         let receipts = first(&bucket.holds.generations, false);
         let sales = first(&bucket.holds.sales, true);
@@ -153,6 +153,11 @@ impl Bucket {
         self.holds.generations.is_empty() && self.holds.sales.is_empty()
     }
 
+    /// Returns whether a generation must be kept beyond its retention.
+    fn keeps(&self, hour: u64, compacted: bool, context: &LedgerContext) -> bool {
+        context.carts.keeps(self.key, hour) || (compacted && self.keeps_sales_of(hour))
+    }
+
     /// Forgets up to `budget` records of generations that are over; returns how many.
     fn forget_some(
         &mut self,
@@ -168,7 +173,7 @@ impl Bucket {
                     if compacted { &self.holds.sales } else { &self.holds.generations };
                 let Some(hour) = generations.first_key().copied() else { break };
                 let is_kept =
-                    retention.over(hour, compacted) > now || context.carts.keeps(self.key, hour);
+                    retention.over(hour, compacted) > now || self.keeps(hour, compacted, context);
                 if !retention.retired && is_kept {
                     break;
                 }

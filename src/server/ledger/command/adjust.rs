@@ -1,6 +1,7 @@
 //! Changes an item's total, or carries an operator's transfer (`manual_transfer.rs`).
 //!
-//! The total changes only together with bucket 0's received or written-off count.
+//! The total changes only together with bucket 0's received or written-off count. On a tracked
+//! item, an adjustment changes the wanted total (`shelf/mod.rs`).
 
 use super::manual_transfer::move_of;
 use super::prelude::*;
@@ -8,6 +9,7 @@ use super::send_stock::SendPlan;
 use crate::server::ledger::bucket::{Bucket, shift};
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::item::lowering::receipt_of;
+use crate::server::ledger::shelf::{ShelfChange, signed};
 
 /// Changes an item's total.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +61,7 @@ pub enum Change {
 
 pub(crate) enum AdjustPlan {
     Total(ItemKey, TotalDelta, Demand),
+    Shelf(ShelfChange),
     Claim,
     Move(SendStock, SendPlan),
 }
@@ -99,7 +102,7 @@ impl Handler for Adjust {
         Ok(match Self::check(adjust, ledger)? {
             AdjustPlan::Total(.., demand) => demand,
             AdjustPlan::Move(_, plan) => plan.demand,
-            AdjustPlan::Claim => Demand::default(),
+            AdjustPlan::Shelf(_) | AdjustPlan::Claim => Demand::default(),
         })
     }
 
@@ -113,6 +116,7 @@ impl Handler for Adjust {
                 }
                 ledger.change_total(key, adjust, delta)
             }
+            AdjustPlan::Shelf(change) => ledger.adjust_shelf(adjust, change),
             AdjustPlan::Move(send, plan) => ledger.apply_manual_move(adjust, send, plan),
             AdjustPlan::Claim => {
                 ledger.remember_move(adjust, adjust.change);
@@ -137,6 +141,9 @@ impl Ledger {
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         self.check_adjustment_key(key, item, adjust)?;
         self.check_counted(key)?;
+        if let Some(bucket) = self.tracked(key) {
+            return shelf_change(adjust.change, (key, item), bucket).map(AdjustPlan::Shelf);
+        }
         let TotalDelta { raise, lower, region } = total_delta(adjust.change, item, home)?;
         if lower > 0 && item.record.layout.len() > 1 {
             return refuse(Refusal::LowerInSteps);
@@ -169,13 +176,35 @@ impl Ledger {
         Ok(AdjustPlan::Total(key, TotalDelta { raise, lower, region }, demand))
     }
 
-    /// Changes the total, bucket 0 and the region's quota together, and stores the receipt.
+    fn adjust_shelf(&mut self, adjust: &Adjust, change: ShelfChange) -> Answer {
+        let before = self.tracked(change.item).map_or(0, Bucket::wanted);
+        let is_no_op = before == change.wanted;
+        if !is_no_op {
+            self.set_shelf(change);
+        }
+        self.remember_adjustment(change.item, adjust, u64::try_from(before).ok());
+        self.answer_item(change.item, false, is_no_op)
+    }
+
+    /// Changes the total and stores the receipt.
     pub(super) fn change_total(
         &mut self,
         key: ItemKey,
         adjust: &Adjust,
         delta: TotalDelta,
     ) -> Answer {
+        let is_no_op = delta.raise == 0 && delta.lower == 0;
+        let total_before = self.shift_total(key, delta);
+        self.remember_adjustment(key, adjust, total_before);
+        self.answer_item(key, false, is_no_op)
+    }
+
+    /// Changes the total, bucket 0 and the region's quota together. Returns the previous total.
+    pub(in crate::server::ledger) fn shift_total(
+        &mut self,
+        key: ItemKey,
+        delta: TotalDelta,
+    ) -> Option<u64> {
         let TotalDelta { raise, lower, region } = delta;
         let is_no_op = raise == 0 && lower == 0;
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
@@ -196,8 +225,7 @@ impl Ledger {
                 plan.quota = changed(plan.quota);
             }
         }
-        self.remember_adjustment(key, adjust, total_before);
-        self.answer_item(key, false, is_no_op)
+        total_before
     }
 
     /// Refuses an adjustment that uses the key of the lowering in progress. An identical change
@@ -215,6 +243,34 @@ impl Ledger {
         check_retry(self.adjustment_conflict(item, adjust, &receipt_of(&lowering.begin)))?;
         refuse(Refusal::LowerInSteps)
     }
+}
+
+/// Resolves a change of a tracked item's wanted total. Holds never stand in its way.
+fn shelf_change(
+    change: Change,
+    (key, item): (ItemKey, &StoredItem),
+    bucket: &Bucket,
+) -> Checked<ShelfChange> {
+    let (field, wanted) = match change {
+        Change::RaiseIn { region, .. } | Change::LowerIn { region, .. }
+            if item.region_of(region).is_none() =>
+        {
+            return refuse(Refusal::RegionNotFound);
+        }
+        Change::Raise(units) | Change::RaiseIn { units, .. } => {
+            ("delta", bucket.wanted().saturating_add_unsigned(units))
+        }
+        Change::Lower(units) | Change::LowerIn { units, .. } => {
+            ("delta", bucket.wanted().saturating_sub_unsigned(units))
+        }
+        Change::Set { total, if_revision } => {
+            check_revision(if_revision, item.record.revision)?;
+            ("set_total", signed(total))
+        }
+        Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
+    };
+    let change = ShelfChange { item: key, wanted, allowance: bucket.shelf_allowance() };
+    bucket.check_shelf(field, change).map(|()| change)
 }
 
 /// A [`Change`] resolved against the item's current state.

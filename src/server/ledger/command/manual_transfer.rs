@@ -9,6 +9,7 @@
 use super::move_stock::MoveStock;
 use super::prelude::*;
 use super::send_stock::SendPlan;
+use crate::server::ledger::item::adjustments::RecordedChange;
 
 /// The prefix of a move's key in its stored receipt.
 const MOVES: &str = "move/";
@@ -18,10 +19,15 @@ pub(crate) const MOVES_INDEXED: &str = "\0move/";
 impl AdjustmentRecord {
     /// Returns the receipt's key in the item's in-memory index.
     pub(crate) fn index_key(&self) -> String {
-        match move_of(&self.change).and(self.key.strip_prefix(MOVES)) {
+        match self.transfer().and(self.key.strip_prefix(MOVES)) {
             Some(key) => [MOVES_INDEXED, key].concat(),
             None => self.key.clone(),
         }
+    }
+
+    fn transfer(&self) -> Option<&SendStock> {
+        let RecordedChange::Total(change) = &self.change else { return None };
+        move_of(change)
     }
 }
 
@@ -32,7 +38,7 @@ pub(crate) fn move_of(change: &Change) -> Option<&SendStock> {
 
 /// Returns the first field in which a retry differs from its receipt.
 fn differs(send: &SendStock, known: &AdjustmentRecord) -> Option<&'static str> {
-    let Some(was) = move_of(&known.change) else { return Some("from") };
+    let Some(was) = known.transfer() else { return Some("from") };
     let fields = [
         ("from", send.from.bucket != was.from.bucket),
         ("to", send.to != was.to),
@@ -84,7 +90,7 @@ impl Ledger {
         };
         let pair = bucket.pair(send.to);
         let known = self.known_move(item, &adjust.key, send)?;
-        if let Some(AdjustmentRecord { change: Change::Move(was), .. }) = known {
+        if let Some(RecordedChange::Total(Change::Move(was))) = known.map(|it| &it.change) {
             return answer_now(Answer::Moved {
                 sent: was.if_sent.saturating_add(was.quantity),
                 sent_in_all: pair.sent,

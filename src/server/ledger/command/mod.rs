@@ -15,6 +15,7 @@ mod batch;
 mod configure;
 mod confirm;
 mod copy_answered;
+mod count;
 mod define;
 mod define_spread;
 mod delete_abort;
@@ -45,6 +46,7 @@ mod release;
 mod remove_webhook;
 mod retire;
 mod return_units;
+mod return_with;
 mod scope;
 mod send_stock;
 mod set_access;
@@ -56,19 +58,21 @@ mod set_schema;
 mod set_section;
 mod set_webhook;
 mod settle_stock;
+mod ship;
 mod void;
 mod webhook_reached;
 
 #[cfg(test)]
 pub(crate) use self::example::SetLabel;
 pub use self::{
-    accept_stock::*, adjust::*, batch::*, configure::*, confirm::*, copy_answered::*, define::*,
-    define_spread::*, delete_at_revision::*, delete_begin::*, draw_value::*, end_line::*,
-    erase_copy::*, extend::*, finish_units::*, gathered::*, irregular::*, lines_ended::*,
-    lower_begin::*, lower_commit::*, open_bucket::*, place::*, read_line::*, record_actions::*,
-    release::*, remove_webhook::*, retire::*, return_units::*, scope::*, send_stock::*,
-    set_access::*, set_layout::*, set_mark::*, set_mode::*, set_roster::*, set_schema::*,
-    set_section::*, set_webhook::*, settle_stock::*, void::*, webhook_reached::*,
+    accept_stock::*, adjust::*, batch::*, configure::*, confirm::*, copy_answered::*, count::*,
+    define::*, define_spread::*, delete_at_revision::*, delete_begin::*, draw_value::*,
+    end_line::*, erase_copy::*, extend::*, finish_units::*, gathered::*, irregular::*,
+    lines_ended::*, lower_begin::*, lower_commit::*, open_bucket::*, place::*, read_line::*,
+    record_actions::*, release::*, remove_webhook::*, retire::*, return_units::*, return_with::*,
+    scope::*, send_stock::*, set_access::*, set_layout::*, set_mark::*, set_mode::*, set_roster::*,
+    set_schema::*, set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*,
+    webhook_reached::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
 
@@ -266,6 +270,12 @@ commands! {
     5 DrawValue(DrawValue),
     /// Raises a draw's mark (home shard).
     5 SetMark(SetMark),
+    /// Records that sold units have left.
+    6 Ship(Ship),
+    /// Reports an item's shelf or sets its allowance (home shard).
+    6 Count(Count),
+    /// Returns sold units, with options.
+    6 ReturnWith(ReturnWith),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

@@ -1,4 +1,4 @@
-//! Returns sold units.
+//! Returns sold units that have not shipped.
 
 use super::prelude::*;
 use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
@@ -13,7 +13,7 @@ pub struct Return {
     pub tenant: String,
     /// The idempotency key, scope (tenant, hold, key).
     pub key: String,
-    /// Units; all that are still sold when absent.
+    /// Units; all that are sold and not shipped when absent.
     pub quantity: Option<u64>,
 }
 
@@ -29,7 +29,7 @@ impl Handler for Return {
     }
 
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        Self::plan(returned, None, ledger)
+        Self::plan(returned, None, ReturnOptions::default(), ledger)
     }
 
     fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
@@ -42,23 +42,31 @@ impl Return {
     pub(super) fn plan(
         returned: &Self,
         named: Option<u64>,
+        options: ReturnOptions,
         ledger: &Ledger,
     ) -> Checked<Transition> {
         if let Some(quantity) = returned.quantity {
             validate::quantity("quantity", quantity)?;
         }
-        let arguments = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0) };
+        let arguments = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0), options };
         let (hold, operation) =
             ledger.operation(&returned.hold, &returned.tenant, &returned.key, arguments)?;
         let record = hold.record;
         if record.status_at(ledger.context.now.0) != RecordStatus::Sold {
             return ledger.ended(&hold);
         }
-        let units = returned.quantity.unwrap_or(record.sold);
+        let unshipped = record.unshipped();
+        let units = returned.quantity.unwrap_or(unshipped);
         if units > record.sold {
             return infeasible("quantity", Obstacle::Sold(record.sold));
         }
-        let has_room = units == record.sold || record.receipts_used() < OPERATIONS_MAX;
+        if unshipped == 0 || units > unshipped {
+            return refuse(Refusal::HoldShipped { hold: ledger.view_of(&hold) });
+        }
+        if options.write_off {
+            hold.item.check_write_off()?;
+        }
+        let has_room = units == unshipped || record.receipts_used() < OPERATIONS_MAX;
         require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")?;
         let parts = hold.return_units(units, named)?;
         Ok(Transition { parts, ..hold.change(operation, HoldEffect::Return { units }) })

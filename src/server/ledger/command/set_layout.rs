@@ -70,6 +70,9 @@ impl Handler for SetLayout {
         if !added.is_empty() && ledger.waiting_for(set.name.borrowed()).is_some() {
             return invalid("regions", "cannot be added to an item with a waiting list");
         }
+        if !added.is_empty() && ledger.tracked(key).is_some() {
+            return invalid("regions", "cannot be added to an item with `on_hand` or `allowance`");
+        }
         check_layout_size(&added, &regions, &item.record.layout)?;
         let (regions, layout) = extended(&added, &regions, &item.record.layout);
         plans.extend(added.into_iter().map(|new| (new.name, new.plan)));

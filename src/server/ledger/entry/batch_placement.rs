@@ -293,6 +293,7 @@ impl Ledger {
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
             || bucket.holds.generations.is_empty()
             || bucket.earmark > 0
+            || (bucket.excess() > 0 && !planted(Fault::RunSellsExcess))
             || bucket.hall.is_some()
             || (self.context.waiting.has(bucket.key) && !planted(Fault::RunPassesList))
         {

@@ -12,7 +12,7 @@ use crate::server::ledger::{BucketId, Ledger};
 
 /// Checks conservation: received + accepted = available + held + sold + written off + sent, and no
 /// counter underflowed. For bucket 0, also held + sold ≤ total = received − written off. A hall
-/// must mark exactly the held and sold units.
+/// must mark exactly the held and sold units, and only sold units ship.
 pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
     let stock = &bucket.stock;
     let sum = |units: &[u64]| units.iter().fold(0_u128, |sum, n| sum.saturating_add((*n).into()));
@@ -28,7 +28,7 @@ pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
         && total_holds
         && hall_holds
         && !bucket.fault
-        && stock.sold_forgotten <= stock.sold
+        && bucket.shipped() <= stock.sold
 }
 
 impl Ledger {
@@ -56,6 +56,10 @@ impl Ledger {
         let mut touched = std::mem::take(&mut self.context.touched_buckets);
         for key in touched.drain(..) {
             self.summarise_bucket(key);
+            // A shipment, a return or the first count may have changed which sales must be kept.
+            if self.buckets.get(&key).is_some_and(|bucket| bucket.stock.shelf.is_some()) {
+                self.schedule_forgetting(key);
+            }
             let Ledger { buckets, items, context, .. } = self;
             let Some(bucket) = buckets.get_mut(&key) else { continue };
             bucket.touched = false;

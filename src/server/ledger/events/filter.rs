@@ -16,10 +16,11 @@ pub(crate) enum EventKind {
     ItemChanged,
     ItemDeleted,
     Gathering,
+    Shipped,
 }
 
 /// Every kind with its name, in the order of their numbers.
-const KINDS: [(EventKind, &str); 11] = [
+const KINDS: [(EventKind, &str); 12] = [
     (EventKind::Waiting, "hold.waiting"),
     (EventKind::Placed, "hold.placed"),
     (EventKind::Extended, "hold.extended"),
@@ -31,6 +32,7 @@ const KINDS: [(EventKind, &str); 11] = [
     (EventKind::ItemChanged, "item.changed"),
     (EventKind::ItemDeleted, "item.deleted"),
     (EventKind::Gathering, "hold.gathering"),
+    (EventKind::Shipped, "hold.shipped"),
 ];
 
 impl EventKind {
@@ -53,7 +55,7 @@ impl EventKinds {
     /// Describes the text that [`EventKinds::parse`] accepts.
     pub(crate) const RULE: &str = "a comma-separated list of hold, hold.waiting, hold.gathering, \
         hold.placed, hold.extended, hold.confirmed, hold.released, hold.expired, hold.returned, \
-        stock, stock.changed, item, item.changed or item.deleted";
+        hold.shipped, stock, stock.changed, item, item.changed or item.deleted";
 
     /// Parses a comma-separated list of types, such as `hold.placed`, and groups, such as `hold`.
     pub(crate) fn parse(text: &str) -> Option<EventKinds> {

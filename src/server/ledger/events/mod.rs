@@ -11,6 +11,7 @@
 //! 3. The changes of holds, in the order in which the ledger made them.
 
 mod cursor;
+mod figures;
 mod filter;
 mod form;
 mod reader;

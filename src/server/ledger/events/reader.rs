@@ -4,13 +4,14 @@
 //! events on a node of another build. The order is: holds by bucket, slot and sequence, with each
 //! hold's own changes in their order; stock by bucket; items by number. New kinds go last.
 
+use super::figures::StockFigures;
 use super::{EventFilter, EventKind, form, tag};
 use crate::server::ledger::hold::view::hold_view;
 use crate::server::ledger::page::varint::VarintReader;
 use crate::server::ledger::record::{HoldOperation, HoldRecord};
 use crate::server::ledger::{
     BucketId, BucketRef, HoldId, HoldView, ItemName, ItemNumber, ItemView, RegionOrdinal, ShardId,
-    UnixMs,
+    ShelfFigures, UnixMs,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -42,6 +43,7 @@ pub(crate) enum EventData<'a> {
         available: u64,
         held: u64,
         sold: u64,
+        shelf: Option<ShelfFigures>,
     },
     Item(&'a ItemView),
 }
@@ -53,7 +55,7 @@ struct BucketNote<'a> {
     tenant: &'a str,
     item: &'a str,
     region: &'a str,
-    figures: Option<[u64; 3]>,
+    figures: Option<StockFigures>,
     is_wanted: bool,
 }
 
@@ -186,9 +188,10 @@ impl<'a> EntryEvents<'a> {
             })
         });
         let stock = changed().zip(first_stock..).filter_map(move |((note, figures), step)| {
-            let (kind, [available, held, sold]) = (EventKind::StockChanged, figures);
+            let (kind, StockFigures { available, held, sold, shelf }) =
+                (EventKind::StockChanged, figures);
             let BucketNote { key: bucket, item, region, is_wanted, .. } = *note;
-            let data = EventData::Stock { bucket, region, available, held, sold };
+            let data = EventData::Stock { bucket, region, available, held, sold, shelf };
             let event = LedgerEvent { kind, index, step, time, item, data };
             (is_wanted && wants(kind, step)).then_some(event)
         });
@@ -220,7 +223,7 @@ impl<'a> EntryEvents<'a> {
             view.set_facts(form::decode(first, facts)?);
         }
         let returned = record.operations.iter().find_map(|receipt| {
-            let HoldOperation::Return { quantity } = receipt.arguments else { return None };
+            let HoldOperation::Return { quantity, .. } = receipt.arguments else { return None };
             Some(quantity)
         });
         Some(EventData::Hold { view, returned })
@@ -230,8 +233,7 @@ impl<'a> EntryEvents<'a> {
 fn bucket_note<'a>(notes: &mut VarintReader<'a>, filter: &EventFilter) -> Option<BucketNote<'a>> {
     let (key, ordinal) = (bucket_key(notes)?, RegionOrdinal(notes.u64()?.try_into().ok()?));
     let (tenant, item, region) = (text(notes)?, text(notes)?, text(notes)?);
-    let has_changed = notes.u8()? != 0;
-    let figures = if has_changed { Some([notes.u64()?, notes.u64()?, notes.u64()?]) } else { None };
+    let figures = StockFigures::read(notes)?;
     let is_wanted = filter.admits(tenant, item);
     Some(BucketNote { key, ordinal, tenant, item, region, figures, is_wanted })
 }

@@ -6,13 +6,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use super::figures::StockFigures;
 use super::{EventKind, form, tag};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::{ItemKey, ItemRecord};
 use crate::server::ledger::page::varint::{put_bytes, put_u64};
 use crate::server::ledger::record::encoding::{OperationReceipts, RecordTemplate};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
-use crate::server::ledger::{BucketRef, Ledger};
+use crate::server::ledger::{BucketRef, Ledger, ReturnOptions};
 
 /// Stands in for the idempotency key, without which a record does not decode.
 const NO_KEY: &str = "-";
@@ -23,6 +24,7 @@ pub(in crate::server::ledger) struct HoldMark {
     status: RecordStatus,
     is_gathering: bool,
     sold: u64,
+    shipped: u64,
     expires_at: u64,
     revision: u64,
 }
@@ -32,7 +34,7 @@ impl HoldMark {
         let HoldRecord { status, sold, expires_at, revision, .. } = *record;
         // The stored state counts, even past the deadline.
         let is_gathering = record.is_gathering(0);
-        HoldMark { status, is_gathering, sold, expires_at, revision }
+        HoldMark { status, is_gathering, sold, shipped: record.shipped(), expires_at, revision }
     }
 
     /// Returns the event that leads from `before` to this state.
@@ -43,6 +45,9 @@ impl HoldMark {
             RecordStatus::Held if self.is_gathering => EventKind::Gathering,
             RecordStatus::Held if stays => EventKind::Extended,
             RecordStatus::Held => EventKind::Placed,
+            RecordStatus::Sold if before.is_some_and(|it| it.shipped < self.shipped) => {
+                EventKind::Shipped
+            }
             RecordStatus::Sold if stays => EventKind::Returned,
             RecordStatus::Sold => EventKind::Confirmed,
             RecordStatus::Released => EventKind::Released,
@@ -70,9 +75,11 @@ impl ItemMark {
     }
 }
 
-fn figures(Bucket { stock, hall, .. }: &Bucket) -> [u64; 3] {
-    let blocked = hall.as_ref().map_or(0, |hall| hall.blocked());
-    [stock.available.saturating_sub(blocked), stock.held, stock.sold]
+fn figures(bucket @ Bucket { stock, hall, .. }: &Bucket) -> StockFigures {
+    let off_sale = hall.as_ref().map_or(bucket.excess(), |hall| hall.blocked());
+    let available = stock.available.saturating_sub(off_sale);
+    let shelf = bucket.shelf_figures(stock.held);
+    StockFigures { available, held: stock.held, sold: stock.sold, shelf }
 }
 
 /// The notes of the current entry.
@@ -86,7 +93,7 @@ pub(in crate::server::ledger) struct EventRecorder {
     /// The records in `holds` whose facts must still be looked up.
     with_parts: BTreeMap<BucketRef, Vec<Range<usize>>>,
     /// In the order of their first changes, in which the entry also summarises them.
-    buckets_before: VecDeque<(BucketRef, [u64; 3])>,
+    buckets_before: VecDeque<(BucketRef, StockFigures)>,
     items_before: BTreeMap<ItemKey, ItemMark>,
 }
 
@@ -114,8 +121,8 @@ impl EventRecorder {
         self.scratch.clear();
         let mut operations = OperationReceipts::NONE;
         if let Some(before) = before.filter(|_| kind == EventKind::Returned) {
-            let arguments =
-                HoldOperation::Return { quantity: before.sold.saturating_sub(record.sold) };
+            let quantity = before.sold.saturating_sub(record.sold);
+            let arguments = HoldOperation::Return { quantity, options: ReturnOptions::default() };
             operations = operations.and(OperationReceipt { key: 0, arguments, units: 0 });
         }
         HoldRecord { key: NO_KEY, operations, ..*record }.encode(&mut self.scratch);
@@ -232,11 +239,8 @@ impl Ledger {
         }
         let now = figures(bucket);
         let has_changed = before != Some(now) && !item.record.retired;
-        out.push(has_changed.into());
-        if has_changed {
-            now.into_iter().for_each(|units| put_u64(out, units));
-            events.has_events = true;
-        }
+        StockFigures::write(has_changed.then_some(now), out);
+        events.has_events |= has_changed;
     }
 
     /// Notes a touched item at the end of the entry. Only its home shard has events of an item.

@@ -30,6 +30,7 @@
 )]
 
 mod answer;
+mod audit;
 mod batch;
 mod codec;
 mod command;
@@ -44,6 +45,7 @@ mod refusal;
 pub(super) mod tests;
 
 pub use self::answer::{Answer, Precheck};
+pub use self::audit::{Audit, BucketAudit, CountMismatch, Recount};
 pub use self::batch::{Batch, BatchOf, BatchRef, Commands};
 pub(crate) use self::codec::{OldOrTagged, old_form};
 pub use self::command::{Command, CommandOf};

@@ -1,4 +1,4 @@
-//! The facts of a hold that has seats, a wait or a role in a cart.
+//! The facts of a hold that has seats, a wait, a role in a cart or shipped units.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,8 @@ pub struct HoldFacts {
     pub(crate) ahead: Option<u64>,
     /// The wait, if the placement had `wait_ms`.
     pub(crate) wait: Option<HoldWait>,
+    /// The units that have shipped.
+    pub(crate) shipped: u64,
 }
 
 impl HoldFacts {
@@ -36,8 +38,9 @@ impl HoldFacts {
             adjacent: _,
             ahead: _,
             wait: _,
+            shipped,
         } = self;
-        SchemaVersion::FIFTH
+        if *shipped > 0 { SchemaVersion::SIXTH } else { SchemaVersion::FIFTH }
     }
 }
 
@@ -52,6 +55,7 @@ impl Ledger {
         let (cart, line) = (record.parts.get(), record.parts.get());
         let is_gathering = record.is_gathering(self.now().0);
         let mut facts = HoldFacts { cart, is_gathering, line, ahead, wait, ..HoldFacts::default() };
+        facts.shipped = record.shipped();
         bucket.describe_units(record, &mut facts);
         facts
     }

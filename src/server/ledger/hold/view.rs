@@ -98,6 +98,11 @@ impl HoldView {
         facts.as_ref().map_or(SchemaVersion::FIRST, |facts| facts.since())
     }
 
+    /// Returns the units that have shipped.
+    pub fn shipped(&self) -> u64 {
+        self.facts.as_ref().map_or(0, |facts| facts.shipped)
+    }
+
     /// Returns whether the hold joined a waiting list, and has got no units from it.
     pub(crate) fn lacks_offer(&self) -> bool {
         let wait = self.facts.as_ref().and_then(|facts| facts.wait);

@@ -3,14 +3,35 @@
 //! An adjustment is first a receipt, found by its key. From schema version 4 on, an expired
 //! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`].
 
+use serde::{Deserialize, Serialize};
+
 use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, StoredItem};
 use crate::server::ledger::page::varint::{put_bytes, put_u64};
-use crate::server::ledger::page::{PAGE_VERSION, PageId, PageKind, value};
+use crate::server::ledger::page::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::server::ledger::validate::{Checked, check_retry};
-use crate::server::ledger::{Adjust, Change, ItemName, Ledger, UnixMs};
+use crate::server::ledger::{Adjust, Change, ItemName, Ledger, RegionOrdinal, ShelfReport, UnixMs};
 
 /// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
 const HISTORY_MAX: u64 = 1_000;
+
+/// The stored variant number of a count. It follows those of [`Change`], which never grows.
+const COUNT: u32 = 7;
+
+/// The request that an adjustment's receipt keeps.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum RecordedChange {
+    Total(Change),
+    Count(Box<CountReceipt>),
+}
+
+/// A count, and its effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CountReceipt {
+    pub(crate) if_revision: u64,
+    pub(crate) report: ShelfReport,
+    /// The change of the wanted total.
+    pub(crate) delta: i64,
+}
 
 /// One change of an item's total.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,24 +43,38 @@ pub(crate) struct AdjustmentView {
     pub(crate) delta: Option<i64>,
     pub(crate) set_total: Option<u64>,
     pub(crate) region: Option<String>,
+    /// Empty unless the adjustment is a count.
+    pub(crate) report: ShelfReport,
     pub(crate) reason: String,
 }
 
 impl AdjustmentRecord {
-    /// Appends the stored form. The previous total, if known, follows the other fields.
+    /// Appends the stored form. The previous total, if known, or the count follows the other
+    /// fields.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        value::encode(self, out);
-        if let Some(total) = self.total_before {
-            value::encode(&total, out);
+        let AdjustmentRecord { key, change, reason, at, total_before } = self;
+        match change {
+            RecordedChange::Total(change) => value::encode(&(key, change, reason, at), out),
+            RecordedChange::Count(count) => {
+                value::encode(&(key, COUNT, reason, at), out);
+                tagged::encode(count, out);
+            }
+        }
+        if let Some(total) = total_before {
+            value::encode(total, out);
         }
     }
 
     /// Reads the stored form.
     pub(crate) fn decode(bytes: &[u8]) -> Option<AdjustmentRecord> {
-        value::decode(bytes).or_else(|| {
-            let (adjustment, total): (AdjustmentRecord, u64) = value::decode(bytes)?;
-            Some(AdjustmentRecord { total_before: Some(total), ..adjustment })
-        })
+        if let Some(((key, change, reason, at), rest)) = value::split(bytes) {
+            let total_before = if rest.is_empty() { None } else { Some(value::decode(rest)?) };
+            let change = RecordedChange::Total(change);
+            return Some(AdjustmentRecord { key, change, reason, at, total_before });
+        }
+        let ((key, COUNT, reason, at), rest) = value::split(bytes)? else { return None };
+        let change = RecordedChange::Count(tagged::decode(rest)?);
+        Some(AdjustmentRecord { key, change, reason, at, total_before: None })
     }
 
     /// Returns whether the adjustment still answers its idempotency key.
@@ -49,7 +84,22 @@ impl AdjustmentRecord {
 
     /// Returns `None` for a manual transfer, which leaves the total unchanged.
     fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
-        let (delta, set_total, region) = match self.change {
+        let mut report = ShelfReport::default();
+        let (delta, set_total, region) = match &self.change {
+            RecordedChange::Total(change) => self.effect(*change)?,
+            RecordedChange::Count(count) => {
+                report = count.report;
+                (Some(count.delta), None, None)
+            }
+        };
+        let region = region.map(|region| (*item.region_name(region)).to_owned());
+        let reason = self.reason.clone();
+        Some(AdjustmentView { number, at: self.at, delta, set_total, region, report, reason })
+    }
+
+    /// Returns the delta, the total that was set, and the region.
+    fn effect(&self, change: Change) -> Option<(Option<i64>, Option<u64>, Option<RegionOrdinal>)> {
+        Some(match change {
             Change::Raise(units) => (difference(units, 0), None, None),
             Change::Lower(units) => (difference(0, units), None, None),
             Change::RaiseIn { units, region } => (difference(units, 0), None, Some(region)),
@@ -58,10 +108,7 @@ impl AdjustmentRecord {
                 (self.total_before.and_then(|before| difference(total, before)), Some(total), None)
             }
             Change::Claim(_) | Change::Move(_) => return None,
-        };
-        let region = region.map(|region| (*item.region_name(region)).to_owned());
-        let reason = self.reason.clone();
-        Some(AdjustmentView { number, at: self.at, delta, set_total, region, reason })
+        })
     }
 }
 
@@ -90,9 +137,21 @@ impl Ledger {
         adjust: &Adjust,
         total_before: Option<u64>,
     ) {
-        self.forget_adjustments(key);
         let is_set = matches!(adjust.change, Change::Set { .. });
         let total_before = total_before.filter(|_| is_set && self.has_v4_rules());
+        let change = RecordedChange::Total(adjust.change);
+        self.remember_change(key, (&adjust.key, &adjust.reason), change, total_before);
+    }
+
+    /// Stores a receipt under the caller's key, with the caller's reason.
+    pub(in crate::server::ledger) fn remember_change(
+        &mut self,
+        key: ItemKey,
+        (caller_key, reason): (&str, &str),
+        change: RecordedChange,
+        total_before: Option<u64>,
+    ) {
+        self.forget_adjustments(key);
         let Some(item) = self.items.get_mut(&key) else { return };
         let number = match &mut item.record.home {
             Some(home) => {
@@ -103,11 +162,10 @@ impl Ledger {
             // A copy has no counter and continues after its last receipt.
             None => item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1)),
         };
-        let Adjust { key: adjust_key, change, reason, .. } = adjust.clone();
         let receipt = AdjustmentRecord {
-            key: adjust_key,
+            key: caller_key.to_owned(),
             change,
-            reason,
+            reason: reason.to_owned(),
             at: self.context.now,
             total_before,
         };

@@ -4,7 +4,7 @@ use super::{HomeRecord, ItemKey, StoredItem};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::validate::{Checked, refuse};
 use crate::server::ledger::{
-    Answer, BucketId, BucketRef, ItemName, ItemNumber, Ledger, NameRef, Refusal, ShardId,
+    Answer, BucketId, BucketRef, ItemName, ItemNumber, ItemView, Ledger, NameRef, Refusal, ShardId,
     home_shard, validate,
 };
 
@@ -90,7 +90,10 @@ impl Ledger {
         replayed: bool,
     ) -> Answer {
         match self.items.get(&key).and_then(|item| item.view(key)) {
-            Some(item) => Answer::Item { item: Box::new(item), created, replayed },
+            Some(item) => {
+                let item = Box::new(ItemView { shelf: self.shelf_of(key), ..item });
+                Answer::Item { item, created, replayed }
+            }
             None => Answer::Refused(Refusal::ItemNotFound),
         }
     }

@@ -5,6 +5,7 @@
 //! `LowerCommit`, which writes the units off and lowers the total in one entry, or `LowerAbort`.
 //! All three are idempotent by key. A lowering never takes units that a floor protects.
 
+use super::adjustments::RecordedChange;
 use super::lookup::first_bucket;
 use super::{AdjustmentRecord, ItemKey, Lowering};
 use crate::server::ledger::validate::{Checked, refuse};
@@ -54,5 +55,6 @@ pub(crate) fn adjust_of(begin: &LowerBegin) -> Adjust {
 /// Returns the receipt that a lowering will leave.
 pub(crate) fn receipt_of(begin: &LowerBegin) -> AdjustmentRecord {
     let LowerBegin { key, change, reason, .. } = begin.clone();
+    let change = RecordedChange::Total(change);
     AdjustmentRecord { key, change, reason, at: UnixMs(0), total_before: None }
 }

@@ -22,12 +22,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use self::adjustments::RecordedChange;
 use self::definition::StoredDefinition;
 use super::compact::{LazyBox, SmallMap};
 use super::record::RuleSet;
 use super::{
-    BucketId, BucketPlacement, Change, Configure, CopyView, Definition, ItemName, ItemNumber,
-    ItemRef, ItemView, LowerBegin, Mode, RegionInfo, RegionOrdinal, RegionPlan, ShardId, UnixMs,
+    BucketId, BucketPlacement, Configure, CopyView, Definition, ItemName, ItemNumber, ItemRef,
+    ItemView, LowerBegin, Mode, RegionInfo, RegionOrdinal, RegionPlan, ShardId, UnixMs,
 };
 
 /// Identifies an item across the cluster.
@@ -122,15 +123,14 @@ pub(crate) struct Lowering {
     pub(super) region: Option<String>,
 }
 
-/// The receipt of an adjustment.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The receipt of an adjustment. `adjustments.rs` has its encoding.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AdjustmentRecord {
     pub(super) key: String,
-    pub(super) change: Change,
+    pub(super) change: RecordedChange,
     pub(super) reason: String,
     pub(super) at: UnixMs,
     /// The total that a `Change::Set` replaced, from schema version 4 on.
-    #[serde(skip)]
     pub(super) total_before: Option<u64>,
 }
 
@@ -261,6 +261,7 @@ impl StoredItem {
             copies: home.copies.clone(),
             lowering: home.lowering.as_ref().map(|lowering| lowering.begin.clone()),
             deleting: home.deleting.is_some(),
+            shelf: None,
         })
     }
 }

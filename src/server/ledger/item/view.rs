@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::server::ledger::key::hashes::{owner_position, seed_of};
 use crate::server::ledger::{
     BucketId, Definition, ItemName, ItemNumber, LowerBegin, Mode, RegionOrdinal, RegionPlan,
-    SchemaVersion, ShardId, UnixMs,
+    SchemaVersion, ShardId, ShelfFigures, UnixMs,
 };
 
 /// An item as its callers see it.
@@ -44,6 +44,8 @@ pub struct ItemView {
     pub lowering: Option<LowerBegin>,
     /// Whether a deletion is in progress. `mode` is `Paused` meanwhile.
     pub deleting: bool,
+    /// The figures of a tracked item. Only the answers to commands have them.
+    pub shelf: Option<ShelfFigures>,
 }
 
 impl ItemView {
@@ -72,7 +74,7 @@ impl ItemView {
     /// Returns the first schema version whose nodes can read the view. A field that only a later
     /// version sets must raise it. See `frozen/codec.rs`.
     pub(in crate::server::ledger) fn since(&self) -> SchemaVersion {
-        self.definition.since()
+        if self.shelf.is_some() { SchemaVersion::SIXTH } else { self.definition.since() }
     }
 }
 

@@ -4,6 +4,7 @@
 //! The defaults are those of the first request, so a later change of the item's rules never turns
 //! an identical retry into a conflict.
 
+use crate::server::ledger::item::adjustments::RecordedChange;
 use crate::server::ledger::item::{AdjustmentRecord, StoredItem};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt};
 use crate::server::ledger::{Adjust, Change, Ledger};
@@ -21,7 +22,7 @@ fn sold_before(record: &HoldRecord<'_>, known: &OperationReceipt) -> u64 {
     }
     let earlier = record.operations.iter().take_while(|other| other.key != known.key);
     earlier.fold(record.confirmed, |sold, other| match other.arguments {
-        HoldOperation::Return { quantity } => sold.saturating_sub(quantity),
+        HoldOperation::Return { quantity, .. } => sold.saturating_sub(quantity),
         HoldOperation::Extend { .. }
         | HoldOperation::Confirm { .. }
         | HoldOperation::Release { .. } => sold,
@@ -57,8 +58,9 @@ impl Ledger {
                 let quantity = or_default(quantity, record.quantity);
                 HoldOperation::Confirm { quantity, reacquire, reference }
             }
-            HoldOperation::Return { quantity } => {
-                HoldOperation::Return { quantity: or_default(quantity, sold_before(record, known)) }
+            HoldOperation::Return { quantity, options } => {
+                let unshipped = sold_before(record, known).saturating_sub(record.shipped());
+                HoldOperation::Return { quantity: or_default(quantity, unshipped), options }
             }
             HoldOperation::Release { .. } => arguments,
         };
@@ -73,6 +75,7 @@ impl Ledger {
         adjust: &Adjust,
         known: &AdjustmentRecord,
     ) -> Option<&'static str> {
+        let RecordedChange::Total(first) = known.change else { return Some("on_hand") };
         let regions = &item.record.regions;
         let only = regions.first().filter(|_| regions.len() == 1 && self.has_v4_rules());
         let explicit = |change| match (change, only) {
@@ -81,7 +84,7 @@ impl Ledger {
             (_, _) => change,
         };
         let reason = (adjust.reason != known.reason).then_some("reason");
-        change_differs(explicit(adjust.change), explicit(known.change)).or(reason)
+        change_differs(explicit(adjust.change), explicit(first)).or(reason)
     }
 }
 
@@ -99,6 +102,9 @@ fn operation_differs(retry: HoldOperation, original: HoldOperation) -> Option<&'
             }
         }
         (Op::Release { .. }, Op::Release { .. }) => "reason",
+        (Op::Return { options: a, .. }, Op::Return { options: b, .. }) if a != b => {
+            if a.write_off != b.write_off { "restock" } else { "lines" }
+        }
         (Op::Return { .. }, Op::Return { .. }) => "quantity",
         (_, _) => "operation",
     })

@@ -6,7 +6,7 @@
 use super::digest::DigestSum;
 use super::dirty::DirtyPages;
 use super::varint::VarintReader;
-use super::{PAGE_VERSION, PageId, PageKind, value};
+use super::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::server::ledger::bucket::escrow::in_transit;
 use crate::server::ledger::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use crate::server::ledger::bucket::{Bucket, StockCounters, TransferCounters};
@@ -204,8 +204,9 @@ impl PageLoader {
             sold: reader.u64()?,
             sold_forgotten: reader.u64()?,
             credits: reader.u64()?,
+            shelf: if reader.is_done() { None } else { Some(tagged::decode(reader.rest())?) },
         };
-        if !reader.is_done() || place >= places {
+        if place >= places {
             return None;
         }
         let context = &mut self.ledger.context;

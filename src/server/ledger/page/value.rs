@@ -1,6 +1,7 @@
 //! The bincode encoding of stored values, other than holds and counters.
 
 use bincode::Options;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::PAGE_VERSION;
@@ -36,6 +37,11 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
 /// Decodes the first fields of a value, and ignores the others.
 pub(crate) fn decode_head<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     options().allow_trailing_bytes().deserialize(bytes).ok()
+}
+
+/// Decodes a value from the start of these bytes, and returns it with the rest.
+pub(crate) fn split<T: DeserializeOwned>(mut bytes: &[u8]) -> Option<(T, &[u8])> {
+    Some((options().deserialize_from(&mut bytes).ok()?, bytes))
 }
 
 /// Returns the size of a value's encoding, or `None` if it exceeds 64 KiB.

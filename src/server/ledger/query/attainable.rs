@@ -1,5 +1,6 @@
 //! The most that a placement could get once every hold has ended, if no operator steps in.
 
+use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::seats::{UnitChoice, UnitWish};
 use crate::server::ledger::{Ledger, Mode, NameRef, PlaceRef};
 
@@ -33,8 +34,7 @@ impl Ledger {
             Some(hall) => hall.attainable(UnitWish { choice, quantity: place.quantity }),
             None => {
                 let buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
-                let unsold = buckets.map(|it| it.stock.available.saturating_add(it.stock.held));
-                unsold.fold(0, u64::saturating_add)
+                buckets.map(Bucket::unsold).fold(0, u64::saturating_add)
             }
         };
         let allowed = item.rules.limit.and_then(|limit| {

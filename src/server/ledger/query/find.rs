@@ -5,30 +5,17 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use super::audit::AuditSource;
 use crate::server::collect::CollectTree;
+use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::bucket::escrow::in_transit;
-use crate::server::ledger::bucket::{Bucket, TransferCounters};
-use crate::server::ledger::entry::finish::is_conserved;
 use crate::server::ledger::item::{ItemKey, StoredItem};
 use crate::server::ledger::key::hashes::slot_of;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::{
-    Audit, Availability, BucketAudit, BucketId, BucketStock, CountMismatch, Found, HoldId,
-    HoldState, ItemName, KeyScope, Ledger, Mode, NameRef, PauseReason, Query, Receipt, Recount,
-    ShardId, SoldOutItem, UnixMs,
+    Availability, BucketStock, Found, HoldId, HoldState, ItemName, KeyScope, Ledger, Mode, NameRef,
+    PauseReason, Query, Receipt, ShardId, SoldOutItem, StockFacts,
 };
-
-/// After this many holds, a recount stops at the end of the current slot.
-const RECOUNT_HOLDS_MAX: usize = 8_192;
-
-/// The source of an audit's sums.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum AuditSource {
-    /// From every record.
-    Records,
-    /// From each slot's running sums.
-    SlotSums,
-}
 
 /// The maximum number of results: one more than the largest page, to detect a next page.
 const ANSWERS_MAX: usize = 10_001;
@@ -56,6 +43,10 @@ impl Ledger {
             }
             Query::Availability(name) => {
                 Found::Availability(Box::new(self.availability(named(name)?)))
+            }
+            Query::Stock(name) => {
+                let item = named(name)?;
+                Found::Stock(Box::new(self.availability(item)), self.stock_facts(item))
             }
             Query::Audit(name) => self.find_audit(named(name)?, AuditSource::Records),
             Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
@@ -122,11 +113,16 @@ impl Ledger {
     pub(crate) fn stock_here(
         &self,
         name: NameRef<'_>,
-    ) -> Option<(Availability, BTreeSet<ShardId>)> {
+    ) -> Option<(Availability, StockFacts, BTreeSet<ShardId>)> {
         let (key, item) = self.named(name)?;
         let shards = item.record.layout.iter().map(|bucket| bucket.shard);
         let others = shards.filter(|shard| *shard != self.context.shard);
-        Some((self.availability((key, item)), others.collect_tree()))
+        Some((self.availability((key, item)), self.stock_facts((key, item)), others.collect_tree()))
+    }
+
+    fn stock_facts(&self, (key, item): (ItemKey, &StoredItem)) -> StockFacts {
+        let shipped = self.buckets_of(key).map(Bucket::shipped).fold(0, u64::saturating_add);
+        StockFacts { revision: item.record.revision, shipped, shelf: self.shelf_of(key) }
     }
 
     fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
@@ -149,93 +145,6 @@ impl Ledger {
             closes_at: item.record.definition.terms.closes_at,
             buckets: buckets.collect(),
             as_of: self.context.now,
-        }
-    }
-
-    fn find_audit(&self, (key, item): (ItemKey, &StoredItem), counted: AuditSource) -> Found {
-        Found::Audit(Box::new(Audit {
-            number: key.1,
-            total: item.record.home.as_ref().map(|home| home.total),
-            buckets: self.buckets_of(key).map(|bucket| self.audit(item, bucket, counted)).collect(),
-            as_of: self.context.now,
-            applied: self.context.index.0,
-        }))
-    }
-
-    /// Recounts about [`RECOUNT_HOLDS_MAX`] holds, starting at a bucket and slot.
-    fn recount(&self, key: ItemKey, from: Option<(BucketId, u16)>) -> Recount {
-        let from = from.unwrap_or((BucketId(0), 0));
-        let mut recount = Recount { number: key.1, astray: Vec::new(), next: None };
-        let mut holds = 0_usize;
-        for bucket in self.buckets_of(key) {
-            let at = bucket.key.bucket;
-            for (number, slot) in bucket.holds.slots.iter().filter(|slot| (at, slot.0) >= from) {
-                if holds >= RECOUNT_HOLDS_MAX {
-                    recount.next = Some((at, number));
-                    return recount;
-                }
-                let (mut held, mut sold) = (0_u64, 0_u64);
-                for (_, summary) in slot.summaries_from(0) {
-                    holds = holds.saturating_add(1);
-                    held = held.saturating_add(summary.open());
-                    sold = sold.saturating_add(summary.sold);
-                }
-                if (held, sold) != slot.units {
-                    let less = |counted: u64, kept: u64| counted.wrapping_sub(kept) as i64;
-                    let (held, sold) = (less(held, slot.units.0), less(sold, slot.units.1));
-                    recount.astray.push(CountMismatch { bucket: at, held, sold });
-                }
-            }
-        }
-        recount
-    }
-
-    /// Returns one bucket's sums.
-    fn audit(&self, item: &StoredItem, bucket: &Bucket, counted: AuditSource) -> BucketAudit {
-        let UnixMs(now) = self.context.now;
-        let (mut held, mut due, mut sold) = (0_u64, 0_u64, 0_u64);
-        match counted {
-            AuditSource::Records => {
-                for (_, summary) in
-                    bucket.holds.slots.iter().flat_map(|(_, slot)| slot.summaries_from(0))
-                {
-                    let open = summary.open();
-                    held = held.saturating_add(open);
-                    due = due.saturating_add(if summary.is_due(now) { open } else { 0 });
-                    sold = sold.saturating_add(summary.sold);
-                }
-            }
-            AuditSource::SlotSums => {
-                due = bucket.due(now);
-                for (_, slot) in bucket.holds.slots.iter() {
-                    held = held.saturating_add(slot.units.0);
-                    sold = sold.saturating_add(slot.units.1);
-                }
-            }
-        }
-        let stock = &bucket.stock;
-        let counted = held == stock.held
-            && due == bucket.due(now)
-            && sold.saturating_add(stock.sold_forgotten) == stock.sold;
-        let pairs = |units: fn(&TransferCounters) -> u64| {
-            let all = bucket.pairs.iter().map(|(peer, pair)| (BucketId(*peer), units(pair)));
-            all.filter(|(_, units)| *units > 0).collect()
-        };
-        BucketAudit {
-            bucket: bucket.key.bucket,
-            region: (*item.region_name(stock.region)).to_owned(),
-            received: stock.received,
-            accepted: pairs(|pair| pair.accepted),
-            available: stock.available,
-            held: stock.held,
-            due: bucket.due(now),
-            sold: stock.sold,
-            written_off: stock.written_off,
-            sent: pairs(|pair| pair.sent),
-            held_counted: held,
-            sold_counted: sold,
-            sold_forgotten: stock.sold_forgotten,
-            holds: counted && is_conserved(bucket, item),
         }
     }
 
@@ -286,7 +195,7 @@ impl Ledger {
                 item: item.record.name.item.clone(),
                 number: key.1,
                 paused,
-                may_return: !closed && self.buckets_of(key).any(|bucket| bucket.live(now) > 0),
+                may_return: !closed && self.buckets_of(key).any(|bucket| bucket.may_return(now)),
             })
         });
         Found::SoldOut(sold_out.take(bounded(limit)).collect())

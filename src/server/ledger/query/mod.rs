@@ -1,16 +1,18 @@
 //! Read-only queries and their results. Each result reflects one applied index.
 
 pub(super) mod attainable;
+mod audit;
 pub(super) mod buyer_holds;
 pub(super) mod duties;
 pub(super) mod find;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::audit::{Audit, BucketAudit, CountMismatch, Recount};
 use super::{
     AcceptStock, BucketId, BucketRef, Configure, EraseCopy, HoldId, HoldState, HoldView, ItemName,
     ItemNumber, ItemRef, ItemView, KeyScope, LowerBegin, Mode, PauseReason, RegionOrdinal, Roster,
-    ShardId, UnixMs,
+    ShardId, ShelfFigures, UnixMs,
 };
 
 /// A read-only request to the ledger.
@@ -90,6 +92,8 @@ pub enum Query {
     },
     /// The roster of nodes (shard 0).
     Roster,
+    /// `Availability`, and the figures that schema version 6 adds.
+    Stock(ItemName),
 }
 
 /// The answer to a [`Query`].
@@ -134,6 +138,7 @@ pub enum Found {
         /// Ledger time.
         now: UnixMs,
     },
+    Stock(Box<Availability>, StockFacts),
 }
 
 /// Work that a shard's leader repeats until its completion is logged.
@@ -308,6 +313,24 @@ pub struct Availability {
     pub as_of: UnixMs,
 }
 
+/// The figures of an item on one shard that [`Availability`] lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StockFacts {
+    /// The item's revision, or its copy's.
+    pub revision: u64,
+    /// Units shipped, including those of forgotten sales.
+    pub shipped: u64,
+    /// Present if the item is tracked.
+    pub shelf: Option<ShelfFigures>,
+}
+
+impl StockFacts {
+    /// Adds the shipments of another shard to the facts of the home shard.
+    pub(crate) fn with_copy(self, copy: StockFacts) -> StockFacts {
+        StockFacts { shipped: self.shipped.saturating_add(copy.shipped), ..self }
+    }
+}
+
 /// One bucket's stock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketStock {
@@ -325,74 +348,4 @@ pub struct BucketStock {
     pub in_transit_out: u64,
     /// Units set aside for a lower total, which no placement could take.
     pub earmarked: u64,
-}
-
-/// One item's sums on one shard, by cause.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Audit {
-    /// The item's number.
-    pub number: ItemNumber,
-    /// The total; `None` except on the home shard.
-    pub total: Option<u64>,
-    /// Each bucket's equation.
-    pub buckets: Vec<BucketAudit>,
-    /// Ledger time of this answer.
-    pub as_of: UnixMs,
-    /// The applied log index of this answer.
-    pub applied: u64,
-}
-
-/// The result of recounting some slots.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recount {
-    /// The item's number.
-    pub number: ItemNumber,
-    /// Buckets in which a slot's holds do not add up to its sums.
-    pub astray: Vec<CountMismatch>,
-    /// The bucket and slot at which to resume; `None` when the recount is complete.
-    pub next: Option<(BucketId, u16)>,
-}
-
-/// The difference between a slot's recounted holds and its running sums.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CountMismatch {
-    /// The bucket.
-    pub bucket: BucketId,
-    /// Units held: recounted minus running sum.
-    pub held: i64,
-    /// Units sold: recounted minus running sum.
-    pub sold: i64,
-}
-
-/// received + accepted = available + held + sold + written off + sent, for one bucket.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketAudit {
-    /// The bucket.
-    pub bucket: BucketId,
-    /// The region's name.
-    pub region: String,
-    /// Units added by creation and adjustments.
-    pub received: u64,
-    /// Units accepted, by donor.
-    pub accepted: Vec<(BucketId, u64)>,
-    /// Units that can be held (due ones still count as held here).
-    pub available: u64,
-    /// Units held.
-    pub held: u64,
-    /// The part of `held` that is past its deadline but not yet swept.
-    pub due: u64,
-    /// Units sold.
-    pub sold: u64,
-    /// Units written off.
-    pub written_off: u64,
-    /// Units sent, by receiver.
-    pub sent: Vec<(BucketId, u64)>,
-    /// Units held, recounted from the records.
-    pub held_counted: u64,
-    /// Units sold, recounted from the records. Excludes `sold_forgotten`.
-    pub sold_counted: u64,
-    /// Units sold by holds that were forgotten after their retention.
-    pub sold_forgotten: u64,
-    /// Whether every equation holds.
-    pub holds: bool,
 }

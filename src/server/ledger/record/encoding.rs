@@ -13,9 +13,9 @@
 
 use super::parts::RecordParts;
 use super::{HoldOperation, HoldRecord, OPERATIONS_MAX, OperationReceipt, RecordStatus, RuleSet};
-use crate::server::ledger::HoldRules;
 use crate::server::ledger::page::varint::{VarintReader, put_bytes, put_u64};
 use crate::server::ledger::validate::REFERENCE_BYTES_MAX;
+use crate::server::ledger::{HoldRules, ReturnOptions};
 
 /// The maximum size in bytes of a record; eight of them and their headers fit a page.
 #[cfg(test)]
@@ -39,6 +39,8 @@ const NOTE: u8 = 0x80;
 
 /// In a receipt: the hash of the named units precedes the kind (schema version 5).
 const NAMED_UNITS: u8 = 5;
+/// The kind of a return whose options, as bits, precede its quantity (schema version 6).
+const RETURN_WITH: u8 = 6;
 
 /// A record's encoded receipts, plus at most one that is not yet encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -278,8 +280,11 @@ fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
             out.push(3);
             put_u64(out, reason);
         }
-        HoldOperation::Return { quantity } => {
-            out.push(4);
+        HoldOperation::Return { quantity, options: ReturnOptions { write_off, lines } } => {
+            match u8::from(write_off) | u8::from(lines) << 1 {
+                0 => out.push(4),
+                bits => out.extend([RETURN_WITH, bits]),
+            }
             put_u64(out, quantity);
         }
     }
@@ -299,7 +304,12 @@ fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
             reference: reader.u64()?,
         },
         3 => HoldOperation::Release { reason: reader.u64()? },
-        4 => HoldOperation::Return { quantity: reader.u64()? },
+        4 => HoldOperation::Return { quantity: reader.u64()?, options: ReturnOptions::default() },
+        RETURN_WITH => {
+            let bits = reader.u8().filter(|bits| (1..=3).contains(bits))?;
+            let options = ReturnOptions { write_off: bits & 1 != 0, lines: bits & 2 != 0 };
+            HoldOperation::Return { quantity: reader.u64()?, options }
+        }
         _ => return None,
     };
     Some(OperationReceipt { key, arguments, units })

@@ -9,7 +9,7 @@ pub(super) mod summary;
 
 use self::encoding::OperationReceipts;
 use self::parts::RecordParts;
-use super::{HoldRules, HoldState};
+use super::{HoldRules, HoldState, ReturnOptions};
 
 /// The maximum number of operation receipts per hold.
 pub(super) const OPERATIONS_MAX: usize = 40;
@@ -80,6 +80,7 @@ pub(super) enum HoldOperation {
     Return {
         /// The number of units.
         quantity: u64,
+        options: ReturnOptions,
     },
 }
 

@@ -21,6 +21,7 @@ pub(crate) enum PartTag {
     Cart = 2,
     Line = 3,
     Wait = 4,
+    Shipped = 5,
 }
 
 /// The greatest tag that this build reads.

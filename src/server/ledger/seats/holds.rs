@@ -108,17 +108,22 @@ impl Bucket {
         }
         self.earmark = hall.blocked();
         if let Some(sale) = before.filter(|it| it.is_sold && !planted(Fault::ResellsReturned)) {
-            self.block_returned(sale, context);
+            self.block_returned(sale, false, context);
         }
     }
 
-    /// Blocks the units that a sale has given back, in sections without resale.
-    fn block_returned(&mut self, before: &UnitShare, context: &mut LedgerContext) {
+    /// Blocks the units that a sale has given back, in the sections with or without `resale`.
+    pub(in crate::server::ledger) fn block_returned(
+        &mut self,
+        before: &UnitShare,
+        resale: bool,
+        context: &mut LedgerContext,
+    ) {
         for units in before.units.chunk_by(|a, b| a.section() == b.section()) {
             let number = units[0].section();
             let Some(section) = self.hall.as_ref().map(|it| &it.sections[number]) else { return };
             let must_block = |unit: &UnitNumber| {
-                !section.record.resale && section.holder(unit.position()).is_none()
+                section.record.resale == resale && section.holder(unit.position()).is_none()
             };
             let returned: Vec<UnitNumber> = units.iter().copied().filter(must_block).collect();
             if !returned.is_empty() {

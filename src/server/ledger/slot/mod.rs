@@ -40,6 +40,8 @@ pub(super) struct HoldSlot {
     pub(super) next: u64,
     /// Units held (due ones included) and sold by its records.
     pub(super) units: (u64, u64),
+    /// Units shipped by its records.
+    pub(super) shipped: u64,
     /// Records by the keys of their operations.
     pub(super) operations: LazyBox<KeyIndex>,
     /// All records below this sequence are compacted. Only an optimisation.
@@ -56,7 +58,14 @@ enum SlotForm {
 impl HoldSlot {
     pub(super) fn starting_at(next: u64) -> HoldSlot {
         let form = Small(SmallSlot::default());
-        HoldSlot { next, units: (0, 0), operations: LazyBox::default(), forget_from: 1, form }
+        HoldSlot {
+            next,
+            units: (0, 0),
+            shipped: 0,
+            operations: LazyBox::default(),
+            forget_from: 1,
+            form,
+        }
     }
 
     // Reading records.

@@ -117,7 +117,7 @@ fn recount_resumes_where_it_stopped_and_reports_the_bucket_that_differs() {
     slots.last().expect("some slot is used").units.1 += 7;
     assert_eq!(count(&shard.ledger, None).astray, []);
     let mismatches = count(&shard.ledger, first.next).astray;
-    assert_eq!(mismatches, [CountMismatch { bucket: BucketId(0), held: 0, sold: -7 }]);
+    assert_eq!(mismatches, [CountMismatch { bucket: BucketId(0), held: 0, sold: -7, shipped: 0 }]);
 }
 
 #[test]

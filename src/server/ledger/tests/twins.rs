@@ -6,6 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `twins/history.rs` | random buyers and operators |
+//! | `twins/warehouse.rs` | shipments, counts and write-offs |
 //! | `twins/leaders.rs` | the leaders' duties, done late and in any order |
 //! | `twins/reads.rs` | every read of a ledger; `tests/tidy/reads.rs` keeps the list complete |
 //! | `twins/fields.rs` | every field of a ledger, and the states that a load must have met |
@@ -18,6 +19,8 @@ mod history;
 mod leaders;
 #[cfg(test)]
 mod reads;
+#[cfg(test)]
+mod warehouse;
 
 use self::history::{Goods, Market};
 use super::*;

@@ -57,7 +57,7 @@ impl Ledger {
         item: &StoredItem,
         bucket: &Bucket,
     ) -> Refusal {
-        let may_return = bucket.live(self.context.now.0) > 0;
+        let may_return = bucket.may_return(self.context.now.0);
         if item.waiting_rules().is_none() && !self.context.waiting.has(bucket.key) {
             return Refusal::SoldOut { may_return };
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{
-    AdjustmentView, Availability, ItemView, Ledger, NameRef, ShardId, WaitingTotals,
+    AdjustmentView, Availability, ItemView, Ledger, NameRef, ShardId, StockFacts, WaitingTotals,
 };
 use crate::server::service::gateway::{Gateway, home_among};
 
@@ -15,6 +15,8 @@ pub(crate) struct LocalStock {
     pub(crate) at_home: Availability,
     /// The stock on each shard, the home shard last.
     pub(crate) parts: Vec<(ShardId, Availability)>,
+    /// Those of the home shard, with the shipments of all.
+    pub(crate) facts: StockFacts,
     pub(crate) waiting: Option<WaitingTotals>,
     /// The mark of the item's draw.
     pub(crate) mark: Option<u64>,
@@ -68,18 +70,21 @@ impl Gateway {
     pub(crate) fn local_stock(&self, name: NameRef<'_>, shards: &[ShardId]) -> Option<LocalStock> {
         let read = |shard| self.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
         let home = home_among(name, shards);
-        let (at_home, others) = read(home)?;
-        let mut parts: Vec<_> =
-            others.into_iter().filter_map(|shard| Some((shard, read(shard)?.0))).collect();
-        // A lagging replica may still have a deleted item of the same name.
-        let number = at_home.number;
-        parts.retain(|(_, part)| part.number == number);
+        let (at_home, mut facts, others) = read(home)?;
+        let (number, mut parts) = (at_home.number, Vec::new());
+        for shard in others {
+            // A lagging replica may still have a deleted item of the same name.
+            if let Some((part, more, _)) = read(shard).filter(|read| read.0.number == number) {
+                parts.push((shard, part));
+                facts = facts.with_copy(more);
+            }
+        }
         parts.push((home, at_home.clone()));
         let (waiting, mark, has_named_units) = self.read_local(home, |ledger| {
             let mark = ledger.draw_named(name).map(|draw| draw.mark().level);
             (ledger.waiting_for(name), mark, ledger.has_named_units(name, number))
         })?;
-        Some(LocalStock { at_home, parts, waiting, mark, has_named_units })
+        Some(LocalStock { at_home, parts, facts, waiting, mark, has_named_units })
     }
 
     /// Reads a list from each shard, and sorts the lists into one.

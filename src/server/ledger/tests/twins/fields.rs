@@ -119,8 +119,9 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         touched: _,
     } = bucket;
     let hall = hall.as_ref().map(|hall| (hall.size(), hall.taken(), hall.blocked()));
-    let counts = (holds.counts.held, holds.counts.sold, holds.counts.ended);
-    let hours = [&holds.generations, &holds.sales].map(|hours| Vec::from_iter(hours.iter()));
+    let counts = (holds.counts.held, holds.counts.sold, holds.counts.ended, holds.shipped);
+    let hours = [&holds.generations, &holds.sales, &holds.unshipped]
+        .map(|hours| Vec::from_iter(hours.iter()));
     let timers = (Vec::from_iter(holds.due_order.keys()), holds.forget_at);
     (accepted, sent, earmark, hall, counts, hours, timers, digest_share, counted_available)
 }
@@ -143,6 +144,9 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("an unfinished clean-up", context.forget.first().is_some_and(|first| first.0 <= now)),
         ("sales without receipts", bucket(&|it| !it.holds.sales.is_empty())),
         ("forgotten sales", bucket(&|it| it.stock.sold_forgotten > 0)),
+        ("shipped units", bucket(&|it| it.holds.shipped > 0)),
+        ("a short item", bucket(&|it| it.excess() > 0)),
+        ("a kept pre-order", bucket(&|it| it.holds.sales.keys().any(|at| it.keeps_sales_of(*at)))),
         ("quoted keys", bucket(&|it| it.has_quoted_keys)),
         ("a limit on a copy", copy(|it| it.rules.limit.is_some())),
         ("a sale window on a copy", copy(|it| it.window_event_at.is_some())),

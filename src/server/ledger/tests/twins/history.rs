@@ -53,6 +53,8 @@ pub(super) struct Market {
     pub(super) now: u64,
     /// Every hold that was placed, with its shard.
     pub(super) holds: Vec<(ShardId, HoldView)>,
+    /// Whether commands of schema version 6 are sent.
+    pub(super) is_sixth: bool,
     random: Random,
 }
 
@@ -60,7 +62,7 @@ impl Market {
     pub(super) fn new(seed: u64) -> Market {
         let shards = (0..SHARDS).map(ShardId).map(Twins::new).collect();
         let random = Random(seed.wrapping_mul(0x2545_f491_4f6c_dd1d));
-        Market { shards, now: 1_000, holds: Vec::new(), random }
+        Market { shards, now: 1_000, holds: Vec::new(), is_sixth: false, random }
     }
 
     pub(super) fn below(&mut self, bound: u64) -> u64 {
@@ -123,6 +125,10 @@ impl Market {
             self.break_invariant();
         }
         let Some(item) = self.view(goods) else { return self.define(goods) };
+        self.is_sixth = step >= STEPS / 3;
+        if self.is_sixth && self.chance(6) {
+            self.keep_stock();
+        }
         match roll {
             0..24 => self.place(goods, &item),
             24..40 => self.change_hold(),

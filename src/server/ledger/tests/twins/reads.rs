@@ -48,6 +48,7 @@ impl Twins {
             Query::Duties { .. } | Query::Roster => "compare_shard",
             Query::Items { .. } | Query::SoldOut { .. } => "compare_tenant",
             Query::Item(_)
+            | Query::Stock(_)
             | Query::Availability(_)
             | Query::Audit(_)
             | Query::Sums(_)
@@ -96,7 +97,7 @@ impl Twins {
         self.agree(tenant, |it| {
             let has_buyers = |item: &String| {
                 let stock = it.stock_here(NameRef { tenant, item });
-                stock.is_some_and(|(it, _)| it.buckets.iter().any(|it| it.held + it.sold > 0))
+                stock.is_some_and(|(it, ..)| it.buckets.iter().any(|it| it.held + it.sold > 0))
             };
             let busiest = it.busiest_items(tenant, 100).into_iter().map(|(_, item)| item);
             BTreeSet::from_iter(busiest.filter(has_buyers))
@@ -109,7 +110,7 @@ impl Twins {
         if self.running.stock_here(name).is_none() {
             return;
         }
-        for query in [Query::Item, Query::Availability, Query::Audit, Query::Sums] {
+        for query in [Query::Item, Query::Availability, Query::Stock, Query::Audit, Query::Sums] {
             self.compare_query(query(owned.clone()));
         }
         self.compare_query(Query::Recount { name: owned.clone(), from: None });

@@ -1,0 +1,48 @@
+//! The stock figures in the summary of a bucket.
+
+use crate::server::ledger::ShelfFigures;
+use crate::server::ledger::page::tagged;
+use crate::server::ledger::page::varint::{VarintReader, put_bytes, put_u64};
+
+// The first byte.
+const UNCHANGED: u8 = 0;
+const COUNTERS: u8 = 1;
+/// The tagged shelf follows the counters.
+const WITH_SHELF: u8 = 2;
+
+/// A bucket's figures. A hold counts as held until its `hold.expired`, even past its deadline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StockFigures {
+    pub(crate) available: u64,
+    pub(crate) held: u64,
+    pub(crate) sold: u64,
+    /// Present if the item is tracked.
+    pub(crate) shelf: Option<ShelfFigures>,
+}
+
+impl StockFigures {
+    /// Appends the figures, or the mark that they have not changed.
+    pub(super) fn write(changed: Option<StockFigures>, out: &mut Vec<u8>) {
+        let Some(StockFigures { available, held, sold, shelf }) = changed else {
+            return out.push(UNCHANGED);
+        };
+        out.push(if shelf.is_some() { WITH_SHELF } else { COUNTERS });
+        [available, held, sold].into_iter().for_each(|units| put_u64(out, units));
+        if let Some(shelf) = shelf {
+            let mut bytes = Vec::new();
+            tagged::encode(&shelf, &mut bytes);
+            put_bytes(out, &bytes);
+        }
+    }
+
+    /// Reads the bytes of [`StockFigures::write`]. The outer `None` means that they are malformed.
+    pub(super) fn read(notes: &mut VarintReader<'_>) -> Option<Option<StockFigures>> {
+        let first = notes.u8()?;
+        if first == UNCHANGED {
+            return Some(None);
+        }
+        let (available, held, sold) = (notes.u64()?, notes.u64()?, notes.u64()?);
+        let shelf = if first == WITH_SHELF { Some(tagged::decode(notes.bytes()?)?) } else { None };
+        Some(Some(StockFigures { available, held, sold, shelf }))
+    }
+}

@@ -1,0 +1,148 @@
+//! Stock keeping: which sold units have left, and how many units are on the shelf.
+//!
+//! A *tracked* item has had a count or an allowance. Its *wanted total* is
+//! `on_hand + shipped + allowance`. That can be less than the units held and sold, or negative,
+//! while the total cannot. The difference is the bucket's *excess*: free units stay off sale up to
+//! that number. So a report of the shelf is never refused, conservation keeps its form, and a unit
+//! that comes back needs no write.
+//!
+//! A shipment lowers `on_hand` and raises `shipped`, and so leaves the wanted total as it is. A
+//! count brings the `shipped` that its caller read before counting. Units that ship in between are
+//! then missing from the shelf once or twice, but never not at all.
+
+pub(super) mod shipments;
+mod write_off;
+
+use serde::{Deserialize, Serialize};
+
+use super::bucket::Bucket;
+use super::command::TotalDelta;
+use super::item::ItemKey;
+use super::item::lookup::first_bucket;
+use super::validate::{Checked, infeasible, require};
+use super::{Ledger, Obstacle, QUANTITY_MAX};
+use crate::server::planted::{Fault, planted};
+
+/// The stored state of a tracked item's bucket.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Shelf {
+    /// The units sold beyond the shelf. A negative number is safety stock.
+    pub(super) allowance: i64,
+    /// The total minus the wanted total.
+    pub(super) excess: u64,
+}
+
+/// The figures of a tracked item, in units.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShelfFigures {
+    pub shipped: u64,
+    pub on_hand: i64,
+    pub allowance: i64,
+    /// The units that are held or unshipped, beyond `on_hand`.
+    pub short: u64,
+}
+
+/// A checked change of an item's shelf.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ShelfChange {
+    pub(super) item: ItemKey,
+    pub(super) wanted: i64,
+    pub(super) allowance: i64,
+}
+
+/// Converts units, which stay far below the limit of the type.
+pub(super) fn signed(units: u64) -> i64 {
+    i64::try_from(units).unwrap_or(i64::MAX)
+}
+
+impl Bucket {
+    /// Returns the number of free units that must stay off sale.
+    #[inline]
+    pub(super) fn excess(&self) -> u64 {
+        self.stock.shelf.map_or(0, |shelf| shelf.excess)
+    }
+
+    pub(super) fn shelf_allowance(&self) -> i64 {
+        self.stock.shelf.map_or(0, |shelf| shelf.allowance)
+    }
+
+    /// Returns the wanted total of an item's only bucket. It is the total until the first count.
+    pub(super) fn wanted(&self) -> i64 {
+        signed(self.units()).saturating_sub_unsigned(self.excess())
+    }
+
+    /// Returns the units that would be for sale if every hold ended unsold.
+    pub(super) fn unsold(&self) -> u64 {
+        self.stock.available.saturating_add(self.stock.held).saturating_sub(self.excess())
+    }
+
+    /// Returns whether the end of a live hold can put a unit on sale.
+    pub(super) fn may_return(&self, now: u64) -> bool {
+        self.live(now) > 0 && self.unsold() > 0
+    }
+
+    /// Returns the figures of a tracked item, of whose units `held` count as held.
+    pub(super) fn shelf_figures(&self, held: u64) -> Option<ShelfFigures> {
+        let (allowance, shipped) = (self.stock.shelf?.allowance, self.shipped());
+        let on_hand = self.wanted().saturating_sub(allowance).saturating_sub_unsigned(shipped);
+        let promised = held.saturating_add(self.stock.sold).saturating_sub(shipped);
+        let short = signed(promised).saturating_sub(on_hand).max(0).unsigned_abs();
+        Some(ShelfFigures { shipped, on_hand, allowance, short })
+    }
+
+    /// Returns whether a change would leave a tracked item as it is.
+    pub(super) fn has_shelf(&self, change: ShelfChange) -> bool {
+        self.stock.shelf.is_some()
+            && (self.wanted(), self.shelf_allowance()) == (change.wanted, change.allowance)
+    }
+
+    /// Refuses a change after which a figure would exceed what callers can read exactly.
+    pub(super) fn check_shelf(&self, field: &str, change: ShelfChange) -> Checked<()> {
+        let ShelfChange { wanted, allowance, .. } = change;
+        let raise = wanted.saturating_sub_unsigned(self.units()).max(0).unsigned_abs();
+        if wanted > signed(QUANTITY_MAX) || self.stock.received.checked_add(raise).is_none() {
+            return infeasible(field, Obstacle::LargestTotal);
+        }
+        // The shelf is fullest now, and emptiest once every unit that can be sold has shipped.
+        let unshipped = wanted.saturating_sub(allowance);
+        let most = signed(self.units()).max(wanted);
+        let figures = [unshipped, unshipped.saturating_sub(most), wanted.saturating_sub(most)];
+        let fits = figures.iter().all(|figure| figure.unsigned_abs() <= QUANTITY_MAX);
+        require(fits, field, "must keep `on_hand` and `short` within 9007199254740991 of zero")
+    }
+}
+
+impl Ledger {
+    /// Returns the bucket of a tracked item.
+    pub(super) fn tracked(&self, item: ItemKey) -> Option<&Bucket> {
+        self.buckets.get(&first_bucket(item)).filter(|bucket| bucket.stock.shelf.is_some())
+    }
+
+    /// Returns the figures of a tracked item.
+    pub(super) fn shelf_of(&self, item: ItemKey) -> Option<ShelfFigures> {
+        let bucket = self.tracked(item)?;
+        bucket.shelf_figures(bucket.live(self.context.now.0))
+    }
+
+    /// Makes an item tracked, and brings its total as near to the wanted one as its holds allow.
+    /// Due holds count as held here, so the change needs no sweep.
+    pub(super) fn set_shelf(&mut self, change: ShelfChange) {
+        let ShelfChange { item, wanted, allowance } = change;
+        let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
+        let (old, promised) = (bucket.units(), bucket.stock.held.saturating_add(bucket.stock.sold));
+        let total = signed(promised).max(wanted);
+        let excess = if planted(Fault::ShortfallForgotten) { 0 } else { total.abs_diff(wanted) };
+        bucket.touch(&mut self.context);
+        bucket.stock.shelf = Some(Shelf { allowance, excess });
+        let total = total.unsigned_abs();
+        self.shift_sole_total(item, total.saturating_sub(old), old.saturating_sub(total));
+    }
+
+    /// Changes the total of an item of one bucket, and its revision. The units must be available.
+    fn shift_sole_total(&mut self, key: ItemKey, raise: u64, lower: u64) {
+        let Some(item) = self.touch_item(key) else { return };
+        item.revise();
+        let region = item.region(None).map(|region| (*region.name).to_owned());
+        self.shift_total(key, TotalDelta { raise, lower, region });
+    }
+}

@@ -1,0 +1,46 @@
+//! Returns that do not restock: the units leave the sale and never go on sale again.
+
+use crate::server::ledger::cart::RecordAddress;
+use crate::server::ledger::item::StoredItem;
+use crate::server::ledger::seats::UnitShare;
+use crate::server::ledger::validate::{Checked, require};
+use crate::server::ledger::{Answer, Ledger};
+use crate::server::planted::{Fault, planted};
+
+impl StoredItem {
+    /// Refuses a write-off on an item of several buckets, whose total only its home shard changes.
+    pub(in crate::server::ledger) fn check_write_off(&self) -> Checked<()> {
+        let is_whole = self.record.home.is_some() && self.record.layout.len() == 1;
+        let rule = "must be true on an item of several buckets: return, then adjust by `delta`";
+        require(is_whole, "restock", rule)
+    }
+}
+
+impl Ledger {
+    /// Runs `give_back`, which returns sold units of the record at `at`, and takes those units off
+    /// sale before a waiting list is served. The item must pass [`StoredItem::check_write_off`].
+    pub(in crate::server::ledger) fn without_restock(
+        &mut self,
+        at: RecordAddress,
+        give_back: impl FnOnce(&mut Ledger) -> Answer,
+    ) -> Answer {
+        let (key, slot, sequence) = at;
+        let record = self.buckets.get(&key).and_then(|bucket| bucket.record(slot, sequence));
+        let (sold, seats) = record.map_or((0, None), |it| (it.sold, UnitShare::of(&it)));
+        let answer = give_back(self);
+        let Some(bucket) = self.buckets.get_mut(&key) else { return answer };
+        let units = sold.saturating_sub(bucket.record(slot, sequence).map_or(0, |it| it.sold));
+        if units == 0 || planted(Fault::WriteOffRestocks) {
+            return answer;
+        }
+        if let Some(seats) = seats {
+            bucket.block_returned(&seats, true, &mut self.context);
+        } else if let Some(shelf) = &mut bucket.stock.shelf {
+            // A lower total would need a new revision, which would fail a count in progress.
+            shelf.excess = shelf.excess.saturating_add(units);
+        } else {
+            self.shift_sole_total((key.home, key.item), 0, units);
+        }
+        answer
+    }
+}

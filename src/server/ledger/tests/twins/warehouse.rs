@@ -1,0 +1,44 @@
+//! A warehouse that ships, counts and writes off.
+
+use super::history::operation_key;
+use super::*;
+
+impl Market {
+    pub(super) fn keep_stock(&mut self) {
+        if self.chance(3) {
+            return self.count();
+        }
+        let is_sold = |(shard, hold): &&(ShardId, HoldView)| {
+            let now = self.ledger(*shard).hold_view(&hold.id, &hold.name.tenant);
+            now.is_some_and(|now| now.state == HoldState::Sold)
+        };
+        let sales: Vec<_> = self.holds.iter().filter(is_sold).cloned().collect();
+        if sales.is_empty() {
+            return;
+        }
+        let (shard, view) = self.pick(&sales);
+        let (hold, tenant, some) = (view.id, view.name.tenant.clone(), self.chance(3).then_some(1));
+        let command = if self.chance(4) {
+            let returned = Return { hold, tenant, key: operation_key(&view, 3), quantity: some };
+            let options = ReturnOptions { write_off: true, ..ReturnOptions::default() };
+            Command::ReturnWith(ReturnWith { returned, units: None, options })
+        } else {
+            Command::Ship(Ship { hold, tenant, shipped: some })
+        };
+        self.send(shard, command);
+    }
+
+    fn count(&mut self) {
+        let goods = self.pick(&[Goods::Plain, Goods::List]);
+        let Some(item) = self.view(goods) else { return };
+        let Some((_, facts, _)) = self.ledger(item.home).stock_here(item.name.borrowed()) else {
+            return;
+        };
+        let on_hand = self.below(if goods == Goods::Plain { 24 } else { 4 }) as i64 - 1;
+        let counted = Some(CountedUnits { on_hand, shipped: facts.shipped });
+        let report = ShelfReport { counted, allowance: self.chance(3).then_some(1) };
+        let (name, key) = (goods.name(), format!("c{}", self.below(40)));
+        let count = Count { name, key, if_revision: item.revision, report, reason: String::new() };
+        self.at_home(goods, Command::Count(count));
+    }
+}
