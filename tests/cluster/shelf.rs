@@ -65,7 +65,9 @@ async fn shelf_is_shipped_and_counted_through_any_node_and_survives_its_leader()
         json!({"op": "ship", "hold": hold, "shipped": 7}),
         json!({"op": "return", "hold": hold, "key": "r", "quantity": 5}),
     ];
-    let results = fleet.place_batch(follower, &operations).await;
+    let batch = json!({"operations": operations});
+    let batch = caller.post_within("/v1/holds:batch", "-", &batch, SOON).await.expect("an answer");
+    let results = batch.body["results"].as_array().expect("results");
     assert_eq!(Vec::from_iter(results.iter().map(|it| &it["status"])), [200, 422, 409]);
     assert_eq!(results[2]["problem"]["type"], "/problems/hold-shipped");
     assert_eq!(
@@ -153,8 +155,8 @@ async fn seats_ship_together_and_are_blocked_by_a_write_off() {
 #[tokio::test]
 async fn waiting_list_gets_neither_written_off_nor_missing_units() {
     let fleet = Fleet::start(Plan::new(1, 1)).await;
-    fleet.put_item("lamp", &json!({"total": 3, "waiting": {}})).await;
-    let hold = sell(&fleet, "lamp", json!({"quantity": 3})).await;
+    fleet.put_item("lamp", &json!({"total": 3, "limit_per_buyer": 3, "waiting": {}})).await;
+    let hold = sell(&fleet, "lamp", json!({"quantity": 3, "buyer": "ann"})).await;
     let wait = json!({"quantity": 1, "buyer": "bob", "wait_ms": 600_000});
     let waiting = fleet.insist(1, "/v1/items/lamp/holds", "w", &wait).await;
     let state = async || {

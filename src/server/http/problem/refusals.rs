@@ -71,15 +71,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
         Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
         Refusal::NotSold { hold } => hold_problem(K::HoldNotSold, hold),
-        Refusal::ExtendBudgetSpent { extends_used, latest } => {
-            let latest = response::time(latest);
-            let detail = format!(
-                "Extensions used: {extends_used}. The hold can last until {latest} at most. \
-                 Confirm or release it."
-            );
-            let problem = ProblemBody::new(K::ExtendBudgetSpent, detail);
-            ProblemBody { extends_used: Some(extends_used), latest: Some(latest), ..problem }
-        }
+        Refusal::ExtendBudgetSpent { extends_used, latest } => budget_spent(extends_used, latest),
         Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
         Refusal::Infeasible { field, obstacle } => {
             let problem = validation(vec![api::FieldError { field, rule: obstacle.rule() }]);
@@ -89,18 +81,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::RegionNotFound => not_found("region"),
         Refusal::HoldNotFound => not_found("hold"),
         Refusal::StockCommitted { needed, available, held, sold } => {
-            let detail = format!(
-                "Units needed: {needed}. Available: {available}, held: {held}, sold: {sold}. \
-                 Remove fewer units, or wait for holds to end."
-            );
-            let [needed, available, held, sold] = [needed, available, held, sold].map(Some);
-            ProblemBody {
-                needed,
-                available,
-                held,
-                sold,
-                ..ProblemBody::new(K::StockCommitted, detail)
-            }
+            stock_committed([needed, available, held, sold])
         }
         Refusal::OpenHolds { held } => {
             let detail = units_are(held) + " held. Close the item; delete it once its holds end.";
@@ -156,6 +137,25 @@ fn sold_out(may_return: bool) -> ProblemBody {
     };
     let problem = ProblemBody::new(K::SoldOut, detail);
     ProblemBody { may_return: Some(may_return), retryable: may_return, ..problem }
+}
+
+fn budget_spent(extends_used: u32, latest: UnixMs) -> ProblemBody {
+    let latest = response::time(latest);
+    let detail = format!(
+        "Extensions used: {extends_used}. The hold can last until {latest} at most. Confirm or \
+         release it."
+    );
+    let problem = ProblemBody::new(K::ExtendBudgetSpent, detail);
+    ProblemBody { extends_used: Some(extends_used), latest: Some(latest), ..problem }
+}
+
+fn stock_committed(units @ [needed, available, held, sold]: [u64; 4]) -> ProblemBody {
+    let detail = format!(
+        "Units needed: {needed}. Available: {available}, held: {held}, sold: {sold}. Remove fewer \
+         units, or wait for holds to end."
+    );
+    let [needed, available, held, sold] = units.map(Some);
+    ProblemBody { needed, available, held, sold, ..ProblemBody::new(K::StockCommitted, detail) }
 }
 
 fn why_insufficient(available: u64) -> String {

@@ -25,7 +25,7 @@ pub(in crate::server::ledger) struct BucketHolds {
     pub(in crate::server::ledger) generations: SmallMap<u64, u64>,
     /// Records that are kept for their sale only, by hour of placement.
     pub(in crate::server::ledger) sales: SmallMap<u64, u64>,
-    /// Those of `sales` that have unshipped units.
+    /// The records in `sales` that have unshipped units.
     pub(in crate::server::ledger) unshipped: SmallMap<u64, u64>,
     /// The units that the records have shipped.
     pub(in crate::server::ledger) shipped: u64,

@@ -15,7 +15,7 @@ pub(crate) struct LocalStock {
     pub(crate) at_home: Availability,
     /// The stock on each shard, the home shard last.
     pub(crate) parts: Vec<(ShardId, Availability)>,
-    /// Those of the home shard, with the shipments of all.
+    /// The facts of the home shard, with the shipments of all shards.
     pub(crate) facts: StockFacts,
     pub(crate) waiting: Option<WaitingTotals>,
     /// The mark of the item's draw.
