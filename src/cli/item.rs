@@ -11,6 +11,7 @@ mod resume;
 mod rules;
 pub(super) mod sections;
 pub(super) mod sheet;
+mod shelves;
 mod stock;
 mod waiting;
 
@@ -62,7 +63,7 @@ pub(super) enum ItemVerb {
     #[command(after_help = "Example:
   holdfast item list --json | jq -r '.items[].item'")]
     List,
-    /// Create items from a CSV file with the columns `item` and `total`.
+    /// Create items from a CSV file with the columns `item` and `total`, or record a count.
     ///
     /// The whole file is checked first. The command is safe to repeat: an equal item is left alone,
     /// and a different one is reported (exit code 1) and changed only with --update. The total
@@ -72,14 +73,23 @@ pub(super) enum ItemVerb {
     ///
     /// Optional columns: limit_per_buyer, buyer_required, opens_at, closes_at, ttl_ms, max_ttl_ms,
     /// max_extends, max_lifetime_ms, buckets, metadata.
+    ///
+    /// For a shop's own file, name its columns with --column. The refusal of an export of Shopify,
+    /// WooCommerce, Square or Magento prints the flags that it needs.
     #[command(after_help = "Examples:
   holdfast item import stock.csv
-  holdfast item import stock.csv --update --dry-run")]
-    Import(import::ImportArgs),
-    /// Write all items as CSV, with their rules and their available, held and sold units.
+  holdfast item import stock.csv --update --dry-run
+  holdfast item import shop.csv --column item=SKU --column total=Quantity --skip-invalid
+  holdfast item import --count sheet.csv
+  holdfast item import --count shop.csv --figures-from sheet.csv \\
+    --column item=SKU --column item=Location --column on_hand=Quantity")]
+    Import(Box<import::ImportArgs>),
+    /// Write all items as CSV: their rules and their available, held and sold units, or a count
+    /// sheet.
     #[command(after_help = "Examples:
   holdfast item export > stock.csv
-  holdfast item export stock.csv --delimiter semicolon")]
+  holdfast item export stock.csv --delimiter semicolon
+  holdfast item export --count sheet.csv")]
     Export(export::ExportArgs),
     /// Show an item's sections of named units, or add and change them from a file.
     ///

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::with_ledger::{holdfast, json as run, sell, shop};
 
 /// Imports from stdin, expects an exit code, and returns the report.
-fn import(url: &str, flags: &[&str], file: impl AsRef<[u8]>, code: i32) -> Value {
+pub(crate) fn import(url: &str, flags: &[&str], file: impl AsRef<[u8]>, code: i32) -> Value {
     let mut child = Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .env_clear()
         .args(["item", "import", "-", "--json", "--url", url])
@@ -109,7 +109,7 @@ fn unusable_file_is_refused_with_the_cause() {
         (b"item,total,Total\na,1,2", "twice"),
         (b"item,total\n\xc3\xa9,1\n\xe9,1", "line 3"),
         (b"\xff\xfea", "UTF-16"),
-        (&[b','; 70_000], "64 KiB"),
+        (&vec![b','; 5 << 20], "4 MiB"),
     ] {
         let report = import(&url, &[], file, 2).to_string();
         assert!(report.contains(cause), "{cause}: {report}");
@@ -181,7 +181,7 @@ fn export_lists_more_items_than_one_page() {
 }
 
 /// Returns a report's notes, one per line.
-fn notes(report: &Value) -> String {
+pub(crate) fn notes(report: &Value) -> String {
     let notes = report["notes"].as_array().expect("a list");
     notes.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("\n")
 }

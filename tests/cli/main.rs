@@ -9,5 +9,6 @@ mod reasons;
 mod resume;
 mod sales;
 mod scripted;
+mod shop_files;
 mod verbs;
 mod with_ledger;

@@ -1,4 +1,5 @@
-//! `holdfast item export`: writes the tenant's items as a stock list that `item import` reads.
+//! `holdfast item export`: writes the tenant's items as a stock list or a count sheet, which
+//! `item import` reads.
 //!
 //! Output begins only after every item was read, so a lost cluster leaves no partial list.
 
@@ -11,13 +12,18 @@ use serde_json::{Map, Value};
 
 use super::sheet::cells::{Delimiter, needs_apostrophe, quoted};
 use super::sheet::columns::{COLUMNS, STOCK_COLUMNS, with_buckets};
+use super::shelves::{self, ShelfFigures};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
+use crate::cli::output::format::counted;
 use crate::cli::output::{Console, progress};
 use crate::cli::request::{availability_path, for_each_listed};
 use crate::client::{CallError, Client};
+
+/// The columns of a count sheet.
+const COUNT_HEADER: [&str; 4] = ["item", "on_hand", "shipped", "revision"];
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExportArgs {
@@ -27,12 +33,22 @@ pub(in crate::cli) struct ExportArgs {
     /// The separator of cells. Spreadsheets that use a decimal comma expect semicolons.
     #[arg(long, value_enum, default_value = "comma")]
     delimiter: Delimiter,
+    /// Write a count sheet: item, on_hand, shipped, revision. Export it before the stock-take,
+    /// enter the count under `on_hand`, and send it with `item import --count`.
+    #[arg(long)]
+    count: bool,
 }
 
 impl ExportArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
-        let rows = read_rows(client, console).await?;
-        let text = if console.is_json() { to_json(rows) } else { to_csv(&rows, self.delimiter) };
+        let (header, rows) = match self.count {
+            true => (COUNT_HEADER.to_vec(), Box::pin(read_count_rows(client, console)).await?),
+            false => (header(), read_rows(client, console).await?),
+        };
+        let text = match console.is_json() {
+            true => to_json(&header, rows),
+            false => to_csv(&header, &rows, self.delimiter),
+        };
         if self.file != Path::new("-") {
             return std::fs::write(&self.file, text).map_err(|e| CliError::file(&self.file, e));
         }
@@ -103,8 +119,46 @@ async fn read_row(
     Ok(Some((first.into_iter().chain(figures).chain(rules).collect(), stock.has("named_units"))))
 }
 
-fn to_json(rows: Vec<Vec<Value>>) -> String {
-    let header = header();
+/// Reads the rows of a count sheet. An item that was never counted has no `on_hand`.
+async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
+    let spinner = progress::spinner("listing the items");
+    let (mut items, mut left_out) = (Vec::new(), 0);
+    let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
+    for_each_listed(client, &path, async |item: &Value| {
+        match item["layout"].list("buckets").len() {
+            1 => items.push((item.text("item").to_owned(), item.count("revision"))),
+            _ => left_out += 1,
+        }
+        Ok(())
+    })
+    .await?;
+    spinner.finish_and_clear();
+    let names: Vec<&str> = items.iter().map(|(item, _)| item.as_str()).collect();
+    let local = shelves::read_local(client, &names).await?;
+    let mut rows = Vec::with_capacity(items.len());
+    for ((item, revision), figures) in items.into_iter().zip(local) {
+        let figures = match figures.filter(|figures| figures.revision >= revision) {
+            Some(figures) => Some(figures),
+            None => shelves::read_current(client, &item).await?,
+        };
+        match figures {
+            Some(ShelfFigures { is_countable: true, on_hand, shipped, revision, .. }) => {
+                rows.push(vec![item.into(), on_hand.into(), shipped.into(), revision.into()]);
+            }
+            Some(_) => left_out += 1,
+            None => {}
+        }
+    }
+    if left_out > 0 {
+        console.message(&format!(
+            "note: left out {} with sections or several buckets, which cannot be counted",
+            counted(left_out, "item")
+        ));
+    }
+    Ok(rows)
+}
+
+fn to_json(header: &[&str], rows: Vec<Vec<Value>>) -> String {
     let objects = rows.into_iter().map(|row| {
         let mut object = Map::new();
         object.extend(header.iter().map(|name| (*name).to_owned()).zip(row));
@@ -113,9 +167,9 @@ fn to_json(rows: Vec<Vec<Value>>) -> String {
     format!("{{\"items\":[{}]}}\n", objects.collect::<Vec<_>>().join(","))
 }
 
-fn to_csv(rows: &[Vec<Value>], delimiter: Delimiter) -> String {
+fn to_csv(header: &[&str], rows: &[Vec<Value>], delimiter: Delimiter) -> String {
     let delimiter = delimiter.as_str();
-    let mut text = header().join(delimiter) + "\n";
+    let mut text = header.join(delimiter) + "\n";
     for row in rows {
         text += &row.iter().map(csv_cell).collect::<Vec<_>>().join(delimiter);
         text.push('\n');

@@ -1,8 +1,9 @@
-//! `holdfast item import`: creates and updates items from a stock list.
+//! `holdfast item import`: creates and updates items from a stock list, or records a count.
 //!
 //! Nothing is sent unless the whole file is valid. Rows are then independent and idempotent, so a
 //! second run completes an interrupted one.
 
+mod count;
 mod figures;
 mod row;
 
@@ -17,26 +18,32 @@ use tokio::sync::OnceCell;
 
 use super::concurrency;
 use super::lookalikes::Lookalikes;
-use super::sheet::{FILE_BYTES_MAX, Sheet, SheetRow, report_errors};
+use super::sheet::list::{SheetRow, read_list};
+use super::sheet::mapping::MappingArgs;
+use super::sheet::{SkippedRow, print_note};
 use crate::cli::CliError;
-use crate::cli::json::read_bounded;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, escape_controls, progress};
 use crate::cli::request::repeatable;
 use crate::client::Client;
+use count::CountArgs;
 use row::{FieldChange, RowOutcome};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ImportArgs {
-    /// The CSV file, or - for stdin: at most 128 MiB and 1,000,000 items.
+    /// The CSV file, or - for stdin: at most 128 MiB and 1,000,000 rows.
     file: PathBuf,
     /// Check the file and compare it with the cluster without changing anything.
     #[arg(long)]
     dry_run: bool,
     /// Change items that differ. An empty cell restores a rule's default; rules without a column
     /// are kept.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "count")]
     update: bool,
+    #[command(flatten)]
+    mapping: MappingArgs,
+    #[command(flatten)]
+    counting: CountArgs,
 }
 
 /// The state that the rows of one import share.
@@ -59,33 +66,54 @@ struct ImportReport<'a> {
     unchanged: usize,
     different: usize,
     refused: usize,
+    skipped: usize,
     /// Rows without a known result, because the import stopped early.
     remaining: usize,
     notes: Vec<String>,
-    /// The rows that were updated, differ or were refused.
-    rows: Vec<ReportedRow<'a>>,
+    /// The rows that were updated, differ, or were refused or skipped.
+    rows: Vec<ReportedRow<'a, RowOutcome>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     exit_code: u8,
 }
 
 #[derive(Serialize)]
-struct ReportedRow<'a> {
+struct ReportedRow<'a, O> {
     row: usize,
     item: &'a str,
     #[serde(flatten)]
-    outcome: RowOutcome,
+    outcome: O,
+}
+
+impl<'a, O> ReportedRow<'a, O> {
+    fn of_skipped(rows: &'a [SkippedRow], outcome: impl Fn(String) -> O) -> Vec<Self> {
+        let report = |SkippedRow { number, item, reason }: &'a SkippedRow| ReportedRow {
+            row: *number,
+            item,
+            outcome: outcome(reason.clone()),
+        };
+        rows.iter().map(report).collect()
+    }
+
+    fn print(&self, verb: &str, detail: &str, console: Console) {
+        let ReportedRow { row, item, .. } = self;
+        let name = if item.is_empty() { String::new() } else { format!("{item:?} ") };
+        console.line(&escape_controls(&format!("row {row}: {name}{verb}: {detail}")));
+    }
 }
 
 impl ImportArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
-        let sheet = self.read_sheet(console)?;
-        let print = |note: &String| console.message(&escape_controls(&format!("note: {note}")));
-        sheet.notes.iter().for_each(print);
+        if self.counting.count {
+            return Box::pin(count::run(&self, client, console)).await;
+        }
+        let sheet = read_list(&self.file, &self.mapping, console)?;
         let mut report = ImportReport {
             dry_run: self.dry_run,
             remaining: sheet.rows.len(),
+            skipped: sheet.skipped.len(),
             notes: sheet.notes.clone(),
+            rows: ReportedRow::of_skipped(&sheet.skipped, |reason| RowOutcome::Skipped { reason }),
             ..ImportReport::default()
         };
         let run = ImportRun {
@@ -98,6 +126,7 @@ impl ImportArgs {
         let sent = repeatable(run.import_rows(&mut report)).await;
         let mut notes = run.notes.take();
         notes.sort_by_key(|(row, _)| *row);
+        let print = |note: &String| print_note(note, console);
         report.notes.extend(notes.into_iter().map(|(_, note)| note).inspect(print));
         let result = sent.flatten().and_then(|()| report.verdict());
         if let Err(failure) = &result {
@@ -106,14 +135,6 @@ impl ImportArgs {
         report.rows.sort_unstable_by_key(|reported| reported.row);
         report.print(console);
         result
-    }
-
-    fn read_sheet(&self, console: Console) -> Result<Sheet, CliError> {
-        let bytes = read_bounded(&self.file, FILE_BYTES_MAX)?;
-        let spinner = progress::spinner("checking the file");
-        let parsed = Sheet::parse(&bytes);
-        spinner.finish_and_clear();
-        parsed.map_err(|errors| report_errors(&errors, "nothing was imported", console))
     }
 }
 
@@ -156,6 +177,7 @@ impl<'a> ImportReport<'a> {
             RowOutcome::Updated { .. } => self.updated += 1,
             RowOutcome::Different { .. } => self.different += 1,
             RowOutcome::Refused { .. } => self.refused += 1,
+            RowOutcome::Skipped { .. } => self.skipped += 1,
         }
         if !matches!(outcome, RowOutcome::Created | RowOutcome::Unchanged) {
             self.rows.push(ReportedRow { row: row.number, item: &row.item, outcome });
@@ -178,29 +200,41 @@ impl<'a> ImportReport<'a> {
         }
         let (create, update) =
             if self.dry_run { ("to create", "to update") } else { ("created", "updated") };
-        for ReportedRow { row, item, outcome } in &self.rows {
-            let (verb, detail) = match outcome {
+        for row in &self.rows {
+            let (verb, detail) = match &row.outcome {
                 RowOutcome::Created | RowOutcome::Unchanged => continue,
                 RowOutcome::Updated { changes } => (update, describe(changes)),
                 RowOutcome::Different { changes } => ("differs", describe(changes)),
                 RowOutcome::Refused { reason } => ("refused", reason.clone()),
+                RowOutcome::Skipped { reason } => ("skipped", reason.clone()),
             };
-            console.line(&escape_controls(&format!("row {row}: {item:?} {verb}: {detail}")));
+            row.print(verb, &detail, console);
         }
-        let ImportReport { created, updated, unchanged, different, refused, remaining, .. } = self;
+        let ImportReport { created, updated, unchanged, different, refused, .. } = self;
         console.line(&format!(
             "{created} {create}, {updated} {update}, {unchanged} unchanged, {different} \
-             different, {refused} refused"
+             different, {refused} refused{}",
+            if_any(self.skipped, "skipped")
         ));
-        // The lines above may have pushed the notes off the screen.
-        if !self.notes.is_empty() && !self.rows.is_empty() {
-            console.message(&format!("see {} above", counted(self.notes.len(), "note")));
-        }
-        if self.dry_run {
-            console.message("dry run: nothing was changed");
-        } else if *remaining > 0 {
-            console.message(&format!("rows remaining: {remaining}. Import the file again"));
-        }
+        let notes = if self.rows.is_empty() { 0 } else { self.notes.len() };
+        print_ending(notes, self.dry_run, self.remaining, console);
+    }
+}
+
+/// Returns a further figure of a summary, or nothing for zero.
+fn if_any(count: usize, label: &str) -> String {
+    if count == 0 { String::new() } else { format!(", {count} {label}") }
+}
+
+/// Prints the lines after a summary. `notes` counts those that rows may have pushed off the screen.
+fn print_ending(notes: usize, is_dry_run: bool, remaining: usize, console: Console) {
+    if notes > 0 {
+        console.message(&format!("see {} above", counted(notes, "note")));
+    }
+    if is_dry_run {
+        console.message("dry run: nothing was changed");
+    } else if remaining > 0 {
+        console.message(&format!("rows remaining: {remaining}. Import the file again"));
     }
 }
 

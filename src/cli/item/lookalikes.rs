@@ -10,9 +10,9 @@ use unicode_normalization::UnicodeNormalization;
 
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
-use crate::cli::item::sheet::SheetRow;
 use crate::cli::item::sheet::cells::is_digits;
 use crate::cli::item::sheet::encoding::windows_1252_byte;
+use crate::cli::item::sheet::list::SheetRow;
 use crate::cli::json::JsonFields;
 use crate::cli::request::for_each_listed;
 use crate::client::Client;

@@ -16,8 +16,8 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
-use super::sheet::SheetError;
-use super::sheet::table::{SheetTable, TableFormat, TableRow, read_table};
+use super::sheet::table::{TableFormat, TableRow, read_table};
+use super::sheet::{Sheet, SheetError};
 use super::{CALLS_AT_ONCE, ItemArg, concurrency_of};
 use crate::cli::json::JsonFields;
 use crate::cli::output::format::counted;
@@ -115,7 +115,7 @@ impl ResumeArgs {
 
 async fn resume_file(file: &Path, global: &GlobalArgs) -> Result<(), CliError> {
     let (console, chosen) = (global.console(), global.tenant.as_deref());
-    let SheetTable { rows: all, notes } =
+    let Sheet { rows: all, notes, .. } =
         read_table(file, &FORMAT, console, |row| ResumeRow::read(row, chosen))?;
     let mut seen = HashSet::new();
     let distinct = all.iter().filter(|row| seen.insert((&row.tenant, &row.item)));

@@ -1,60 +1,114 @@
-//! Reads a stock list as spreadsheets save it, and checks every cell. `docs/import.md` describes
-//! the format.
+//! Reads CSV files as spreadsheets and shops save them, and checks every cell. `docs/import.md`
+//! describes the formats.
 
 pub(in crate::cli) mod cells;
 pub(super) mod columns;
+pub(super) mod count;
 pub(super) mod encoding;
+mod entries;
+mod header;
+pub(super) mod list;
+pub(super) mod mapping;
 mod money;
+mod shops;
 pub(in crate::cli) mod table;
 
-use std::collections::HashMap;
 use std::fmt;
+use std::path::Path;
 
 use csv::StringRecord;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::api::UNITS_MAX;
 use crate::cli::CliError;
-use crate::cli::output::Console;
-use cells::excerpt;
-use columns::{COLUMNS, STOCK_COLUMNS, SheetColumn};
+use crate::cli::json::read_bounded;
+use crate::cli::output::{Console, escape_controls, progress};
 
 /// The largest file, in bytes.
-pub(super) const FILE_BYTES_MAX: usize = 128 << 20;
-/// The longest line, in bytes.
-const LINE_BYTES_MAX: usize = 64 << 10;
+const FILE_BYTES_MAX: usize = 128 << 20;
+/// The longest row, in bytes. A shop's descriptions are HTML, sometimes with embedded images.
+const ROW_BYTES_MAX: usize = 4 << 20;
 /// The most rows below the header, not counting empty ones.
 const ROWS_MAX: usize = 1_000_000;
-/// The header must be among this many first rows.
-const HEADER_ROW_MAX: usize = 100;
 /// Checking stops after the row that reaches this many errors.
 const ERRORS_MAX: usize = 1_000;
 
-/// A stock list without errors.
-#[derive(Debug)]
-pub(super) struct Sheet {
-    pub(super) rows: Vec<SheetRow>,
-    /// The assumptions made while reading, for the user to check.
-    pub(super) notes: Vec<String>,
+/// A file without errors.
+pub(in crate::cli) struct Sheet<T> {
+    pub(in crate::cli) rows: Vec<T>,
+    /// The rows that `--skip-invalid` left out.
+    pub(super) skipped: Vec<SkippedRow>,
+    /// The assumptions made while reading. They are already printed on stderr.
+    pub(in crate::cli) notes: Vec<String>,
 }
 
-#[derive(Debug)]
-pub(super) struct SheetRow {
+/// A row without a name or a usable quantity.
+pub(super) struct SkippedRow {
     /// The row's number in a spreadsheet, from 1.
     pub(super) number: usize,
+    /// The name, or the empty string if the row has no valid one.
     pub(super) item: String,
-    /// One value for each column that the file has; `null` for an empty cell.
-    pub(super) cells: Vec<(&'static SheetColumn, Value)>,
-    /// The figures of [`STOCK_COLUMNS`] that the row has. They are compared, never imported.
-    pub(super) stock: [Option<u64>; 3],
+    pub(super) reason: String,
 }
 
-impl SheetRow {
-    /// Returns the total, if the file has that column.
-    pub(super) fn total(&self) -> Option<u64> {
-        self.cells.iter().find(|(column, _)| column.name == "total")?.1.as_u64()
+/// The rows of a file and the skipped ones, or its mistakes.
+type ParsedRows<T> = Result<(Vec<T>, Vec<SkippedRow>), Vec<SheetError>>;
+
+/// The purpose of a file that gives a quantity for each item.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SheetKind {
+    /// A stock list: totals and rules.
+    List,
+    /// A count: the units on the shelf.
+    Count,
+}
+
+impl SheetKind {
+    /// Returns the name of the quantity's column.
+    fn quantity(self) -> &'static str {
+        match self {
+            SheetKind::List => "total",
+            SheetKind::Count => "on_hand",
+        }
     }
+
+    /// Returns the names of the columns that are read, beginning with `item` and the quantity.
+    fn fields(self) -> Vec<&'static str> {
+        match self {
+            SheetKind::List => {
+                ["item"].into_iter().chain(columns::COLUMNS.iter().map(|it| it.name)).collect()
+            }
+            SheetKind::Count => vec!["item", "on_hand", "shipped", "revision", "allowance"],
+        }
+    }
+}
+
+/// Reads a file, or stdin for `-`, and passes its text and a list for notes to `parse`.
+///
+/// # Errors
+///
+/// The file cannot be read or has mistakes. Each mistake is printed with its row and column.
+/// `effect` completes the message, as in "nothing was imported".
+fn read_sheet<T>(
+    file: &Path,
+    effect: &str,
+    console: Console,
+    parse: impl FnOnce(&str, &mut Vec<String>) -> ParsedRows<T>,
+) -> Result<Sheet<T>, CliError> {
+    let bytes = read_bounded(file, FILE_BYTES_MAX)?;
+    let spinner = progress::spinner("checking the file");
+    let mut notes = Vec::new();
+    let text = encoding::decode(&bytes, &mut notes).map_err(|why| vec![SheetError::new(None, why)]);
+    drop(bytes);
+    let parsed = text.and_then(|text| parse(&text, &mut notes));
+    spinner.finish_and_clear();
+    let (rows, skipped) = parsed.map_err(|errors| report_errors(&errors, effect, console))?;
+    notes.iter().for_each(|note| print_note(note, console));
+    Ok(Sheet { rows, skipped, notes })
+}
+
+pub(super) fn print_note(note: &str, console: Console) {
+    console.message(&escape_controls(&format!("note: {note}")));
 }
 
 /// A mistake in a cell, a row or the whole file.
@@ -65,15 +119,24 @@ pub(in crate::cli) struct SheetError {
     column: Option<String>,
     field: Option<&'static str>,
     message: String,
+    /// Whether `--skip-invalid` would leave the row out.
+    #[serde(skip)]
+    is_skippable: bool,
+}
+
+impl From<SheetError> for Vec<SheetError> {
+    fn from(error: SheetError) -> Self {
+        vec![error]
+    }
 }
 
 impl SheetError {
     fn new(row: Option<usize>, message: impl Into<String>) -> SheetError {
-        SheetError { row, column: None, field: None, message: message.into() }
+        SheetError { row, column: None, field: None, message: message.into(), is_skippable: false }
     }
 
     fn in_cell(row: usize, at: usize, field: Option<&'static str>, message: String) -> SheetError {
-        SheetError { row: Some(row), column: Some(letters(at)), field, message }
+        SheetError { column: Some(letters(at)), field, ..SheetError::new(Some(row), message) }
     }
 }
 
@@ -89,17 +152,21 @@ impl fmt::Display for SheetError {
     }
 }
 
-/// Prints the errors of a file, and returns the failure. `effect` is like "nothing was imported".
-pub(super) fn report_errors(errors: &[SheetError], effect: &str, console: Console) -> CliError {
+/// Prints the errors of a file, and returns the failure.
+fn report_errors(errors: &[SheetError], effect: &str, console: Console) -> CliError {
     for error in errors {
-        console.message(&error.to_string());
+        console.message(&escape_controls(&error.to_string()));
     }
     let count = match errors.len() {
         1 => "1 error".to_owned(),
         count @ ERRORS_MAX.. => format!("stopped checking after {count} errors"),
         count => format!("{count} errors"),
     };
-    let failure = CliError::Usage(format!("{count} in the file; {effect}"));
+    let advice = match errors.iter().any(|error| error.is_skippable) {
+        true => ". --skip-invalid lists and leaves out the rows without a name or a quantity",
+        false => "",
+    };
+    let failure = CliError::Usage(format!("{count} in the file; {effect}{advice}"));
     if console.is_json() {
         let (error, code) = (failure.to_string(), failure.exit_code());
         console.object(&json!({"error": error, "exit_code": code, "errors": errors}));
@@ -112,45 +179,6 @@ fn letters(at: usize) -> String {
     let mut name = if at < 26 { String::new() } else { letters(at / 26 - 1) };
     name.extend(('A'..='Z').nth(at % 26));
     name
-}
-
-impl Sheet {
-    /// Parses a whole file.
-    ///
-    /// # Errors
-    ///
-    /// Every mistake in the order of the rows, up to [`ERRORS_MAX`].
-    pub(super) fn parse(bytes: &[u8]) -> Result<Sheet, Vec<SheetError>> {
-        let mut notes = Vec::new();
-        let text =
-            encoding::decode(bytes, &mut notes).map_err(|why| vec![SheetError::new(None, why)])?;
-        let header = SheetHeader::find(&text, &mut notes).map_err(|error| vec![error])?;
-        money::check(&header, &text, &mut notes).map_err(|error| vec![error])?;
-        let (mut rows, mut errors, mut seen) = (Vec::new(), Vec::new(), HashMap::new());
-        let mut unread_figure = None;
-        for record in header.rows_below(&text) {
-            if rows.len() == ROWS_MAX {
-                let message = format!("a file may have {ROWS_MAX} items at most: split it");
-                errors.push(SheetError::new(Some(record.number), message));
-                break;
-            }
-            match header.check_shape(&record) {
-                Ok(()) => {
-                    let stock = header.read_stock(&record, &mut unread_figure);
-                    rows.push(SheetRow {
-                        stock,
-                        ..header.read_row(&record, &mut seen, &mut errors)
-                    });
-                }
-                Err(error) => errors.push(error),
-            }
-            if errors.len() >= ERRORS_MAX {
-                break;
-            }
-        }
-        notes.extend(unread_figure);
-        if errors.is_empty() { Ok(Sheet { rows, notes }) } else { Err(errors) }
-    }
 }
 
 struct CsvRecord<'a> {
@@ -166,6 +194,11 @@ impl CsvRecord<'_> {
         cells::trim(self.cells.get(at).unwrap_or_default())
     }
 
+    /// Returns the position of the first cell with a name, as [`is_named`] compares them.
+    fn position(&self, name: &str) -> Option<usize> {
+        self.cells.iter().position(|cell| is_named(cell, name))
+    }
+
     /// Refuses a record whose cells may have swallowed rows or slipped into other columns.
     /// `numeric` has the positions of the columns that may hold numbers.
     fn check_shape(
@@ -176,13 +209,16 @@ impl CsvRecord<'_> {
     ) -> Result<(), SheetError> {
         let fail = |at, why: &str| Err(SheetError::in_cell(self.number, at, None, why.into()));
         // The reader tolerates stray quotes, and then reads the following rows as one cell.
-        let is_runaway = |cell: &str| {
-            cell.contains('\n')
-                && (self.source.len() > LINE_BYTES_MAX
-                    || !self.source.contains(&cells::quoted(cell)))
-        };
-        if let Some(at) = self.cells.iter().position(is_runaway) {
-            return fail(at, "the quotation mark that opens this cell is not closed");
+        let mut rest = self.source;
+        for (at, cell) in self.cells.iter().enumerate().filter(|(_, cell)| cell.contains('\n')) {
+            let Some((_, after)) = rest.split_once(&cells::quoted(cell)) else {
+                return fail(at, "the quotation mark that opens this cell is not closed");
+            };
+            rest = after;
+        }
+        if self.source.len() > ROW_BYTES_MAX {
+            let message = format!("the row is longer than {} MiB", ROW_BYTES_MAX >> 20);
+            return Err(SheetError::new(Some(self.number), message));
         }
         let width = header.cells.len();
         if self.cells.len() <= width {
@@ -200,19 +236,6 @@ impl CsvRecord<'_> {
             None => Ok(()),
         }
     }
-}
-
-/// Returns the first line that is not blank.
-fn first_line(text: &str) -> Result<&str, SheetError> {
-    let first = text.lines().find(|line| !line.trim().is_empty());
-    first.ok_or_else(|| SheetError::new(None, "the file is empty"))
-}
-
-/// Returns the delimiters to try, beginning with the one that a first line `sep=` declares.
-fn delimiters(first_line: &str) -> impl Iterator<Item = u8> {
-    let declared = first_line.trim_matches('"').to_ascii_lowercase();
-    let declared = declared.strip_prefix("sep=").and_then(|rest| rest.bytes().next());
-    declared.filter(u8::is_ascii).into_iter().chain(*b",;\t|")
 }
 
 /// Returns the records that are not empty. Lines must end with LF.
@@ -234,157 +257,9 @@ fn records(text: &str, delimiter: u8) -> impl Iterator<Item = CsvRecord<'_>> {
     all.filter(|record| record.cells.iter().any(|cell| !cells::trim(cell).is_empty()))
 }
 
-struct SheetHeader<'a> {
-    record: CsvRecord<'a>,
-    delimiter: u8,
-    /// The position of the column `item`.
-    item: usize,
-    columns: Vec<(usize, &'static SheetColumn)>,
-    /// The positions of [`STOCK_COLUMNS`].
-    stock: [Option<usize>; 3],
-}
-
-impl<'a> SheetHeader<'a> {
-    /// Finds the first row that some delimiter splits into `item` and at least one of [`COLUMNS`].
-    fn find(text: &'a str, notes: &mut Vec<String>) -> Result<SheetHeader<'a>, SheetError> {
-        let first = first_line(text)?;
-        let candidates = delimiters(first).filter_map(|delimiter| {
-            records(text, delimiter).take(HEADER_ROW_MAX).find_map(|record| {
-                let position = |name| record.cells.iter().position(|cell| is_named(cell, name));
-                let item = position("item")?;
-                COLUMNS.iter().find_map(|column| position(column.name))?;
-                let stock = STOCK_COLUMNS.map(position);
-                Some(SheetHeader { record, delimiter, item, columns: Vec::new(), stock })
-            })
-        });
-        let Some(mut header) = candidates.min_by_key(|header| header.record.number) else {
-            let message = format!(
-                "no header: one of the first {HEADER_ROW_MAX} rows must name the columns `item` \
-                 and `total` (or a rule, to change only rules), separated by commas, semicolons \
-                 or tabs. The file begins with {}",
-                excerpt(first)
-            );
-            return Err(SheetError::new(None, message));
-        };
-        header.check_shape(&header.record)?;
-        header.map_columns(notes)?;
-        Ok(header)
-    }
-
-    fn map_columns(&mut self, notes: &mut Vec<String>) -> Result<(), SheetError> {
-        let mut ignored = Vec::new();
-        for (at, cell) in self.record.cells.iter().enumerate().filter(|(at, _)| *at != self.item) {
-            let is = |name| is_named(cell, name);
-            if is("item") || self.columns.iter().any(|(_, column)| is(column.name)) {
-                let message = format!("the header names {} twice", excerpt(cell));
-                return Err(SheetError::in_cell(self.record.number, at, None, message));
-            } else if let Some(column) = COLUMNS.iter().find(|column| is(column.name)) {
-                self.columns.push((at, column));
-            } else if !cell.trim().is_empty() && !STOCK_COLUMNS.into_iter().any(is) {
-                ignored.push(excerpt(cell));
-            }
-        }
-        if !ignored.is_empty() {
-            notes.push(format!("unknown columns are ignored: {}", ignored.join(", ")));
-            self.check_missing_total(notes)?;
-        }
-        Ok(())
-    }
-
-    /// Refuses a file that seems to give its stock under another name than `total`.
-    fn check_missing_total(&self, notes: &mut Vec<String>) -> Result<(), SheetError> {
-        if self.columns.iter().any(|(_, column)| column.name == "total") {
-            return Ok(());
-        }
-        let is_stock = |name: &&str| {
-            let name = name.trim().to_lowercase();
-            money::names_quantity(&name)
-                || name.contains("total")
-                || strsim::damerau_levenshtein(&name, "total") == 1
-        };
-        let Some((at, name)) = self.record.cells.iter().enumerate().find(|(_, it)| is_stock(it))
-        else {
-            notes.push("there is no column `total`, so no stock is changed".to_owned());
-            return Ok(());
-        };
-        let message = format!(
-            "there is no column `total`. If {} is the stock, name it `total`. To change only \
-             rules, delete it",
-            excerpt(name)
-        );
-        Err(SheetError::in_cell(self.record.number, at, None, message))
-    }
-
-    /// Returns the records below the header. Files that were joined repeat their header.
-    fn rows_below(&self, text: &'a str) -> impl Iterator<Item = CsvRecord<'a>> {
-        let CsvRecord { number, cells, .. } = &self.record;
-        records(text, self.delimiter).filter(move |row| row.number > *number && row.cells != *cells)
-    }
-
-    /// Reads a row's stock figures. `unread` gets a note for the first cell that is no number.
-    fn read_stock(&self, record: &CsvRecord<'_>, unread: &mut Option<String>) -> [Option<u64>; 3] {
-        self.stock.map(|at| {
-            let at = at.filter(|at| !record.cell(*at).is_empty())?;
-            let figure = cells::number(record.cell(at), 0, UNITS_MAX).ok();
-            if figure.is_none() && unread.is_none() {
-                *unread = Some(format!(
-                    "row {}, column {}: {} is ignored, like all of this column. Only `total` sets \
-                     the stock",
-                    record.number,
-                    letters(at),
-                    excerpt(record.cell(at))
-                ));
-            }
-            figure
-        })
-    }
-
-    fn check_shape(&self, record: &CsvRecord<'_>) -> Result<(), SheetError> {
-        record.check_shape(&self.record, self.delimiter, self.columns.iter().map(|(at, _)| *at))
-    }
-
-    /// Reads a row, which is incomplete if it adds to `errors`. `seen` has the row of each item.
-    fn read_row(
-        &self,
-        record: &CsvRecord<'_>,
-        seen: &mut HashMap<String, usize>,
-        errors: &mut Vec<SheetError>,
-    ) -> SheetRow {
-        let number = record.number;
-        let text = |at| record.cell(at);
-        let mut reject = |at, field, rule: &str| {
-            let subject = if text(at).is_empty() { "the cell".into() } else { excerpt(text(at)) };
-            errors.push(SheetError::in_cell(number, at, Some(field), format!("{subject} {rule}")));
-        };
-        let values = Vec::with_capacity(self.columns.len());
-        let mut row = SheetRow { number, item: String::new(), cells: values, stock: [None; 3] };
-        match cells::item(text(self.item)) {
-            Ok(item) => {
-                let first = *seen.entry(item.clone()).or_insert(number);
-                if first != number {
-                    reject(self.item, "item", &format!("is already in row {first}"));
-                }
-                row.item = item;
-            }
-            Err(rule) => reject(self.item, "item", rule),
-        }
-        for &(at, column) in &self.columns {
-            match column.parse(text(at)) {
-                Ok(value) => row.cells.push((column, value)),
-                Err(rule) => reject(at, column.name, &rule),
-            }
-        }
-        if let Err((field, rule)) = columns::overlay(Value::Null, &row.cells) {
-            let found = self.columns.iter().find(|(_, column)| column.name == field);
-            reject(found.map_or(self.item, |(at, _)| *at), field, &rule);
-        }
-        row
-    }
-}
-
 /// Compares a header cell with a column's name, ignoring case, spaces and word separators.
 fn is_named(cell: &str, name: &str) -> bool {
     let is_significant = |c: &char| !c.is_whitespace() && !"_-()*:".contains(*c);
-    let cell = cells::trim(cell).chars().filter(is_significant).map(|c| c.to_ascii_lowercase());
-    cell.eq(name.chars().filter(is_significant))
+    let cell = cells::trim(cell).chars().filter(is_significant).flat_map(char::to_lowercase);
+    cell.eq(name.chars().filter(is_significant).flat_map(char::to_lowercase))
 }

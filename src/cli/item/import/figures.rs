@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::item::find;
-use crate::cli::item::sheet::SheetRow;
 use crate::cli::item::sheet::cells::excerpt;
 use crate::cli::item::sheet::columns::STOCK_COLUMNS;
+use crate::cli::item::sheet::list::SheetRow;
 use crate::cli::json::JsonFields;
 use crate::cli::output::format::counted;
 use crate::cli::request::{availability_path, item_path};

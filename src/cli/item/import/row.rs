@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::ImportRun;
 use crate::cli::CliError;
-use crate::cli::item::sheet::{SheetRow, columns};
+use crate::cli::item::sheet::columns;
+use crate::cli::item::sheet::list::SheetRow;
 use crate::cli::item::{definition_of, find};
 use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::request::{availability_path, item_path};
@@ -27,6 +28,7 @@ pub(super) enum RowOutcome {
     Updated { changes: Vec<FieldChange> },
     Different { changes: Vec<FieldChange> },
     Refused { reason: String },
+    Skipped { reason: String },
 }
 
 #[derive(Serialize)]
@@ -60,7 +62,9 @@ pub(super) async fn import(run: &ImportRun<'_>, row: &SheetRow) -> Result<RowOut
             RowOutcome::Created => create(client, &row.item, wanted).await,
             RowOutcome::Updated { changes } => update(client, &row.item, &wanted, changes).await,
             RowOutcome::Unchanged => return Ok(unanswered.unwrap_or(outcome)),
-            RowOutcome::Different { .. } | RowOutcome::Refused { .. } => return Ok(outcome),
+            RowOutcome::Different { .. }
+            | RowOutcome::Refused { .. }
+            | RowOutcome::Skipped { .. } => return Ok(outcome),
         };
         let may_retry = attempts < ATTEMPTS_MAX;
         match written {

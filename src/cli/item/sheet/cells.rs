@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 
+use crate::api::UNITS_MAX;
 use crate::server::http::NameRule;
 
 /// Spreadsheets evaluate a cell that begins with one of these.
@@ -124,14 +125,29 @@ pub(super) fn name(text: &str, rule: NameRule) -> Result<String, &'static str> {
 
 /// Reads a whole number in any spelling that has the same value in every locale.
 pub(in crate::cli) fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
+    let value = whole_number(text)?.filter(|value| (least..=most).contains(value));
+    value.ok_or_else(|| format!("must be a whole number from {least} to {most}"))
+}
+
+/// Reads a number of units that may be negative. WooCommerce writes -3 as `'-3` or `'-3'`.
+pub(super) fn signed(text: &str) -> Result<i64, String> {
+    let text = text.strip_prefix('\'').map_or(text, |rest| rest.trim_end_matches('\''));
+    let (sign, digits) = text.strip_prefix(['-', '−']).map_or((1, text), |rest| (-1, rest));
+    let units = whole_number(digits)?.filter(|units| *units <= UNITS_MAX);
+    let value = units.map(|units| sign * units.cast_signed());
+    value.ok_or_else(|| format!("must be a whole number of at most {UNITS_MAX} units"))
+}
+
+/// Returns `None` for text that is no whole number, and an error for a spelling that is in doubt.
+fn whole_number(text: &str) -> Result<Option<u64>, String> {
     // East Asian keyboards type full-width digits.
     if text.contains(|c| matches!(c, '０'..='９')) {
         let ascii = |c| ('０'..='９').zip('0'..).find(|(wide, _)| *wide == c).map_or(c, |it| it.1);
-        return number(&text.chars().map(ascii).collect::<String>(), least, most);
+        return whole_number(&text.chars().map(ascii).collect::<String>());
     }
     if is_scientific(text) {
         let rule = "is in scientific notation and may be rounded: write all its digits";
-        return number(&expand(text).ok_or(rule)?, least, most);
+        return whole_number(&expand(text).ok_or(rule)?);
     }
     let mut whole = text.strip_prefix('+').unwrap_or(text);
     for mark in ['.', ','] {
@@ -153,8 +169,7 @@ pub(in crate::cli) fn number(text: &str, least: u64, most: u64) -> Result<u64, S
     };
     let is_valid = is_digits(whole) || ".,'’_ \u{a0}\u{2009}\u{202f}".chars().any(is_grouped);
     let value = whole.replace(|c: char| !c.is_ascii_digit(), "").parse::<u64>().ok();
-    let value = value.filter(|value| is_valid && (least..=most).contains(value));
-    value.ok_or_else(|| format!("must be a whole number from {least} to {most}"))
+    Ok(value.filter(|_| is_valid))
 }
 
 /// Expands scientific notation that spells out every digit of a whole number, as in `1.500E+03`.

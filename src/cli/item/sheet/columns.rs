@@ -17,7 +17,7 @@ const BUCKETS_MAX: u64 = 64;
 
 /// Every column that an import reads besides `item`, in the order of an export.
 pub(in crate::cli) static COLUMNS: [SheetColumn; 11] = [
-    column(None, "total", CellKind::Total),
+    column(None, "total", CellKind::Number(0, UNITS_MAX)),
     column(None, "limit_per_buyer", CellKind::Number(1, UNITS_MAX)),
     column(None, "buyer_required", CellKind::Flag),
     column(Some("sale"), "opens_at", CellKind::Time),
@@ -40,7 +40,6 @@ pub(in crate::cli) struct SheetColumn {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum CellKind {
-    Total,
     /// A whole number within inclusive bounds.
     Number(u64, u64),
     Flag,
@@ -56,11 +55,9 @@ impl SheetColumn {
     /// Converts a cell to the JSON of its field.
     pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
         if text.is_empty() {
-            let rule = "is empty. Fill it in, or delete the column to change only rules";
-            return if self.kind == CellKind::Total { Err(rule.into()) } else { Ok(Value::Null) };
+            return Ok(Value::Null);
         }
         Ok(match self.kind {
-            CellKind::Total => cells::number(text, 0, UNITS_MAX)?.into(),
             CellKind::Number(least, most) => cells::number(text, least, most)?.into(),
             CellKind::Flag => cells::flag(text)?.into(),
             CellKind::Time => Timestamp::read(text)?.to_string().into(),
@@ -74,9 +71,7 @@ impl SheetColumn {
         match self.kind {
             CellKind::Flag => (*value == true).into(),
             CellKind::Metadata if *value == json!({}) => Value::Null,
-            CellKind::Total | CellKind::Number(..) | CellKind::Time | CellKind::Metadata => {
-                value.clone()
-            }
+            CellKind::Number(..) | CellKind::Time | CellKind::Metadata => value.clone(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Detects the encoding of a stock list and normalises its line ends.
 
 use super::cells::excerpt;
-use super::{FILE_BYTES_MAX, LINE_BYTES_MAX};
+use super::{FILE_BYTES_MAX, ROW_BYTES_MAX};
 
 /// Bytes 0x80 to 0x9F in Windows-1252. All other bytes equal their code points.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
@@ -36,8 +36,9 @@ pub(super) fn decode(bytes: &[u8], notes: &mut Vec<String>) -> Result<String, St
     // DOS programs end a file with Ctrl-Z.
     text = text.trim_start_matches('\u{feff}').trim_end_matches('\u{1a}').replace("\r\n", "\n");
     text = text.replace('\r', "\n") + "\n";
-    match text.lines().position(|line| line.len() > LINE_BYTES_MAX) {
-        Some(at) => Err(format!("line {} is longer than {} KiB", at + 1, LINE_BYTES_MAX >> 10)),
+    match text.lines().position(|line| line.len() > ROW_BYTES_MAX) {
+        Some(at) => Err(format!("line {} is longer than {} MiB", at + 1, ROW_BYTES_MAX >> 20)),
+        None if text.trim().is_empty() => Err("the file is empty".to_owned()),
         None => Ok(text),
     }
 }

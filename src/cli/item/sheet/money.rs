@@ -4,7 +4,8 @@
 //! rows must agree.
 
 use super::cells::{excerpt, is_digits};
-use super::{CsvRecord, SheetError, SheetHeader, is_named, letters};
+use super::header::SheetHeader;
+use super::{CsvRecord, SheetError, is_named, letters};
 
 /// The number of rows that are examined.
 const ROWS_MAX: usize = 1_000;
@@ -54,17 +55,17 @@ struct OtherColumn {
     is_quantity: bool,
 }
 
-/// Refuses a file whose `total` is money. Adds a note if it may be.
-pub(super) fn check<'a>(
-    header: &SheetHeader<'a>,
-    text: &'a str,
+/// Refuses a file whose `total` is money. Adds a note if it may be. `figures` reads a row's
+/// available, held and sold units.
+pub(super) fn check(
+    header: &SheetHeader<'_>,
+    figures: impl Fn(&CsvRecord<'_>) -> [Option<u64>; 3],
     notes: &mut Vec<String>,
 ) -> Result<(), SheetError> {
-    let total = header.columns.iter().find(|(_, column)| column.name == "total");
-    let Some(&(total_at, _)) = total else { return Ok(()) };
+    let Some(total_at) = header.position("total") else { return Ok(()) };
     let others = other_columns(header);
     let (mut proof, mut doubt, mut majority) = (None, None, 0_i32);
-    for row in header.rows_below(text).take(ROWS_MAX) {
+    for row in header.rows().take(ROWS_MAX) {
         let Some(total) = amount(row.cell(total_at)).filter(|it| it.value > 0.0) else { continue };
         let numbers: Vec<_> =
             others.iter().filter_map(|other| Some((other, amount(row.cell(other.at))?))).collect();
@@ -74,7 +75,7 @@ pub(super) fn check<'a>(
             continue;
         }
         // A total that the row's own stock figures add up to is a number of units.
-        let figures = header.read_stock(&row, &mut None);
+        let figures = figures(&row);
         if figures[0].is_some() && figures.iter().flatten().sum::<u64>() as f64 == total.value {
             majority -= 1;
             continue;
@@ -85,9 +86,8 @@ pub(super) fn check<'a>(
             majority += 1;
             proof.get_or_insert_with(|| {
                 error(format!(
-                    "{cell} is money: {why}. `total` is the number of units: rename this column, \
-                     and give its name to the column of units. If it is right, delete the columns \
-                     of prices and quantities"
+                    "{cell} is money: {why}. `total` is the number of units: name the column of \
+                     units with --column total=HEADER, even if it is this one"
                 ))
             });
             continue;
@@ -107,9 +107,7 @@ pub(super) fn check<'a>(
 }
 
 fn other_columns(header: &SheetHeader<'_>) -> Vec<OtherColumn> {
-    let is_read = |at| at == header.item || header.columns.iter().any(|(known, _)| *known == at);
-    let others = header.record.cells.iter().enumerate().filter(|(at, _)| !is_read(*at));
-    let others = others.take(COLUMNS_MAX).map(|(at, name)| {
+    let others = header.unread().take(COLUMNS_MAX).map(|(at, name)| {
         let name = name.to_lowercase();
         let is = |known: &&str| is_named(&name, known);
         let is_price = PRICE_WORDS.iter().any(|word| name.contains(word))

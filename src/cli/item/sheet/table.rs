@@ -1,16 +1,13 @@
 //! Reads any CSV file with named columns, in the encodings, layouts and limits of a stock list.
 
-use std::cmp::Reverse;
 use std::path::Path;
 
 use super::cells::{self, excerpt};
-use super::{
-    CsvRecord, ERRORS_MAX, FILE_BYTES_MAX, HEADER_ROW_MAX, ROWS_MAX, SheetError, delimiters,
-    encoding, first_line, is_named, records, report_errors,
-};
+use super::header::SheetHeader;
+use super::{CsvRecord, ERRORS_MAX, ROWS_MAX, Sheet, SheetError, is_named, read_sheet};
 use crate::cli::CliError;
-use crate::cli::json::read_bounded;
-use crate::cli::output::{Console, escape_controls, progress};
+use crate::cli::output::Console;
+use crate::cli::output::format::listed;
 use crate::server::http::NameRule;
 
 /// The columns of one kind of file. Their order and letter case do not matter.
@@ -21,24 +18,10 @@ pub(in crate::cli) struct TableFormat {
     pub(in crate::cli) effect_of_errors: &'static str,
 }
 
-/// A file without errors.
-pub(in crate::cli) struct SheetTable<T> {
-    pub(in crate::cli) rows: Vec<T>,
-    /// The assumptions made while reading. They are already printed on stderr.
-    pub(in crate::cli) notes: Vec<String>,
-}
-
 /// A row below the header that is not empty.
 pub(in crate::cli) struct TableRow<'a> {
-    header: &'a TableHeader<'a>,
-    record: CsvRecord<'a>,
-}
-
-struct TableHeader<'a> {
-    record: CsvRecord<'a>,
-    delimiter: u8,
-    /// The position and name of each known column that the file has.
-    columns: Vec<(usize, &'static str)>,
+    header: &'a SheetHeader<'a>,
+    pub(super) record: CsvRecord<'a>,
 }
 
 /// Reads a file, or stdin for `-`, and converts each row with `convert`.
@@ -50,116 +33,70 @@ pub(in crate::cli) fn read_table<T>(
     file: &Path,
     format: &TableFormat,
     console: Console,
-    convert: impl FnMut(&TableRow<'_>) -> Result<T, SheetError>,
-) -> Result<SheetTable<T>, CliError> {
-    let bytes = read_bounded(file, FILE_BYTES_MAX)?;
-    let spinner = progress::spinner("checking the file");
-    let parsed = parse(&bytes, format, convert);
-    spinner.finish_and_clear();
-    let table = parsed.map_err(|all| report_errors(&all, format.effect_of_errors, console))?;
-    for note in &table.notes {
-        console.message(&escape_controls(&format!("note: {note}")));
-    }
-    Ok(table)
+    mut convert: impl FnMut(&TableRow<'_>) -> Result<T, SheetError>,
+) -> Result<Sheet<T>, CliError> {
+    read_sheet(file, format.effect_of_errors, console, |text, notes| {
+        let header = format.header(text, notes)?;
+        let rows = read_rows(&header, |row, errors| convert(row).map_err(|e| errors.push(e)).ok())?;
+        Ok((rows, Vec::new()))
+    })
 }
 
-fn parse<T>(
-    bytes: &[u8],
-    format: &TableFormat,
-    mut convert: impl FnMut(&TableRow<'_>) -> Result<T, SheetError>,
-) -> Result<SheetTable<T>, Vec<SheetError>> {
-    let mut notes = Vec::new();
-    let text =
-        encoding::decode(bytes, &mut notes).map_err(|why| vec![SheetError::new(None, why)])?;
-    let mut header = TableHeader::find(&text, format).map_err(|error| vec![error])?;
-    header.map_columns(format, &mut notes).map_err(|error| vec![error])?;
+/// Converts the rows below a header. `convert` may leave a row out, and may add errors.
+///
+/// # Errors
+///
+/// Every mistake in the order of the rows, up to [`ERRORS_MAX`].
+pub(super) fn read_rows<T>(
+    header: &SheetHeader<'_>,
+    mut convert: impl FnMut(&TableRow<'_>, &mut Vec<SheetError>) -> Option<T>,
+) -> Result<Vec<T>, Vec<SheetError>> {
     let (mut rows, mut errors) = (Vec::new(), Vec::new());
-    for record in records(&text, header.delimiter).filter(|record| header.is_above(record)) {
-        if rows.len() == ROWS_MAX {
+    for (above, record) in header.rows().enumerate() {
+        if above == ROWS_MAX {
             let message = format!("a file may have {ROWS_MAX} rows at most: split it");
             errors.push(SheetError::new(Some(record.number), message));
             break;
         }
-        let known = header.columns.iter().map(|(at, _)| *at);
-        let shape = record.check_shape(&header.record, header.delimiter, known);
-        match shape.and_then(|()| convert(&TableRow { header: &header, record })) {
-            Ok(row) => rows.push(row),
+        match header.check_shape(&record) {
+            Ok(()) => rows.extend(convert(&TableRow { header, record }, &mut errors)),
             Err(error) => errors.push(error),
         }
-        if errors.len() == ERRORS_MAX {
+        if errors.len() >= ERRORS_MAX {
             break;
         }
     }
-    if errors.is_empty() { Ok(SheetTable { rows, notes }) } else { Err(errors) }
+    if errors.is_empty() { Ok(rows) } else { Err(errors) }
 }
 
-impl<'a> TableHeader<'a> {
-    /// Finds the first row that some delimiter splits into all the required columns.
-    fn find(text: &'a str, format: &TableFormat) -> Result<TableHeader<'a>, SheetError> {
-        let first = first_line(text)?;
-        let is_header = |record: &CsvRecord<'_>| {
-            format.required.iter().all(|name| record.cells.iter().any(|cell| is_named(cell, name)))
-        };
-        let candidates = delimiters(first).filter_map(|delimiter| {
-            let record = records(text, delimiter).take(HEADER_ROW_MAX).find(is_header)?;
-            Some(TableHeader { record, delimiter, columns: Vec::new() })
-        });
-        let best = candidates.min_by_key(|it| (it.record.number, Reverse(it.record.cells.len())));
-        let header = best.ok_or_else(|| {
-            let message = format!(
-                "no header: one of the first {HEADER_ROW_MAX} rows must name the columns, among \
-                 them `{}`. The file begins with {}",
-                format.required.join("`, `"),
-                excerpt(first)
-            );
-            SheetError::new(None, message)
-        })?;
-        header.record.check_shape(&header.record, header.delimiter, std::iter::empty())?;
-        Ok(header)
-    }
-
-    fn map_columns(
-        &mut self,
-        format: &TableFormat,
+impl TableFormat {
+    /// Finds the first row that has all the required columns.
+    fn header<'a>(
+        &self,
+        text: &'a str,
         notes: &mut Vec<String>,
-    ) -> Result<(), SheetError> {
-        let fail = |at, message| Err(SheetError::in_cell(self.record.number, at, None, message));
-        let mut ignored = Vec::new();
-        for (at, cell) in self.record.cells.iter().enumerate() {
-            let mut known = format.required.iter().chain(format.optional).copied();
-            match known.find(|name| is_named(cell, name)) {
-                Some(name) if self.columns.iter().any(|(_, seen)| *seen == name) => {
-                    return fail(at, format!("the header names {} twice", excerpt(cell)));
-                }
-                Some(name) => self.columns.push((at, name)),
-                None if cell.trim().is_empty() => {}
-                None => ignored.push((at, cell)),
-            }
-        }
+    ) -> Result<SheetHeader<'a>, SheetError> {
+        let found = SheetHeader::find(text, |record| {
+            self.required.iter().all(|name| record.position(name).is_some())
+        });
+        let mut header = found.ok_or_else(|| {
+            let names = self.required.join("`, `");
+            SheetHeader::missing(text, &format!("the columns, among them `{names}`"))
+        })?;
+        header.check_shape(&header.record)?;
+        header.bind_by_name(&[self.required, self.optional].concat())?;
         // Ignoring a misspelt column would silently apply its default to every row.
-        for name in format.optional.iter().filter(|name| self.position(name).is_none()) {
-            if let Some((at, cell)) = ignored.iter().find(|(_, cell)| resembles(cell, name)) {
-                let cell = excerpt(cell);
-                let advice = "give it that name. If not, delete it";
-                return fail(*at, format!("if {cell} is the column `{name}`, {advice}"));
+        for name in self.optional.iter().filter(|name| header.position(name).is_none()) {
+            if let Some((at, cell)) = header.unread().find(|(_, cell)| resembles(cell, name)) {
+                let (cell, advice) = (excerpt(cell), "give it that name. If not, delete it");
+                return Err(header.error(at, format!("if {cell} is the column `{name}`, {advice}")));
             }
         }
+        let ignored = listed(header.unread().map(|(_, cell)| excerpt(cell)));
         if !ignored.is_empty() {
-            let names: Vec<_> = ignored.iter().map(|(_, cell)| excerpt(cell)).collect();
-            notes.push(format!("these columns are ignored: {}", names.join(", ")));
+            notes.push(format!("these columns are ignored: {ignored}"));
         }
-        Ok(())
-    }
-
-    fn position(&self, column: &str) -> Option<usize> {
-        self.columns.iter().find(|(_, name)| *name == column).map(|(at, _)| *at)
-    }
-
-    /// Returns whether a record is a row of data. Files that were joined repeat their header, but
-    /// in a file of one column such a row may be a name.
-    fn is_above(&self, record: &CsvRecord<'_>) -> bool {
-        let CsvRecord { number, cells, .. } = &self.record;
-        record.number > *number && (cells.len() == 1 || record.cells != *cells)
+        Ok(header)
     }
 }
 
@@ -206,7 +143,7 @@ impl TableRow<'_> {
         }
     }
 
-    fn cell(&self, column: &str) -> Option<&str> {
+    pub(super) fn cell(&self, column: &str) -> Option<&str> {
         self.header.position(column).map(|at| self.record.cell(at))
     }
 }

@@ -1,0 +1,214 @@
+//! `holdfast item import --count`: records a stock-take.
+//!
+//! A row states `on_hand + shipped`, a sum that sales and shipments do not change. An item that has
+//! this sum needs no write, and any other write is conditional on the revision from before the
+//! count. A repeated import therefore changes nothing.
+
+mod report;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use futures_util::{StreamExt, stream};
+use serde_json::json;
+
+use super::ImportArgs;
+use super::row::FieldChange;
+use crate::cli::CliError;
+use crate::cli::item::concurrency;
+use crate::cli::item::sheet::count::{CountBasis, CountRow, add_figures, read_count};
+use crate::cli::item::shelves::{self, ShelfFigures};
+use crate::cli::json::without_nulls;
+use crate::cli::output::{Console, progress};
+use crate::cli::request::{item_path, repeatable};
+use crate::client::{CallError, Client};
+use report::{CountOutcome, CountReport};
+
+/// The most attempts at a row whose item changes concurrently.
+const ATTEMPTS_MAX: usize = 3;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "A count")]
+pub(in crate::cli) struct CountArgs {
+    /// Record a stock-take. The file is the sheet of `item export --count`, with the counted units
+    /// under `on_hand`, and optionally `allowance`. It is safe to import again.
+    #[arg(long)]
+    pub(super) count: bool,
+    /// For a file without `shipped` and `revision`: take them from this sheet, which `item export
+    /// --count` wrote before the count.
+    #[arg(long, value_name = "SHEET", requires = "count")]
+    figures_from: Option<PathBuf>,
+    /// For a file without `shipped` and `revision`: state that no unit was shipped, delivered or
+    /// written off since the count. If one was, it may be sold twice.
+    #[arg(long, requires = "count", conflicts_with = "figures_from")]
+    nothing_moved: bool,
+}
+
+pub(super) async fn run(
+    options: &ImportArgs,
+    client: &Client,
+    console: Console,
+) -> Result<(), CliError> {
+    let CountArgs { figures_from, nothing_moved, .. } = &options.counting;
+    let flag = figures_from.as_ref().map(|_| "--figures-from");
+    let flag = flag.or(nothing_moved.then_some("--nothing-moved"));
+    let mut sheet = read_count(&options.file, &options.mapping, flag, console)?;
+    if let Some(earlier) = figures_from {
+        check_order(earlier, &options.file)?;
+        add_figures(&mut sheet, earlier, console)?;
+    }
+    let mut report = CountReport::new(&sheet, options.dry_run);
+    let sent = repeatable(CountRun { client, options }.count_rows(&sheet.rows, &mut report)).await;
+    report.finish(sent.flatten(), console)
+}
+
+/// Refuses a sheet that was written after the count: it has the present figures in disguise.
+fn check_order(sheet: &Path, count: &Path) -> Result<(), CliError> {
+    let written = |path: &Path| {
+        let file = path.metadata().ok().filter(|it| it.is_file() && path != Path::new("-"))?;
+        file.modified().ok()
+    };
+    if written(sheet).zip(written(count)).is_none_or(|(sheet, count)| sheet <= count) {
+        return Ok(());
+    }
+    let cause = format!(
+        "this sheet is newer than {0}, so units that were shipped in between would be sold a \
+         second time. Count again, or export the shop's file again. If the sheet is older and was \
+         only copied later, run `touch` on {0}",
+        count.display()
+    );
+    Err(CliError::file(sheet, cause))
+}
+
+struct CountRun<'a> {
+    client: &'a Client,
+    options: &'a ImportArgs,
+}
+
+impl CountRun<'_> {
+    async fn count_rows<'a>(
+        &self,
+        rows: &'a [CountRow],
+        report: &mut CountReport<'a>,
+    ) -> Result<(), CliError> {
+        let names: Vec<&str> = rows.iter().map(|row| row.item.as_str()).collect();
+        let mut open = Vec::new();
+        for (row, figures) in rows.iter().zip(shelves::read_local(self.client, &names).await?) {
+            // A lagging replica can miss only a later change, which the count must not undo anyway.
+            match figures.map(|figures| self.plan(row, figures)) {
+                Some(Err(outcome @ (CountOutcome::Unchanged | CountOutcome::Repeated))) => {
+                    report.add(row, outcome);
+                }
+                Some(_) | None => open.push(row),
+            }
+        }
+        let bar = progress::bar(open.len() as u64, "items counted");
+        let mut outcomes = stream::iter(open)
+            .map(|row| async move { (row, Box::pin(self.count_row(row)).await) })
+            .buffer_unordered(concurrency(self.client).await);
+        while let Some((row, outcome)) = outcomes.next().await {
+            report.add(row, outcome?);
+            bar.inc(1);
+        }
+        Ok(())
+    }
+
+    /// Compares a row with its item's current figures, and writes it.
+    ///
+    /// # Errors
+    ///
+    /// A failure that other rows would meet too, such as a lost quorum or a missing right.
+    async fn count_row(&self, row: &CountRow) -> Result<CountOutcome, CliError> {
+        let CountRun { client, options } = self;
+        let path = item_path(&row.item, "/adjustments");
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let Some(figures) = shelves::read_current(client, &row.item).await? else {
+                return Ok(CountOutcome::Unknown);
+            };
+            let (CountBasis { shipped, revision }, outcome) = match self.plan(row, figures) {
+                Ok(write) if !options.dry_run => write,
+                Ok((_, outcome)) | Err(outcome) => return Ok(outcome),
+            };
+            let body = without_nulls(json!({
+                "on_hand": row.on_hand,
+                "shipped": shipped,
+                "allowance": row.allowance,
+                "reason": "item import --count",
+            }));
+            let key = client.fresh_key();
+            let sent = client.send_if_match(&path, &body, &key, revision, client.deadline()).await;
+            let problem = match sent {
+                Ok(_) => return Ok(outcome),
+                Err(CallError::Refused(problem)) => problem,
+                // The revision makes a rerun safe, so the user needs no key.
+                Err(CallError::Unknown { last, .. }) => {
+                    return Err(CallError::Unknown { key: None, last }.into());
+                }
+                Err(error) => return Err(error.into()),
+            };
+            if matches!(problem.status, 401 | 403)
+                || problem.reason_code() == Some("schema-version")
+            {
+                return Err(CliError::Refused(problem));
+            }
+            // The next read explains a conflict. Present figures are taken only once, because the
+            // conflict may be a delivery.
+            let is_conflict = matches!(problem.status, 404 | 412) && row.basis.is_some();
+            if !is_conflict || attempts == ATTEMPTS_MAX {
+                return Ok(CountOutcome::Refused { reason: problem.detail });
+            }
+        }
+    }
+
+    /// Returns the figures to send and the outcome of sending them, or else the outcome of a row
+    /// that is not sent.
+    fn plan(
+        &self,
+        row: &CountRow,
+        item: ShelfFigures,
+    ) -> Result<(CountBasis, CountOutcome), CountOutcome> {
+        let refuse = |reason: &str| Err(CountOutcome::Refused { reason: reason.to_owned() });
+        if !item.is_countable {
+            return refuse("an item with sections or several buckets cannot be counted");
+        }
+        let present = CountBasis { shipped: item.shipped, revision: item.revision };
+        let Some(basis) = row.basis.or(self.options.counting.nothing_moved.then_some(present))
+        else {
+            return refuse("the sheet of --figures-from lacks it: export a new one, then count it");
+        };
+        let stale =
+            CountOutcome::Stale { revision: basis.revision, current_revision: item.revision };
+        let is_current = basis.revision == item.revision;
+        let Some(shipped_since) = item.shipped.checked_sub(basis.shipped) else {
+            let (claimed, shipped) = (basis.shipped, item.shipped);
+            let reason = format!(
+                "the sheet says {claimed} shipped, but the item has shipped {shipped}. Keep that \
+                 column as it was exported, for this cluster and tenant"
+            );
+            return if is_current { refuse(&reason) } else { Err(stale) };
+        };
+        let on_hand = row.on_hand.saturating_sub_unsigned(shipped_since);
+        let fields = [
+            ("on_hand", item.on_hand, on_hand),
+            ("allowance", Some(item.allowance), row.allowance.unwrap_or(item.allowance)),
+        ];
+        let changes: Vec<_> = fields
+            .into_iter()
+            .filter(|(_, from, to)| *from != Some(*to))
+            .map(|(field, from, to)| FieldChange { field, from: from.into(), to: to.into() })
+            .collect();
+        match (changes.is_empty(), is_current) {
+            (true, true) => Err(CountOutcome::Unchanged),
+            (true, false) => Err(CountOutcome::Repeated),
+            (false, false) => Err(stale),
+            (false, true) => {
+                let promised = item.held.saturating_add(item.unshipped);
+                let short = promised.saturating_sub_signed(on_hand);
+                let earlier_sales = if item.on_hand.is_none() { item.unshipped } else { 0 };
+                Ok((basis, CountOutcome::Counted { changes, shipped_since, short, earlier_sales }))
+            }
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Reads a stock list: each item's total and rules.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::cells::{self, excerpt};
+use super::columns::{self, COLUMNS, STOCK_COLUMNS, SheetColumn};
+use super::entries::{StockEntry, read_entries};
+use super::mapping::MappingArgs;
+use super::table::TableRow;
+use super::{CsvRecord, Sheet, SheetError, SheetKind, letters, money, read_sheet};
+use crate::api::UNITS_MAX;
+use crate::cli::CliError;
+use crate::cli::output::Console;
+
+#[derive(Debug)]
+pub(in crate::cli) struct SheetRow {
+    /// The row's number in a spreadsheet, from 1.
+    pub(in crate::cli) number: usize,
+    pub(in crate::cli) item: String,
+    /// One value for each column that the file has; `null` for an empty cell.
+    pub(in crate::cli) cells: Vec<(&'static SheetColumn, Value)>,
+    /// The figures of [`STOCK_COLUMNS`] that the row has. They are compared, never imported.
+    pub(in crate::cli) stock: [Option<u64>; 3],
+}
+
+impl SheetRow {
+    /// Returns the total, if the file has that column.
+    pub(in crate::cli) fn total(&self) -> Option<u64> {
+        self.cells.iter().find(|(column, _)| column.name == "total")?.1.as_u64()
+    }
+}
+
+/// Reads a stock list from a file, or from stdin for `-`.
+///
+/// # Errors
+///
+/// The file cannot be read or has mistakes. Each mistake is printed with its row and column.
+pub(in crate::cli) fn read_list(
+    file: &Path,
+    options: &MappingArgs,
+    console: Console,
+) -> Result<Sheet<SheetRow>, CliError> {
+    let map = options.check(SheetKind::List)?;
+    read_sheet(file, "nothing was imported", console, |text, notes| {
+        let header = map.header(text, notes)?;
+        let stock = STOCK_COLUMNS
+            .map(|name| header.record.position(name).filter(|_| !options.has_columns()));
+        if !options.names("total") {
+            money::check(&header, |record| read_stock(stock, record, &mut None), notes)?;
+        }
+        let column_of = |field: &str| COLUMNS.iter().find(|column| column.name == field);
+        let read: Vec<_> = header.columns.iter().filter_map(|(_, it)| column_of(it)).collect();
+        let mut unread = None;
+        let rows = read_entries(&header, options, SheetKind::List, notes, |entry, row, errors| {
+            let cells = read_cells(&read, &entry, row, errors);
+            let stock = read_stock(stock, &row.record, &mut unread);
+            SheetRow { number: row.number(), item: entry.item, cells, stock }
+        });
+        notes.extend(unread);
+        rows
+    })
+}
+
+/// Reads a row's total and rules, which are incomplete if it adds to `errors`.
+fn read_cells(
+    read: &[&'static SheetColumn],
+    entry: &StockEntry,
+    row: &TableRow<'_>,
+    errors: &mut Vec<SheetError>,
+) -> Vec<(&'static SheetColumn, Value)> {
+    let mut cells = Vec::with_capacity(read.len());
+    for &column in read {
+        let value = match column.name {
+            "total" => Ok(entry.quantity.into()),
+            rule => column.parse(row.cell(rule).unwrap_or_default()),
+        };
+        match value {
+            Ok(value) => cells.push((column, value)),
+            Err(rule) => errors.push(row.error(column.name, &rule)),
+        }
+    }
+    if let Err((field, rule)) = columns::overlay(Value::Null, &cells) {
+        errors.push(row.error(field, &rule));
+    }
+    cells
+}
+
+/// Reads a row's stock figures. `unread` gets a note for the first cell that is no number.
+fn read_stock(
+    positions: [Option<usize>; 3],
+    record: &CsvRecord<'_>,
+    unread: &mut Option<String>,
+) -> [Option<u64>; 3] {
+    positions.map(|at| {
+        let at = at.filter(|at| !record.cell(*at).is_empty())?;
+        let figure = cells::number(record.cell(at), 0, UNITS_MAX).ok();
+        if figure.is_none() && unread.is_none() {
+            *unread = Some(format!(
+                "row {}, column {}: {} is ignored, like all of this column. Only `total` sets the \
+                 stock",
+                record.number,
+                letters(at),
+                excerpt(record.cell(at))
+            ));
+        }
+        figure
+    })
+}

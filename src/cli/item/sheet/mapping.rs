@@ -1,0 +1,248 @@
+//! Decides which column holds which field: by Holdfast's own names, or by `--column`.
+//!
+//! A file with `--column` is a shop's own. Its other columns mean what the shop means by them, so
+//! none is read merely because it has the name of a rule.
+
+use clap::Args;
+
+use super::cells::excerpt;
+use super::columns::STOCK_COLUMNS;
+use super::header::SheetHeader;
+use super::{CsvRecord, SheetError, SheetKind, is_named, letters, money, shops};
+use crate::cli::CliError;
+use crate::cli::output::format::listed;
+
+/// The most columns that are joined into a name.
+const NAME_PARTS_MAX: usize = 8;
+/// The most columns of a header that a message lists.
+const LISTED_COLUMNS_MAX: usize = 100;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "A shop's own file")]
+pub(in crate::cli) struct MappingArgs {
+    /// Read FIELD from the column HEADER. Repeat it for each field: other columns are not read. Up
+    /// to 8 columns for `item` are joined with `/`, as in mug/berlin.
+    #[arg(long = "column", value_name = "FIELD=HEADER", value_parser = ColumnFlag::parse)]
+    columns: Vec<ColumnFlag>,
+    /// Append TEXT to every name, such as /berlin for the stock of one location.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub(super) item_suffix: Option<String>,
+    /// List and leave out the rows without a name or a usable quantity, such as parents of
+    /// variants, image rows and untracked products. Other errors still refuse the file.
+    #[arg(long)]
+    pub(super) skip_invalid: bool,
+}
+
+/// One `--column`.
+#[derive(Debug, Clone)]
+struct ColumnFlag {
+    field: &'static str,
+    header: String,
+}
+
+impl ColumnFlag {
+    fn parse(text: &str) -> Result<ColumnFlag, String> {
+        let parts = text.split_once('=').filter(|(_, header)| !header.trim().is_empty());
+        let (field, header) = parts.ok_or("write FIELD=HEADER, as in item=SKU")?;
+        let (list, count) = (SheetKind::List.fields(), SheetKind::Count.fields());
+        match list.iter().chain(&count).find(|known| is_named(field, known)) {
+            Some(&field) => Ok(ColumnFlag { field, header: header.trim().to_owned() }),
+            None => Err(format!(
+                "Holdfast's field comes first, as in item=SKU. A stock list has {}. A count has {}",
+                listed(list),
+                listed(count)
+            )),
+        }
+    }
+
+    /// Returns the positions of the columns with this name. An exact spelling excludes the others.
+    fn positions(&self, record: &CsvRecord<'_>) -> Vec<usize> {
+        let named = (0..record.cells.len()).filter(|at| !record.cell(*at).is_empty());
+        let (exact, loose): (Vec<_>, Vec<_>) = named
+            .filter(|at| is_named(record.cell(*at), &self.header))
+            .partition(|at| record.cell(*at) == self.header);
+        if exact.is_empty() { loose } else { exact }
+    }
+}
+
+/// The checked flags for one kind of file.
+pub(super) struct ColumnMap {
+    kind: SheetKind,
+    /// Empty for a file with Holdfast's own names.
+    flags: Vec<ColumnFlag>,
+}
+
+impl MappingArgs {
+    /// Returns whether the file is a shop's own.
+    pub(super) fn has_columns(&self) -> bool {
+        !self.columns.is_empty()
+    }
+
+    /// Returns whether a flag names the field's column.
+    pub(super) fn names(&self, field: &str) -> bool {
+        self.columns.iter().any(|flag| flag.field == field)
+    }
+
+    pub(super) fn check(&self, kind: SheetKind) -> Result<ColumnMap, CliError> {
+        let mut flags: Vec<ColumnFlag> = Vec::new();
+        for ColumnFlag { field, header } in &self.columns {
+            // The flags of a shop's stock list also serve for its count.
+            let field = if *field == "total" { kind.quantity() } else { field };
+            let earlier = flags.iter().filter(|flag| flag.field == field).count();
+            let mistake = match kind {
+                SheetKind::List if !kind.fields().contains(&field) => "needs --count".to_owned(),
+                SheetKind::Count if !kind.fields().contains(&field) => {
+                    "is a rule, which a count does not change".to_owned()
+                }
+                SheetKind::List | SheetKind::Count => match (field, earlier) {
+                    ("item", ..NAME_PARTS_MAX) | (_, 0) => {
+                        flags.push(ColumnFlag { field, header: header.clone() });
+                        continue;
+                    }
+                    ("item", _) => format!("can be given {NAME_PARTS_MAX} times at most"),
+                    _ => "is given twice. For several locations, import the file once for each, \
+                          with --item-suffix"
+                        .to_owned(),
+                },
+            };
+            return Err(CliError::Usage(format!("--column {field}=… {mistake}")));
+        }
+        if self.has_columns() {
+            // Flags for rules alone change only rules.
+            let needs_quantity =
+                kind == SheetKind::Count || flags.iter().all(|it| it.field == "item");
+            for field in ["item"].into_iter().chain(needs_quantity.then_some(kind.quantity())) {
+                if flags.iter().all(|flag| flag.field != field) {
+                    flags.push(ColumnFlag { field, header: field.to_owned() });
+                }
+            }
+        }
+        Ok(ColumnMap { kind, flags })
+    }
+}
+
+impl ColumnMap {
+    /// Finds the header, and the columns that are read.
+    pub(super) fn header<'a>(
+        &self,
+        text: &'a str,
+        notes: &mut Vec<String>,
+    ) -> Result<SheetHeader<'a>, SheetError> {
+        let fields = self.kind.fields();
+        let found = SheetHeader::find(text, |record| {
+            let has = |field: &&str| record.position(field).is_some();
+            match self.kind {
+                SheetKind::List if self.flags.is_empty() => {
+                    has(&"item") && fields[1..].iter().any(has)
+                }
+                SheetKind::Count if self.flags.is_empty() => fields[..2].iter().all(has),
+                SheetKind::List | SheetKind::Count => {
+                    self.flags.iter().all(|flag| !flag.positions(record).is_empty())
+                }
+            }
+        });
+        let mut header = found.ok_or_else(|| self.explain(text))?;
+        header.check_shape(&header.record)?;
+        if self.flags.is_empty() {
+            header.bind_by_name(&fields)?;
+            note_unknown_columns(&header, self.kind, notes)?;
+            return Ok(header);
+        }
+        for flag in &self.flags {
+            match flag.positions(&header.record)[..] {
+                [at] => header.columns.push((at, flag.field)),
+                [.., last] => return Err(header.named_twice(last)),
+                [] => unreachable!("the header has every flag's column"),
+            }
+        }
+        for (at, cell) in header.unread() {
+            let mut unused = fields.iter().filter(|field| header.position(field).is_none());
+            if let Some(field) = unused.find(|field| is_named(cell, field)) {
+                notes.push(format!(
+                    "column {} ({}) is not read. If it is Holdfast's `{field}`, add --column \
+                     {field}={field}",
+                    letters(at),
+                    excerpt(cell)
+                ));
+            }
+        }
+        Ok(header)
+    }
+
+    /// Says why no row is the header, and which flags would read the file.
+    fn explain(&self, text: &str) -> SheetError {
+        let advice = shops::advice(text, self.kind);
+        let has = |flag: &ColumnFlag, record: &CsvRecord<'_>| !flag.positions(record).is_empty();
+        let nearest = SheetHeader::find(text, |row| self.flags.iter().any(|flag| has(flag, row)));
+        let mut error = match nearest {
+            Some(SheetHeader { record, .. }) => {
+                let absent = self.flags.iter().filter(|flag| !has(flag, &record));
+                let absent = absent.map(|it| format!("{} for `{}`", excerpt(&it.header), it.field));
+                let mut message = format!("the header has no column {}", listed(absent));
+                if advice.is_none() {
+                    let names = record.cells.iter().take(LISTED_COLUMNS_MAX).map(excerpt);
+                    message += &format!(". Each --column names one of {}", listed(names));
+                }
+                SheetError::new(Some(record.number), message)
+            }
+            None if !self.flags.is_empty() => {
+                let names = listed(self.flags.iter().map(|flag| excerpt(&flag.header)));
+                SheetHeader::missing(text, &format!("the columns {names}"))
+            }
+            None => {
+                let quantity = self.kind.quantity();
+                let mut columns = format!("the columns `item` and `{quantity}`");
+                if advice.is_some() {
+                    SheetError::new(None, format!("no header has {columns}"))
+                } else {
+                    if self.kind == SheetKind::List {
+                        columns += " (or a rule, to change only rules)";
+                    }
+                    columns += &format!(
+                        ", separated by commas, semicolons or tabs. For other names, add --column \
+                         item=HEADER --column {quantity}=HEADER"
+                    );
+                    SheetHeader::missing(text, &columns)
+                }
+            }
+        };
+        error.message.extend(advice.map(|advice| format!(". {advice}")));
+        error
+    }
+}
+
+/// Adds a note for the columns that Holdfast does not know. Refuses a stock list that seems to give
+/// its stock under another name than `total`.
+fn note_unknown_columns(
+    header: &SheetHeader<'_>,
+    kind: SheetKind,
+    notes: &mut Vec<String>,
+) -> Result<(), SheetError> {
+    let is_compared =
+        |cell: &str| kind == SheetKind::List && STOCK_COLUMNS.iter().any(|it| is_named(cell, it));
+    let unknown: Vec<_> = header.unread().filter(|(_, cell)| !is_compared(cell)).collect();
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let names = listed(unknown.iter().map(|(_, cell)| excerpt(cell)));
+    notes.push(format!("unknown columns are ignored: {names}"));
+    if header.position(kind.quantity()).is_some() {
+        return Ok(());
+    }
+    let is_stock = |name: &str| {
+        let name = name.trim().to_lowercase();
+        money::names_quantity(&name)
+            || name.contains("total")
+            || strsim::damerau_levenshtein(&name, "total") == 1
+    };
+    let Some(&(at, name)) = unknown.iter().find(|(_, name)| is_stock(name)) else {
+        notes.push("there is no column `total`, so no stock is changed".to_owned());
+        return Ok(());
+    };
+    let message = format!(
+        "there is no column `total`. If {} is the stock, name it `total`, or name each column \
+         with --column. To change only rules, delete it",
+        excerpt(name)
+    );
+    Err(header.error(at, message))
+}

@@ -1,0 +1,102 @@
+//! Reads the figures that a count starts from, for many items at once or for one exactly.
+
+use std::collections::HashMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde_json::Value;
+
+use super::concurrency;
+use crate::cli::CliError;
+use crate::cli::json::JsonFields;
+use crate::cli::output::progress;
+use crate::cli::request::{availability_path, find};
+use crate::client::{Client, path_segment};
+
+/// The most `item` parameters of `GET /v1/stock`.
+const NAMES_MAX: usize = 100;
+/// A query takes no further name beyond this many bytes. Proxies commonly allow 8 KiB.
+const QUERY_BYTES_MAX: usize = 6 << 10;
+/// The concurrent calls of `GET /v1/stock`. More would only delay a running sale.
+const READS_AT_ONCE: usize = 4;
+
+/// An item's stock, as far as a count concerns it.
+#[derive(Clone, Copy)]
+pub(super) struct ShelfFigures {
+    /// `None` for an item that is not tracked.
+    pub(super) on_hand: Option<i64>,
+    pub(super) allowance: i64,
+    pub(super) shipped: u64,
+    pub(super) revision: u64,
+    pub(super) held: u64,
+    /// Units that are sold and not shipped.
+    pub(super) unshipped: u64,
+    /// False for an item with sections. Only [`read_current`] also sees several buckets.
+    pub(super) is_countable: bool,
+}
+
+impl ShelfFigures {
+    fn of(stock: &Value) -> Result<ShelfFigures, CliError> {
+        let (Some(shipped), Some(revision)) =
+            (stock["shipped"].as_u64(), stock["revision"].as_u64())
+        else {
+            let message = "the cluster does not report `shipped` and `revision`, so it cannot take \
+                           counts: upgrade it";
+            return Err(CliError::Usage(message.to_owned()));
+        };
+        Ok(ShelfFigures {
+            on_hand: stock["on_hand"].as_i64(),
+            allowance: stock["allowance"].as_i64().unwrap_or_default(),
+            shipped,
+            revision,
+            held: stock.count("held"),
+            unshipped: stock.count("sold").saturating_sub(shipped),
+            is_countable: !stock.has("named_units") && stock.list("buckets").len() <= 1,
+        })
+    }
+}
+
+/// Reads an item's current figures. Returns `None` if it does not exist.
+pub(super) async fn read_current(
+    client: &Client,
+    item: &str,
+) -> Result<Option<ShelfFigures>, CliError> {
+    let stock = find(client, &(availability_path(item) + "&detail=buckets")).await?;
+    stock.as_ref().map(ShelfFigures::of).transpose()
+}
+
+/// Reads the figures of each name from a node's replicas, which may lag or still lack the item.
+pub(super) async fn read_local(
+    client: &Client,
+    names: &[&str],
+) -> Result<Vec<Option<ShelfFigures>>, CliError> {
+    let bar = progress::bar(names.len() as u64, "items read");
+    let mut rest = names;
+    let calls = std::iter::from_fn(|| {
+        let (mut path, mut taken) = ("/v1/stock?".to_owned(), 0);
+        while taken < rest.len().min(NAMES_MAX) && path.len() < QUERY_BYTES_MAX {
+            path += &format!("item={}&", path_segment(rest[taken]));
+            taken += 1;
+        }
+        path.pop();
+        let page = rest.split_off(..taken).filter(|page| !page.is_empty())?;
+        Some(Box::pin(read_page(client, path, page)))
+    });
+    let mut pages = stream::iter(calls).buffered(concurrency(client).await.min(READS_AT_ONCE));
+    let mut figures = Vec::with_capacity(names.len());
+    while let Some(page) = pages.try_next().await? {
+        bar.inc(page.len() as u64);
+        figures.extend(page);
+    }
+    bar.finish_and_clear();
+    Ok(figures)
+}
+
+async fn read_page(
+    client: &Client,
+    path: String,
+    names: &[&str],
+) -> Result<Vec<Option<ShelfFigures>>, CliError> {
+    let page = client.get(&path).await?.body;
+    let found: HashMap<_, _> = page.list("items").iter().map(|it| (it.text("item"), it)).collect();
+    names.iter().map(|name| found.get(name).copied().map(ShelfFigures::of).transpose()).collect()
+}
