@@ -22,6 +22,7 @@ mod many_items;
 mod monitoring;
 mod race;
 mod released;
+mod replacements;
 mod resume;
 mod retry;
 mod retryable;

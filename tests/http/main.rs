@@ -9,6 +9,7 @@ mod many_items;
 mod messages;
 mod names_and_keys;
 mod openapi;
+mod replacements;
 mod routes;
 mod serve;
 mod spellings;

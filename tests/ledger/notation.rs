@@ -97,6 +97,12 @@ fn refused(refusal: &Refusal, name: Naming) -> String {
             format!("not-answered shards={}", shards.join(","))
         }
         Refusal::LowerInSteps => "lower-in-steps".to_string(),
+        Refusal::SoldOutWithList { may_return, waiting } => {
+            format!("sold-out may_return={may_return} waiting={waiting}")
+        }
+        Refusal::NotReplaceable { hold, obstacle } => {
+            format!("not-replaceable {} reason={}", name(hold), obstacle.word())
+        }
         other => panic!("the scripts have no notation for {other:?}"),
     }
 }
@@ -125,6 +131,9 @@ pub(crate) fn view(hold: &HoldView, name: Naming) -> String {
     }
     if let Some(reference) = &hold.reference {
         text += &format!(" ref={reference}");
+    }
+    if let Some(predecessor) = hold.facts.as_ref().and_then(|facts| facts.replaces) {
+        text += &format!(" replaces={}", name(&predecessor));
     }
     text
 }

@@ -11,7 +11,7 @@
 //! | `query/` | reads |
 //! | `item/` | definitions, layouts, copies, lowering, deletion |
 //! | `bucket/` | stock counters, transfers, expiry, retention |
-//! | `hold/` | ids, grants, the limit per buyer, transitions |
+//! | `hold/` | ids, grants, the limit per buyer, transitions, replacements |
 //! | `shelf/` | shipments, counts, allowances, write-offs |
 //! | `waiting/` | waiting lists |
 //! | `seats/` | distinct items: sections, named and best units, the map |
@@ -68,6 +68,8 @@ pub use entry::rules::EntryBudget;
 pub use hold::facts::HoldFacts;
 pub use hold::id::{HoldId, HoldIdText, NotAHoldId};
 pub use hold::options::PlaceOptions;
+pub(crate) use hold::replace::GivenBack;
+pub use hold::replace::{ReplaceObstacle, ReturnedUnits};
 pub use hold::view::{HoldState, HoldView};
 pub use ids::*;
 pub(crate) use item::adjustments::AdjustmentView;

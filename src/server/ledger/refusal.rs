@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{HoldId, HoldView, ShardId, UnixMs};
+use super::{HoldId, HoldView, ReplaceObstacle, ShardId, UnixMs};
 
 /// The reason why a command was refused. A refused command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,6 +140,8 @@ pub enum Refusal {
     SoldOutWithList { may_return: bool, waiting: u64 },
     /// The item cannot be deleted, because this many units are waited for.
     OpenWaits { waiting: u64 },
+    /// The hold that a placement names in `replaces` or `returns` can have no such successor.
+    NotReplaceable { hold: HoldId, obstacle: ReplaceObstacle },
     /// The buyer's number is not below the draw's mark. Only the gate refuses so.
     NotAdmitted(NotAdmitted),
     /// The request exceeds a limit of its tenant. Only the gate refuses so.

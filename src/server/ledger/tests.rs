@@ -16,6 +16,8 @@ mod cart_shop;
 #[cfg(test)]
 mod carts;
 #[cfg(test)]
+mod chains;
+#[cfg(test)]
 mod cut;
 #[cfg(test)]
 mod deadline;

@@ -195,6 +195,13 @@ faults! {
     OfferSkipsWindow "offer-skips-window" "7: a waiting hold gets units outside the sale window",
     RecoverySkipsCopies "recovery-skips-copies" "9: a recovery mends carts only on home shards",
 
+    // Replacements.
+    DueHoldCredited "due-hold-credited" "2: a successor counts an expired hold's units twice",
+    ReplacedStaysExpired "replaced-stays-expired" "7: a replaced expired hold can be reacquired",
+    ListServedHalfway "list-served-halfway" "2: a list is served between a replacement's halves",
+    SuccessorPassesList "successor-passes-list" "13: a successor takes units that a wait needs",
+    SuccessorPullsAll "successor-pulls-all" "8: a dry bucket waits for a successor's own units too",
+
     // Backups.
     MarkUnconfirmed "mark-unconfirmed" "4: a backup of a cut-off node claims to be current",
     MarkSkipsReplica "mark-skips-replica" "4: a backup's mark does not wait for its replica",

@@ -62,6 +62,7 @@ refusal_labels! {
     RegionClosed => "region-closed",
     NotAdmitted => "not-admitted",
     HoldShipped => "hold-shipped",
+    NotReplaceable => "not-replaceable",
 }
 
 #[derive(Debug)]

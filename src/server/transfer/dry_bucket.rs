@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 
 use super::exchange::StockExchange;
 use super::waiters::WaiterNotice;
-use crate::server::ledger::{Answer, BucketRef, NameRef, Refusal, ShardId, home_shard};
+use crate::server::ledger::{Answer, BucketRef, NameRef, PlaceRef, Refusal, ShardId, home_shard};
 use crate::server::planted::{Fault, planted};
 use crate::server::routing::{Routed, is_dry};
 use crate::server::runtime::{self, Instant};
@@ -55,7 +55,7 @@ impl StockExchange {
         let Statement::Command(command) = &addressed.statement else { return last };
         let Some(place) = command.placing() else { return last };
         let (arrived, shard) = (runtime::now(), addressed.shard);
-        let (name, quantity, scope) = (place.name, place.quantity, place.key_scope());
+        let (name, scope) = (place.name, place.key_scope());
         // This shard owns the buyer, so a layout that disagrees is stale.
         let locate = || {
             let layout = self.router.directory.named(name)?;
@@ -89,6 +89,7 @@ impl StockExchange {
                     Some(_) | None => return last,
                 }
             }
+            let quantity = self.units_needed(shard, place);
             let Some(mut wait) = self.waiters.wait(bucket, quantity, since, arrived) else {
                 return last;
             };
@@ -130,6 +131,14 @@ impl StockExchange {
             Some(notice) => self.final_reply(&addressed, last, notice, deadline).await,
             None => last,
         }
+    }
+
+    /// Returns the units that the bucket must supply. A replacement brings some of its own.
+    fn units_needed(&self, shard: ShardId, place: PlaceRef<'_>) -> u64 {
+        let handle = place.options.predecessor().and(self.router.shard(shard));
+        let handle = handle.filter(|_| !planted(Fault::SuccessorPullsAll));
+        let own = handle.map_or(0, |handle| handle.replica.read().ledger.given_back(place).units);
+        place.quantity.saturating_sub(own).max(1)
     }
 
     fn is_current(&self, shard: ShardId, name: NameRef<'_>, bucket: BucketRef) -> bool {

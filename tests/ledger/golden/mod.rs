@@ -173,6 +173,7 @@ fn every_command_and_every_refusal_of_the_ledger_has_a_script() {
         "not-answered",
         "lower-in-steps",
         "hold-shipped",
+        "not-replaceable",
     ];
     let has = |start: String| all.lines().any(|line| line.starts_with(&start));
     for command in commands {

@@ -29,6 +29,8 @@ use holdfast::server::ledger::*;
 use crate::model::laws;
 use crate::notation;
 
+#[path = "options.rs"]
+mod options;
 #[path = "shelf.rs"]
 mod shelf;
 #[path = "spread.rs"]
@@ -424,7 +426,7 @@ impl World {
                 quantity: line.number_or("qty", 1)?,
                 ttl_ms: line.number("ttl")?,
                 reference: line.text("ref"),
-                ..Place::default()
+                options: self.place_options(line)?,
             }),
             "extend" => {
                 let (hold, ttl_ms) = (self.hold(line)?, line.number("ttl")?);
@@ -495,6 +497,10 @@ impl World {
             opens_at: line.number("opens")?.map(UnixMs),
             closes_at: line.number("closes")?.map(UnixMs),
             metadata: metadata.collect(),
+            settings: ItemSettings {
+                waiting: line.flag("waiting").then(Default::default),
+                ..ItemSettings::default()
+            },
             ..Definition::default()
         })
     }

@@ -362,9 +362,10 @@ fn finish<T>(mut fields: Fields<'_>, has_key: bool, value: Option<T>) -> Result<
 async fn placement_result(
     state: &HttpState,
     place: PlaceRef<'_>,
-    reply: Reply,
+    mut reply: Reply,
     deadline: Instant,
 ) -> Result<(HoldResult, Origin), HttpError> {
+    state.gateway.review_predecessor(place, &mut reply, deadline).await;
     let mut decided = map_answer(reply);
     if let Err(failure) = &mut decided {
         let request = StockRequest::Place(place);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::server::http::holds::PlaceFields;
+use crate::server::http::holds::{PlaceFields, replacements};
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::Json;
@@ -67,5 +67,6 @@ fn read_hold(fields: &mut Fields<'_>, name: NameRef<'_>, key: &str) -> Option<Pl
     if placement.options.wait_ms.is_some() {
         fields.reject("wait_ms", "must be omitted: a cart and its lines cannot wait");
     }
+    replacements::reject_in_cart(fields, &placement.options);
     Some(placement.of(name, key).owned())
 }

@@ -68,6 +68,10 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     release_reason: Option<String>,
+    /// The id of the hold that the placement named in `replaces` or `returns`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    replaces: Option<String>,
     /// For a line: the id of its cart.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -121,6 +125,7 @@ impl HoldBody {
         }
         if let Some(facts) = facts {
             body.cart = facts.line.map(|line| line.cart.to_string());
+            body.replaces = facts.replaces.map(|id| id.to_string());
             body.gathering = facts.is_gathering;
             body.line_count = facts.cart.as_ref().map(|cart| cart.terms.sites.len());
             body.wait_ms = facts.wait.map(|wait| wait.wait_ms);
@@ -135,7 +140,9 @@ impl HoldBody {
     /// every problem decodes as [`crate::api::Problem`].
     pub(crate) fn in_problem(view: HoldView) -> HoldBody {
         let shipped = view.shipped();
+        let replaces = view.facts.as_ref().and_then(|facts| facts.replaces);
         let mut body = HoldBody::basic(view, shipped, Positions::Hidden);
+        body.replaces = replaces.map(|id| id.to_string());
         if body.state == HoldStateName::Waiting {
             body.state = HoldStateName::Held;
         }
@@ -183,6 +190,7 @@ impl HoldBody {
             reference,
             confirm_reference: None,
             release_reason: None,
+            replaces: None,
             cart: None,
             gathering: false,
             line_count: None,

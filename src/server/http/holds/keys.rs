@@ -87,7 +87,10 @@ pub(crate) async fn prepare(
 ) -> Result<(), HttpError> {
     state.require_storable(&names(command.scope()), deadline).await?;
     if command.has_options() {
-        let feature = "a hold with named units, lines or a wait";
+        let feature = match command.placing().and_then(|place| place.options.predecessor()) {
+            Some(_) => "a hold with `replaces` or `returns`",
+            None => "a hold with named units, lines or a wait",
+        };
         state.require_schema(feature, command.since(), deadline).await?;
     }
     let Some(place) = command.placing() else { return Ok(()) };

@@ -4,6 +4,7 @@ pub(super) mod bodies;
 pub(super) mod keys;
 mod of_buyer;
 pub(super) mod receipts;
+pub(super) mod replacements;
 pub(super) mod requests;
 pub(super) mod shortage;
 pub(super) mod transitions;
@@ -114,7 +115,10 @@ impl<'a> PlaceFields<'a> {
         let ttl_ms = fields.ttl("ttl_ms");
         let reference = fields.text("reference", NOTE_BYTES_MAX);
         let choice = choice::read(fields, &mut quantity);
-        let options = PlaceOptions { choice, wait_ms: fields.ttl("wait_ms"), cart: None };
+        let wait_ms = fields.ttl("wait_ms");
+        let mut options =
+            PlaceOptions { choice, wait_ms, cart: None, replaces: None, returns: None };
+        replacements::read(fields, &mut options);
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
     }
 
@@ -191,7 +195,11 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let place = placement.of(NameRef { tenant, item: &item }, &key);
     let packed = PackedPlace::of(place);
     let statement = Statement::Command(PackedCommand::Place(packed));
-    let decided = map_answer(state.propose(call, statement).await?);
+    let mut reply = state.propose(call, statement).await?;
+    if place.options.predecessor().is_some() {
+        state.gateway.review_predecessor(place, &mut reply, call.deadline()?).await;
+    }
+    let decided = map_answer(reply);
     let request = StockRequest::Place(place);
     let (answer, origin) = shortage::reviewed(state, call, request, decided).await?;
     respond(call, HoldAction::Place, answer.expanded(place), None, &origin)

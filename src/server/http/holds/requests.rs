@@ -60,6 +60,11 @@ placement! {
                  many ms (202). Needs `buyer`, and a `quantity` of at most 100."]
         #[schema(value_type = Option<usize>, minimum = 1, maximum = 31_622_400_000_i64)]
         wait_ms: Option<u64>,
+        #[doc = "The id of an unsold hold of this item, which is released in the same step. The \
+                 successor of a live hold keeps its deadline and its used extensions."]
+        replaces: Option<String>,
+        /// Sold units of this item, which are returned in the same step.
+        returns: Option<ReturnedRequest>,
         /// Further holds, placed all or none. Needs `buyer` and schema version 5.
         #[schema(max_items = 32)]
         lines: Option<Vec<LineRequest>>,
@@ -73,6 +78,21 @@ placement! {
         #[schema(schema_with = unicode_name)]
         item: String,
     }
+}
+
+/// The sold units that a placement gives back. Needs `quantity` or `units`.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ReturnedUnits)]
+struct ReturnedRequest {
+    /// The sold hold's id.
+    hold: String,
+    /// The number of units.
+    #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
+    quantity: Option<u64>,
+    /// The named units; required for a part of a hold whose units have names.
+    #[schema(min_items = 1, max_items = 64)]
+    units: Option<Vec<String>>,
 }
 
 fn named_units() -> RefOr<Schema> {
@@ -176,6 +196,11 @@ enum OperationRequest {
                  many ms (202). Needs `buyer`, and a `quantity` of at most 100."]
         #[schema(value_type = Option<usize>, minimum = 1, maximum = 31_622_400_000_i64)]
         wait_ms: Option<u64>,
+        #[doc = "The id of an unsold hold of this item, which is released in the same step. The \
+                 successor of a live hold keeps its deadline and its used extensions."]
+        replaces: Option<String>,
+        /// Sold units of this item, which are returned in the same step.
+        returns: Option<ReturnedRequest>,
     },
     /// Moves a hold's deadline.
     Extend {

@@ -86,13 +86,14 @@ pub(crate) async fn review(
         return StockOutlook::Unknown;
     };
     let problem = &mut *failure.problem;
+    let needed = estimate.wanted.saturating_sub(estimate.given_back);
     if estimate.is_unattainable() {
         let is_short = problem.may_return.is_some() || problem.available_hint.is_some();
         let available = is_short.then(|| problem.available_hint.unwrap_or(0));
         problem.retryable = false;
         problem.detail = explain(estimate, available).into();
         StockOutlook::Unattainable
-    } else if problem.available_hint.is_some_and(|available| available >= estimate.wanted) {
+    } else if problem.available_hint.is_some_and(|available| available >= needed) {
         problem.detail = format!("{RETURNING} Retry with the same key.").into();
         StockOutlook::Returning
     } else {
@@ -102,7 +103,7 @@ pub(crate) async fn review(
 
 /// Says why a request is unattainable. `available` is the figure of a refusal for stock.
 pub(crate) fn explain(estimate: StockEstimate, available: Option<u64>) -> String {
-    let StockEstimate { wanted, attainable, allowed, is_closed } = estimate;
+    let StockEstimate { wanted, attainable, allowed, is_closed, given_back } = estimate;
     if is_closed {
         return "The item or its region is closed, or its sale is over.".to_owned();
     }
@@ -112,6 +113,7 @@ pub(crate) fn explain(estimate: StockEstimate, available: Option<u64>) -> String
              fewer: a retry cannot succeed unless the limit is raised."
         );
     }
+    let available = available.map(|units| units.saturating_add(given_back));
     let now = available.map(|units| format!(" now: {units};")).unwrap_or_default();
     let advice = if attainable > 0 { "Ask for fewer" } else { "Ask for something else" };
     format!(

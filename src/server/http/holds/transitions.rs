@@ -74,6 +74,6 @@ fn extension_rule(state: &HttpState, extend: &Extend, origin: Origin) -> Option<
     let most = state.gateway.lowered_extensions_max(origin.commit?.shard, extend)?;
     Some(format!(
         "this hold is extended at most {most} times, whatever its budget, because it also stores \
-         seats, lines or a wait; ask for a longer `ttl_ms` each time"
+         seats, lines, a wait or a predecessor; ask for a longer `ttl_ms` each time"
     ))
 }

@@ -21,6 +21,7 @@ use crate::api::{self, ProblemKind as K};
 use crate::server::http::admin::bodies::{ClusterBody, JoinedBody};
 use crate::server::http::batch::bodies::BatchBody;
 use crate::server::http::holds::bodies::{HoldBody, HoldPage, ReceiptBody};
+use crate::server::http::holds::replacements::NOT_REPLACEABLE;
 use crate::server::http::holds::requests::{
     BatchRequest, ConfirmRequest, PlaceRequest, ReturnRequest, ShipRequest,
 };
@@ -178,6 +179,7 @@ pub(crate) fn place_hold() -> RouteDoc {
         .returns::<HoldBody>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
         .or(&[K::KeyVoided, K::SaleNotOpen])
         .or(&[UNITS_TAKEN, NOT_ADJACENT, UNITS_ARE_NAMED, NOT_ADMITTED, WAITING_LIST_FULL])
+        .or(&[NOT_REPLACEABLE, HOLD_SHIPPED])
         .or(&NO_STOCK)
         .or(&ENDED)
 }

@@ -106,6 +106,10 @@ pub(crate) struct ProblemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cart: Option<String>,
+    /// With `not-replaceable`: the id of the hold that the placement named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub replaces: Option<String>,
     /// For a refused cart: the item of the refused line.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

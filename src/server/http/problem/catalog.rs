@@ -11,6 +11,7 @@ use crate::server::http::access::problems::{
 };
 use crate::server::http::admin::backup::BACKUP_GAP;
 use crate::server::http::events::CURSOR_EXPIRED;
+use crate::server::http::holds::replacements::NOT_REPLACEABLE;
 use crate::server::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
 /// The problem types that have no variant in [`ProblemKind`].
@@ -25,6 +26,7 @@ const EXTENSIONS: &[ProblemType] = &[
     UNITS_TAKEN,
     NOT_ADJACENT,
     UNITS_ARE_NAMED,
+    NOT_REPLACEABLE,
     draws::NOT_ADMITTED,
     draws::ALREADY_DRAWN,
     waiting::HOLD_WAITING,

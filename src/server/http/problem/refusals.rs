@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use super::body::ProblemBody;
 use super::{HttpError, draws, holds, not_found, validation, waiting};
 use crate::api::{self, ProblemKind as K};
+use crate::server::http::holds::replacements::not_replaceable;
 use crate::server::http::seats::problems as seats;
 use crate::server::http::{access, response};
 use crate::server::ledger::{HoldState, HoldView, Refusal, UnixMs};
@@ -34,6 +35,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::UnitsTaken { units, may_return } => return seats::units_taken(units, may_return),
         Refusal::NotAdjacent => return seats::not_adjacent(),
         Refusal::UnitsAreNamed => return seats::units_are_named(),
+        Refusal::NotReplaceable { hold, obstacle } => return not_replaceable(hold, obstacle),
         Refusal::Waiting { ahead } => return waiting::hold_waiting(ahead),
         Refusal::WaitingListFull { max } => return waiting::list_full(max),
         Refusal::SoldOutWithList { may_return, waiting } => {

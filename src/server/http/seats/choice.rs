@@ -54,7 +54,8 @@ pub(crate) fn give_back(
     }
 }
 
-fn units(fields: &mut Fields<'_>, quantity: &mut Option<u64>) -> Option<UnitIds> {
+/// Reads `units`, which supply a missing `quantity`.
+pub(crate) fn units(fields: &mut Fields<'_>, quantity: &mut Option<u64>) -> Option<UnitIds> {
     let list = fields.list("units")?;
     let count = list.len() as u64;
     if !(1..=HOLD_UNITS_MAX).contains(&list.len()) {

@@ -44,12 +44,7 @@ impl Handler for Extend {
             return invalid("ttl_ms", &rule);
         }
         // A closed item's holds run their course, extensions included.
-        if hold.item.record.invariant_broken {
-            return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
-        }
-        if hold.item.record.mode == Mode::Paused {
-            return refuse(Refusal::ItemPaused { reason: PauseReason::Operator });
-        }
+        ledger.check_not_paused(hold.item)?;
         let latest = record.held_since().saturating_add(rules.hold.lifetime_ms_max);
         let expires_at = now.saturating_add(ttl).max(record.expires_at);
         let extends_used = u32::from(record.extends_used);

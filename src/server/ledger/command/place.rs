@@ -8,6 +8,7 @@ use crate::server::ledger::bucket::HOUR_MS;
 use crate::server::ledger::cart::is_line_key;
 use crate::server::ledger::hold::buyer_limit::check_buyer;
 use crate::server::ledger::hold::grant::{KeyLocation, new_hold};
+use crate::server::ledger::hold::replace::Succession;
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::key::hashes::KeyHashes;
 use crate::server::ledger::record::RecordStatus;
@@ -97,6 +98,8 @@ pub(crate) struct PlacePlan {
     pub(in crate::server::ledger) expires_at: Option<u64>,
     /// Whether the hold joins the waiting list instead of taking units.
     pub(in crate::server::ledger) waits: bool,
+    /// The change of the hold that the placement replaces.
+    pub(in crate::server::ledger) succession: Option<Box<Succession>>,
 }
 
 impl PlacePlan {
@@ -104,7 +107,15 @@ impl PlacePlan {
     #[inline]
     pub(in crate::server::ledger) fn new(location: KeyLocation, demand: Demand) -> PlacePlan {
         let parts = OwnedParts::default();
-        PlacePlan { location, demand, sweeps_first: false, parts, expires_at: None, waits: false }
+        PlacePlan {
+            location,
+            demand,
+            sweeps_first: false,
+            parts,
+            expires_at: None,
+            waits: false,
+            succession: None,
+        }
     }
 }
 
@@ -143,7 +154,7 @@ impl Ledger {
     }
 
     fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
-        let PlaceOptions { choice, wait_ms, cart } = place.options;
+        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _ } = place.options;
         validate::quantity("quantity", place.quantity)?;
         validate::reference("reference", place.reference)?;
         if place.ttl_ms == Some(0) {
@@ -168,6 +179,9 @@ impl Ledger {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
         }
         check_buyer(item, buyer)?;
+        if let Some(predecessor) = place.options.predecessor() {
+            return self.plan_replacement(place, predecessor, (location, item, bucket));
+        }
         self.check_on_sale(item, location.region)?;
         if !(planted(Fault::CartSkipsWindow) && cart.is_some() && !is_line_key(place.key)) {
             self.check_sale_window(item)?;
@@ -196,12 +210,13 @@ impl Ledger {
 
     /// Answers a known key with the current state of its hold.
     fn replay<T>(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<T> {
-        let PlaceOptions { choice, wait_ms, cart } = place.options;
+        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _ } = place.options;
         let record = &hold.record;
         let status = record.status_at(self.context.now.0);
         if status == RecordStatus::Voided {
             return refuse(Refusal::KeyVoided);
         }
+        record.check_same_predecessor(place.options)?;
         hold.check_same_choice(choice.as_ref())?;
         check_retry((place.quantity != record.quantity).then_some("quantity"))?;
         record.check_same_lines(cart.as_deref())?;
@@ -231,6 +246,9 @@ impl Ledger {
     }
 
     fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
+        if let Some(succession) = &plan.succession {
+            self.end_predecessor(succession);
+        }
         let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;
         let (Some(bucket), Some(item)) =
@@ -239,6 +257,9 @@ impl Ledger {
             return Answer::Refused(Refusal::NotOwner);
         };
         let mut record = new_hold(place, item, context);
+        if let Some(succession) = &plan.succession {
+            succession.pass_budget_to(&mut record);
+        }
         if plan.waits {
             record.status = RecordStatus::Waiting;
         } else {

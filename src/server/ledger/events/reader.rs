@@ -3,9 +3,15 @@
 //! Steps must not depend on the path that the ledger took, or a cursor inside an entry would skip
 //! events on a node of another build. The order is: holds by bucket, slot and sequence, with each
 //! hold's own changes in their order; stock by bucket; items by number. New kinds go last.
+//!
+//! A successor may lie in an earlier slot than its predecessor, whose event must come first. The
+//! successors that an entry places therefore follow all other holds, in the order of the commands.
+
+use std::collections::BTreeSet;
 
 use super::figures::StockFigures;
 use super::{EventFilter, EventKind, form, tag};
+use crate::server::ledger::hold::replace::Predecessor;
 use crate::server::ledger::hold::view::hold_view;
 use crate::server::ledger::page::varint::VarintReader;
 use crate::server::ledger::record::{HoldOperation, HoldRecord};
@@ -71,6 +77,15 @@ struct HoldNote<'a> {
     end: usize,
     /// The first byte and the content of the note with the hold's facts.
     facts: Option<(u8, &'a [u8])>,
+}
+
+impl HoldNote<'_> {
+    fn places_successor(&self) -> bool {
+        // A successor's facts have no old form, so most records need no decoding.
+        self.facts.is_some_and(|(first, _)| first & tag::TAGGED != 0)
+            && self.kind == EventKind::Placed
+            && HoldRecord::decode(self.record).is_some_and(|it| it.parts.has::<Predecessor>())
+    }
 }
 
 /// The events of one entry that pass a filter.
@@ -168,9 +183,20 @@ impl<'a> EntryEvents<'a> {
             }
         }
         if !planted(Fault::StepsFollowPath) {
-            self.holds.sort_by_key(|hold| hold.at);
+            self.sort_holds();
         }
         Some(())
+    }
+
+    fn sort_holds(&mut self) {
+        let mut successors = BTreeSet::new();
+        successors.extend(self.holds.iter().filter(|it| it.places_successor()).map(|it| it.at));
+        if successors.is_empty() {
+            return self.holds.sort_by_key(|hold| hold.at);
+        }
+        self.holds.sort_by_key(|hold| {
+            if successors.contains(&hold.at) { (true, None) } else { (false, Some(hold.at)) }
+        });
     }
 
     /// Iterates over the wanted events from step `first` on. `None` stands for a malformed record.

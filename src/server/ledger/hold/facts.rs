@@ -1,11 +1,12 @@
-//! The facts of a hold that has seats, a wait, a role in a cart or shipped units.
+//! The facts of a hold that has seats, a wait, a role in a cart, shipped units or a predecessor.
 
 use serde::{Deserialize, Serialize};
 
+use super::replace::Predecessor;
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{CartPart, LinePart};
 use crate::server::ledger::record::HoldRecord;
-use crate::server::ledger::{HoldWait, Ledger, SchemaVersion};
+use crate::server::ledger::{HoldId, HoldWait, Ledger, SchemaVersion};
 
 /// The fields of a hold's view that only some holds have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +25,8 @@ pub struct HoldFacts {
     pub(crate) wait: Option<HoldWait>,
     /// The units that have shipped.
     pub(crate) shipped: u64,
+    /// The hold whose units the placement gave back.
+    pub replaces: Option<HoldId>,
 }
 
 impl HoldFacts {
@@ -39,8 +42,9 @@ impl HoldFacts {
             ahead: _,
             wait: _,
             shipped,
+            replaces,
         } = self;
-        if *shipped > 0 { SchemaVersion::SIXTH } else { SchemaVersion::FIFTH }
+        if *shipped > 0 || replaces.is_some() { SchemaVersion::SIXTH } else { SchemaVersion::FIFTH }
     }
 }
 
@@ -56,6 +60,7 @@ impl Ledger {
         let is_gathering = record.is_gathering(self.now().0);
         let mut facts = HoldFacts { cart, is_gathering, line, ahead, wait, ..HoldFacts::default() };
         facts.shipped = record.shipped();
+        facts.replaces = record.parts.get::<Predecessor>().map(|it| it.hold);
         bucket.describe_units(record, &mut facts);
         facts
     }

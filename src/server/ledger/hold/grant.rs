@@ -105,6 +105,17 @@ impl Ledger {
         }
     }
 
+    /// Refuses if the item is paused. A closed item or region passes.
+    pub(in crate::server::ledger) fn check_not_paused(&self, item: &StoredItem) -> Checked<()> {
+        if item.record.invariant_broken {
+            return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
+        }
+        if item.record.mode == Mode::Paused {
+            return refuse(Refusal::ItemPaused { reason: PauseReason::Operator });
+        }
+        Ok(())
+    }
+
     /// Refuses outside the sale window.
     pub(in crate::server::ledger) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
         let (opens_at, closes_at) =
@@ -129,6 +140,22 @@ impl Ledger {
         limit: Option<u64>,
         quantity: u64,
     ) -> Checked<Demand> {
+        let buyer = self.check_allowance(location, bucket, buyer, limit, quantity)?;
+        self.check_not_promised(bucket)?;
+        let free = self.check_stock(location, bucket, quantity)?;
+        Ok(Demand { bucket: Some(location.bucket), quantity, free, buyer })
+    }
+
+    /// Checks the buyer's limit. Returns [`Demand::buyer`].
+    #[inline]
+    pub(super) fn check_allowance(
+        &self,
+        location: KeyLocation,
+        bucket: &Bucket,
+        buyer: Option<&str>,
+        limit: Option<u64>,
+        quantity: u64,
+    ) -> Checked<Option<(u64, u64)>> {
         let now = self.context.now.0;
         let secret = &self.context.settings.tag_key;
         let mut allowance = None;
@@ -142,12 +169,22 @@ impl Ledger {
             allowance =
                 buyer.map(|b| (buyer_in_region(secret, location.item.1, location.region, b), left));
         }
-        self.check_not_promised(bucket)?;
-        let free = bucket.reachable(now, quantity, self.context.sweeps_left);
+        Ok(allowance)
+    }
+
+    /// Checks that the bucket can give `quantity` units. Returns [`Demand::free`].
+    #[inline]
+    pub(super) fn check_stock(
+        &self,
+        location: KeyLocation,
+        bucket: &Bucket,
+        quantity: u64,
+    ) -> Checked<u64> {
+        let free = bucket.reachable(self.context.now.0, quantity, self.context.sweeps_left);
         if free < quantity && !planted(Fault::StockUnchecked) {
             return refuse(self.shortage(location.item, bucket, free));
         }
-        Ok(Demand { bucket: Some(location.bucket), quantity, free, buyer: allowance })
+        Ok(free)
     }
 
     /// Returns the refusal for too little stock. Only an item's sole bucket, with no transfers, can

@@ -6,5 +6,6 @@ pub(super) mod grant;
 pub(super) mod id;
 pub(super) mod options;
 pub(super) mod recoveries;
+pub(super) mod replace;
 pub(super) mod transitions;
 pub(super) mod view;

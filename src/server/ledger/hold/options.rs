@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::SchemaVersion;
 use crate::server::ledger::cart::CartRole;
 use crate::server::ledger::seats::UnitChoice;
+use crate::server::ledger::{HoldId, ReturnedUnits, SchemaVersion};
 
 /// The fields that most placements do not have. Each new field of a placement belongs here.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,13 +15,23 @@ pub struct PlaceOptions {
     /// The longest wait for units, in ms.
     pub wait_ms: Option<u64>,
     pub cart: Option<Box<CartRole>>,
+    /// An unsold hold that the placement releases.
+    pub replaces: Option<HoldId>,
+    /// Sold units that the placement returns.
+    pub returns: Option<Box<ReturnedUnits>>,
 }
 
 impl PlaceOptions {
     /// Returns the options of a plain placement.
     #[inline]
     pub const fn none() -> &'static PlaceOptions {
-        &PlaceOptions { choice: None, wait_ms: None, cart: None }
+        &PlaceOptions { choice: None, wait_ms: None, cart: None, replaces: None, returns: None }
+    }
+
+    /// Returns the hold whose units the placement gives back.
+    #[inline]
+    pub(crate) fn predecessor(&self) -> Option<HoldId> {
+        self.returns.as_ref().map(|returned| returned.hold).or(self.replaces)
     }
 
     #[inline]
@@ -32,9 +42,14 @@ impl PlaceOptions {
     /// Returns the first schema version that has these options.
     #[inline]
     pub(crate) fn since(&self) -> SchemaVersion {
-        match self {
-            PlaceOptions { choice: None, wait_ms: None, cart: None } => SchemaVersion::FIRST,
-            PlaceOptions { choice: _, wait_ms: _, cart: _ } => SchemaVersion::FIFTH,
+        // Exhaustive, so that a new field must state its version here.
+        let PlaceOptions { choice, wait_ms, cart, replaces, returns } = self;
+        if replaces.is_some() || returns.is_some() {
+            SchemaVersion::SIXTH
+        } else if choice.is_some() || wait_ms.is_some() || cart.is_some() {
+            SchemaVersion::FIFTH
+        } else {
+            SchemaVersion::FIRST
         }
     }
 }

@@ -234,7 +234,7 @@ impl Ledger {
 
 impl HoldEffect {
     /// Applies the effect. Returns whether the record changed.
-    fn on(self, record: &mut HoldRecord<'_>) -> bool {
+    pub(super) fn on(self, record: &mut HoldRecord<'_>) -> bool {
         match self {
             HoldEffect::Nothing => return false,
             HoldEffect::Extend { expires_at } => {

@@ -22,6 +22,7 @@ pub(crate) enum PartTag {
     Line = 3,
     Wait = 4,
     Shipped = 5,
+    Predecessor = 6,
 }
 
 /// The greatest tag that this build reads.

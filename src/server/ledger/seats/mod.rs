@@ -6,6 +6,7 @@
 #![allow(clippy::arithmetic_side_effects, reason = "the limits in `plan.rs` bound all positions")]
 
 mod best;
+mod exchange;
 mod holds;
 mod names;
 mod pages;

@@ -19,7 +19,8 @@ use crate::server::planted::{Fault, planted};
 /// The maximum number of units in one hold of a distinct item.
 pub(crate) const HOLD_UNITS_MAX: usize = 64;
 
-const NOT_DISTINCT: &str = "must be left out: the item has no sections, so its units have no names";
+pub(super) const NOT_DISTINCT: &str =
+    "must be left out: the item has no sections, so its units have no names";
 
 /// The units that a placement asks for. Without a choice it gets the best of the whole item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +50,7 @@ pub struct UnitFilter {
 
 impl UnitChoice {
     /// Returns the first field of the request that expresses this choice.
-    fn field(&self) -> &'static str {
+    pub(super) fn field(&self) -> &'static str {
         match self {
             UnitChoice::Named(_) => "units",
             UnitChoice::Best(filter) if filter.category.is_some() => "category",
@@ -61,7 +62,7 @@ impl UnitChoice {
 }
 
 /// Returns [`HoldUnits::choice`]. Named units need no hash, because the record lists them.
-fn fingerprint(choice: Option<&UnitChoice>) -> u32 {
+pub(super) fn fingerprint(choice: Option<&UnitChoice>) -> u32 {
     match choice {
         None => 0,
         Some(UnitChoice::Named(_)) => 1,
@@ -134,7 +135,7 @@ impl Bucket {
     }
 
     /// Refuses if any of the units is blocked, sold, or in a hold that is not due.
-    fn check_free(&self, hall: &Hall, units: &[UnitNumber], now: u64) -> Checked<()> {
+    pub(super) fn check_free(&self, hall: &Hall, units: &[UnitNumber], now: u64) -> Checked<()> {
         let now = if planted(Fault::DueSeatTaken) { 0 } else { now };
         let (mut taken, mut may_return) = (Vec::new(), true);
         for unit in units {
@@ -172,7 +173,7 @@ impl Hall {
 }
 
 impl HoldRef<'_> {
-    fn units(&self) -> Option<(&Hall, HoldUnits)> {
+    pub(super) fn units(&self) -> Option<(&Hall, HoldUnits)> {
         Some((self.bucket.hall.as_deref()?, self.record.parts.get()?))
     }
 

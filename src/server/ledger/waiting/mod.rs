@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use self::list::WaitList;
 pub(super) use self::list::WaitListEntry;
 use super::context::reschedule;
+use super::hold::replace::Predecessor;
 use super::item::lookup::first_bucket;
 use super::record::parts::{PartTag, RecordPart};
 use super::record::{HoldRecord, RecordStatus};
@@ -154,6 +155,8 @@ impl Ledger {
 impl HoldRecord<'_> {
     /// Returns the time from which the hold's lifetime counts.
     pub(super) fn held_since(&self) -> u64 {
-        self.parts.get::<HoldWait>().and_then(|wait| wait.offered_at).unwrap_or(self.placed_at)
+        let offered_at = self.parts.get::<HoldWait>().and_then(|wait| wait.offered_at);
+        let inherited = self.parts.get::<Predecessor>().map(|it| it.held_since);
+        offered_at.or(inherited).unwrap_or(self.placed_at)
     }
 }

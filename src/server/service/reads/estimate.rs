@@ -6,8 +6,8 @@
 use super::items::shards_of;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Attainable, CommitPoint, Confirm, Found, ItemRef, NameRef, PlaceOptions, PlaceRef, Query,
-    ShardId,
+    Attainable, CommitPoint, Confirm, Found, GivenBack, ItemRef, NameRef, PlaceOptions, PlaceRef,
+    Query, ShardId,
 };
 use crate::server::runtime::Instant;
 use crate::server::service::gateway::Gateway;
@@ -28,11 +28,24 @@ pub(crate) struct StockEstimate {
     /// The room in the buyer's limit, once the buyer's holds have ended.
     pub(crate) allowed: u64,
     pub(crate) is_closed: bool,
+    /// The part of `wanted` that a replacement brings itself. Stock must supply only the rest.
+    pub(crate) given_back: u64,
 }
 
 impl StockEstimate {
     pub(crate) fn is_unattainable(self) -> bool {
         self.attainable.min(self.allowed) < self.wanted
+    }
+
+    /// Adds the units that a replacement gives back. Held ones are in the estimate already.
+    fn credited(mut self, GivenBack { units, is_own, is_off_sale }: GivenBack) -> StockEstimate {
+        self.given_back = units;
+        if !self.is_closed {
+            let more = if is_off_sale { units } else { 0 };
+            self.attainable = self.attainable.saturating_add(more).max(units);
+            self.allowed = self.allowed.saturating_add(if is_own { more } else { 0 });
+        }
+        self
     }
 }
 
@@ -63,7 +76,11 @@ impl Gateway {
     fn estimate_request(&self, shard: ShardId, request: StockRequest<'_>) -> Option<StockEstimate> {
         let confirm = match request {
             StockRequest::Place(place @ PlaceRef { options, .. }) => {
-                return self.estimate_placement(shard, place, options.choice.as_ref());
+                let estimate = self.estimate_placement(shard, place, options.choice.as_ref())?;
+                if options.predecessor().is_none() {
+                    return Some(estimate);
+                }
+                return Some(estimate.credited(self.read_local(shard, |it| it.given_back(place))?));
             }
             StockRequest::Reacquire(confirm) => confirm,
         };
@@ -94,7 +111,8 @@ impl Gateway {
         let PlaceRef { name, region, quantity: wanted, .. } = place;
         let attainable =
             if is_whole || units >= wanted { units } else { self.across_buckets(name, region)? };
-        Some(StockEstimate { wanted, attainable, allowed: allowed.unwrap_or(u64::MAX), is_closed })
+        let allowed = allowed.unwrap_or(u64::MAX);
+        Some(StockEstimate { wanted, attainable, allowed, is_closed, given_back: 0 })
     }
 
     /// Returns the total of a spread item less its sales and the floors of other regions.

@@ -10,4 +10,5 @@ pub(super) mod draws;
 pub(super) mod estimate;
 mod holds;
 pub(super) mod items;
+mod predecessor;
 mod seats;

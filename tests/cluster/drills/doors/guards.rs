@@ -145,7 +145,7 @@ async fn check_all(mut shop: Shop, guards: Vec<Guard>) {
     shop.close().await;
 }
 
-async fn secured_shop() -> Shop {
+pub(super) async fn secured_shop() -> Shop {
     let mut shop = Shop::secured(Shop::plan().set("http.body_bytes_max", BODY_BYTES_MAX)).await;
     shop.open_tenant("shop").await;
     shop.apply("usual", &[Step::Define(json!({"total": 100_000})), Step::Take(json!({}))]).await;

@@ -5,6 +5,7 @@
 
 use super::*;
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::hold::replace::Predecessor;
 
 impl Twins {
     pub(super) fn compare_fields(&self) {
@@ -33,6 +34,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         schema: _,
         recoveries: _,
         revisions: _,
+        rules_version: _,
         access: _,
         webhooks: _,
         // Derived.
@@ -166,6 +168,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("held seats", bucket(&|it| it.hall.is_some() && it.stock.held > 0)),
         ("sold seats", bucket(&|it| it.hall.is_some() && it.stock.sold > 0)),
         ("blocked seats", bucket(&|it| it.hall.is_some() && it.earmark > 0)),
+        ("a successor", bucket(&|it| it.records().any(|(_, it)| it.parts.has::<Predecessor>()))),
         ("an unfinished cart or line", !context.carts.unfinished.is_empty()),
         ("a cart's debt on a copy", context.carts.owing.keys().any(|at| at.0.home != shard)),
         ("several waiting holds", ledger.waiting_figures().totals.holds > 1),

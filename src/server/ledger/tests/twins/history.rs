@@ -131,7 +131,8 @@ impl Market {
         }
         match roll {
             0..24 => self.place(goods, &item),
-            24..40 => self.change_hold(),
+            24..35 => self.change_hold(),
+            35..40 => self.replace_hold(),
             40..50 => self.order_cart(goods),
             50..60 => self.do_duties(),
             60..70 => self.transfer(),
@@ -264,6 +265,31 @@ impl Market {
         let (shard, view) = self.holds[at].clone();
         let roll = self.below(8);
         self.operate_on(shard, &view, roll);
+    }
+
+    /// Replaces a recent hold, or passes on a unit of its sale.
+    fn replace_hold(&mut self) {
+        let back = self.below(6) as usize;
+        let Some((shard, old)) = self.holds.iter().rev().nth(back).cloned() else { return };
+        let Some(goods) = Goods::ALL.into_iter().find(|it| it.name() == old.name) else { return };
+        let mut place = Place { region: Some(old.region), ..self.wish(goods) };
+        place.options.wait_ms = None;
+        if !self.chance(4) {
+            place.buyer = old.buyer;
+        }
+        let own = old.facts.and_then(|facts| facts.units).and_then(|mut units| units.pop());
+        let units = own.map(UnitIds);
+        if let Some(own) = units.clone().filter(|_| self.chance(2)) {
+            (place.quantity, place.options.choice) = (1, Some(UnitChoice::Named(own)));
+        }
+        let now = self.ledger(shard).hold_view(&old.id, &old.name.tenant);
+        if now.is_some_and(|hold| hold.state == HoldState::Sold) {
+            let returned = ReturnedUnits { hold: old.id, quantity: 1, units };
+            place.options.returns = Some(Box::new(returned));
+        } else {
+            place.options.replaces = Some(old.id);
+        }
+        self.send(shard, Command::Place(place));
     }
 
     /// Extends, releases, returns or, from 5 on, confirms a hold.

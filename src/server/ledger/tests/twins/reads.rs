@@ -206,6 +206,7 @@ impl Twins {
         for command in self.past.iter().rev().take(RECENT).chain(old) {
             self.agree(command, |it| it.precheck(command));
             if let Some(place) = command.placing() {
+                self.agree(command, |it| it.given_back(place));
                 self.compare_query(Query::Receipt(place.key_scope().owned()));
             }
         }

@@ -1,0 +1,323 @@
+//! Replacements: a placement that gives back units of an older hold in the same command.
+//!
+//! The older hold is the *predecessor*, and the new one its *successor*. Both lie in one bucket.
+//! Everything is checked before either changes, and waiting lists are served only after both have.
+//!
+//! | predecessor | gives back | the successor's life |
+//! |---|---|---|
+//! | held, in `replaces` | all its units | continues the predecessor's |
+//! | expired, in `replaces` | nothing: its units are free already | starts now |
+//! | sold, in `returns` | the units named | starts now |
+//!
+//! The predecessor gets no receipt. The successor is the receipt for both halves.
+
+use serde::{Deserialize, Serialize};
+
+use super::grant::KeyLocation;
+use super::transitions::{HoldEffect, HoldRef};
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
+use crate::server::ledger::item::StoredItem;
+use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::seats::UnitIds;
+use crate::server::ledger::validate::{self, Checked, check_retry, infeasible, refuse, require};
+use crate::server::ledger::{
+    Answer, Demand, HoldId, HoldRules, Ledger, Obstacle, PlaceOptions, PlacePlan, PlaceRef, Refusal,
+};
+use crate::server::planted::{Fault, planted};
+
+/// The sold units that a placement gives back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReturnedUnits {
+    pub hold: HoldId,
+    pub quantity: u64,
+    /// The units by name. `quantity` must be their number.
+    pub units: Option<UnitIds>,
+}
+
+impl ReturnedUnits {
+    /// Returns [`Predecessor::request`]. The order of the names does not matter.
+    fn fingerprint(&self) -> u64 {
+        let mut names: Vec<&str> = self.units.iter().flat_map(UnitIds::iter).collect();
+        names.sort_unstable();
+        xxhash_rust::xxh3::xxh3_64_with_seed(names.join("\n").as_bytes(), self.quantity).max(1)
+    }
+}
+
+/// The reason why a hold can have no such successor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplaceObstacle {
+    /// `replaces` names a sold hold.
+    Sold,
+    /// `returns` names a held or expired hold.
+    NotSold,
+    /// The hold was released, returned or replaced.
+    Ended,
+    Waiting,
+    /// The hold is a cart or a line.
+    InCart,
+    OtherItem,
+    /// The successor is for another region, or for a buyer whom another bucket may own.
+    OtherBucket,
+}
+
+impl ReplaceObstacle {
+    /// Returns the `reason` of the problem.
+    pub fn word(self) -> &'static str {
+        match self {
+            ReplaceObstacle::Sold => "sold",
+            ReplaceObstacle::NotSold => "not-sold",
+            ReplaceObstacle::Ended => "ended",
+            ReplaceObstacle::Waiting => "waiting",
+            ReplaceObstacle::InCart => "in-cart",
+            ReplaceObstacle::OtherItem => "other-item",
+            ReplaceObstacle::OtherBucket => "other-bucket",
+        }
+    }
+
+    fn refuse<T>(self, hold: HoldId) -> Checked<T> {
+        refuse(Refusal::NotReplaceable { hold, obstacle: self })
+    }
+}
+
+/// The record part of a successor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Predecessor {
+    pub(crate) hold: HoldId,
+    /// The ledger time from which the successor's lifetime counts.
+    pub(crate) held_since: u64,
+    /// A hash of `returns`, for comparison with a retry; zero for `replaces`.
+    request: u64,
+}
+
+impl RecordPart for Predecessor {
+    const TAG: PartTag = PartTag::Predecessor;
+}
+
+/// The checked change of a predecessor.
+#[derive(Debug)]
+pub(crate) struct Succession {
+    at: RecordAddress,
+    effect: HoldEffect,
+    /// Replaces the predecessor's parts.
+    parts: Option<OwnedParts>,
+    /// The rules and the used extensions of a live predecessor.
+    budget: Option<(HoldRules, u16)>,
+}
+
+impl Succession {
+    /// Gives the successor's record the budget of a live predecessor.
+    pub(in crate::server::ledger) fn pass_budget_to(&self, successor: &mut HoldRecord<'_>) {
+        if let Some(budget) = self.budget {
+            (successor.rules.hold, successor.extends_used) = budget;
+        }
+    }
+}
+
+/// The units that a placement would give back.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct GivenBack {
+    pub(crate) units: u64,
+    /// Whether the successor is for the buyer who has them.
+    pub(crate) is_own: bool,
+    /// Whether they are sold or blocked, so that no other request could ever get them.
+    pub(crate) is_off_sale: bool,
+}
+
+impl HoldRecord<'_> {
+    /// Refuses a retry that gives back other units than the first request.
+    pub(in crate::server::ledger) fn check_same_predecessor(
+        &self,
+        options: &PlaceOptions,
+    ) -> Checked<()> {
+        let known = self.parts.get::<Predecessor>().map(|it| (it.hold, it.request));
+        let returned = options.returns.as_ref().map(|it| (it.hold, it.fingerprint()));
+        check_retry((returned != known.filter(|it| it.1 != 0)).then_some("returns"))?;
+        let replaced = known.filter(|it| it.1 == 0).map(|it| it.0);
+        check_retry((options.replaces != replaced).then_some("replaces"))
+    }
+}
+
+impl Ledger {
+    /// Plans a placement under a new key that names the predecessor `id`.
+    #[inline(never)]
+    pub(in crate::server::ledger) fn plan_replacement(
+        &self,
+        place: PlaceRef<'_>,
+        id: HoldId,
+        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
+    ) -> Checked<PlacePlan> {
+        let (options, now) = (place.options, self.context.now.0);
+        let old = self.predecessor(place, id, location)?;
+        let is_alone = options.replaces.is_none() || options.returns.is_none();
+        require(is_alone, "returns", "cannot be combined with `replaces`")?;
+        require(options.wait_ms.is_none(), "wait_ms", "cannot be used in a replacement")?;
+        require(options.cart.is_none(), "lines", "cannot be used in a replacement")?;
+        let succession = match options.returns.as_deref() {
+            Some(returned) => self.plan_return_half(&old, returned)?,
+            None => self.plan_release_half(&old, id)?,
+        };
+        let credit = self.credit(&old, options);
+        let seats = old.exchange_units(place, credit, succession.parts.as_ref())?;
+        let extra = place.quantity.saturating_sub(credit);
+        if seats.as_ref().map_or(extra > 0, |seats| seats.takes_others()) {
+            self.check_on_sale(item, location.region)?;
+            self.check_sale_window(item)?;
+        } else {
+            self.check_not_paused(item)?;
+        }
+        let mut plan = PlacePlan::new(location, Demand::default());
+        if let Some(seats) = seats {
+            plan.parts = seats.into_parts(bucket, now)?;
+        }
+        // Without a buyer, each hold is limited by its own quantity.
+        let keeps_buyer = place.buyer == old.record.buyer && (place.buyer.is_some() || extra == 0);
+        let counted = if keeps_buyer { extra } else { place.quantity };
+        let limit = item.rules.limit.filter(|_| counted > 0);
+        let buyer = self.check_allowance(location, bucket, place.buyer, limit, counted)?;
+        let free = if extra > 0 { self.check_extra_stock(location, bucket, extra)? } else { 0 };
+        plan.demand = Demand { bucket: Some(location.bucket), quantity: extra, free, buyer };
+        let is_live = succession.budget.is_some();
+        plan.expires_at = is_live.then_some(old.record.expires_at);
+        plan.parts.set(&Predecessor {
+            hold: id,
+            held_since: if is_live { old.record.held_since() } else { now },
+            request: options.returns.as_ref().map_or(0, |it| it.fingerprint()),
+        });
+        plan.succession = Some(Box::new(succession));
+        Ok(plan)
+    }
+
+    /// Finds the predecessor in the placement's own bucket. Never answers `NotOwner`, which would
+    /// route the placement again.
+    fn predecessor(
+        &self,
+        place: PlaceRef<'_>,
+        id: HoldId,
+        location: KeyLocation,
+    ) -> Checked<HoldRef<'_>> {
+        if (id.home, id.item) != location.item {
+            // Only the hold's own shard knows its tenant. See `service/reads/predecessor.rs`.
+            return match self.hold(&id, place.name.tenant) {
+                Ok(_) => ReplaceObstacle::OtherItem.refuse(id),
+                Err(_) => refuse(Refusal::HoldNotFound),
+            };
+        }
+        if id.bucket != location.bucket.bucket && self.has_tag(&id) {
+            return ReplaceObstacle::OtherBucket.refuse(id);
+        }
+        let old = self.hold(&id, place.name.tenant)?;
+        // Two buyers may share a bucket by chance. A shop must not come to rely on that.
+        let (_, buckets) = old.bucket.stock.place;
+        if buckets > 1 && (place.buyer.is_none() || place.buyer != old.record.buyer) {
+            return ReplaceObstacle::OtherBucket.refuse(id);
+        }
+        if old.record.parts.has::<CartPart>() || old.record.parts.has::<LinePart>() {
+            return ReplaceObstacle::InCart.refuse(id);
+        }
+        Ok(old)
+    }
+
+    fn plan_release_half(&self, old: &HoldRef<'_>, id: HoldId) -> Checked<Succession> {
+        let record = &old.record;
+        let (effect, budget) = match record.status_at(self.context.now.0) {
+            RecordStatus::Held => {
+                (HoldEffect::Release, Some((record.rules.hold, record.extends_used)))
+            }
+            RecordStatus::Expired if planted(Fault::ReplacedStaysExpired) => {
+                (HoldEffect::Nothing, None)
+            }
+            // The release is final, so a late `reacquire` cannot sell both holds.
+            RecordStatus::Expired => (HoldEffect::Release, None),
+            RecordStatus::Sold => return ReplaceObstacle::Sold.refuse(id),
+            RecordStatus::Waiting => return ReplaceObstacle::Waiting.refuse(id),
+            RecordStatus::Released | RecordStatus::Returned | RecordStatus::Voided => {
+                return ReplaceObstacle::Ended.refuse(id);
+            }
+        };
+        Ok(Succession { at: old.address(), effect, parts: None, budget })
+    }
+
+    fn plan_return_half(&self, old: &HoldRef<'_>, returned: &ReturnedUnits) -> Checked<Succession> {
+        let (record, id, units) = (&old.record, returned.hold, returned.quantity);
+        validate::quantity("returns.quantity", units)?;
+        match record.status_at(self.context.now.0) {
+            RecordStatus::Sold => {}
+            RecordStatus::Held | RecordStatus::Expired => {
+                return ReplaceObstacle::NotSold.refuse(id);
+            }
+            RecordStatus::Waiting => return ReplaceObstacle::Waiting.refuse(id),
+            RecordStatus::Released | RecordStatus::Returned | RecordStatus::Voided => {
+                return ReplaceObstacle::Ended.refuse(id);
+            }
+        }
+        let named = returned.units.as_ref().map(|ids| old.unit_bits(ids, units));
+        let named = named.transpose().map_err(within_returns)?.map(|(bits, _)| bits);
+        if named.is_none() && units > record.sold {
+            return infeasible("returns.quantity", Obstacle::Sold(record.sold));
+        }
+        let parts = old.return_units(units, named).map_err(within_returns)?;
+        if units > record.unshipped() {
+            return refuse(Refusal::HoldShipped { hold: self.view_of(old) });
+        }
+        let effect = HoldEffect::Return { units };
+        Ok(Succession { at: old.address(), effect, parts, budget: None })
+    }
+
+    /// Returns the units that the predecessor gives back. A due hold's units count as free
+    /// already, and must not count twice.
+    fn credit(&self, old: &HoldRef<'_>, options: &PlaceOptions) -> u64 {
+        let now = if planted(Fault::DueHoldCredited) { 0 } else { self.context.now.0 };
+        match (old.record.status_at(now), &options.returns) {
+            (RecordStatus::Held, None) => old.record.quantity,
+            (RecordStatus::Sold, Some(returned)) => returned.quantity.min(old.record.sold),
+            (_, None | Some(_)) => 0,
+        }
+    }
+
+    /// Checks the units that the successor needs beyond those given back. Returns the free units.
+    fn check_extra_stock(&self, at: KeyLocation, bucket: &Bucket, extra: u64) -> Checked<u64> {
+        if !planted(Fault::SuccessorPassesList) {
+            self.check_not_promised(bucket)?;
+        }
+        self.check_stock(at, bucket, extra)
+    }
+
+    /// Applies the first half of a replacement. The caller inserts the successor next.
+    pub(in crate::server::ledger) fn end_predecessor(&mut self, succession: &Succession) {
+        let Succession { at: (key, slot, sequence), effect, parts, .. } = succession;
+        let Ledger { buckets, context, .. } = self;
+        let Some(bucket) = buckets.get_mut(key) else { return };
+        if bucket.record(*slot, *sequence).is_some_and(|record| record.is_due(context.now.0)) {
+            bucket.sweep(*slot, *sequence, context);
+        }
+        let revision = context.index.0;
+        bucket.update_with(*slot, *sequence, None, parts.as_ref(), context, |record| {
+            if effect.on(record) {
+                record.revision = revision;
+            }
+        });
+        if planted(Fault::ListServedHalfway) {
+            self.serve_changed_lists(1);
+        }
+    }
+
+    /// Returns what a placement would give back now: nothing, unless it is a valid replacement.
+    pub(crate) fn given_back(&self, place: PlaceRef<'_>) -> GivenBack {
+        let old = place.options.predecessor().and_then(|id| self.hold(&id, place.name.tenant).ok());
+        old.map_or_else(GivenBack::default, |old| GivenBack {
+            units: self.credit(&old, place.options),
+            is_own: place.buyer.is_some() && place.buyer == old.record.buyer,
+            is_off_sale: old.record.status == RecordStatus::Sold || old.has_blocked_unit(),
+        })
+    }
+}
+
+/// Restates the refusal of a return as one of the placement's `returns`.
+fn within_returns(mut answer: Box<Answer>) -> Box<Answer> {
+    if let Answer::Refused(Refusal::Invalid { field, .. }) = &mut *answer {
+        *field = if field == "key" { "returns".to_owned() } else { format!("returns.{field}") };
+    }
+    answer
+}
