@@ -165,6 +165,26 @@ async fn last_extension_of_a_large_cart_names_its_own_limit() {
     assert!(in_batch(&fleet, 1, extend).await.to_string().contains(&rule));
 }
 
+#[tokio::test]
+async fn large_cart_gets_exactly_the_extensions_that_it_shows() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.put_units("shirt", 100).await;
+    hall(&fleet, "hall", json!({"rows": [{"numbers": [1, 64]}]})).await;
+    fleet.put_item("hall", &json!({"hold": {"max_extends": 32}})).await;
+    let own = json!({"quantity": 64, "ttl_ms": 60_000});
+    let order = cart("hall", "k", own, json!(vec![one("shirt"); 32]));
+    let placed = order.gets(201, &fleet, 1).await.body;
+    let promised = placed["extends_left"].as_u64().expect("a number");
+    assert!((20..32).contains(&promised), "{placed}");
+    let extend = |n| act(&placed, "extend", &format!("e{n}")).json(json!({"ttl_ms": 61_000 + n}));
+    for n in 1..=promised {
+        assert_eq!(extend(n).gets(200, &fleet, 1).await.body["extends_left"], promised - n);
+    }
+    assert_eq!(extend(99).gets(409, &fleet, 1).await.slug(), "extend-budget-spent");
+    let events = fleet.read(1, "/v1/events?item=hall&type=hold.placed").await.body;
+    assert_eq!(events["events"][0]["data"]["extends_left"], promised);
+}
+
 /// Returns how many of the buyer's four attempts on an item are left, and uses them up.
 async fn attempts_left(fleet: &Fleet, token: &str, item: &str, buyer: &str) -> usize {
     let body = json!({"buyer": buyer, "quantity": 1_000_000});

@@ -237,12 +237,6 @@ async fn draw_is_refused_after_a_hold_on_any_shard_and_admitted_buyers_reacquire
         let refused = put(json!({"sale": later, "draw": {"source": "dice"}}));
         assert!(refused.gets(422, &fleet, 1).await.text.contains("has had holds"));
     }
-    fleet.put_units("voided", 1).await;
-    let void = call("", "POST /v1/receipts/k/void").json(json!({"item": "voided"}));
-    void.gets(200, &fleet, 1).await;
-    let put =
-        call("", "PUT /v1/items/voided").json(json!({"sale": later, "draw": {"source": "x"}}));
-    assert!(put.gets(422, &fleet, 1).await.text.contains("voided keys"));
 
     let rules = json!({"total": 10_000, "buckets": 4});
     fleet.put_item("ticket", &json!({"total": 10_000, "buckets": 4, "sale": later})).await;
@@ -255,4 +249,17 @@ async fn draw_is_refused_after_a_hold_on_any_shard_and_admitted_buyers_reacquire
     });
     let confirm = format!("POST /v1/holds/{}/confirm", expired.await.as_str().expect("an id"));
     call("", &confirm).key("c").json(json!({"reacquire": true})).gets(200, &fleet, 1).await;
+}
+
+#[tokio::test]
+async fn voided_key_keeps_a_draw_away_only_before_schema_version_6() {
+    for (schema, status) in [(5, 422), (6, 200)] {
+        let fleet = Fleet::start(Plan::new(1, 1).set("node.schema_max", schema)).await;
+        fleet.put_units("voided", 1).await;
+        let void = call("", "POST /v1/receipts/k/void").json(json!({"item": "voided"}));
+        void.gets(200, &fleet, 1).await;
+        let rules = json!({"sale": {"opens_at": "2200-01-01T00:00:00Z"}, "draw": {"source": "x"}});
+        let answer = call("", "PUT /v1/items/voided").json(rules).gets(status, &fleet, 1).await;
+        assert_eq!(answer.text.contains("voided keys"), schema == 5, "{answer:?}");
+    }
 }

@@ -192,3 +192,37 @@ async fn command_follows_through_a_restart_and_ends_with_its_pipe() {
     let ended = async || follower.try_wait().expect("a child").ok_or_else(String::new);
     assert!(wait_for("the command ends", SOON, ended).await.success());
 }
+
+/// Replaces the only node while a poller sends nothing. Returns the statuses for a cursor before
+/// the last event, and for one after it.
+async fn poll_after_a_replacement(schema: u16) -> [u16; 2] {
+    let mut fleet = Fleet::start(Plan::new(1, 1).spares(1).set("node.schema_max", schema)).await;
+    let (_, behind) = page(&fleet, "", "after=now").await;
+    fleet.put_units("ticket", 10).await;
+    let (_, caught_up) = page(&fleet, "", "after=now").await;
+    // Each round writes an entry without events. The second purges the log up to the first.
+    for holds in [1, 2] {
+        let limit = call("", "PUT /admin/v1/tenants/shop").json(json!({"holds": holds}));
+        limit.gets(200, &fleet, 1).await;
+        call("", "POST /admin/v1/shards/0/checkpoint").gets(200, &fleet, 1).await;
+    }
+    let (operation, token) = fleet.begin("POST", "/admin/v1/nodes/1/replace").await;
+    fleet.join(2, 1, &token.expect("a token")).await;
+    fleet.done(operation).await;
+    fleet.kill_all(&[1, 2]);
+    fleet.start_node(2);
+    fleet.wait_ready().await;
+    fleet.insist(2, "/v1/items/ticket/holds", "k", &json!({"quantity": 1})).await;
+    let poll = async |after| call("", &format!("GET /v1/events?after={after}")).to(&fleet, 2).await;
+    let answers = [poll(behind).await, poll(caught_up).await];
+    for page in answers.iter().filter(|it| it.status == 200) {
+        assert_eq!(page.body["events"][0]["type"], "hold.placed");
+    }
+    answers.map(|answer| answer.status)
+}
+
+#[tokio::test]
+async fn idle_poller_that_has_missed_nothing_outlasts_the_only_node_from_schema_version_6_on() {
+    let [fifth, sixth] = [5, 6].map(|schema| Box::pin(poll_after_a_replacement(schema)));
+    assert_eq!(tokio::join!(fifth, sixth), ([410, 410], [410, 200]));
+}

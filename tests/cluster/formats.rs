@@ -17,7 +17,7 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, wait_for};
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u16 = 5;
+const NEWEST: u16 = 6;
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 

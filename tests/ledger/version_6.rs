@@ -1,6 +1,6 @@
-//! The switch to the rules of schema version 6.
+//! The rules of schema version 6, and the switch to them.
 
-use holdfast::ledger::{Command, SchemaVersion, UnixMs};
+use holdfast::ledger::{Answer, Command, Extend, Refusal, SchemaVersion, UnixMs};
 use holdfast::raft::{EntryBuilder, Payload, packed};
 
 use crate::log::{Log, define, limited, place, restart};
@@ -54,5 +54,37 @@ fn entry_that_names_an_unknown_version_or_is_cut_is_not_read() {
     assert!((0..whole.len()).all(|end| !is_read(&whole[..end])));
     for version in [0, 5, SchemaVersion::NEWEST.next().0] {
         assert!(!is_read(&[&whole[..whole.len() - 2], &version.to_le_bytes()].concat()));
+    }
+}
+
+fn refusal(answer: Answer) -> Refusal {
+    let Answer::Refused(refusal) = answer else { panic!("not refused: {answer:?}") };
+    refusal
+}
+
+#[test]
+fn hold_promises_only_the_extensions_that_it_can_get() {
+    for (schema, promised) in [(5, 100), (6, 32)] {
+        let (mut log, mut definition) = (Log::new(schema), limited(None));
+        definition.rules.extends_max = 100;
+        log.one(define("x", 10, definition));
+        // A run and a lone placement take different paths.
+        let mut answers = log.append(["a", "b"].map(|key| Command::Place(place("x", key, 1))));
+        answers.push(log.one(Command::Place(place("x", "c", 1))));
+        for answer in answers {
+            let Answer::Placed(placed) = answer else { panic!("not placed: {answer:?}") };
+            assert_eq!(placed.terms.extends_left, promised);
+            let mut extend = |n: u32| {
+                log.now_ms += 1;
+                let (tenant, key) = ("t".to_owned(), format!("e{n}"));
+                log.one(Command::Extend(Extend { hold: placed.id, tenant, key, ttl_ms: None }))
+            };
+            for n in 1..=32 {
+                let Answer::Hold { hold, .. } = extend(n) else { panic!("extension {n}") };
+                assert_eq!(hold.extends_left, promised - n);
+            }
+            let is_spent = matches!(refusal(extend(33)), Refusal::ExtendBudgetSpent { .. });
+            assert_eq!(is_spent, schema == 6);
+        }
     }
 }

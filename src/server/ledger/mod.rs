@@ -147,6 +147,8 @@ pub struct Ledger {
     revisions: Singleton<DeletedRevisions>,
     /// The greatest version that an entry has named. Has a page from schema version 6 on.
     rules_version: Singleton<SchemaVersion>,
+    /// Has a page from schema version 6 on.
+    last_change: Singleton<LogIndex>,
     access: AccessPages,
     webhooks: WebhookPages,
 }
@@ -228,6 +230,7 @@ impl Ledger {
             recoveries: Singleton::new(PageKind::Recoveries),
             revisions: Singleton::new(PageKind::Revisions),
             rules_version: Singleton::new(PageKind::RulesVersion),
+            last_change: Singleton::new(PageKind::LastChange),
             access: AccessPages::new(),
             webhooks: WebhookPages::new(PageKind::Webhooks),
         };

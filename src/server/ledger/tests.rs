@@ -42,6 +42,8 @@ mod stock;
 #[cfg(test)]
 mod twins;
 #[cfg(test)]
+mod version_6;
+#[cfg(test)]
 mod waiting;
 #[cfg(test)]
 mod waiting_model;

@@ -8,7 +8,7 @@ use crate::harness::{Buying, Fleet, Plan, SOON, holdfast, seed, wait_for};
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u64 = 5;
+const NEWEST: u64 = 6;
 const UPGRADE: &str = "/admin/v1/cluster/upgrade";
 
 /// Waits until every running node says that the cluster writes this version.
@@ -135,7 +135,7 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
     assert_eq!(done.status, 200, "{done:?}");
     wait_active(&fleet, NEWEST).await;
     let again = fleet.order("POST", UPGRADE, &json!({})).await;
-    assert!(again.text_of("done").contains("is 5, the newest"), "{again:?}");
+    assert!(again.text_of("done").contains(&format!("is {NEWEST}, the newest")), "{again:?}");
     for checkpoint in [false, true] {
         if checkpoint {
             fleet.set_on(3, "checkpoint.interval_ms", 100);
@@ -159,7 +159,8 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
         if checkpoint {
             let (status, output) = fleet.start_refused(3).await;
             assert!(!status.success(), "{output}");
-            assert!(output.contains("schema version is 5, and this node reads 1 to 1"), "{output}");
+            let why = format!("schema version is {NEWEST}, and this node reads 1 to 1");
+            assert!(output.contains(&why), "{output}");
         } else {
             fleet.start_node(3);
             fleet.wait_up(3).await;

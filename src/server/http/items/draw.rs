@@ -13,7 +13,9 @@ use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
-use crate::server::ledger::{Answer, Command, DrawReply, DrawValue, ItemName, ItemView};
+use crate::server::ledger::{
+    Answer, Command, DrawReply, DrawValue, ItemName, ItemView, SchemaVersion,
+};
 use crate::server::service::{DrawView, home_among};
 use crate::server::shard::Consistency;
 
@@ -94,7 +96,7 @@ pub(super) fn read_rules(draw: &mut Fields<'_>) -> DrawRules {
 }
 
 /// Refuses to add a draw to an item that has had holds on any shard. The ledger sees only the
-/// records that the home shard remembers.
+/// home shard, and before schema version 6 it takes a voided key for a hold.
 pub(super) async fn check_addition(
     state: &HttpState,
     call: &HttpCall,
@@ -116,9 +118,11 @@ pub(super) async fn check_addition(
     let uses = uses.ok_or_else(HttpError::late_read)?;
     let rule = if uses.contains(&ItemUse::Holds) {
         "cannot be added to an item that has had holds"
-    } else if uses[0] == ItemUse::VoidedKeys {
-        "cannot be added while the item remembers voided keys; delete the item and create it with \
-         its draw"
+    } else if uses[0] == ItemUse::VoidedKeys
+        && !state.has_schema(SchemaVersion::SIXTH, call.deadline()?).await?
+    {
+        "cannot be added while the item remembers voided keys; run `holdfast cluster upgrade`, or \
+         delete the item and create it with its draw"
     } else {
         return Ok(());
     };

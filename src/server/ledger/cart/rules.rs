@@ -128,6 +128,16 @@ impl Ledger {
         Ok(())
     }
 
+    /// Returns the items of a cart's lines on this shard. Other holds have none.
+    pub(in crate::server::ledger) fn items_of_local_lines(
+        &self,
+        record: &HoldRecord<'_>,
+    ) -> impl Iterator<Item = &StoredItem> {
+        let sites = record.parts.get::<CartPart>().into_iter().flat_map(|cart| cart.terms.sites);
+        let local = sites.filter(|site| site.shard == self.context.shard);
+        local.filter_map(|site| self.live_item((site.bucket.home, site.bucket.item)))
+    }
+
     /// Changes a record without leaving a receipt, and answers with its hold.
     pub(in crate::server::ledger) fn change_at(
         &mut self,

@@ -1,7 +1,7 @@
 //! Extends a hold.
 
 use super::prelude::*;
-use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
+use crate::server::ledger::hold::transitions::{HoldEffect, HoldRef, Transition};
 use crate::server::ledger::record::{EXTENSIONS_MAX, HoldOperation, RecordStatus};
 
 /// Moves a hold's deadline to now + ttl (never earlier than it was), within its budget.
@@ -29,13 +29,29 @@ impl Handler for Extend {
     }
 
     fn check(extend: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let (hold, transition) = ledger.check_own_extension(extend)?;
+        if ledger.has_v6_rules() {
+            let mut items = ledger.items_of_local_lines(&hold.record);
+            items.try_for_each(|item| ledger.check_not_paused(item))?;
+        }
+        Ok(transition)
+    }
+
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.transition(plan, None)
+    }
+}
+
+impl Ledger {
+    /// Checks an extension without regard to a cart's lines.
+    fn check_own_extension(&self, extend: &Extend) -> Checked<(HoldRef<'_>, Transition)> {
         require(extend.ttl_ms != Some(0), "ttl_ms", "must be at least 1")?;
         let arguments = HoldOperation::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
         let (hold, operation) =
-            ledger.operation(&extend.hold, &extend.tenant, &extend.key, arguments)?;
-        let (record, now) = (hold.record, ledger.context.now.0);
+            self.operation(&extend.hold, &extend.tenant, &extend.key, arguments)?;
+        let (record, now) = (hold.record, self.context.now.0);
         if record.status_at(now) != RecordStatus::Held {
-            return ledger.ended(&hold);
+            return self.ended(&hold);
         }
         let rules = &record.rules;
         let ttl = extend.ttl_ms.unwrap_or(rules.hold.ttl_ms);
@@ -44,7 +60,7 @@ impl Handler for Extend {
             return invalid("ttl_ms", &rule);
         }
         // A closed item's holds run their course, extensions included.
-        ledger.check_not_paused(hold.item)?;
+        self.check_not_paused(hold.item)?;
         let latest = record.held_since().saturating_add(rules.hold.lifetime_ms_max);
         let expires_at = now.saturating_add(ttl).max(record.expires_at);
         let extends_used = u32::from(record.extends_used);
@@ -55,15 +71,14 @@ impl Handler for Extend {
         }
         let has_room = record.receipts_used() < EXTENSIONS_MAX;
         require(has_room, "key", "a hold is extended at most 32 times, whatever its budget")?;
-        Ok(hold.change(operation, HoldEffect::Extend { expires_at }))
+        Ok((hold, hold.change(operation, HoldEffect::Extend { expires_at })))
     }
 
-    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.transition(plan, None)
+    /// Returns whether an extension is a retry, or is refused whatever a cart's lines say.
+    pub(crate) fn decides_extension_without_lines(&self, extend: &Extend) -> bool {
+        self.check_own_extension(extend).is_err()
     }
-}
 
-impl Ledger {
     /// Returns how often a hold can be extended, if its parts leave room for fewer than usual.
     pub(crate) fn lowered_extensions_max(&self, extend: &Extend) -> Option<usize> {
         let displaced = self.hold(&extend.hold, &extend.tenant).ok()?.record.receipts_displaced();

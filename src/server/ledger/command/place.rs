@@ -249,6 +249,7 @@ impl Ledger {
         if let Some(succession) = &plan.succession {
             self.end_predecessor(succession);
         }
+        let fits_extensions = self.has_v6_rules();
         let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;
         let (Some(bucket), Some(item)) =
@@ -268,6 +269,9 @@ impl Ledger {
         }
         let expires_at = plan.expires_at.unwrap_or(record.expires_at);
         (record.expires_at, record.parts) = (expires_at, plan.parts.borrowed());
+        if fits_extensions {
+            record.fit_extensions();
+        }
         // The first receipt needs a timer even if kept sales have one: theirs may be much later.
         let is_first = bucket.holds.generations.is_empty();
         let sequence = bucket.insert(hashes, record, context);

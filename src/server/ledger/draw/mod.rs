@@ -16,6 +16,7 @@ use self::pages::StoredDraw;
 use super::bucket::Bucket;
 use super::item::{ItemKey, StoredItem};
 use super::record::RecordStatus;
+use super::slot::HoldSlot;
 use super::validate::{Checked, infeasible, require};
 use super::{Definition, ItemNumber, ItemRef, Ledger, Mode, NameRef, Obstacle, ShardId, UnixMs};
 
@@ -143,10 +144,12 @@ impl Bucket {
     fn earlier_use(&self) -> ItemUse {
         let slots = &self.holds.slots;
         let mut records = slots.iter().flat_map(|(_, slot)| slot.summaries_from(0));
-        // A forgotten record leaves its slot's floor. If it was a hold, its units were credited.
+        // A forgotten record leaves a floor or a gap. If it was a hold, its units were credited.
+        let has_gap = |slot: &HoldSlot| slot.summaries_from(0).next().is_some_and(|it| it.0 > 1);
+        let has_forgotten = !slots.floors.is_empty() || slots.iter().any(|it| has_gap(it.1));
         let accepted = self.pairs.iter().map(|(_, pair)| pair.accepted);
         let came_in = accepted.fold(self.stock.received, u64::saturating_add);
-        let has_forgotten_holds = !slots.floors.is_empty() && self.stock.credits > came_in;
+        let has_forgotten_holds = has_forgotten && self.stock.credits > came_in;
         if self.stock.sold > 0
             || has_forgotten_holds
             || records.any(|(_, record)| record.status != RecordStatus::Voided)
@@ -227,7 +230,10 @@ impl Ledger {
         let rule = "must be in the future when a draw is added";
         require(is_ahead(definition.opens_at), "sale.opens_at", rule)?;
         let Some((key, StoredItem { record, .. })) = existing else { return Ok(()) };
-        let is_unused = self.buckets_of(key).all(|it| it.is_forgotten() && it.stock.sold == 0);
+        let is_unused = self.buckets_of(key).all(|bucket| match self.has_v6_rules() {
+            true => bucket.earlier_use() != ItemUse::Holds,
+            false => bucket.is_forgotten() && bucket.stock.sold == 0,
+        });
         require(is_unused, "draw", "cannot be added to an item that has had holds")?;
         // The home shard does not know the holds of the other shards.
         let is_known = record.layout.len() <= 1 || is_ahead(record.definition.terms.opens_at);

@@ -300,7 +300,10 @@ impl Ledger {
             return None;
         }
         let UnixMs(now) = self.context.now;
-        let hold = new_hold(first, item, &self.context);
+        let mut hold = new_hold(first, item, &self.context);
+        if self.has_v6_rules() {
+            hold.fit_extensions();
+        }
         let id = self.id_of(bucket, 0, 0, now);
         Some(PlacementRun {
             first,

@@ -98,7 +98,7 @@ impl Ledger {
         self.pass_window_events();
         let (meta, old) = (self.meta(), self.meta_digest_share);
         let hash = self.context.hash(PageId::META, |out| value::encode(&meta, out));
-        self.context.digest.replace(old, hash);
+        self.context.digest.replace_other(old, hash);
         self.meta_digest_share = hash;
         debug_assert!(self.totals_are_exact(), "a bucket changed without `touch`");
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod batch_placement;
 pub(super) mod finish;
+mod last_change;
 pub(super) mod prefetch;
 pub(super) mod rules;
 pub(super) mod slot_order;
@@ -40,11 +41,13 @@ impl Ledger {
             self.context.now.max(batch.stamp())
         };
         self.context.swept = 0;
+        let items_before = self.context.digest.of_items();
         self.begin_entry(batch);
         self.sweep_due();
         self.forget_old();
         self.serve_due_lists();
         self.apply_commands(batch, answers);
         self.finish_entry();
+        self.note_change(items_before);
     }
 }

@@ -15,6 +15,13 @@
 //!
 //! From version 6 on, an entry also names the version in which it was written. A shard keeps the
 //! greatest one on a page, because a new leader that lags on shard 0 may write older entries again.
+//!
+//! | | up to version 5 | version 6 |
+//! |---|---|---|
+//! | a new hold's budget of extensions | the item's | at most the receipts that fit its record |
+//! | extension of a cart | ignores its lines | refused while a line on this shard is paused |
+//! | a new draw | refused while any record is left | refused after any hold, even a forgotten one |
+//! | index of the last change of an item | not stored | stored (`last_change.rs`) |
 
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::item::{ItemKey, StoredItem};
 use crate::server::ledger::key::hashes::{KeyHashes, buyer_in_region, owner_position};
-use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::record::{EXTENSIONS_MAX, HoldRecord, RecordStatus};
 use crate::server::ledger::validate::{Checked, refuse};
 use crate::server::ledger::{
     BucketRef, Demand, HoldTerms, Ledger, Mode, PauseReason, PlaceRef, Refusal, RegionOrdinal,
@@ -202,18 +202,19 @@ impl Ledger {
         }
     }
 
-    /// Returns the terms of a hold placed by the current entry.
+    /// Returns the terms of a hold without parts that is placed by the current entry.
     pub(in crate::server::ledger) fn hold_terms(
         &self,
         item: &StoredItem,
         region: RegionOrdinal,
         expires_at: u64,
     ) -> Arc<HoldTerms> {
+        let room = if self.has_v6_rules() { EXTENSIONS_MAX as u32 } else { u32::MAX };
         Arc::new(HoldTerms {
             region: item.region_name(region),
             placed_at: self.context.now,
             expires_at: UnixMs(expires_at),
-            extends_left: item.rules.hold.extends_max,
+            extends_left: item.rules.hold.extends_max.min(room),
             revision: self.context.index.0,
         })
     }

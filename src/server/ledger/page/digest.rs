@@ -3,15 +3,28 @@
 //! Each write subtracts the old hash and adds the new one, so the order of writes does not matter.
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct DigestSum(u128);
+pub(crate) struct DigestSum {
+    /// The records of items: definitions, adjustments, buckets, sections and holds.
+    of_items: u128,
+    others: u128,
+}
 
 impl DigestSum {
-    /// Replaces one record's hash. Zero means no record.
+    /// Replaces the hash of one of an item's records. Zero means no record.
     pub(crate) fn replace(&mut self, old: u128, new: u128) {
-        self.0 = self.0.wrapping_sub(old).wrapping_add(new);
+        self.of_items = self.of_items.wrapping_sub(old).wrapping_add(new);
+    }
+
+    /// Replaces the hash of a record whose changes are never events, such as the roster.
+    pub(crate) fn replace_other(&mut self, old: u128, new: u128) {
+        self.others = self.others.wrapping_sub(old).wrapping_add(new);
+    }
+
+    pub(crate) fn of_items(self) -> u128 {
+        self.of_items
     }
 
     pub(crate) fn sum(self) -> u128 {
-        self.0
+        self.of_items.wrapping_add(self.others)
     }
 }

@@ -84,7 +84,15 @@ impl PageLoader {
         let invalid = || LoadError(format!("the page {page:?} is not valid"));
         let body = bytes.strip_prefix(&[PAGE_VERSION]).ok_or_else(invalid)?;
         let Ledger {
-            roster, schema, recoveries, revisions, rules_version, access, context, ..
+            roster,
+            schema,
+            recoveries,
+            revisions,
+            rules_version,
+            last_change,
+            access,
+            context,
+            ..
         } = &mut self.ledger;
         let loaded = match page.kind {
             PageKind::Meta => {
@@ -110,6 +118,7 @@ impl PageLoader {
             PageKind::RulesVersion => {
                 rules_version.load(page, body, context, |read| *read > SchemaVersion::FIRST)
             }
+            PageKind::LastChange => last_change.load(page, body, context, |_| true),
             PageKind::Access => access.header.load(page, body, context, |_| true),
             PageKind::Tokens => access.tokens.load(page, body, context),
             PageKind::Tenants => access.tenants.load(page, body, context),
@@ -302,7 +311,7 @@ impl PageLoader {
         ledger.context.index = meta.index;
         ledger.next_item = meta.next_item;
         let hash = ledger.context.hash(PageId::META, |out| value::encode(&meta, out));
-        ledger.context.digest.replace(0, hash);
+        ledger.context.digest.replace_other(0, hash);
         ledger.meta_digest_share = hash;
         for (key, item) in ledger.items.iter() {
             if key.0 == ledger.context.shard && key.1.0 >= meta.next_item {

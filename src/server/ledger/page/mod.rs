@@ -61,6 +61,8 @@ pub(super) enum PageKind {
     Webhooks = 17,
     /// The schema version whose rules the shard follows.
     RulesVersion = 18,
+    /// The index of the last entry that changed an item.
+    LastChange = 19,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -143,6 +145,7 @@ impl PageId {
             PageKind::Draw,
             PageKind::Webhooks,
             PageKind::RulesVersion,
+            PageKind::LastChange,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

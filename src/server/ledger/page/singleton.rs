@@ -48,7 +48,7 @@ impl<T: Default + Serialize + serde::de::DeserializeOwned> Singleton<T> {
     /// Deletes the page, and removes the value from the digest.
     pub(crate) fn erase(self, context: &mut LedgerContext) {
         context.pages.touch(self.id, || self.encode());
-        context.digest.replace(self.digest_share.unwrap_or(0), 0);
+        context.digest.replace_other(self.digest_share.unwrap_or(0), 0);
     }
 
     /// Reads the value from a page. Returns `None` if the page's id or content is invalid.
@@ -66,6 +66,6 @@ impl<T: Default + Serialize + serde::de::DeserializeOwned> Singleton<T> {
 
     fn rehash(&mut self, context: &mut LedgerContext) {
         let hash = context.hash(self.id, |out| value::encode(&self.value, out));
-        context.digest.replace(self.digest_share.replace(hash).unwrap_or(0), hash);
+        context.digest.replace_other(self.digest_share.replace(hash).unwrap_or(0), hash);
     }
 }

@@ -163,6 +163,13 @@ impl<'a> HoldRecord<'a> {
         self.parts.bytes().len().div_ceil(RECEIPT_BYTES_MAX)
     }
 
+    /// Lowers a new hold's budget of extensions to the receipts for which it has room.
+    pub(super) fn fit_extensions(&mut self) {
+        let room = u32::try_from(EXTENSIONS_MAX.saturating_sub(self.receipts_used())).unwrap_or(0);
+        let most = room.saturating_add(self.extends_used.into());
+        self.rules.hold.extends_max = self.rules.hold.extends_max.min(most);
+    }
+
     /// Adds a receipt if there is room. Encode the record before adding another.
     pub(super) fn remember(&mut self, operation: OperationReceipt) {
         if self.receipts_used() < OPERATIONS_MAX {

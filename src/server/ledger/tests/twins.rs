@@ -124,6 +124,8 @@ impl Twins {
             (entry.0.expand(answers), events, ledger.digest())
         });
         assert_eq!(loaded, running, "loaded and running, entry {index}: {:?}", entry.0);
+        let is_noted = self.running.last_change() == Some(index);
+        assert!(is_noted || running.1.is_empty(), "events without a change: {:?}", entry.0);
         self.agree("timers", |it| (it.next_due(), it.next_turn()));
         entry.0.commands.iter().zip(&running.0).for_each(assert_both_forms_keep);
         let mut all = self.past.iter().chain(&entry.0.commands);

@@ -28,8 +28,8 @@ use crate::server::raft::entry::TypeConfig;
 use crate::server::raft::log::store::LogStore;
 use crate::server::raft::network::client::{APPEND_ENTRIES_MAX, RaftClientFactory};
 use crate::server::raft::network::directory::PeerDirectory;
-use crate::server::raft::replica::Replica;
 use crate::server::raft::replica::state_machine::StateMachine;
+use crate::server::raft::replica::{Replica, quiet_span};
 use crate::server::storage::events::ShardEvents;
 use crate::server::storage::{
     CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageWorker, ShardLog, is_full,
@@ -153,10 +153,11 @@ pub(crate) async fn start_group_with(
     let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options).await?;
     let LoadedState { ledger, position, membership } = loaded;
     let settings = options.settings.clone();
+    let quiet = quiet_span(&ledger, position);
     let replica = Arc::new(Replica::new(shard, settings, ledger, position, membership));
     replica.set_readable_schemas(options.reads);
     if let Some(events) = events
-        && events.load(position.map_or(0, |at| at.index.0)).await
+        && events.load(quiet).await
     {
         replica.record_events(events);
     }

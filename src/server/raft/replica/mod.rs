@@ -32,7 +32,7 @@ use crate::server::ledger::{
 };
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime::{self, Instant, suspend};
-use crate::server::storage::events::ShardEvents;
+use crate::server::storage::events::{EntrySpan, ShardEvents};
 use crate::server::storage::pages::PageChange;
 use crate::server::storage::{CheckpointState, LogPosition};
 
@@ -179,7 +179,7 @@ impl Replica {
         if !planted(Fault::SwapEndsEvents) {
             state.ledger.record_events();
         }
-        events.continue_at(state.applied.map_or(0, |at| at.index.0));
+        events.continue_after(quiet_span(&state.ledger, state.applied));
     }
 
     /// Records the outcome of a checkpoint.
@@ -455,6 +455,12 @@ impl Replica {
         state.generation += 1;
         Ok(())
     }
+}
+
+/// Returns the last entries up to `applied` that are known to have no events.
+pub(super) fn quiet_span(ledger: &Ledger, applied: Option<LogPosition>) -> EntrySpan {
+    let through = applied.map_or(0, |at| at.index.0);
+    EntrySpan { after: ledger.last_change().map_or(through, |at| at.0.min(through)), through }
 }
 
 impl AppliedState {

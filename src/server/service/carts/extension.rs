@@ -2,14 +2,15 @@
 //!
 //! The cart's shard does not know the modes of other shards' items, so their leaders are asked
 //! first. If one does not answer, the local replica decides: an outage must not end a checkout.
+//! From schema version 6 on, the entry checks the lines on the cart's own shard again.
 
 use std::collections::BTreeSet;
 
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::LineRef;
 use crate::server::ledger::{
-    Command, Extend, Found, HoldState, ItemRef, Ledger, Mode, PauseReason, Precheck, Query,
-    SchemaVersion, ShardId,
+    Command, Extend, Found, HoldState, ItemRef, Ledger, Mode, PauseReason, Query, SchemaVersion,
+    ShardId,
 };
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
@@ -102,8 +103,7 @@ impl Gateway {
         origin: &Origin,
         deadline: Instant,
     ) -> bool {
-        let command = Command::Extend(extend.clone());
-        let is_decided = |ledger: &Ledger| matches!(ledger.precheck(&command), Precheck::Answer(_));
+        let is_decided = |ledger: &Ledger| ledger.decides_extension_without_lines(extend);
         self.catch_up_with_leader(hold_query(extend), None, deadline).await.unwrap_or(false)
             && origin.commit.and_then(|at| self.read_local(at.shard, is_decided)) == Some(true)
     }

@@ -26,6 +26,11 @@ impl EntrySpan {
         (self.after..self.through).contains(&index)
     }
 
+    /// Returns the part of the span after `index`, which may be empty.
+    pub(super) fn beyond(self, index: u64) -> EntrySpan {
+        EntrySpan { after: self.after.max(index).min(self.through), ..self }
+    }
+
     /// Sorts spans and joins those that touch or overlap.
     pub(crate) fn merged(mut spans: Vec<EntrySpan>) -> Vec<EntrySpan> {
         spans.sort_unstable();

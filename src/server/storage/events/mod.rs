@@ -152,13 +152,17 @@ pub(crate) struct ShardEvents {
 }
 
 impl ShardEvents {
-    /// Finds the files that lead up to the loaded checkpoint. Returns whether events are recorded.
-    pub(crate) async fn load(&self, checkpoint: u64) -> bool {
-        self.record().tail.lock().restart_at(checkpoint);
-        let kept = if self.store.is_on() { checkpoint } else { 0 };
+    /// Finds the files that lead up to the loaded checkpoint. `quiet` ends at that checkpoint, and
+    /// its entries have no events. Returns whether events are recorded.
+    pub(crate) async fn load(&self, quiet: EntrySpan) -> bool {
+        self.record().tail.lock().restart_at(quiet.through);
+        let kept = if self.store.is_on() { quiet.through } else { 0 };
         self.on_writer(move |shard| shard.load_files(kept)).await;
         let reached = self.record().files.lock().last().map(|file| file.span.through);
-        if reached.is_some_and(|reached| reached < checkpoint) {
+        if self.store.is_on() {
+            self.record().tail.lock().restart_with(quiet.beyond(reached.unwrap_or(0)));
+        }
+        if reached.is_some_and(|reached| reached < quiet.after) {
             self.note_hole("the event files end before the checkpoint");
         }
         self.store.is_on()
@@ -179,13 +183,15 @@ impl ShardEvents {
         self.store.appended.notify_waiters();
     }
 
-    /// Continues with a ledger that was installed or rebuilt at `index`.
-    pub(crate) fn continue_at(&self, index: u64) {
+    /// Continues with a ledger that was installed or rebuilt at the end of `quiet`, whose entries
+    /// have no events.
+    pub(crate) fn continue_after(&self, quiet: EntrySpan) {
         self.seal();
         let mut tail = self.record().tail.lock();
-        let has_skipped = index > tail.end;
-        tail.restart_at(index);
-        tail.valid_after = tail.valid_after.min(index);
+        let has_skipped = quiet.through > tail.end;
+        let unrecorded = quiet.beyond(tail.end);
+        tail.restart_with(unrecorded);
+        tail.valid_after = tail.valid_after.min(unrecorded.after);
         drop(tail);
         if has_skipped {
             self.note_hole("a checkpoint of a peer was installed");
@@ -201,7 +207,7 @@ impl ShardEvents {
         self.on_writer(|shard| shard.write_sealed().and_then(|()| shard.sync_open())).await;
     }
 
-    /// Durably drops all events, and records none until [`ShardEvents::continue_at`].
+    /// Durably drops all events, and records none until [`ShardEvents::continue_after`].
     pub(crate) async fn discard(&self) {
         {
             let mut tail = self.record().tail.lock();

@@ -57,6 +57,12 @@ impl EventTail {
         (self.open_after, self.end, self.quiet_after) = (index, index, index);
     }
 
+    /// Drops the open block and continues after `quiet`, whose entries are known to have no events.
+    pub(super) fn restart_with(&mut self, quiet: EntrySpan) {
+        self.restart_at(quiet.after);
+        self.end = quiet.through;
+    }
+
     pub(super) fn block_after(&self, index: u64) -> Option<EventBlock> {
         let sealed = self.sealed.iter().find(|block| block.span.continues(index));
         sealed.cloned().or_else(|| self.copy_open(index))

@@ -13,8 +13,12 @@ async fn open(disk: &SimDisk, bytes_max: u64, checkpoint: u64) -> ShardEvents {
     let options =
         EventStoreOptions { disk, dir, cluster_id: [7; 16], shards: 1, bytes_max, free_bytes_min };
     let shard = EventStore::start(options).expect("a thread").shard(ShardId(0));
-    shard.load(checkpoint).await;
+    shard.load(quiet(checkpoint, checkpoint)).await;
     shard
+}
+
+fn quiet(after: u64, through: u64) -> EntrySpan {
+    EntrySpan { after, through }
 }
 
 /// Every fourth entry has no events.
@@ -66,12 +70,31 @@ fn power_cuts_lose_no_event_before_a_checkpoint() {
 }
 
 #[test]
+fn skipped_entries_that_are_known_to_have_no_events_are_no_hole() {
+    run(async {
+        let disk = SimDisk::new();
+        let shard = open(&disk, 200_000, 0).await;
+        apply(&shard, 99).await;
+        shard.continue_after(quiet(99, 100));
+        apply(&shard, 120).await;
+        shard.continue_after(quiet(147, 148));
+        apply(&shard, 199).await;
+        shard.sync().await;
+        disk.process_kill();
+        let shard = open(&disk, 200_000, 199).await;
+        shard.load(quiet(199, 200)).await;
+        assert_eq!(spans(&shard), [(0, 120), (147, 200)]);
+        assert_eq!([0, 146, 147].map(|after| read(&shard, after)), [120, 146, 200]);
+    });
+}
+
+#[test]
 fn reader_stops_at_a_hole_and_at_damage() {
     run(async {
         let disk = SimDisk::new();
         let shard = open(&disk, 200_000, 0).await;
         apply(&shard, 100).await;
-        shard.continue_at(150);
+        shard.continue_after(quiet(150, 150));
         apply(&shard, 200).await;
         shard.sync().await;
         disk.process_kill();
@@ -135,7 +158,7 @@ fn events_of_a_wrong_replica_never_come_back() {
         restarted.power_cut(1);
         assert_eq!(spans(&open(&restarted, 200_000, 100).await), [(100, 100)]);
         apply(&shard, 200).await;
-        shard.continue_at(200);
+        shard.continue_after(quiet(200, 200));
         apply(&shard, 300).await;
         assert_eq!((spans(&shard), shard.figures().discards), (vec![(200, 300)], 1));
         assert_eq!([0, 199, 200].map(|after| read(&shard, after)), [0, 199, 300]);

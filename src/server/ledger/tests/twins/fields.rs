@@ -35,6 +35,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         recoveries: _,
         revisions: _,
         rules_version: _,
+        last_change: _,
         access: _,
         webhooks: _,
         // Derived.

@@ -68,6 +68,7 @@ impl Twins {
         self.agree("versions", |it| {
             (it.schema(), it.has_v4_rules(), it.has_v6_rules(), it.roster())
         });
+        self.agree("last change", Ledger::last_change);
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
         self.agree("spread items", |it| it.spread_from(ItemCursor::default(), 100));
