@@ -9,14 +9,14 @@
 //! No step needs a published file, so its reader may move or delete it at once. A lock admits one
 //! run at a time.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use super::state::{SalesFile, SalesState};
 use crate::cli::CliError;
 use crate::server::storage::{
-    Disk, RealDisk, create_dir_durably, is_full, read_if_exists, write_durably,
+    Disk, JobLock, RealDisk, create_dir_durably, is_full, read_if_exists, write_durably,
 };
 
 /// Hidden, so that `mv DIR/* …` leaves it in place.
@@ -34,8 +34,7 @@ const START_AGAIN: &str = "Put back a copy of it that is as new as the last file
 pub(super) struct SalesDirectory {
     path: PathBuf,
     published: Vec<SalesFile>,
-    /// The kernel releases the lock when the process ends for any reason.
-    _lock: File,
+    _lock: JobLock,
 }
 
 /// A file that is being written under a hidden name.
@@ -157,18 +156,14 @@ impl SalesDraft {
     }
 }
 
-fn lock(dir: &Path) -> Result<File, CliError> {
+fn lock(dir: &Path) -> Result<JobLock, CliError> {
     let path = dir.join(LOCK_FILE);
-    let file = File::options().append(true).create(true).open(&path);
-    let file = file.map_err(|error| failure(&path, &error))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(CliError::Unavailable(format!(
+    JobLock::take(&path, 0o666).map_err(|error| failure(&path, &error))?.ok_or_else(|| {
+        CliError::Unavailable(format!(
             "{}: another export is writing to this directory. Run again when it has ended",
             dir.display()
-        ))),
-        Err(TryLockError::Error(error)) => Err(failure(&path, &error)),
-    }
+        ))
+    })
 }
 
 fn draft_name(file: &SalesFile) -> String {

@@ -10,6 +10,7 @@ pub mod data_dir;
 mod disk;
 pub(crate) mod events;
 pub mod identity;
+mod job_lock;
 pub mod log;
 pub mod pages;
 pub mod read_only;
@@ -25,6 +26,7 @@ pub use disk::{
     write_durably,
 };
 pub use identity::{Identity, IdentityError};
+pub(crate) use job_lock::JobLock;
 pub use log::{
     LogEntry, LogError, LogHealth, LogOptions, LogPosition, NodeLog, ReadOnlyLog, ShardLog,
     ShardLogState,

@@ -3,7 +3,7 @@
 //! A file is written under a hidden name, synced and then renamed, so a kill or a full disk never
 //! harms a finished one. The next job of the same kind overwrites the hidden file.
 
-use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use super::{BackupDirectory, BackupFileError, FileFault};
 use crate::server::backup::{BackupFrame, BackupHead, BackupMark};
 use crate::server::ledger::{LogIndex, UnixMs};
 use crate::server::storage::identity::IDENTITY_FILE;
-use crate::server::storage::{Disk, RealDisk, create_dir_durably, is_full};
+use crate::server::storage::{Disk, JobLock, RealDisk, create_dir_durably, is_full};
 
 /// Marks are a second apart, give or take this much, in ms.
 const MARK_JITTER_MS: u64 = 500;
@@ -66,7 +66,7 @@ pub struct BackupWriter {
     partial: Option<PartialFile>,
     /// The time in the newest log's name. Names keep their order if a clock goes back.
     last_named: Option<UnixMs>,
-    _lock: File,
+    _lock: JobLock,
 }
 
 impl BackupWriter {
@@ -88,12 +88,8 @@ impl BackupWriter {
         create_dir_durably(&RealDisk, &std::path::absolute(dir).map_err(failed)?)
             .map_err(failed)?;
         let kind = if job == BackupJob::Base { "base" } else { "follow" };
-        let lock = private_file(&dir.join(format!(".{kind}.lock"))).map_err(failed)?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(FileFault::Locked.at(dir)),
-            Err(TryLockError::Error(error)) => return Err(failed(error)),
-        }
+        let lock = JobLock::take(&dir.join(format!(".{kind}.lock")), 0o600).map_err(failed)?;
+        let lock = lock.ok_or_else(|| FileFault::Locked.at(dir))?;
         let directory = BackupDirectory::read(dir)?;
         Ok(BackupWriter {
             job,

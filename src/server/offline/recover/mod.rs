@@ -76,6 +76,7 @@ pub struct ClusterRecovery {
     found: Reconciliation,
     old: OldCluster,
     node: NodeId,
+    unconfirmed_since: UnixMs,
     ledgers: Vec<Ledger>,
 }
 
@@ -204,7 +205,8 @@ impl ClusterRecovery {
             given_up: dirs.filter_map(RetiredDirectory::read).collect(),
             voters: Voters::count(&old.sources, members, &roster),
         };
-        Ok(ClusterRecovery { left, found, old, node, ledgers })
+        let unconfirmed_since = unconfirmed_since(&ledgers, &left.shards);
+        Ok(ClusterRecovery { left, found, old, node, unconfirmed_since, ledgers })
     }
 
     /// Returns the state that the recovery would preserve.
@@ -232,21 +234,9 @@ impl ClusterRecovery {
         self.found.paused.iter().filter(is_sure).cloned().collect()
     }
 
-    /// Returns the time from which a payment may lack its confirm. A shop takes the payment first,
-    /// so that is one lifetime of a hold before the earliest end of a shard.
+    /// Returns the time from which a payment may lack its confirm.
     pub(crate) fn unconfirmed_since(&self) -> UnixMs {
-        let lifetime = |ledger: &Ledger| {
-            let items = ledger.roll().into_iter().filter_map(|item| {
-                let Found::Item(view) = ledger.run_query(&Query::Item(item.name)) else {
-                    return None;
-                };
-                Some(view.definition.rules.lifetime_ms_max)
-            });
-            items.max()
-        };
-        let longest_ms = self.ledgers.iter().filter_map(lifetime).max().unwrap_or(0);
-        let ends = self.left.shards.iter().map(|shard| shard.ledger_now_ms).filter(|ms| *ms > 0);
-        UnixMs(ends.min().unwrap_or(0).saturating_sub(longest_ms))
+        self.unconfirmed_since
     }
 
     /// Returns the ledger of each shard.
@@ -330,4 +320,21 @@ impl ClusterRecovery {
         retirement::mark_complete(&self.old.sources, &cluster_id, to);
         Ok(RecoveredCluster { cluster_id, node: self.node, dir: to.display().to_string() })
     }
+}
+
+/// A shop takes the payment first, so a confirm may be missing from one lifetime of a hold before
+/// the earliest end of a shard.
+fn unconfirmed_since(ledgers: &[Ledger], shards: &[RecoveredShard]) -> UnixMs {
+    let lifetime = |ledger: &Ledger| {
+        let items = ledger.roll().into_iter().filter_map(|item| {
+            let Found::Item(view) = ledger.run_query(&Query::Item(item.name)) else {
+                return None;
+            };
+            Some(view.definition.rules.lifetime_ms_max)
+        });
+        items.max()
+    };
+    let longest_ms = ledgers.iter().filter_map(lifetime).max().unwrap_or(0);
+    let ends = shards.iter().map(|shard| shard.ledger_now_ms).filter(|ms| *ms > 0);
+    UnixMs(ends.min().unwrap_or(0).saturating_sub(longest_ms))
 }

@@ -3,6 +3,7 @@
 //! | step | reason for its place |
 //! |---|---|
 //! | suspend the waiting lists | any entry can make offers, even the one that pauses an item |
+//! | repeat a lost upgrade | |
 //! | confirm the paid holds | each shard's time is still that of its log, so none has expired |
 //! | reconcile carts | a cart whose confirm was lost must be sold before time expires it |
 //! | advance all shards to the latest one's time | expired holds block no deletion or transfer |
@@ -14,7 +15,7 @@
 use std::collections::BTreeSet;
 
 use super::sales::{self, PaidSale, SalesReport};
-use super::{ItemWarning, pause, transfers};
+use super::{ItemWarning, pause, roster, transfers};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::{BrokenCart, CartHold, reconcile_carts};
@@ -55,6 +56,7 @@ pub(super) fn reconcile_shards(
     options: &RecoveryOptions,
 ) -> Result<Reconciliation, String> {
     ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
+    roster::restore_schema(ledgers)?;
     let paid = options.sales.as_ref().map_or(&[][..], |(sales, _)| sales);
     let mut sales = sales::confirm_held(ledgers, paid);
     let mut broken_carts = reconcile_carts(ledgers);

@@ -1,13 +1,37 @@
-//! Resets the roster to the single node of a recovered cluster.
+//! Gives a recovered cluster its schema version, and a roster of its single node.
 //!
 //! The roster is part of shard 0's ledger. Left unchanged, it would make the new cluster add the
 //! old nodes again.
 
 use super::pause::apply_command;
 use crate::server::ledger::{
-    Answer, Command, Ledger, OperationState, ROSTER_SHARD, RosterNode, RosterRole, SetRoster,
+    Answer, Command, Ledger, OperationState, ROSTER_SHARD, RosterNode, RosterRole, SchemaVersion,
+    SetRoster, SetSchema,
 };
 use crate::server::routing::MemberSpec;
+
+/// Repeats an upgrade to version 6 that shard 0 has lost, if another shard has entries of it. That
+/// shard's records need the commands of this version, and no older build reads them.
+///
+/// # Errors
+///
+/// A message if the ledger refuses the upgrade.
+pub(super) fn restore_schema(ledgers: &mut [Ledger]) -> Result<(), String> {
+    while ledgers.iter().any(Ledger::has_v6_rules)
+        && let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0))
+        && ledger.schema() < SchemaVersion::SIXTH
+    {
+        let (to, mut roster) = (ledger.schema().next(), ledger.roster().clone());
+        roster.next_operation = roster.next_operation.max(1);
+        let members = SetRoster { if_revision: roster.revision, before: None, roster };
+        let set = Command::SetSchema(Box::new(SetSchema { to, members }));
+        let answer = apply_command(ledgers, ROSTER_SHARD, set);
+        if answer != Some(Answer::Noted) {
+            return Err(format!("the schema version cannot be raised to {to}: {answer:?}"));
+        }
+    }
+    Ok(())
+}
 
 /// Marks all old nodes as removed, cancels their operations and adds the new node. A roster at
 /// revision 0 is empty and stays so.

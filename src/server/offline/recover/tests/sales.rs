@@ -9,14 +9,16 @@ use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
 use crate::server::ledger::{
     Answer, Batch, BucketId, Command, Confirm, Define, DefineSpread, Definition, Found, HoldId,
-    HoldState, HoldView, ItemName, ItemRef, ItemSettings, KeyScope, Ledger, LogIndex, Mode, Place,
-    PlaceOptions, Query, RegionPlan, Release, SetMode, SetSection, ShardId, UnixMs, Void,
-    WaitingRules, home_shard,
+    HoldState, HoldView, ItemName, ItemRef, ItemSettings, KeyScope, Ledger, LogIndex, Mode, NodeId,
+    Place, PlaceOptions, Query, RegionPlan, Release, SchemaVersion, SetMode, SetSection, ShardId,
+    UnixMs, Void, WaitingRules, home_shard,
 };
 use crate::server::offline::recover::pause::apply_command;
 use crate::server::offline::recover::reconciliation::{Reconciliation, reconcile_shards};
 use crate::server::offline::recover::transfers::gather;
-use crate::server::offline::recover::{PaidSale, RecoveryOptions};
+use crate::server::offline::recover::{PaidSale, RecoveryOptions, roster};
+use crate::server::raft::EntryBuilder;
+use crate::server::routing::MemberSpec;
 
 /// Two shards whose time is the present, so that their holds are live at the recovery.
 struct Shop(Vec<Ledger>);
@@ -387,4 +389,17 @@ fn closed_copy_has_no_item_that_can_be_resumed() {
     apply_command(&mut ledgers, HOME, Command::SetMode(SetMode { name, mode: Mode::Open }));
     let modes: Vec<_> = ledgers.iter().flat_map(Ledger::roll).map(|item| item.mode).collect();
     assert_eq!(modes, [Mode::Closed; 2]);
+}
+
+#[test]
+fn upgrade_that_only_another_shard_remembers_is_repeated() {
+    let mut shop = Shop::plain(1);
+    shop.recover(&[]);
+    assert_eq!(shop.0[0].schema(), SchemaVersion::FIRST);
+    let entry = EntryBuilder::new(usize::MAX, SchemaVersion::SIXTH).finish(UnixMs(0));
+    shop.0[1].apply_entry(LogIndex(99), &entry.decode().expect("a batch"));
+    shop.recover(&[]);
+    assert_eq!(shop.0[0].schema(), SchemaVersion::SIXTH);
+    let own = MemberSpec { node: NodeId(4), ..MemberSpec::default() };
+    assert_eq!(roster::reset(&mut shop.0, &own, [1; 16]), Ok(()));
 }
