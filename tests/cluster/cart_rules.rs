@@ -180,7 +180,7 @@ async fn large_cart_gets_exactly_the_extensions_that_it_shows() {
     for n in 1..=promised {
         assert_eq!(extend(n).gets(200, &fleet, 1).await.body["extends_left"], promised - n);
     }
-    assert_eq!(extend(99).gets(409, &fleet, 1).await.slug(), "extend-budget-spent");
+    assert_eq!(extend(99).gets(422, &fleet, 1).await.slug(), "extend-budget-spent");
     let events = fleet.read(1, "/v1/events?item=hall&type=hold.placed").await.body;
     assert_eq!(events["events"][0]["data"]["extends_left"], promised);
 }

@@ -42,6 +42,8 @@ fn documented_keys() -> Vec<(String, String, String, String)> {
     let mut keys = Vec::new();
     let (mut section, mut comment) = (String::new(), String::new());
     for line in NodeConfig::default().to_toml_documented().lines() {
+        let line =
+            line.strip_prefix("# ").filter(|it| it.starts_with("schema_max")).unwrap_or(line);
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             section = name.to_owned();
         } else if let Some(message) = line.strip_prefix('#') {
@@ -91,6 +93,15 @@ fn shipped_file_is_equal_to_the_code() {
     let file = shipped("config/holdfast.toml");
     assert!(file == made, "config/holdfast.toml differs from the code; run `make generated`");
     assert_eq!(from_file(&file).expect("it parses"), NodeConfig::default());
+}
+
+#[test]
+fn copy_of_the_shipped_file_holds_no_later_schema_version_back() {
+    let file = shipped("config/holdfast.toml");
+    assert!(file.contains("\n# schema_max = ") && !file.contains("\nschema_max"));
+    let mut config = NodeConfig::default();
+    config.node.schema_max = 5;
+    assert_eq!(from_file(&config.to_toml_documented()).expect("it parses"), config);
 }
 
 #[test]

@@ -140,7 +140,10 @@ impl NodeConfig {
             for key in KEYS.iter().filter(|key| key.section == *section) {
                 let (rule, unit, default) = (key.rule, key.unit(), (key.get)(&defaults));
                 text += &format!("\n{}# {rule}{unit} · default {default}\n", comment(key.docs));
-                text += &format!("# {}\n{} = {}\n", key.variable(), key.name, (key.get)(self));
+                let value = (key.get)(self);
+                // This default rises with the build, and a copy of the file must not hold it back.
+                let off = if key.name == "schema_max" && value == default { "# " } else { "" };
+                text += &format!("# {}\n{off}{} = {value}\n", key.variable(), key.name);
             }
         }
         text

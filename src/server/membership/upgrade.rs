@@ -59,8 +59,15 @@ impl Coordinator {
             let (next, view, _) = self.check(deadline, next_version).await?;
             let active = view.schema;
             let Some(to) = next else {
-                let message =
+                let mut message =
                     format!("the schema version is {active}, the newest that any node reads");
+                if active < SchemaVersion::NEWEST {
+                    message += &format!(
+                        ". This build reads up to {}, but `node.schema_max` holds it back: remove \
+                         that key on every node, restart them in turn, and run this again",
+                        SchemaVersion::NEWEST
+                    );
+                }
                 return Ok(OrderOutcome::Done(message));
             };
             if dry_run {

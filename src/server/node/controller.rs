@@ -22,7 +22,7 @@ use super::running::RunningNode;
 use super::startup::NodeStartup;
 use crate::server::access::AccessControl;
 use crate::server::config::NodeConfig;
-use crate::server::ledger::ShardId;
+use crate::server::ledger::{SchemaVersion, ShardId};
 use crate::server::membership::OrderError;
 use crate::server::peer::Spawner;
 use crate::server::routing::MemberSpec;
@@ -142,6 +142,14 @@ impl NodeController {
         let reads = limits::supported_schemas(&config);
         if !reads.has(active) {
             return Err(NodeError::Schema { active, reads });
+        }
+        if reads.newest < SchemaVersion::NEWEST {
+            tracing::warn!(
+                "`node.schema_max` keeps the cluster at schema version {} or below, and this build \
+                 reads up to {}: remove the key before `holdfast cluster upgrade`",
+                reads.newest,
+                SchemaVersion::NEWEST
+            );
         }
         let removed = files::REMOVAL
             .read(parts.disk.as_ref(), &dir)

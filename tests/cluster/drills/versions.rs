@@ -205,3 +205,18 @@ async fn rules_of_version_4_reach_every_shard_with_the_upgrade() {
         assert_eq!(refused.status, 422, "{refused:?}");
     }
 }
+
+/// The reference file of the release with version 5 has `schema_max = 5` as a value.
+#[tokio::test]
+async fn upgrade_names_a_schema_max_that_an_earlier_file_has_left() {
+    let mut fleet = Fleet::start(Plan::new(1, 1).set("node.schema_max", 5)).await;
+    assert!(fleet.stderr_of(1).contains("remove the key"), "{}", fleet.stderr_of(1));
+    let upgrade = ["cluster", "upgrade", "--url", &fleet.url(1)];
+    let held_back = holdfast(&upgrade).output();
+    assert!(held_back.contains("is 5") && held_back.contains("`node.schema_max`"), "{held_back}");
+    fleet.kill(1);
+    fleet.set_on(1, "node.schema_max", NEWEST);
+    fleet.start_node(1);
+    fleet.wait_ready().await;
+    assert!(holdfast(&upgrade).stdout.contains("is 6 now, and was 5"));
+}

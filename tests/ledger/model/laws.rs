@@ -4,8 +4,8 @@
 //! nothing in the ledger except to cut its pages.
 
 use holdfast::server::ledger::{
-    Answer, Audit, BucketAudit, Command, Found, ItemName, ItemView, Ledger, Levels, LogIndex,
-    PageKey, Query, Refusal, SchemaVersion, Settings, ShardId, Turn, UnixMs,
+    Answer, Audit, BucketAudit, Command, Found, ItemName, ItemView, Ledger, Levels, PageKey, Query,
+    Refusal, SchemaVersion, Settings, ShardId, Turn, UnixMs,
 };
 
 /// The default settings of test ledgers.

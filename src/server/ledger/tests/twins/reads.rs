@@ -68,7 +68,7 @@ impl Twins {
         self.agree("versions", |it| {
             (it.schema(), it.has_v4_rules(), it.has_v6_rules(), it.roster())
         });
-        self.agree("last change", Ledger::last_change);
+        self.agree("last change", |it| it.last_change());
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
         self.agree("spread items", |it| it.spread_from(ItemCursor::default(), 100));
@@ -195,6 +195,7 @@ impl Twins {
         self.compare_query(Query::Hold { id, tenant: tenant.clone() });
         let extend = Extend { hold: id, tenant: tenant.clone(), key: "new".into(), ttl_ms: None };
         self.agree(id, |it| (it.is_cart(&id, tenant), it.lowered_extensions_max(&extend)));
+        self.agree(id, |it| it.decides_extension_without_lines(&extend));
         for key in (0..3).map(|number| operation_key(hold, number)) {
             let scope = KeyScope { name: hold.name.clone(), region: None, buyer: None, key };
             self.agree(&scope, |it| it.key_use(&scope));
