@@ -3,6 +3,7 @@
 mod access;
 mod backup;
 mod between;
+mod bundles;
 mod cart_rules;
 mod carts;
 #[path = "../dice/mod.rs"]

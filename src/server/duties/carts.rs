@@ -1,4 +1,5 @@
-//! Ends the lines of a shard's ended carts (steps 5 and 6 in `ledger/cart`).
+//! Ends the lines of a shard's ended carts (steps 5 and 6 in `ledger/cart`), and delivers the
+//! returns of its bundles and carts (`ledger/cart/returns.rs`).
 //!
 //! The work comes from applied state, so a new leader continues it. A cursor keeps the lines of an
 //! unreachable shard from starving the others.
@@ -10,14 +11,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
-use crate::server::ledger::cart::{LineRef, RecordAddress};
+use crate::server::ledger::cart::{LineRef, RecordAddress, ReturnDelivery};
 use crate::server::ledger::{Answer, Command, HoldView, ShardId};
 use crate::server::planted::Fault;
 use crate::server::routing::Router;
 use crate::server::runtime;
-use crate::server::shard::{
-    Addressed, Consistency, FirstLeadership, Hop, Outcome, Reply, ShardHandle,
-};
+use crate::server::shard::{Addressed, Consistency, FirstLeadership, Hop, Reply, ShardHandle};
 
 /// The interval between checks for ended carts.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -48,12 +47,12 @@ impl CartSettlement {
         }
     }
 
-    fn next_carts(&mut self) -> Vec<(HoldView, Vec<LineRef>)> {
+    fn next_carts(&mut self) -> Vec<HoldView> {
         let (state, mut carts, mut count) = (self.shard.replica().read(), Vec::new(), 0);
         for (at, cart) in state.ledger.owing_carts(self.after.take()) {
-            let lines = cart.lines();
-            count += lines.len();
-            carts.push((*cart, lines));
+            count +=
+                cart.cart().map_or_else(|| cart.bundle_parts().len(), |it| it.terms.sites.len());
+            carts.push(*cart);
             if count >= LINES_PER_ROUND {
                 self.after = Some(at);
                 break;
@@ -62,33 +61,47 @@ impl CartSettlement {
         carts
     }
 
-    /// Returns whether any cart was finished.
-    async fn settle(&self, carts: Vec<(HoldView, Vec<LineRef>)>) -> bool {
+    /// Returns whether any debt was paid.
+    async fn settle(&self, carts: Vec<HoldView>) -> bool {
         let own = self.shard.shard();
-        let mut last_steps = Vec::new();
-        let mut ends: BTreeMap<ShardId, (Vec<usize>, Vec<Command>)> = BTreeMap::new();
-        for (cart, lines) in carts {
-            let Some(is_sold) = cart.sells_lines() else { continue };
-            // The request that ended the cart has usually ended the lines too.
-            for line in lines.into_iter().filter(|line| !self.has_ended(line)) {
-                let (owners, commands) = ends.entry(line.site.shard).or_default();
-                owners.push(last_steps.len());
-                commands.push(line.end(is_sold));
-            }
-            last_steps.push(Some(cart.lines_ended(own)));
-        }
-        let sent = ends.into_iter().map(|(shard, (owners, commands))| async move {
-            (owners, self.send(shard, commands).await)
+        let debts: Vec<_> = carts.iter().flat_map(|cart| self.debts_of(cart)).collect();
+        let messages = debts.iter().flat_map(LineDebt::messages).collect();
+        let mut answers = self.deliver(messages).await.into_iter();
+        let last_steps = debts.into_iter().filter_map(|debt| {
+            let answers: Vec<_> = answers.by_ref().take(debt.message_count()).collect();
+            debt.conclusion(&answers)
         });
-        for (owners, replies) in join_all(sent).await {
-            for (at, owner) in owners.into_iter().enumerate() {
-                if !replies.get(at).is_some_and(is_done) {
-                    last_steps[owner] = None;
-                }
-            }
+        let last_steps = last_steps.collect();
+        let replies = self.send(own, last_steps).await;
+        replies.into_iter().any(|reply| is_done(&reply.into_answer()))
+    }
+
+    fn debts_of(&self, cart: &HoldView) -> impl Iterator<Item = LineDebt> {
+        let end = cart.owed_end().map(|is_sold| {
+            // The request that ended the cart has usually ended the lines too.
+            let lines = cart.lines().into_iter().filter(|line| !self.has_ended(line)).collect();
+            LineDebt::End { lines, is_sold, last: Box::new(cart.lines_ended(self.shard.shard())) }
+        });
+        end.into_iter().chain(cart.owed_returns().map(LineDebt::Returns))
+    }
+
+    /// Sends commands to all their shards at once, and returns the answers in order.
+    async fn deliver(&self, messages: Vec<(ShardId, Command)>) -> Vec<Option<Answer>> {
+        let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Command>)> = BTreeMap::new();
+        let mut answers = Vec::new();
+        for (shard, command) in messages {
+            let (positions, commands) = by_shard.entry(shard).or_default();
+            positions.push(answers.len());
+            commands.push(command);
+            answers.push(None);
         }
-        let last_steps: Vec<Command> = last_steps.into_iter().flatten().collect();
-        self.send(own, last_steps).await.iter().any(is_done)
+        let sent = by_shard.into_iter().map(|(shard, (positions, commands))| async move {
+            positions.into_iter().zip(self.send(shard, commands).await)
+        });
+        for (at, reply) in join_all(sent).await.into_iter().flatten() {
+            answers[at] = reply.into_answer();
+        }
+        answers
     }
 
     fn has_ended(&self, line: &LineRef) -> bool {
@@ -110,6 +123,38 @@ impl CartSettlement {
     }
 }
 
-fn is_done(reply: &Reply) -> bool {
-    matches!(reply.outcome, Outcome::Answered(Answer::Hold { .. } | Answer::Noted))
+/// The messages that one hold owes to lines.
+enum LineDebt {
+    End { lines: Vec<LineRef>, is_sold: bool, last: Box<Command> },
+    Returns(ReturnDelivery),
+}
+
+impl LineDebt {
+    fn message_count(&self) -> usize {
+        match self {
+            LineDebt::End { lines, .. } => lines.len(),
+            LineDebt::Returns(delivery) => delivery.lines.len(),
+        }
+    }
+
+    fn messages(&self) -> Vec<(ShardId, Command)> {
+        match self {
+            LineDebt::End { lines, is_sold, .. } => {
+                lines.iter().map(|line| (line.site.shard, line.clone().end(*is_sold))).collect()
+            }
+            LineDebt::Returns(delivery) => delivery.messages().collect(),
+        }
+    }
+
+    /// Returns the command that ends the debt, if every line has acknowledged its message.
+    fn conclusion(self, answers: &[Option<Answer>]) -> Option<Command> {
+        match self {
+            LineDebt::End { last, .. } => answers.iter().all(is_done).then_some(*last),
+            LineDebt::Returns(delivery) => delivery.conclusion_from(answers),
+        }
+    }
+}
+
+fn is_done(answer: &Option<Answer>) -> bool {
+    matches!(answer, Some(Answer::Hold { .. } | Answer::Noted))
 }

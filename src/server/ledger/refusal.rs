@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::cart::BundlePart;
 use super::{HoldId, HoldView, ReplaceObstacle, ShardId, UnixMs};
 
 /// The reason why a command was refused. A refused command has no effect.
@@ -150,6 +151,11 @@ pub enum Refusal {
     Infeasible { field: String, obstacle: Obstacle },
     /// The units to bring back have shipped.
     HoldShipped { hold: Box<HoldView> },
+    /// The placement lacks the lines for the item's present `includes`, or its key has a cart that
+    /// the server has expanded. The node that took the call places it again as a cart.
+    Unexpanded { includes: Vec<BundlePart> },
+    /// The hold is a part of a bundle, and comes back only with that bundle.
+    PartOfBundle { cart: HoldId },
 }
 
 impl Refusal {

@@ -8,6 +8,8 @@ mod access;
 #[cfg(test)]
 mod batch_placement;
 #[cfg(test)]
+mod bundles;
+#[cfg(test)]
 mod cart_model;
 #[cfg(test)]
 mod cart_recovery;

@@ -40,6 +40,8 @@ pub(super) struct RunningTotals {
     pub(super) with_draws: BTreeSet<ItemKey>,
     /// Items at home here that have several buckets and are not deleted.
     pub(super) spread: BTreeSet<ItemKey>,
+    /// Bundles at home here that are not deleted.
+    pub(super) bundles: BTreeSet<ItemKey>,
     /// Remembered holds by tenant. Never zero.
     holds: BTreeMap<Box<str>, u64>,
     /// Buckets that have had holds, by the hash of their tenant and their rank.
@@ -99,6 +101,11 @@ impl RunningTotals {
     pub(super) fn count_item(&mut self, key: ItemKey, item: &StoredItem) {
         if item.draw_rules().is_some() {
             self.with_draws.insert(key);
+        }
+        if item.is_bundle() && item.record.home.is_some() && !item.record.retired {
+            self.bundles.insert(key);
+        } else {
+            self.bundles.remove(&key);
         }
         if item.record.invariant_broken {
             self.broken.insert(key);

@@ -202,6 +202,13 @@ faults! {
     SuccessorPassesList "successor-passes-list" "13: a successor takes units that a wait needs",
     SuccessorPullsAll "successor-pulls-all" "8: a dry bucket waits for a successor's own units too",
 
+    // Bundles.
+    RunSkipsParts "run-skips-parts" "2: placements in a run take a bundle without its parts",
+    StaleExpansion "stale-expansion" "2: a bundle is granted with the parts of an older definition",
+    ResumesOtherParts "resumes-other-parts" "9: a retry completes a cart with other parts",
+    PartReturnsTwice "part-returns-twice" "2: a repeated delivery returns a part's units again",
+    LateReturnReceipt "late-return-receipt" "9: a late receipt ends the debt of a newer return",
+
     // Backups.
     MarkUnconfirmed "mark-unconfirmed" "4: a backup of a cut-off node claims to be current",
     MarkSkipsReplica "mark-skips-replica" "4: a backup's mark does not wait for its replica",

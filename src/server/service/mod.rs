@@ -16,6 +16,7 @@ mod status;
 mod tests;
 
 pub(crate) use access::SURVEY_TIMEOUT;
+pub(crate) use carts::bundles::needs_parts;
 pub(crate) use carts::extension::PausedLine;
 pub(crate) use carts::lines::may_be_sold;
 pub(crate) use carts::obstacle::CartObstacle;

@@ -45,7 +45,7 @@ refusal_labels! {
     NotSold => "not-sold",
     ExtendBudgetSpent => "extend-budget-spent",
     Invalid | Infeasible | UnitsAreNamed | Gathering | PartOfCart | Waiting | OpenWaits | Throttled
-        => "validation",
+        | PartOfBundle => "validation",
     ItemNotFound => "item-not-found",
     RegionNotFound => "region-not-found",
     HoldNotFound => "hold-not-found",
@@ -53,7 +53,7 @@ refusal_labels! {
     OpenHolds => "open-holds",
     UseAdjustments => "use-adjustments",
     RevisionMismatch => "revision-mismatch",
-    NotOwner => "not-owner",
+    NotOwner | Unexpanded => "not-owner",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",
     NotUnderWay => "not-under-way",
@@ -205,6 +205,8 @@ impl Meter {
         }
         if let Answer::Placed(_) = answer {
             self.granted.fetch_add(1, Ordering::Relaxed);
+        } else if let Answer::Refused(Refusal::Unexpanded { .. }) = answer {
+            // No caller sees it: the placement comes again as a cart.
         } else if let Answer::Refused(refusal) = answer {
             self.refused.0[refusal_kind(refusal)].fetch_add(1, Ordering::Relaxed);
         } else if let Answer::Hold { replayed, .. }

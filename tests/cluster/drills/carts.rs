@@ -12,10 +12,16 @@ use tokio::task::JoinSet;
 const ITEMS: [&str; 3] = ["concert", "parking", "shirt"];
 const UNITS: usize = 100;
 
-/// Repeats a call on one node after another until it is decided.
-async fn decide(caller: &mut Caller, nodes: &[SocketAddr], path: &str, body: &Value) -> Answer {
+/// Repeats a call on one node after another until it is decided. Its verb is its key.
+pub(super) async fn decide(
+    caller: &mut Caller,
+    nodes: &[SocketAddr],
+    path: &str,
+    body: &Value,
+) -> Answer {
+    let key = path.rsplit('/').next().unwrap_or_default();
     wait_for("a decision", SOON, async move || {
-        let sent = caller.post(path, "k", body).await;
+        let sent = caller.post(path, key, body).await;
         if try_again(&sent) {
             let at = nodes.iter().position(|node| *node == caller.at).unwrap_or(0);
             caller.turn_to(nodes[(at + 1) % nodes.len()]);

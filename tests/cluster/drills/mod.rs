@@ -3,6 +3,7 @@
 mod access;
 mod backup;
 mod between;
+mod bundles;
 mod carts;
 mod certificates;
 mod clients;

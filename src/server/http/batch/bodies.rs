@@ -8,6 +8,7 @@ use crate::server::http::holds::HoldResult;
 use crate::server::http::holds::bodies::HoldBody;
 use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::{HttpError, Origin};
+use crate::server::ledger::HoldView;
 
 /// The results of a batch, one for each operation, in order.
 #[derive(Serialize, ToSchema)]
@@ -45,12 +46,17 @@ pub(super) struct ResultBody {
 }
 
 impl ResultBody {
-    pub(super) fn done(result: HoldResult, origin: Origin, positions: Positions) -> ResultBody {
+    pub(super) fn done(
+        result: HoldResult,
+        lines: Option<Vec<HoldView>>,
+        origin: Origin,
+        positions: Positions,
+    ) -> ResultBody {
         ResultBody {
             status: result.status.as_u16(),
             commit: positions.commit(origin.commit).map(|at| at.to_string()),
             replayed: result.replayed,
-            hold: result.hold.map(|hold| HoldBody::new(*hold, positions)),
+            hold: result.hold.map(|hold| HoldBody::with_lines(*hold, lines, positions)),
             ..ResultBody::default()
         }
     }

@@ -4,6 +4,7 @@
 //! operation gets its own 400 or 422 and does not affect the others.
 
 pub(super) mod bodies;
+mod carts;
 mod grant_writer;
 mod plain_parser;
 
@@ -14,11 +15,13 @@ use futures_util::future::join_all;
 
 use self::bodies::ResultBody;
 use self::grant_writer::GrantWriter;
+use super::carts::order;
 use super::holds::shortage;
+use super::holds::transitions::Conclusion;
 use super::holds::{
     HoldAction, HoldResult, PlaceFields, classify, keys, receipts, transition_command, transitions,
 };
-use super::problem::{BrokenRule, HttpError, Origin, advice, map_answer, not_found};
+use super::problem::{HttpError, Origin, advice, map_answer, not_found};
 use super::request::fields::Fields;
 use super::request::json::Json;
 use super::request::{HttpCall, explain};
@@ -27,11 +30,12 @@ use super::state::HttpState;
 use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind};
 use crate::server::access::{InFlightPermit, Priority};
 use crate::server::collect::CollectTree;
+use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::server::runtime::Instant;
-use crate::server::service::StockRequest;
+use crate::server::service::{StockRequest, needs_parts};
 use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// `POST /v1/holds:batch`
@@ -56,7 +60,7 @@ pub(super) fn charge(
         ParsedOperation::Other(action, _) => {
             !matches!(action, HoldAction::Return | HoldAction::Ship)
         }
-        ParsedOperation::Place | ParsedOperation::Invalid(_) => false,
+        ParsedOperation::Place | ParsedOperation::Cart(_) | ParsedOperation::Invalid(_) => false,
     };
     let is_urgent = batch.is_some_and(|batch| batch.parsed.iter().all(is_finish));
     let calls = match batch {
@@ -120,7 +124,7 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
     let mut next = places.iter();
     let (mut requests, mut pending) =
         (Vec::with_capacity(parsed.len()), Vec::with_capacity(parsed.len()));
-    let mut voids = Vec::new();
+    let (mut voids, mut orders) = (Vec::new(), Vec::new());
     for operation in parsed {
         let (command, result) = match operation {
             ParsedOperation::Place => {
@@ -133,6 +137,11 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
                 }
                 let pending = PendingResult::Other(action, transitions::subject_of(&command));
                 (packed(*command), pending)
+            }
+            ParsedOperation::Cart(order) => {
+                orders.push((pending.len(), *order));
+                pending.push(PendingResult::Cart { was_sent: false, result: None });
+                continue;
             }
             ParsedOperation::Invalid(failure) => {
                 pending.push(PendingResult::Invalid(failure));
@@ -157,7 +166,7 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
     }
     complete_voids(state, voids, &mut replies, &mut failed, deadline).await;
     if !failed.is_empty() {
-        let sent = pending.iter_mut().filter(|one| !matches!(one, PendingResult::Invalid(_)));
+        let sent = pending.iter_mut().filter(|one| one.has_reply());
         for (at, one) in sent.enumerate() {
             if let Some(failure) = failed.remove(&at) {
                 let action = if let PendingResult::Other(action, _) = one {
@@ -168,6 +177,10 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
                 *one = PendingResult::Failed(action, Box::new(failure));
             }
         }
+    }
+    if !orders.is_empty() || replies.iter().any(needs_parts) {
+        Box::pin(carts::place_all(state, orders, (&places, &replies), &mut pending, deadline))
+            .await;
     }
     let deadline = shortage::review_deadline(deadline);
     let body = results(state, pending, &places, replies, call, deadline).await;
@@ -225,6 +238,8 @@ async fn complete_voids(
 pub(super) enum ParsedOperation {
     /// A placement; its data is in the packer.
     Place,
+    /// A placement with `lines`.
+    Cart(Box<CartOrder>),
     Other(HoldAction, Box<Command>),
     Invalid(Box<HttpError>),
 }
@@ -236,7 +251,23 @@ enum PendingResult {
     Other(HoldAction, Option<Box<Command>>),
     /// The failure replaces the reply.
     Failed(HoldAction, Box<HttpError>),
+    /// A cart, with its result once it is placed. One on a bundle was first sent without lines.
+    Cart {
+        was_sent: bool,
+        result: Option<Box<Result<Conclusion, HttpError>>>,
+    },
     Invalid(Box<HttpError>),
+}
+
+impl PendingResult {
+    fn has_reply(&self) -> bool {
+        !matches!(self, PendingResult::Invalid(_) | PendingResult::Cart { was_sent: false, .. })
+    }
+
+    /// Returns whether the operation's data is in the packer.
+    fn is_packed(&self) -> bool {
+        matches!(self, PendingResult::Place | PendingResult::Failed(HoldAction::Place, _))
+    }
 }
 
 /// Writes a [`bodies::BatchBody`].
@@ -261,6 +292,7 @@ async fn results(
             out.push(b',');
         }
         let mut reply = || replies.next().expect("one reply for each request, counted");
+        let mut lines = None;
         let result = match pending {
             PendingResult::Place => {
                 let reply = reply();
@@ -283,10 +315,21 @@ async fn results(
                 }
                 Err(advised(action, *failure))
             }
+            PendingResult::Cart { was_sent, result } => {
+                if was_sent {
+                    reply();
+                    places.next();
+                }
+                let decided = result.expect("every cart was placed").map(|done| {
+                    lines = done.lines;
+                    (done.answer, done.origin)
+                });
+                result_of(HoldAction::Place, decided)
+            }
             PendingResult::Invalid(failure) => Err(*failure),
         };
         let result = match result {
-            Ok((done, origin)) => ResultBody::done(done, origin, positions),
+            Ok((done, origin)) => ResultBody::done(done, lines, origin, positions),
             Err(mut failure) => {
                 sent.complete(&mut failure, at);
                 ResultBody::failed(failure, positions)
@@ -318,9 +361,10 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
     let key = fields.id_text("key").unwrap_or_default();
     if action == HoldAction::Place {
         let item = fields.required().id_text("item").unwrap_or_default();
-        if fields.list("lines").is_some() {
-            let rule = "cannot be used in a batch: place a cart with a call of its own";
-            fields.reject("lines", BrokenRule::Predicate(rule.into()));
+        if let Some(lines) = fields.list("lines").filter(|lines| !lines.is_empty()) {
+            let order = order::read(&mut fields, lines, NameRef { tenant, item: &item }, &key)?;
+            let order = order::checked(finish(fields, has_key, order)?)?;
+            return Ok(ParsedOperation::Cart(Box::new(order)));
         }
         let placement = PlaceFields::read(&mut fields);
         let placement = finish(fields, has_key, placement)?;

@@ -1,8 +1,9 @@
-//! Answers the request for a cart: a hold with `lines`. `service/carts` places it.
+//! Answers the request for a cart: a hold with `lines`, or on a bundle. `service/carts` places it.
 
 pub(super) mod order;
 pub(super) mod refusal;
 
+use super::holds::transitions::Conclusion;
 use super::holds::{HoldAction, respond};
 use super::problem::HttpError;
 use super::request::HttpCall;
@@ -10,13 +11,23 @@ use super::response::HandlerResult;
 use super::state::HttpState;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{Answer, Refusal, SchemaVersion};
+use crate::server::runtime::Instant;
 use crate::server::service::{CartDecision, CartError};
 
-/// `POST /v1/items/{item}/holds` with `lines`
+/// `POST /v1/items/{item}/holds` with `lines`, or on a bundle
 pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {
-    let deadline = call.deadline()?;
+    let Conclusion { answer, origin, lines } = conclude(state, order, call.deadline()?).await?;
+    respond(call, HoldAction::Place, answer, lines, &origin)
+}
+
+/// Places a cart, for single calls and batches alike.
+pub(super) async fn conclude(
+    state: &HttpState,
+    mut order: CartOrder,
+    deadline: Instant,
+) -> Result<Conclusion, HttpError> {
     state.require_schema("a hold with `lines`", SchemaVersion::FIFTH, deadline).await?;
-    let (decision, origin) = match state.gateway.place_cart(&order, deadline).await {
+    let (decision, origin) = match state.gateway.place_cart(&mut order, deadline).await {
         Ok(decided) => decided,
         Err(CartError::NotServing) => return Err(state.not_serving()),
         Err(CartError::Failed(reply)) => return Err(reply.into()),
@@ -36,5 +47,5 @@ pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) 
             return Err(failure.await);
         }
     };
-    respond(call, HoldAction::Place, Answer::Hold { hold, replayed }, lines, &origin)
+    Ok(Conclusion { answer: Answer::Hold { hold, replayed }, origin, lines })
 }

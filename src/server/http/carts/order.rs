@@ -10,20 +10,21 @@ use crate::server::ledger::cart::{CartOrder, LINES_MAX};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{NameRef, Place};
 
-/// Reads a placement with the given, non-empty `lines`.
+/// Reads a placement with the given, non-empty `lines`. The caller finishes `fields`, and passes
+/// the order to [`checked`].
 pub(crate) fn read<'a>(
-    mut fields: Fields<'a>,
+    fields: &mut Fields<'a>,
     lines: Vec<Json<'a>>,
     name: NameRef<'_>,
     key: &str,
-) -> Result<CartOrder, HttpError> {
+) -> Result<Option<CartOrder>, HttpError> {
     if lines.len() > LINES_MAX {
         return Err(HttpError::invalid("lines", format!("must have at most {LINES_MAX} elements")));
     }
     if !fields.has("buyer") {
         fields.reject("buyer", "is required for a hold with `lines`");
     }
-    let cart = read_hold(&mut fields, name, key);
+    let cart = read_hold(fields, name, key);
     let buyer = cart.as_ref().and_then(|cart| cart.buyer.as_ref());
     let read_line = |line: &mut Fields<'a>| {
         let item = line.required().id_text("item").unwrap_or_default();
@@ -41,13 +42,11 @@ pub(crate) fn read<'a>(
     for (at, json) in lines.into_iter().enumerate() {
         ordered.extend(fields.nested(&format!("lines.{at}"), json, read_line).flatten());
     }
-    let order = fields.finish_with(cart.map(|cart| CartOrder { cart, lines: ordered }))?;
-    refuse_repeated_units(&order)?;
-    Ok(order)
+    Ok(cart.map(|cart| CartOrder { cart, lines: ordered }))
 }
 
 /// Refuses a line that names a unit of an earlier part. The ledger checks within one part.
-fn refuse_repeated_units(order: &CartOrder) -> Result<(), HttpError> {
+pub(crate) fn checked(order: CartOrder) -> Result<CartOrder, HttpError> {
     let mut owners = BTreeMap::new();
     for (line, place) in order.parts() {
         let Some(UnitChoice::Named(ids)) = &place.options.choice else { continue };
@@ -59,7 +58,7 @@ fn refuse_repeated_units(order: &CartOrder) -> Result<(), HttpError> {
             }
         }
     }
-    Ok(())
+    Ok(order)
 }
 
 fn read_hold(fields: &mut Fields<'_>, name: NameRef<'_>, key: &str) -> Option<Place> {

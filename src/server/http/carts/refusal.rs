@@ -33,7 +33,7 @@ pub(super) async fn of_refused_line(
     let cause = is_cart_released.then(|| without_retry_advice(&refusal)).flatten();
     let (mut failure, outlook) = of_hold(state, line, refusal, origin, deadline).await;
     if !is_cart_released {
-        let failure = of_line(failure, at, &line.name.item);
+        let failure = of_ordered(failure, at, line);
         return reviewed(state, order, failure, (line, outlook), deadline).await;
     }
     // The key now answers with the released cart, so the line's own advice is wrong.
@@ -45,7 +45,7 @@ pub(super) async fn of_refused_line(
     if let Some(cause) = cause {
         failure.problem.detail = cause;
     }
-    let mut failure = of_line(failure, at, &line.name.item);
+    let mut failure = of_ordered(failure, at, line);
     let problem = &mut *failure.problem;
     let advice = "The cart was released; a new attempt needs a fresh key.";
     problem.detail = format!("{} {advice}", problem.detail).into();
@@ -79,6 +79,20 @@ async fn of_hold(
     let deadline = shortage::review_deadline(deadline);
     let outlook = shortage::review(state, request, &mut failure, deadline).await;
     (failure, outlook)
+}
+
+/// As [`of_line`], also for a line that the request does not have, because a bundle added it.
+fn of_ordered(mut failure: HttpError, at: usize, line: &Place) -> HttpError {
+    let item = &line.name.item;
+    if !line.is_part() {
+        return of_line(failure, at, item);
+    }
+    let problem = &mut *failure.problem;
+    // A resumed cart knows a deleted part only by its number.
+    let name = if item.is_empty() { String::new() } else { format!(" (`{item}`)") };
+    problem.detail = format!("A part of the bundle{name}: {}", problem.detail).into();
+    (problem.line, problem.item) = (Some(at), Some(item.clone()).filter(|it| !it.is_empty()));
+    failure
 }
 
 /// Marks a problem as that of a line, with the members `line` and `item`.

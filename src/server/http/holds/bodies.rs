@@ -83,11 +83,23 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = isize)]
     line_count: Option<usize>,
-    #[doc = "A cart's lines, in the order of the request. Omitted in lists, batches, receipts and \
-             problems, and if a line's shard did not answer in time."]
+    #[doc = "A cart's lines, in the order of the request, and then the parts of its bundles. \
+             Omitted in lists, receipts and problems, in a batch except for a placement, and if a \
+             line's shard did not answer in time."]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_items = 32, no_recursion)]
     lines: Option<Vec<HoldBody>>,
+    /// True for a line that the server added, because a bundle of the cart includes its item.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    included: bool,
+    /// True until a return of this bundle or whole cart has reached all its lines.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    returning: bool,
+    #[doc = "The indexes of the cart's lines that have kept units in such a return: shipped units, \
+             forgotten sales, or units of a spread item that were not to be restocked."]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false, max_items = 32)]
+    stayed_sold: Vec<usize>,
     /// The named units. A sold hold lists those that it still has.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, min_items = 1, max_items = 64)]
@@ -132,6 +144,10 @@ impl HoldBody {
             body.offered_at = facts.wait.and_then(|wait| wait.offered_at).map(Timestamp);
             (body.adjacent, body.ahead) = (facts.adjacent, facts.ahead);
             body.units = facts.units;
+            if let Some(bundle) = facts.bundle {
+                (body.included, body.returning) = (bundle.is_part(), bundle.is_returning());
+                body.stayed_sold = bundle.stayed_sold();
+            }
         }
         body
     }
@@ -195,6 +211,9 @@ impl HoldBody {
             gathering: false,
             line_count: None,
             lines: None,
+            included: false,
+            returning: false,
+            stayed_sold: Vec::new(),
             units: None,
             adjacent: None,
             ahead: None,

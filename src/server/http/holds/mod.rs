@@ -25,12 +25,13 @@ use super::response::{self, HandlerResult};
 use super::seats::{self, choice};
 use super::state::HttpState;
 use crate::api::UNITS_MAX;
+use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
     PlaceOptions, PlaceRef, Query, Release, Return, ReturnOptions, Ship,
 };
 use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::service::StockRequest;
+use crate::server::service::{StockRequest, needs_parts};
 use crate::server::shard::{Consistency, Statement};
 
 /// The longest `reference` and `reason` of a hold, in bytes.
@@ -116,8 +117,14 @@ impl<'a> PlaceFields<'a> {
         let reference = fields.text("reference", NOTE_BYTES_MAX);
         let choice = choice::read(fields, &mut quantity);
         let wait_ms = fields.ttl("wait_ms");
-        let mut options =
-            PlaceOptions { choice, wait_ms, cart: None, replaces: None, returns: None };
+        let mut options = PlaceOptions {
+            choice,
+            wait_ms,
+            cart: None,
+            replaces: None,
+            returns: None,
+            bundle: None,
+        };
         replacements::read(fields, &mut options);
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
     }
@@ -187,7 +194,8 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
     let mut fields = call.fields()?;
     if let Some(lines) = fields.list("lines").filter(|lines| !lines.is_empty()) {
-        let order = carts::order::read(fields, lines, NameRef { tenant, item: &item }, &key)?;
+        let order = carts::order::read(&mut fields, lines, NameRef { tenant, item: &item }, &key)?;
+        let order = carts::order::checked(fields.finish_with(order)?)?;
         return Box::pin(carts::place(state, call, order)).await;
     }
     let placement = PlaceFields::read(&mut fields);
@@ -196,6 +204,10 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let packed = PackedPlace::of(place);
     let statement = Statement::Command(PackedCommand::Place(packed));
     let mut reply = state.propose(call, statement).await?;
+    if needs_parts(&reply) {
+        let order = CartOrder { cart: place.owned(), lines: Vec::new() };
+        return Box::pin(carts::place(state, call, order)).await;
+    }
     if place.options.predecessor().is_some() {
         state.gateway.review_predecessor(place, &mut reply, call.deadline()?).await;
     }
@@ -221,9 +233,11 @@ pub(crate) async fn transition(
     let subject = transitions::subject_of(&command);
     let reply = state.submit(call, command).await?;
     let deadline = call.deadline()?;
-    let Conclusion { answer, origin, mut lines } =
+    let Conclusion { mut answer, origin, mut lines } =
         transitions::conclude(state, action, subject.as_deref(), reply, deadline).await?;
-    if lines.is_none() {
+    let has_time =
+        action != HoldAction::Return || state.gateway.settle_returns(&mut answer, deadline).await;
+    if lines.is_none() && has_time {
         lines = state.gateway.settle_answer(&answer, deadline).await;
     }
     respond(call, action, answer, lines, &origin)

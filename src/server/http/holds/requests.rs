@@ -65,7 +65,8 @@ placement! {
         replaces: Option<String>,
         /// Sold units of this item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
-        /// Further holds, placed all or none. Needs `buyer` and schema version 5.
+        /// Further holds, placed all or none. Needs `buyer` and schema version 5. The parts of
+        /// bundles are added by the server, and count towards the 32.
         #[schema(max_items = 32)]
         lines: Option<Vec<LineRequest>>,
     }
@@ -134,7 +135,7 @@ pub(crate) struct ReturnRequest {
     units: Option<Vec<String>>,
     /// False keeps the units off sale: they are written off, or blocked if they have names.
     restock: Option<bool>,
-    /// True also returns the lines of a cart.
+    /// True returns a whole cart: all unshipped units of it and of its lines.
     lines: Option<bool>,
 }
 
@@ -201,6 +202,9 @@ enum OperationRequest {
         replaces: Option<String>,
         /// Sold units of this item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
+        /// Further holds, placed all or none. Needs `buyer`.
+        #[schema(max_items = 32)]
+        lines: Option<Vec<LineRequest>>,
     },
     /// Moves a hold's deadline.
     Extend {
@@ -249,7 +253,7 @@ enum OperationRequest {
         units: Option<Vec<String>>,
         /// False keeps the units off sale: they are written off, or blocked if they have names.
         restock: Option<bool>,
-        /// True also returns the lines of a cart.
+        /// True returns a whole cart: all unshipped units of it and of its lines.
         lines: Option<bool>,
     },
     /// Voids a placing key permanently.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::bundles::IncludedItem;
 use super::draw::DrawSource;
 use super::settings::WaitingList;
 use crate::api::{
@@ -52,6 +53,11 @@ pub(crate) struct ItemRequest {
     draw: Option<DrawSource>,
     #[schema(nullable = false)]
     waiting: Option<WaitingList>,
+    #[doc = "Makes the item a bundle: each of its units also takes units of these counted items. A \
+             bundle's definition must repeat it; `[]` makes the item an ordinary one. It can be \
+             added while no unit is held or sold. Needs schema version 6."]
+    #[schema(nullable = false, max_items = 32)]
+    includes: Option<Vec<IncludedItem>>,
 }
 
 /// An item.
@@ -103,6 +109,10 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     waiting: Option<WaitingList>,
+    /// The parts, if the item is a bundle.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, max_items = 32)]
+    includes: Option<Vec<IncludedItem>>,
     /// After a change of a tracked item: the units that have shipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -133,7 +143,7 @@ impl From<ItemView> for ItemBody {
             (false, Mode::Closed) => (ItemState::Closed, None),
         };
         let definition = view.definition;
-        let ItemSettings { draw, waiting } = definition.settings;
+        let ItemSettings { draw, waiting, includes } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
                 (name, RegionSpec { quota, floor, buckets })
@@ -165,6 +175,7 @@ impl From<ItemView> for ItemBody {
             buyer_required: definition.buyer_required,
             draw: draw.map(|draw| DrawSource { source: draw.source }),
             waiting: waiting.map(WaitingList::from),
+            includes: includes.map(|parts| parts.into_iter().map(IncludedItem::from).collect()),
             metadata: definition.metadata,
             layout: Layout { home_shard: view.home.0, buckets: buckets.collect() },
             created_at: time(view.created_at),
@@ -200,8 +211,12 @@ pub(crate) struct StockBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub paused_reason: Option<String>,
-    /// Units that a placement could take.
+    /// Units that a placement could take. For a bundle, no more than its parts allow.
     pub available: u64,
+    /// The part that allows fewer units of a bundle than the bundle itself has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub limited_by: Option<String>,
     /// Units held.
     pub held: u64,
     /// Units sold.

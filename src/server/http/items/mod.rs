@@ -3,6 +3,7 @@
 pub(super) mod adjustments;
 pub(super) mod audit;
 pub(super) mod bodies;
+pub(super) mod bundles;
 pub(super) mod conditions;
 pub(super) mod draw;
 pub(super) mod layout;
@@ -83,6 +84,9 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     state.require_storable(&[&name.item], call.deadline()?).await?;
     if definition.settings.draw.is_some() {
         Box::pin(draw::check_addition(state, call, &name)).await?;
+    }
+    if let Some(parts) = &definition.settings.includes {
+        Box::pin(bundles::check_parts(state, call, &name, parts)).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
     if planted(Fault::LimitFollowsStock) && total.is_some() && define.definition.settings.is_empty()

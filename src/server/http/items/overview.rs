@@ -7,12 +7,14 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::StockBody;
+use super::bundles::LocalParts;
 use super::stock::sum_stock;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::readings::NameReadings;
 use crate::server::http::request::{HttpCall, Parameters};
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
+use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::{NameRef, ShardId};
 use crate::server::service::LocalStock;
 
@@ -61,7 +63,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Some(_) => return Err(parameters.wrong("order", "`name` or `busy`")),
     };
     let next_cursor = response::truncate_page(&mut names, limit).cloned();
-    let items = names.iter().filter_map(|item| stock_of(state, NameRef { tenant, item }, &shards));
+    let mut parts = LocalParts::new(state, tenant, &shards);
+    let items = names.iter().filter_map(|item| Some(parts.stock_of(item)?.0));
     response::ok(&StockList { items: items.collect(), next_cursor })
 }
 
@@ -90,21 +93,25 @@ fn stock_of_named(
     shards: &[ShardId],
 ) -> Vec<StockBody> {
     let mut items: Vec<StockBody> = Vec::new();
+    let mut parts = LocalParts::new(state, tenant, shards);
     for readings in named {
-        let stock = |item: &String| stock_of(state, NameRef { tenant, item }, shards);
-        let found = readings.iter().find_map(stock);
+        let found = readings.iter().find_map(|item| Some(parts.stock_of(item)?.0));
         items.extend(found.filter(|it| items.iter().all(|earlier| earlier.item != it.item)));
     }
     items
 }
 
-/// Sums an item's buckets. Returns `None` if the item has just been deleted.
-fn stock_of(state: &HttpState, name: NameRef<'_>, shards: &[ShardId]) -> Option<StockBody> {
-    let LocalStock { at_home, parts, facts, waiting, mark, has_named_units } =
+/// Sums an item's buckets, and adds a bundle's parts. Returns `None` if there is no such item.
+pub(super) fn own_stock(
+    state: &HttpState,
+    name: NameRef<'_>,
+    shards: &[ShardId],
+) -> Option<(StockBody, Vec<BundlePart>)> {
+    let LocalStock { at_home, parts, facts, waiting, mark, has_named_units, includes } =
         state.gateway.local_stock(name, shards)?;
     let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false).with_facts(facts);
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));
-    Some(StockBody { mark, named_units: has_named_units, ..stock.with_list(waiting) })
+    Some((StockBody { mark, named_units: has_named_units, ..stock.with_list(waiting) }, includes))
 }

@@ -1,9 +1,9 @@
-//! Reads and shows the members of an item that need schema version 5.
+//! Reads and shows the members of an item that need schema version 5 or later.
 
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::draw;
+use super::{bundles, draw};
 use crate::server::http::request::fields::Fields;
 use crate::server::ledger::{ItemSettings, WaitingRules};
 
@@ -11,6 +11,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
     ItemSettings {
         draw: fields.object("draw", draw::read_rules),
         waiting: fields.object("waiting", read_waiting),
+        includes: bundles::read(fields),
     }
 }
 

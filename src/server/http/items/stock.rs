@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 
 use super::bodies::StockBody;
+use super::bundles::{self, LocalParts};
 use crate::api::{self, ProblemKind, SaleState};
 use crate::server::http::items;
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
+use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::{
     Availability, Found, ItemName, Mode, Query, SchemaVersion, ShardId, StockFacts,
 };
@@ -26,7 +28,23 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
         Some("buckets") => true,
         Some(_) => return Err(parameters.wrong("detail", "`buckets`")),
     };
-    let name = call.item()?;
+    let (mut stock, includes, mut origin) =
+        read_own(state, call, call.item()?, consistency, detail).await?;
+    if !includes.is_empty() {
+        Box::pin(bundles::limit_stock(state, call, (&mut stock, &includes), consistency)).await?;
+        origin.commit = None;
+    }
+    Ok(response::json(StatusCode::OK, &stock, &origin))
+}
+
+/// Reads an item's own stock, and its parts if it is a bundle.
+pub(super) async fn read_own(
+    state: &HttpState,
+    call: &HttpCall,
+    name: ItemName,
+    consistency: Consistency,
+    detail: bool,
+) -> Result<(StockBody, Vec<BundlePart>, Origin), HttpError> {
     let (item, _) = state.find_item(call, &name, consistency).await?;
     let shards = shards_of(&item);
     let found = find_stock(state, call, &name, &shards, consistency).await?;
@@ -63,7 +81,7 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
         Some(facts) => answer.with_facts(facts),
         None => StockBody { revision: Some(item.revision), ..answer },
     };
-    Ok(response::json(StatusCode::OK, &answer, &home_origin))
+    Ok((answer, item.definition.settings.includes.unwrap_or_default(), home_origin))
 }
 
 /// Reads an item's stock on each shard, with its shipments if every node can tell them.
@@ -126,6 +144,7 @@ pub(super) fn sum_stock(
         state,
         paused_reason,
         available: sum.available,
+        limited_by: None,
         held: sum.held,
         sold: sum.sold,
         in_transit,
@@ -169,7 +188,8 @@ pub(crate) async fn sold_out(state: &HttpState, call: &HttpCall) -> HandlerResul
     let after = items::cursor(state, call, &parameters, Consistency::Local).await?;
     let shards = state.all_shards()?;
     // One extra entry shows whether there is a next page.
-    let query = Query::SoldOut { tenant: call.tenant()?.to_owned(), after, limit: limit + 1 };
+    let (tenant, wanted) = (call.tenant()?, limit + 1);
+    let query = Query::SoldOut { tenant: tenant.to_owned(), after: after.clone(), limit: wanted };
     let mut items = Vec::new();
     for found in state.find_all(call, &shards, &query, Consistency::Local).await? {
         let Found::SoldOut(some) = found else { return Err(HttpError::unexpected(&found)) };
@@ -179,7 +199,12 @@ pub(crate) async fn sold_out(state: &HttpState, call: &HttpCall) -> HandlerResul
             may_return: one.may_return,
         }));
     }
+    // The bundles come first, so their entries replace those for their own stock.
+    let bundles =
+        LocalParts::new(state, tenant, &shards).sold_out(after.as_deref(), wanted as usize);
+    items.splice(0..0, bundles);
     items.sort_by(|a, b| a.item.cmp(&b.item));
+    items.dedup_by(|later, first| later.item == first.item);
     let next_cursor = response::truncate_page(&mut items, limit).map(|item| item.item.clone());
     let body = response::to_json(&api::SoldOut { items, next_cursor });
     // The tag is a hash of the body, so equal lists have equal tags on every node.

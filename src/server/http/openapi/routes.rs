@@ -230,7 +230,7 @@ pub(crate) fn return_hold() -> RouteDoc {
         .example(json!({"quantity": 1}))
         .or(&ENDED)
         .or(&[K::HoldNotSold])
-        .or(&[HOLD_WAITING, HOLD_SHIPPED])
+        .or(&[HOLD_WAITING, HOLD_SHIPPED, PART_OF_CART])
 }
 
 pub(crate) fn ship_hold() -> RouteDoc {

@@ -24,8 +24,8 @@ pub(crate) const PART_OF_CART: ProblemType = ProblemType {
     retryable: false,
     retry_same_key: false,
     explanation: "A line is extended, confirmed and released with its cart. Send the call to the \
-                  hold that `cart` names. Only a return or a shipment acts on a line. Nothing \
-                  was changed.",
+                  hold that `cart` names. Only a return or a shipment acts on a line, and a part \
+                  of a bundle is returned only with its bundle. Nothing was changed.",
 };
 
 pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
@@ -62,6 +62,14 @@ pub(crate) fn not_sold_for_shipping(hold: HoldView) -> HttpError {
 pub(super) fn gathering() -> HttpError {
     let detail = "The cart is still gathering its lines. Repeat the placing call with its key.";
     HttpError::new(HOLD_GATHERING, detail)
+}
+
+pub(super) fn part_of_bundle(cart: HoldId) -> HttpError {
+    let detail = format!(
+        "The hold is a part of a bundle in the cart {cart}, and comes back with that bundle. \
+         Return the bundle's hold."
+    );
+    ProblemBody { cart: Some(cart.to_string()), ..ProblemBody::new(PART_OF_CART, detail) }.into()
 }
 
 pub(super) fn part_of_cart(cart: HoldId) -> HttpError {

@@ -11,6 +11,7 @@ use crate::server::http::{access, response};
 use crate::server::ledger::{HoldState, HoldView, Refusal, UnixMs};
 
 const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
+const INCLUDES_CHANGED: &str = "The item's `includes` changed during the call.";
 
 impl From<Refusal> for HttpError {
     fn from(refused: Refusal) -> HttpError {
@@ -45,6 +46,11 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::Gathering => return holds::gathering(),
         Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
         Refusal::HoldShipped { hold } => return holds::shipped(*hold),
+        Refusal::PartOfBundle { cart } => return holds::part_of_bundle(cart),
+        Refusal::Unexpanded { .. } => {
+            let detail = format!("{INCLUDES_CHANGED} Nothing was taken: retry with the same key.");
+            ProblemBody { detail: detail.into(), ..paused("moving") }
+        }
         Refusal::SoldOut { may_return } => sold_out(may_return),
         Refusal::InsufficientStock { available } => insufficient_stock(available),
         Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),
@@ -121,6 +127,8 @@ pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str
         Some(draws::why_not_admitted(excluded).into())
     } else if let Refusal::InsufficientStock { available } = refused {
         Some(why_insufficient(*available).into())
+    } else if let Refusal::Unexpanded { .. } = refused {
+        Some(INCLUDES_CHANGED.into())
     } else if let Refusal::ItemPaused { reason } = refused {
         Some(why_paused(reason.word()).into())
     } else {
@@ -231,7 +239,7 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
         }
         HoldState::Returned if kind == K::HoldConfirmed => {
             "The cart is sold. Its own units were returned, but not all its lines: read the cart \
-             to see them, and return each by its own id."
+             to see them, and return each by its own id, or all with `\"lines\": true`."
                 .to_owned()
         }
         HoldState::Released | HoldState::Returned => {

@@ -22,6 +22,8 @@ struct Retention {
     retired: bool,
     /// The time until which a deleted item's empty buckets are kept.
     erase_after: u64,
+    /// Whether a returned cart is kept like a sale, because its lines may be sold.
+    keeps_carts: bool,
 }
 
 impl Retention {
@@ -83,6 +85,7 @@ impl Ledger {
             sales_ms: lifetime_ms.saturating_add(longer),
             retired,
             erase_after,
+            keeps_carts: self.has_v6_rules(),
         }
     }
 
@@ -185,7 +188,7 @@ impl Bucket {
                     self.holds.forget_slot[usize::from(compacted)] = 0;
                     continue;
                 };
-                self.forget_or_compact(slot, sequence, retention.retired, context);
+                self.forget_or_compact(slot, sequence, retention, context);
                 done = done.saturating_add(1);
             }
         }
@@ -213,7 +216,7 @@ impl Bucket {
         &mut self,
         slot: u16,
         sequence: u64,
-        retired: bool,
+        retention: Retention,
         context: &mut LedgerContext,
     ) {
         let Some(summary) = self.slot(slot).and_then(|records| records.summary(sequence)) else {
@@ -223,7 +226,10 @@ impl Bucket {
         if status.is_live() {
             self.sweep(slot, sequence, context);
         }
-        if status == RecordStatus::Sold && !compacted && !retired {
+        let has_sold_lines = status == RecordStatus::Returned
+            && retention.keeps_carts
+            && self.record(slot, sequence).is_some_and(|record| record.may_have_sold_lines());
+        if (status == RecordStatus::Sold || has_sold_lines) && !compacted && !retention.retired {
             self.compact(slot, sequence, context);
         } else {
             self.forget(slot, sequence, context);

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{CartRole, CartTerms, LinePart, LineSite, line_key};
+use super::{BundleRole, CartRole, CartTerms, LinePart, LineSite, line_key};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::page::value;
 use crate::server::ledger::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::server::ledger::{
-    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Place, PlaceRef, Refusal,
-    UnixMs,
+    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Place, PlaceOptions,
+    PlaceRef, Refusal, UnixMs,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -37,7 +37,7 @@ impl Place {
     fn hash(&self, seed: u64) -> u64 {
         let line = (&self.name.item, &self.region, self.quantity, &self.reference);
         let mut bytes = value::to_bytes(&line).unwrap_or_default();
-        self.options.write_identity(&mut bytes);
+        PlaceOptions { bundle: None, ..self.options.clone() }.write_identity(&mut bytes);
         xxh3_64_with_seed(&bytes, seed)
     }
 }
@@ -51,7 +51,7 @@ pub(crate) struct CartOrder {
 
 impl CartOrder {
     fn hash(&self) -> u64 {
-        self.lines.iter().fold(0, |hash, line| line.hash(hash))
+        self.lines.iter().filter(|line| !line.is_part()).fold(0, |hash, line| line.hash(hash))
     }
 
     /// Covers the cart's own request too, because its record shows only the units chosen for it.
@@ -125,6 +125,8 @@ pub(crate) enum CartOutcome {
     LineRefused { refused: LineRefusal, cart: Option<Box<HoldView>> },
     /// The cart's own shard refused.
     Refused(Refusal),
+    /// The key has a gathering cart with other added lines. See [`CartDriver::resume`].
+    OtherParts(Box<HoldView>),
 }
 
 #[derive(Debug, Clone)]
@@ -144,6 +146,17 @@ impl<'a> CartDriver<'a> {
     pub(crate) fn new(order: &'a CartOrder, survey: CartSurvey) -> CartDriver<'a> {
         let (turns, lines) = ((0..order.lines.len()).collect(), vec![None; order.lines.len()]);
         CartDriver { order, survey, seated: None, turns, cart: None, lines }
+    }
+
+    /// Continues a gathering cart. `refused` is the result of [`CartOrder::expand_as`].
+    pub(crate) fn resume(
+        order: &'a CartOrder,
+        cart: Box<HoldView>,
+        refused: Option<LineRefusal>,
+    ) -> CartDriver<'a> {
+        let (sites, doubtful) = (Vec::new(), Vec::new());
+        let survey = CartSurvey { sites, life_ms: 0, doubtful, refused, open_by: cart.now };
+        CartDriver { cart: Some(cart), ..CartDriver::new(order, survey) }
     }
 
     /// Sends these lines in this order, after the others.
@@ -169,7 +182,7 @@ impl<'a> CartDriver<'a> {
             Some(own) => (own, order.seated_hash()),
             None => (&order.cart, order.hash()),
         };
-        let role = if survey.refused.is_some() {
+        let role = if survey.refused.is_some() || order.lines.is_empty() {
             // An earlier attempt may hold the line's units, so the key is checked after the line.
             CartRole::Probe { request }
         } else if survey.doubtful.is_empty() {
@@ -196,7 +209,13 @@ impl<'a> CartDriver<'a> {
         let missing = self.turns.iter().filter(|at| self.lines[**at].is_none());
         let command = |&at: &usize| {
             let role = CartRole::Line { part, bucket: sites.get(at)?.bucket, life_ms };
-            Some((CartStep::Line(at), self.order.lines[at].command(&line_key(&cart.id, at), role)))
+            let mut command = self.order.lines[at].command(&line_key(&cart.id, at), role);
+            if let Command::Place(place) = &mut command
+                && let Some(BundleRole::Line { parts, .. }) = place.options.bundle.as_deref_mut()
+            {
+                *parts = cart.parts_of(Some(u8::try_from(at).ok()?));
+            }
+            Some((CartStep::Line(at), command))
         };
         missing.filter_map(command).collect()
     }
@@ -250,10 +269,16 @@ impl<'a> CartDriver<'a> {
             if !hold.is_gathering() {
                 return Some(CartOutcome::Known(hold));
             }
+            if !self.order.is_expanded_as(&hold) && !planted(Fault::ResumesOtherParts) {
+                return Some(CartOutcome::OtherParts(hold));
+            }
             (self.cart, self.survey.refused) = (Some(hold), None);
             None
         } else if let Answer::Refused(refusal) = answer {
             Some(CartOutcome::Refused(refusal))
+        } else if self.order.lines.is_empty() {
+            // The item was a bundle when the placement was first sent, and is none now.
+            Some(CartOutcome::Refused(Refusal::Unexpanded { includes: Vec::new() }))
         } else {
             self.line_refused(None)
         }

@@ -1,6 +1,7 @@
 //! A shard's unfinished carts and lines. Derived from the records, and never stored.
 //!
 //! A line is *unfinished* while it is held, and a cart until its lines have acknowledged its end.
+//! Either is unfinished again until its lines have acknowledged a return (`returns.rs`).
 //! An unfinished record is not forgotten, and its item cannot be deleted.
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ pub(crate) type RecordAddress = (BucketRef, u16, u64);
 pub(crate) struct CartIndex {
     /// The number of unfinished records by bucket and hour of placement.
     pub(in crate::server::ledger) unfinished: BTreeMap<(BucketRef, u64), u64>,
-    /// The carts that owe their lines an end, each with the ledger time of its decision or load.
+    /// The holds that owe lines an end or a return, each with the time of its decision or load.
     pub(in crate::server::ledger) owing: BTreeMap<RecordAddress, UnixMs>,
 }
 
@@ -39,11 +40,13 @@ impl CartShare {
         }
         let is_held = record.status == RecordStatus::Held;
         let is_cart = record.parts.get::<CartPart>().is_some_and(|cart| !cart.lines_ended);
-        let is_unfinished = (is_cart && !planted(Fault::ForgetsOwingCart))
+        let owes_returns = record.owes_returns();
+        let is_unfinished = owes_returns
+            || (is_cart && !planted(Fault::ForgetsOwingCart))
             || (is_held && record.parts.has::<LinePart>() && !planted(Fault::ForgetsHeldLine));
         CartShare {
             unfinished: is_unfinished.then_some(record.placed_at / HOUR_MS),
-            owes: is_cart && (!is_held || planted(Fault::ClockEndsLines)),
+            owes: owes_returns || (is_cart && (!is_held || planted(Fault::ClockEndsLines))),
         }
     }
 }
@@ -103,7 +106,7 @@ impl Ledger {
         Some(self.view(item, bucket, slot, sequence, &record))
     }
 
-    /// Iterates over the carts that owe their lines an end, from the one behind `after`.
+    /// Iterates over the holds that owe lines an end or a return, from the one behind `after`.
     pub(crate) fn owing_carts(
         &self,
         after: Option<RecordAddress>,
@@ -113,7 +116,7 @@ impl Ledger {
         owing.filter_map(|(at, _)| Some((*at, self.view_at(*at)?)))
     }
 
-    /// Returns the number of carts that owe their lines an end, and the time of the oldest debt.
+    /// Returns the number of [`Ledger::owing_carts`], and the time of the oldest debt.
     pub(crate) fn cart_backlog(&self) -> (usize, Option<UnixMs>) {
         let owing = &self.context.carts.owing;
         (owing.len(), owing.values().min().copied())

@@ -11,19 +11,30 @@
 //!
 //! Every step can be repeated by any node. A line leaves `held` only in step 5, which follows only
 //! a final decision. A gathered cart therefore has all its lines, whatever the clocks say.
+//!
+//! `bundle.rs` describes the lines that the server adds, and `returns.rs` the steps after a sale.
 
 mod broken;
+mod bundle;
 mod driver;
+mod expansion;
 pub(super) mod index;
+mod lost_returns;
 mod recovery;
+mod returns;
 mod rules;
 
 pub(crate) use self::broken::{BrokenCart, CartHold, orphaned_lines};
+pub(crate) use self::bundle::{BundleFacts, BundleLine, BundlePart, BundleRole, PART_UNITS_MAX};
 pub(crate) use self::driver::{
     CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal,
 };
 pub(crate) use self::index::RecordAddress;
+pub(crate) use self::lost_returns::{LostReturn, reconcile_returns};
 pub(crate) use self::recovery::reconcile_carts;
+#[cfg(test)]
+pub(crate) use self::returns::LineReceipt;
+pub(crate) use self::returns::{OwedReturns, ReturnDebt, ReturnDelivery, ReturnTotals};
 
 use serde::{Deserialize, Serialize};
 
@@ -138,9 +149,10 @@ impl HoldView {
         self.facts.as_ref().is_some_and(|facts| facts.is_gathering)
     }
 
-    /// Returns whether the hold is a cart whose own units were all returned. Its lines stay sold.
+    /// Returns whether the hold is a cart whose own units were all returned. Its requested lines
+    /// may still be sold.
     pub(crate) fn is_returned_cart(&self) -> bool {
-        self.state == HoldState::Returned && self.cart().is_some()
+        self.state == HoldState::Returned && self.requested_lines() > 0
     }
 
     /// Returns a cart's lines, in the order of the request.
@@ -165,6 +177,11 @@ impl HoldView {
             HoldState::Returned => Some(!planted(Fault::ReturnReleasesLines)),
             HoldState::Released | HoldState::Expired => Some(false),
         }
+    }
+
+    /// As [`HoldView::sells_lines`], for a cart whose lines have not all acknowledged its end.
+    pub(crate) fn owed_end(&self) -> Option<bool> {
+        self.cart().filter(|cart| !cart.lines_ended).and_then(|_| self.sells_lines())
     }
 
     /// Returns the command of step 6 for a cart on `shard`.

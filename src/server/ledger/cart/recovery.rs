@@ -8,7 +8,8 @@ use super::index::CartShare;
 use super::{LinePart, LineRef, LineSite, RecordAddress};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{
-    Batch, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger, LogIndex, Release,
+    Answer, Batch, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger, LogIndex,
+    Precheck, Release,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -94,8 +95,16 @@ impl Ledger {
         Some(self.buckets.get(&at.0)?.record(at.1, at.2)?.parts.get::<LinePart>()?.cart)
     }
 
-    fn apply_now(&mut self, commands: Vec<Command>) {
+    fn apply_now(&mut self, commands: Vec<Command>) -> Vec<Answer> {
         let next = LogIndex(self.applied().0.saturating_add(1));
-        self.apply_entry(next, &Batch { stamp: self.now(), commands });
+        self.apply_entry(next, &Batch { stamp: self.now(), commands })
+    }
+
+    /// Answers a command, with an entry only if it needs one.
+    pub(super) fn decide_now(&mut self, command: Command) -> Answer {
+        match self.precheck(&command) {
+            Precheck::Answer(answer) => answer,
+            Precheck::Admit(_) => self.apply_now(vec![command]).pop().unwrap_or(Answer::Noted),
+        }
     }
 }

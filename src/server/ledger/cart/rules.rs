@@ -28,6 +28,10 @@ impl HoldRecord<'_> {
             CartRole::Line { .. } => None,
         });
         let known = self.parts.get::<CartPart>().map(|cart| cart.terms.request);
+        if role.is_none() && known.is_some() && !self.has_requested_lines() {
+            // The key has a bundle's cart, which only the cart protocol can replay or complete.
+            return refuse(Refusal::Unexpanded { includes: Vec::new() });
+        }
         check_retry((requested != known).then_some("lines"))
     }
 }
@@ -95,7 +99,11 @@ impl Ledger {
                 plan.expires_at = Some(if expires { part.latest.0 } else { u64::MAX });
             }
         }
-        Ok(())
+        place
+            .options
+            .bundle
+            .as_ref()
+            .map_or(Ok(()), |bundle| bundle.add_part(role, &mut plan.parts))
     }
 
     /// Refuses an operation that would separate a cart from its lines.
@@ -105,8 +113,19 @@ impl Ledger {
         arguments: HoldOperation,
     ) -> Checked<()> {
         let (record, now) = (&hold.record, self.now().0);
-        if record.parts.is_empty() || matches!(arguments, HoldOperation::Return { .. }) {
+        if let HoldOperation::Confirm { reacquire: true, .. } = arguments
+            && hold.item.is_bundle()
+            && record.status_at(now) == RecordStatus::Expired
+            && !record.parts.has::<CartPart>()
+        {
+            // The hold is older than `includes`, and would be sold without the parts.
+            return self.ended(hold);
+        }
+        if record.parts.is_empty() {
             return Ok(());
+        }
+        if let HoldOperation::Return { options, .. } = arguments {
+            return record.check_own_return(options);
         }
         if let Some(LinePart { cart, .. }) = record.parts.get() {
             return refuse(Refusal::PartOfCart { cart });
@@ -154,6 +173,17 @@ impl Ledger {
         }
         let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
         Answer::Hold { hold, replayed: false }
+    }
+
+    /// Replaces a record's parts without a new revision, so that the change is no event.
+    pub(in crate::server::ledger) fn set_parts(
+        &mut self,
+        at: RecordAddress,
+        parts: Option<&OwnedParts>,
+    ) {
+        if let Some(bucket) = self.buckets.get_mut(&at.0) {
+            bucket.update_with(at.1, at.2, None, parts, &mut self.context, |_| {});
+        }
     }
 
     pub(in crate::server::ledger) fn release_at(&mut self, at: RecordAddress) -> Answer {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::prelude::*;
-use crate::server::ledger::item::definition::{DEFAULT_REGION, ITEMS_MAX};
+use crate::server::ledger::item::definition::{DEFAULT_REGION, ITEMS_MAX, StoredDefinition};
 use crate::server::ledger::item::layout::{NewRegion, check_floor, extended, require_in};
 use crate::server::ledger::item::lookup::first_bucket;
 
@@ -101,7 +101,7 @@ impl Ledger {
             }
             let regions = regions(total)?;
             let buckets = regions.iter().map(|region| region.shards.len()).sum();
-            self.check_settings(&define.definition, None, buckets)?;
+            self.check_settings(define, None, buckets)?;
             return Ok(DefinePlan::Create(regions));
         };
         let record = &item.record;
@@ -116,10 +116,10 @@ impl Ledger {
         if !define.regions.is_empty() && define.regions != home.plans.to_tree() {
             return infeasible("regions", Obstacle::FixedRegions);
         }
-        if define.definition == record.definition.to_definition() {
+        if StoredDefinition::new(define.definition.clone()) == record.definition {
             return self.item_unchanged(key);
         }
-        self.check_settings(&define.definition, found, record.layout.len())?;
+        self.check_settings(define, found, record.layout.len())?;
         Ok(DefinePlan::Change(key))
     }
 

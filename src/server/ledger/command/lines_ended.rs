@@ -30,11 +30,9 @@ impl Handler for LinesEnded {
         Ok((hold.address(), parts))
     }
 
-    fn apply(_: &Self, ((key, slot, sequence), parts): Self::Plan, ledger: &mut Ledger) -> Answer {
-        if let Some(bucket) = ledger.buckets.get_mut(&key) {
-            bucket.update_with(slot, sequence, None, Some(&parts), &mut ledger.context, |_| {});
-        }
-        ledger.schedule_forgetting(key);
+    fn apply(_: &Self, (at, parts): Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.set_parts(at, Some(&parts));
+        ledger.schedule_forgetting(at.0);
         Answer::Noted
     }
 }

@@ -32,6 +32,7 @@ mod finish_units;
 mod gathered;
 mod irregular;
 mod lines_ended;
+mod lines_returned;
 mod lower_abort;
 mod lower_begin;
 mod lower_commit;
@@ -45,6 +46,7 @@ mod record_actions;
 mod release;
 mod remove_webhook;
 mod retire;
+mod return_line;
 mod return_units;
 mod return_with;
 mod scope;
@@ -75,6 +77,7 @@ pub use self::{
     webhook_reached::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
+pub use self::{lines_returned::*, return_line::*};
 
 use serde::{Deserialize, Serialize};
 
@@ -276,6 +279,10 @@ commands! {
     6 Count(Count),
     /// Returns sold units, with options.
     6 ReturnWith(ReturnWith),
+    /// Returns units of a line with its bundle or its whole cart.
+    6 ReturnLine(ReturnLine),
+    /// Records that a hold's lines have acknowledged its returns.
+    6 LinesReturned(LinesReturned),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

@@ -154,7 +154,8 @@ impl Ledger {
     }
 
     fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
-        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _ } = place.options;
+        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _, bundle: _ } =
+            place.options;
         validate::quantity("quantity", place.quantity)?;
         validate::reference("reference", place.reference)?;
         if place.ttl_ms == Some(0) {
@@ -182,6 +183,7 @@ impl Ledger {
         if let Some(predecessor) = place.options.predecessor() {
             return self.plan_replacement(place, predecessor, (location, item, bucket));
         }
+        item.check_expanded(place, bucket)?;
         self.check_on_sale(item, location.region)?;
         if !(planted(Fault::CartSkipsWindow) && cart.is_some() && !is_line_key(place.key)) {
             self.check_sale_window(item)?;
@@ -210,7 +212,8 @@ impl Ledger {
 
     /// Answers a known key with the current state of its hold.
     fn replay<T>(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<T> {
-        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _ } = place.options;
+        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _, bundle: _ } =
+            place.options;
         let record = &hold.record;
         let status = record.status_at(self.context.now.0);
         if status == RecordStatus::Voided {

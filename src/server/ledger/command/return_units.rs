@@ -1,8 +1,9 @@
 //! Returns sold units that have not shipped.
 
 use super::prelude::*;
+use crate::server::ledger::cart::ReturnTotals;
 use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
-use crate::server::ledger::record::{HoldOperation, OPERATIONS_MAX, RecordStatus};
+use crate::server::ledger::record::{HoldOperation, HoldRecord, OPERATIONS_MAX, RecordStatus};
 
 /// Brings sold units back to stock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +52,9 @@ impl Return {
         let arguments = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0), options };
         let (hold, operation) =
             ledger.operation(&returned.hold, &returned.tenant, &returned.key, arguments)?;
+        if let Some(change) = hold.return_only_lines(operation, options) {
+            return Ok(change);
+        }
         let record = hold.record;
         if record.status_at(ledger.context.now.0) != RecordStatus::Sold {
             return ledger.ended(&hold);
@@ -66,9 +70,17 @@ impl Return {
         if options.write_off {
             hold.item.check_write_off()?;
         }
-        let has_room = units == unshipped || record.receipts_used() < OPERATIONS_MAX;
-        require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")?;
-        let parts = hold.return_units(units, named)?;
+        let check_room = |record: HoldRecord<'_>| {
+            let has_room = units == unshipped || record.receipts_used() < OPERATIONS_MAX;
+            require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")
+        };
+        check_room(record)?;
+        let totals = ReturnTotals::of(units, options.write_off);
+        let whole = options.lines.then_some(options.write_off);
+        let parts = record.owe_returns(hold.return_units(units, named)?, totals, whole);
+        if let Some(parts) = &parts {
+            check_room(HoldRecord { parts: parts.borrowed(), ..record })?;
+        }
         Ok(Transition { parts, ..hold.change(operation, HoldEffect::Return { units }) })
     }
 }

@@ -35,7 +35,8 @@ impl Handler for ReturnWith {
 
     fn check(with: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let ReturnWith { returned, units, options } = with;
-        require(!options.lines, "lines", "is not supported")?;
+        let rule = "cannot be combined with `quantity` or `units`: it returns the whole cart";
+        require(!options.lines || returned.quantity.is_none(), "lines", rule)?;
         let plan = |named| Return::plan(returned, named, *options, ledger);
         let Some(ids) = units else { return plan(None) };
         let Return { hold, tenant, key, quantity } = returned;

@@ -289,12 +289,13 @@ impl Ledger {
         }
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
         // The general path sets the retention timer for the first hold, and handles earmarks,
-        // waiting lists and named units.
+        // waiting lists, named units and bundles.
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
             || bucket.holds.generations.is_empty()
             || bucket.earmark > 0
             || (bucket.excess() > 0 && !planted(Fault::RunSellsExcess))
             || bucket.hall.is_some()
+            || (item.is_bundle() && !planted(Fault::RunSkipsParts))
             || (self.context.waiting.has(bucket.key) && !planted(Fault::RunPassesList))
         {
             return None;

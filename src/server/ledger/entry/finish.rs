@@ -6,7 +6,6 @@
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::item::{ItemKey, StoredItem};
-use crate::server::ledger::page::value::encode_value_page;
 use crate::server::ledger::page::{PageId, PageKind, value};
 use crate::server::ledger::{BucketId, Ledger};
 
@@ -41,7 +40,7 @@ impl Ledger {
         self.context.waiting.notice(first_bucket(key));
         if !std::mem::replace(&mut item.touched, true) {
             let page = PageId::of_item(PageKind::Item, key, 0);
-            self.context.pages.touch(page, || Some(encode_value_page(&item.record)));
+            self.context.pages.touch(page, || Some(item.record.encode_page()));
             self.context.touched_items.push(key);
             if let Some(events) = &mut self.context.events {
                 events.before_item(key, &item.record);
@@ -85,7 +84,7 @@ impl Ledger {
             item.touched = false;
             context.totals.count_item(key, item);
             let name = PageId::of_item(PageKind::Item, key, 0);
-            let hash = context.hash(name, |out| value::encode(&item.record, out));
+            let hash = context.hash(name, |out| item.record.encode(out));
             context.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);
             if item.has_duties() {
                 context.items_with_duties.insert(key);

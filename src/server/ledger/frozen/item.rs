@@ -176,16 +176,15 @@ impl engine::Definition {
     }
 }
 
-/// An item's page has the old form of its definition.
+/// An item's record has the old form of its definition. `item/pages.rs` adds what that lacks.
 impl Serialize for StoredDefinition {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let no_form = || serde::ser::Error::custom("no page format has this definition");
         if !self.terms.settings.is_empty() {
-            return self.to_definition().exactly().ok_or_else(no_form)?.serialize(serializer);
+            return self.to_definition().roughly().serialize(serializer);
         }
         // The same bytes, without a copy of the metadata.
         let Definition { rules, limit_per_buyer, opens_at, closes_at, .. } =
-            engine::Definition::clone(&self.terms).exactly().ok_or_else(no_form)?;
+            engine::Definition::clone(&self.terms).roughly();
         (rules, limit_per_buyer, opens_at, closes_at, &self.metadata).serialize(serializer)
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::replace::Predecessor;
 use crate::server::ledger::bucket::Bucket;
-use crate::server::ledger::cart::{CartPart, LinePart};
+use crate::server::ledger::cart::{BundleFacts, CartPart, LinePart};
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::{HoldId, HoldWait, Ledger, SchemaVersion};
 
@@ -27,6 +27,7 @@ pub struct HoldFacts {
     pub(crate) shipped: u64,
     /// The hold whose units the placement gave back.
     pub replaces: Option<HoldId>,
+    pub(crate) bundle: Option<Box<BundleFacts>>,
 }
 
 impl HoldFacts {
@@ -43,8 +44,13 @@ impl HoldFacts {
             wait: _,
             shipped,
             replaces,
+            bundle,
         } = self;
-        if *shipped > 0 || replaces.is_some() { SchemaVersion::SIXTH } else { SchemaVersion::FIFTH }
+        if *shipped > 0 || replaces.is_some() || bundle.is_some() {
+            SchemaVersion::SIXTH
+        } else {
+            SchemaVersion::FIFTH
+        }
     }
 }
 
@@ -61,6 +67,7 @@ impl Ledger {
         let mut facts = HoldFacts { cart, is_gathering, line, ahead, wait, ..HoldFacts::default() };
         facts.shipped = record.shipped();
         facts.replaces = record.parts.get::<Predecessor>().map(|it| it.hold);
+        facts.bundle = BundleFacts::of(record);
         bucket.describe_units(record, &mut facts);
         facts
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::cart::CartRole;
+use crate::server::ledger::cart::{BundleRole, CartRole};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{HoldId, ReturnedUnits, SchemaVersion};
 
@@ -19,13 +19,22 @@ pub struct PlaceOptions {
     pub replaces: Option<HoldId>,
     /// Sold units that the placement returns.
     pub returns: Option<Box<ReturnedUnits>>,
+    /// The role in a cart that has a bundle.
+    pub bundle: Option<Box<BundleRole>>,
 }
 
 impl PlaceOptions {
     /// Returns the options of a plain placement.
     #[inline]
     pub const fn none() -> &'static PlaceOptions {
-        &PlaceOptions { choice: None, wait_ms: None, cart: None, replaces: None, returns: None }
+        &PlaceOptions {
+            choice: None,
+            wait_ms: None,
+            cart: None,
+            replaces: None,
+            returns: None,
+            bundle: None,
+        }
     }
 
     /// Returns the hold whose units the placement gives back.
@@ -43,8 +52,8 @@ impl PlaceOptions {
     #[inline]
     pub(crate) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
-        let PlaceOptions { choice, wait_ms, cart, replaces, returns } = self;
-        if replaces.is_some() || returns.is_some() {
+        let PlaceOptions { choice, wait_ms, cart, replaces, returns, bundle } = self;
+        if replaces.is_some() || returns.is_some() || bundle.is_some() {
             SchemaVersion::SIXTH
         } else if choice.is_some() || wait_ms.is_some() || cart.is_some() {
             SchemaVersion::FIFTH

@@ -213,7 +213,9 @@ impl Ledger {
         if buckets > 1 && (place.buyer.is_none() || place.buyer != old.record.buyer) {
             return ReplaceObstacle::OtherBucket.refuse(id);
         }
-        if old.record.parts.has::<CartPart>() || old.record.parts.has::<LinePart>() {
+        // An expired hold may be older than its item's `includes`. Its successor would lack parts.
+        let parts = old.record.parts;
+        if parts.has::<CartPart>() || parts.has::<LinePart>() || old.item.is_bundle() {
             return ReplaceObstacle::InCart.refuse(id);
         }
         Ok(old)

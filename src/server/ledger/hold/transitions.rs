@@ -227,6 +227,10 @@ impl Ledger {
             }
             record.remember(operation);
         });
+        if change.parts.is_some() {
+            // A return that lines must acknowledge keeps its record.
+            self.schedule_forgetting(key);
+        }
         let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
         Answer::Hold { hold, replayed: change.replayed }
     }

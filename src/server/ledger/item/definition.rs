@@ -88,8 +88,7 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// Returns the first schema version that has this definition. Pages and the notes of events
-    /// store only definitions of version 5 or earlier.
+    /// Returns the first schema version that has this definition.
     pub(crate) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
         let Definition {
@@ -98,10 +97,12 @@ impl Definition {
             buyer_required,
             opens_at: _,
             closes_at: _,
-            settings: ItemSettings { draw, waiting },
+            settings: ItemSettings { draw, waiting, includes },
             metadata: _,
         } = self;
-        if draw.is_some() || waiting.is_some() {
+        if includes.is_some() {
+            SchemaVersion::SIXTH
+        } else if draw.is_some() || waiting.is_some() {
             SchemaVersion::FIFTH
         } else if *buyer_required {
             SchemaVersion::BUYER_REQUIRED
@@ -111,7 +112,7 @@ impl Definition {
     }
 }
 
-/// A [`Definition`] in less memory. `frozen/item.rs` has its encoding.
+/// A [`Definition`] in less memory. `item/pages.rs` has its encoding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredDefinition {
     /// The definition without its metadata, which most items of a shop have in common.
@@ -121,6 +122,7 @@ pub(crate) struct StoredDefinition {
 
 impl StoredDefinition {
     pub(crate) fn new(mut definition: Definition) -> StoredDefinition {
+        definition.settings.includes.take_if(|parts| parts.is_empty());
         let metadata = std::mem::take(&mut definition.metadata).into_iter().collect();
         StoredDefinition { terms: Arc::new(definition), metadata }
     }

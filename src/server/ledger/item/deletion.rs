@@ -66,6 +66,7 @@ impl Ledger {
         self.touch_item(key);
         self.context.items_with_duties.remove(&key);
         self.context.totals.spread.remove(&key);
+        self.context.totals.bundles.remove(&key);
         if let Some(item) = self.items.remove(&key) {
             self.context.digest.replace(item.digest_share, 0);
             self.context.window_events.remove(&(item.window_event_at.unwrap_or_default(), key));

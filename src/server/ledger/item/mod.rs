@@ -13,6 +13,7 @@ pub(super) mod lookup;
 pub(super) mod lowering;
 pub(super) mod map;
 pub(super) mod names;
+mod pages;
 pub(super) mod revisions;
 pub(super) mod sale_window;
 pub(super) mod settings;

@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ItemKey, StoredItem};
+use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::draw::DrawRules;
 use crate::server::ledger::validate::Checked;
-use crate::server::ledger::{Definition, Ledger, WaitingRules};
+use crate::server::ledger::{Define, Ledger, WaitingRules};
 
 /// An item's optional features.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +14,9 @@ use crate::server::ledger::{Definition, Ledger, WaitingRules};
 pub struct ItemSettings {
     pub draw: Option<DrawRules>,
     pub waiting: Option<WaitingRules>,
+    /// The parts of a bundle. An empty list makes a bundle an ordinary item, and is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub includes: Option<Vec<BundlePart>>,
 }
 
 impl ItemSettings {
@@ -32,11 +36,13 @@ impl Ledger {
     /// Checks the settings of a new or changed item that has `buckets` buckets.
     pub(in crate::server::ledger) fn check_settings(
         &self,
-        definition: &Definition,
+        define: &Define,
         existing: Option<(ItemKey, &StoredItem)>,
         buckets: usize,
     ) -> Checked<()> {
-        let ItemSettings { draw, waiting } = &definition.settings;
+        let definition = &define.definition;
+        let ItemSettings { draw, waiting, includes: _ } = &definition.settings;
+        self.check_includes(define, existing)?;
         self.check_draw(draw.as_ref(), definition, existing)?;
         if let Some(waiting) = waiting {
             waiting.check(definition, buckets)?;

@@ -58,7 +58,7 @@ impl Ledger {
         let bucket = || self.buckets.get(&page.bucket_ref());
         match page.kind {
             PageKind::Meta => Some(encode_value_page(&self.meta())),
-            PageKind::Item => Some(encode_value_page(&item()?.record)),
+            PageKind::Item => Some(item()?.record.encode_page()),
             PageKind::Adjustments => item()?.encode_adjustments(page.number),
             PageKind::Bucket => bucket().map(Bucket::encode_page),
             PageKind::Pairs => bucket()?.encode_pairs(number?),

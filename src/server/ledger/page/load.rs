@@ -133,7 +133,7 @@ impl PageLoader {
         if page != PageId::of_item(PageKind::Item, key, 0) {
             return None;
         }
-        let record: ItemRecord = value::decode(body)?;
+        let record = ItemRecord::decode(body)?;
         // A recreated item may have taken over the name.
         if !record.retired && self.ledger.names.get(&record.name).is_none_or(|bound| *bound < key) {
             self.ledger.names.insert(&record.name, key);
@@ -149,7 +149,7 @@ impl PageLoader {
             std::sync::Arc::make_mut(&mut item.rules).limit = None;
         }
         let context = &mut self.ledger.context;
-        item.digest_share = context.hash(page, |out| value::encode(&item.record, out));
+        item.digest_share = context.hash(page, |out| item.record.encode(out));
         context.digest.replace(0, item.digest_share);
         self.ledger.items.insert(key, item);
         self.ledger.share_terms(key);

@@ -23,6 +23,9 @@ pub(crate) enum PartTag {
     Wait = 4,
     Shipped = 5,
     Predecessor = 6,
+    Expansion = 7,
+    BundleLine = 8,
+    ReturnDebt = 9,
 }
 
 /// The greatest tag that this build reads.

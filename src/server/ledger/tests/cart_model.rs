@@ -6,14 +6,21 @@
 //!
 //! Scenes with one cart are searched exhaustively. The scene with two crossing carts, two attempts
 //! each and all events is too large for that, and is sampled by random walks.
+//! `cart_model/bundles.rs` adds the scenes and laws of bundles.
+
+#[cfg(test)]
+mod bundles;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use self::bundles::BundleImage;
 use super::cart_shop::*;
 use super::*;
 use crate::server::ledger::HoldState::{Held, Returned, Sold};
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
+use crate::server::ledger::cart::{
+    CartDriver, CartOrder, CartOutcome, CartStep, LineReceipt, ReturnDelivery,
+};
 use crate::server::planted::{Fault, ON_THIS_THREAD};
 
 /// Something outside the protocol. It takes effect at most once, at any moment.
@@ -30,6 +37,12 @@ enum Happening {
     Rival(usize),
     Delete(usize),
     Create(usize),
+    /// The ticket gets other parts.
+    Include(Parts),
+    /// An operation on the hold of this item.
+    OnItem(usize, fn(HoldId) -> Command),
+    /// The first cart is returned with its lines.
+    Whole,
 }
 
 use Happening::{Clock, Create, Retention, Rival};
@@ -45,6 +58,12 @@ struct CartScene {
     attempts: Vec<usize>,
     events: Vec<Happening>,
     opens_at: Option<UnixMs>,
+    /// The ticket's parts at the start. With them, each item has four units.
+    includes: Parts,
+    /// Replaces [`orders`].
+    orders: Vec<CartOrder>,
+    /// Whether the first order is held at the start.
+    is_gathered: bool,
     /// The planted faults that this scene must expose.
     exposes: Vec<Fault>,
 }
@@ -56,7 +75,7 @@ fn scenes() -> Vec<CartScene> {
         attempts: vec![0; attempts],
         events: events.to_vec(),
         exposes: exposes.to_vec(),
-        opens_at: None,
+        ..CartScene::default()
     };
     let (sale, expiry) = (Operation(0, CONFIRM), Clock(0, START + 500));
     let opening = scene(1, &[Clock(0, 2_000), Clock(1, 2_000)], &[EarlyLineRefused]);
@@ -80,6 +99,7 @@ struct SeenHold {
     cart: HoldId,
     buyer: usize,
     state: HoldState,
+    line_count: usize,
     is_gathered: bool,
     lines_ended: bool,
 }
@@ -90,6 +110,7 @@ struct ShardImage {
     holds: Vec<SeenHold>,
     /// The messages of steps 5 and 6 for each owing cart.
     debts: Vec<(Vec<usize>, usize)>,
+    bundles: BundleImage,
 }
 
 /// A state of the whole model. Shards, attempts and messages are indexes into [`CartModel`].
@@ -104,6 +125,10 @@ struct ModelState {
     acknowledged: BTreeSet<usize>,
     /// The carts that ever had all their lines, and whether each was ever sold.
     gathered: BTreeMap<HoldId, bool>,
+    /// The last answer to each message that returns a line.
+    receipts: BTreeMap<usize, LineReceipt>,
+    /// The parts that each hold's bundle included when it was placed.
+    bought: BTreeMap<HoldId, Vec<(String, u64)>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -124,6 +149,8 @@ struct CartModel<'a> {
     orders: &'a [CartOrder],
     events: &'a [Happening],
     carts: &'a [usize],
+    /// The shop at the start, which knows the name of every item.
+    first: Option<TestShop>,
     numbers: BTreeMap<String, usize>,
     /// Shard, stamp and command.
     messages: Vec<(usize, u64, Command)>,
@@ -146,7 +173,15 @@ impl<'a> CartModel<'a> {
     fn start(scene: &'a CartScene, orders: &'a [CartOrder], total: u64) -> (Self, ModelState) {
         let mut model =
             CartModel { orders, events: &scene.events, carts: &scene.attempts, ..Self::default() };
-        let shop = TestShop::new(total, &Definition { opens_at: scene.opens_at, ..definition() });
+        let rules = Definition { opens_at: scene.opens_at, ..definition() };
+        model.first = Some(TestShop::new(total, &rules));
+        let mut shop = TestShop::new(total, &rules);
+        if !scene.includes.is_empty() {
+            shop.send(include(TICKET, rules, scene.includes));
+        }
+        if scene.is_gathered {
+            shop.attempt(&orders[0], &[]);
+        }
         let mut state = ModelState::default();
         for (at, cart) in scene.attempts.iter().enumerate() {
             state.attempts.push(Some(model.driver(shop.begin(&orders[*cart], &[0][..at % 2]))));
@@ -187,12 +222,13 @@ impl<'a> CartModel<'a> {
         }
         assert_eq!(ledger.figures().invariant_broken, 0);
         let see = |hold: HoldView| {
-            let facts = hold.facts?;
+            let (line_count, facts) = (hold.lines().len(), hold.facts?);
             Some(SeenHold {
                 id: hold.id,
                 cart: facts.line.map_or(hold.id, |line| line.cart),
                 buyer: BUYERS.iter().position(|it| Some(*it) == hold.buyer.as_deref())?,
                 state: hold.state,
+                line_count,
                 is_gathered: facts.cart.as_ref().is_some_and(|cart| cart.is_gathered),
                 lines_ended: facts.cart.is_some_and(|cart| cart.lines_ended),
             })
@@ -201,7 +237,8 @@ impl<'a> CartModel<'a> {
         let debts = debts(&ledger).into_iter().map(|(ends, last)| {
             (ends.into_iter().map(|end| self.message(end)).collect(), self.message(last))
         });
-        let image = ShardImage { debts: debts.collect(), holds, pages: whole(&mut ledger) };
+        let (debts, bundles) = (debts.collect(), self.bundle_image(&ledger));
+        let image = ShardImage { debts, holds, bundles, pages: whole(&mut ledger) };
         self.images.push(image);
         number
     }
@@ -244,6 +281,8 @@ impl<'a> CartModel<'a> {
         let happening = self.events[event];
         let cart = match happening {
             Happening::Operation(buyer, _) => self.cart_of(state, buyer),
+            Happening::Whole => self.cart_of(state, 0),
+            Happening::OnItem(item, _) => self.hold_on(state, item),
             _ => None,
         };
         if let Some(known) = self.event_messages.get(&(event, cart)) {
@@ -253,7 +292,13 @@ impl<'a> CartModel<'a> {
         let messages = match happening {
             Clock(shard, stamp) => vec![tick(shard, stamp)],
             Retention => vec![tick(0, AFTER_RETENTION), tick(1, AFTER_RETENTION)],
-            Happening::Operation(_, of) => cart.iter().map(|it| self.message(of(*it))).collect(),
+            Happening::Whole => {
+                cart.iter().map(|it| self.message(take_back(*it, None, WHOLE))).collect()
+            }
+            Happening::Include(parts) => vec![self.message(include(TICKET, definition(), parts))],
+            Happening::Operation(_, of) | Happening::OnItem(_, of) => {
+                cart.iter().map(|it| self.message(of(*it))).collect()
+            }
             Happening::Void(cart) => vec![self.message(void(&self.orders[cart]))],
             Rival(item) => vec![self.message(Command::Place(one_of(item, "rival")))],
             Happening::Delete(item) => vec![self.message(delete(item))],
@@ -269,6 +314,12 @@ impl<'a> CartModel<'a> {
             let mut next = self.drivers[driver].0.clone();
             let progress = match next.advance(step, self.entries[&entry].1.clone()) {
                 None => Ok(self.driver(next)),
+                Some(CartOutcome::OtherParts(cart)) => {
+                    // A driver borrows its order for the life of the model.
+                    let order = Box::leak(Box::new(self.orders[0].clone()));
+                    let refused = order.expand_as(&cart, |site| self.first.as_ref()?.item_at(site));
+                    Ok(self.driver(CartDriver::resume(order, cart, refused)))
+                }
                 Some(outcome) => Err(Rc::new(outcome)),
             };
             self.progress.insert(key, progress);
@@ -282,6 +333,7 @@ impl<'a> CartModel<'a> {
         match chosen {
             ModelMove::Deliver(message) => {
                 let entry = self.deliver(&mut state, message);
+                self.note_receipt(&mut state, entry)?;
                 let mut debts = state.shards.iter().flat_map(|image| &self.images[*image].debts);
                 let is_done = !matches!(self.entries[&entry].1, Answer::Refused(_));
                 if is_done && debts.any(|(ends, _)| ends.contains(&message)) {
@@ -298,13 +350,18 @@ impl<'a> CartModel<'a> {
                 let entry = self.deliver(&mut state, message);
                 let progress = self.advance(before.attempts[attempt].expect("runs"), step, entry);
                 if let Err(outcome) = &progress {
-                    self.check_outcome(&state, self.carts[attempt], outcome)?;
+                    let buyer = self.orders[self.carts[attempt]].cart.buyer.as_deref();
+                    self.check_outcome(&state, usize::from(buyer == Some(BUYERS[1])), outcome)?;
                 }
                 state.attempts[attempt] = progress.ok();
             }
         }
         if state.shards != before.shards {
             self.check_laws(before, &mut state, matches!(chosen, ModelMove::Happen(_)))?;
+            self.check_bundles(before, &mut state)?;
+        }
+        if state != *before {
+            self.send_returns(&mut state);
         }
         for driver in before.attempts.iter().chain(&state.attempts).flatten() {
             state.sent.extend(self.drivers[*driver].1.iter().map(|(_, message)| *message));
@@ -338,7 +395,7 @@ impl<'a> CartModel<'a> {
             CartOutcome::Gathered { cart, .. } | CartOutcome::Known(cart) => {
                 law(!cart.is_gathering(), "a gathering cart is granted")
             }
-            CartOutcome::Refused(_) => Ok(()),
+            CartOutcome::Refused(_) | CartOutcome::OtherParts(_) => Ok(()),
         }
     }
 
@@ -357,7 +414,10 @@ impl<'a> CartModel<'a> {
             let was_sold = state.gathered.get(&cart.id) == Some(&true);
             if (cart.is_gathered && cart.state == Held) || (is_sold(cart) && !was_sold) {
                 let held = lines.iter().filter(|it| it.cart == cart.id && it.state == Held);
-                law(held.count() == 2, "a cart is held or sold without all its lines")?;
+                law(
+                    held.count() == cart.line_count,
+                    "a cart is held or sold without all its lines",
+                )?;
                 state.gathered.insert(cart.id, is_sold(cart));
             }
         }
@@ -382,8 +442,9 @@ impl<'a> CartModel<'a> {
 
 /// Visits every state of a scene. Returns their number, or a broken law and a shortest way to it.
 fn search(scene: &CartScene) -> Result<usize, String> {
-    let orders = orders();
-    let (mut model, first) = CartModel::start(scene, &orders, 1);
+    let orders = if scene.orders.is_empty() { orders().into() } else { scene.orders.clone() };
+    let total = if scene.includes.is_empty() { 1 } else { 4 };
+    let (mut model, first) = CartModel::start(scene, &orders, total);
     let mut queue = std::collections::VecDeque::from([(first, Vec::new())]);
     let mut seen = BTreeSet::new();
     while let Some((state, path)) = queue.pop_front() {
@@ -407,8 +468,16 @@ fn one_cart_keeps_the_laws_in_every_interleaving() {
 }
 
 #[test]
+fn bundles_keep_the_laws_in_every_interleaving() {
+    for scene in bundles::scenes() {
+        let states = search(&scene).unwrap_or_else(|broken| panic!("{broken}\nin {scene:?}"));
+        println!("{states} states: {:?}", scene.events);
+    }
+}
+
+#[test]
 fn model_finds_every_planted_fault_of_carts() {
-    for scene in scenes() {
+    for scene in scenes().into_iter().chain(bundles::scenes()) {
         for fault in &scene.exposes {
             ON_THIS_THREAD.set(Some(*fault));
             let found = search(&scene);

@@ -1,7 +1,9 @@
 //! Two shards and three items, for the tests of carts.
 
 use super::*;
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartSurvey};
+use crate::server::ledger::cart::{
+    BundlePart, CartDriver, CartOrder, CartOutcome, CartSurvey, LineSite,
+};
 
 /// Items. An item's number modulo 2 is its shard.
 pub(super) const TICKET: usize = 0;
@@ -38,6 +40,57 @@ pub(super) fn extend(hold: HoldId, ttl_ms: u64) -> Command {
 
 pub(super) fn give_back(hold: HoldId) -> Command {
     Command::Return(Return { hold, tenant: "t".into(), key: "g".into(), quantity: None })
+}
+
+pub(super) const RESTOCK: ReturnOptions = ReturnOptions { write_off: false, lines: false };
+pub(super) const WRITE_OFF: ReturnOptions = ReturnOptions { write_off: true, lines: false };
+pub(super) const WHOLE: ReturnOptions = ReturnOptions { write_off: false, lines: true };
+
+/// Returns units under a key that depends on the options.
+pub(super) fn take_back(hold: HoldId, quantity: Option<u64>, options: ReturnOptions) -> Command {
+    let returned = Return { hold, tenant: "t".into(), key: format!("{options:?}"), quantity };
+    Command::ReturnWith(ReturnWith { returned, units: None, options })
+}
+
+pub(super) fn ship(hold: HoldId, shipped: u64) -> Command {
+    Command::Ship(Ship { hold, tenant: "t".into(), shipped: Some(shipped) })
+}
+
+/// The items that a bundle includes, each with its units.
+pub(super) type Parts = &'static [(usize, u64)];
+
+pub(super) fn parts_of(parts: &[(usize, u64)]) -> Vec<BundlePart> {
+    parts
+        .iter()
+        .map(|&(number, quantity)| BundlePart { item: item(number).item, quantity })
+        .collect()
+}
+
+/// Gives an existing item this definition and these parts.
+pub(super) fn include(
+    number: usize,
+    mut definition: Definition,
+    parts: &[(usize, u64)],
+) -> Command {
+    definition.settings.includes = Some(parts_of(parts));
+    Command::Define(Define { name: item(number), definition, ..Define::default() })
+}
+
+/// Adds the lines for a ticket that includes `parts`.
+pub(super) fn expanded(mut order: CartOrder, parts: Parts) -> CartOrder {
+    order.expand(|_, place| parts_of(if place.name == item(TICKET) { parts } else { &[] }));
+    order
+}
+
+pub(super) fn two_tickets(mut order: CartOrder) -> CartOrder {
+    let places = order.lines.iter_mut().chain([&mut order.cart]);
+    places.filter(|place| place.name == item(TICKET)).for_each(|place| place.quantity = 2);
+    order
+}
+
+pub(super) fn written_off(ledger: &Ledger, number: usize) -> u64 {
+    let found = ledger.run_query(&Query::Audit(item(number)));
+    if let Found::Audit(audit) = found { audit.buckets[0].written_off } else { 0 }
 }
 
 pub(super) fn void(order: &CartOrder) -> Command {
@@ -98,7 +151,7 @@ pub(super) fn holds_of(ledger: &Ledger, number: usize) -> Vec<HoldView> {
 /// Returns the commands of steps 5 and 6 for each cart that owes them.
 pub(super) fn debts(ledger: &Ledger) -> Vec<(Vec<Command>, Command)> {
     let steps = ledger.owing_carts(None).filter_map(|(_, cart)| {
-        let is_sold = cart.sells_lines()?;
+        let is_sold = cart.owed_end()?;
         let ends = cart.lines().into_iter().map(|line| line.end(is_sold));
         Some((ends.collect(), cart.lines_ended(ledger.context.shard)))
     });
@@ -163,6 +216,16 @@ impl TestShop {
                 self.send(command);
             }
         }
+        let owed = |ledger: &Ledger| ledger.owing_carts(None).find_map(|it| it.1.owed_returns());
+        while let Some(delivery) = self.0.iter().find_map(owed) {
+            let answers = Vec::from_iter(delivery.messages().map(|(_, it)| Some(self.send(it))));
+            self.send(delivery.conclusion_from(&answers).expect("every line acknowledges"));
+        }
+    }
+
+    pub(super) fn item_at(&self, LineSite { bucket, .. }: LineSite) -> Option<String> {
+        let found = self.0[usize::from(bucket.home.0)].item_by_number(bucket.home, bucket.item);
+        found.map(|item| item.name.item)
     }
 
     /// Returns all holds, ordered by item.

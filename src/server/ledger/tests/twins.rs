@@ -7,10 +7,13 @@
 //! |---|---|
 //! | `twins/history.rs` | random buyers and operators |
 //! | `twins/warehouse.rs` | shipments, counts and write-offs |
+//! | `twins/bundles.rs` | the buyers of a bundle |
 //! | `twins/leaders.rs` | the leaders' duties, done late and in any order |
 //! | `twins/reads.rs` | every read of a ledger; `tests/tidy/reads.rs` keeps the list complete |
 //! | `twins/fields.rs` | every field of a ledger, and the states that a load must have met |
 
+#[cfg(test)]
+mod bundles;
 #[cfg(test)]
 mod fields;
 #[cfg(test)]
@@ -168,6 +171,9 @@ fn compare_twins(seed: u64, met: &mut BTreeMap<&'static str, usize>) {
     let mut market = Market::new(seed);
     for step in 0..STEPS {
         market.step(step);
+        if step > STEPS / 3 && step % 16 == 0 {
+            market.trade_bundle();
+        }
         if !market.chance(8) {
             continue;
         }

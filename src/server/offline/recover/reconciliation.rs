@@ -6,6 +6,7 @@
 //! | repeat a lost upgrade | |
 //! | confirm the paid holds | each shard's time is still that of its log, so none has expired |
 //! | reconcile carts | a cart whose confirm was lost must be sold before time expires it |
+//! | reconcile returns | a part has its bundle's return only if both are sold |
 //! | advance all shards to the latest one's time | expired holds block no deletion or transfer |
 //! | pause every item | the copies that it restores can receive stock |
 //! | reconcile transfers | |
@@ -18,7 +19,9 @@ use super::sales::{self, PaidSale, SalesReport};
 use super::{ItemWarning, pause, roster, transfers};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::{BrokenCart, CartHold, reconcile_carts};
+use crate::server::ledger::cart::{
+    BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns,
+};
 use crate::server::ledger::{Batch, ItemName, Ledger, LogIndex, UnixMs};
 
 /// The most that a recovery adds to a ledger time that is ahead of the wall clock, in ms. Holds
@@ -60,6 +63,7 @@ pub(super) fn reconcile_shards(
     let paid = options.sales.as_ref().map_or(&[][..], |(sales, _)| sales);
     let mut sales = sales::confirm_held(ledgers, paid);
     let mut broken_carts = reconcile_carts(ledgers);
+    let lost_returns = reconcile_returns(ledgers);
     sales.find_lost(ledgers);
     let stamp = latest_time(ledgers);
     for ledger in &mut *ledgers {
@@ -77,6 +81,7 @@ pub(super) fn reconcile_shards(
     for cart in &broken_carts {
         doubts.extend(cart.missing.iter().map(|hold| cart_warning(cart, hold)));
     }
+    doubts.extend(lost_returns.iter().map(return_warning));
     if options.closes {
         pause::close_all(ledgers);
     }
@@ -116,4 +121,18 @@ fn cart_warning(cart: &BrokenCart, missing: &CartHold) -> ItemWarning {
     let sold_items = sold_items.join(", ");
     let why = format!("cart {id} of buyer {buyer:?} has bought {sold_items}, but {problem}");
     ItemWarning { tenant: tenant.clone(), item: item.to_owned(), units_over: 0, why }
+}
+
+/// Warns about a bundle whose shard has lost a return, and with it that return's receipt.
+fn return_warning(LostReturn { hold, units, is_repeated }: &LostReturn) -> ItemWarning {
+    let advice = match is_repeated {
+        true => "It was repeated without its key, so do not send it again",
+        false => "Send it again, with its seats",
+    };
+    let (id, buyer) = (hold.id, hold.buyer.as_deref().unwrap_or_default());
+    let why = format!(
+        "hold {id} of buyer {buyer:?} had lost a return of {units} of its units, which its parts \
+         prove. {advice}"
+    );
+    ItemWarning::new(&hold.name, 0, why)
 }

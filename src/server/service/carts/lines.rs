@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::pause;
 use crate::server::ledger::cart::LineRef;
 use crate::server::ledger::{Answer, Command, HoldState, HoldView, NameRef};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::gateway::{FailedReply, Gateway};
-use crate::server::shard::{Consistency, Outcome};
+use crate::server::shard::{Consistency, Outcome, Reply};
 
 /// The longest that a decided request waits for its lines. It covers an election.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
@@ -27,8 +29,8 @@ impl Gateway {
         cart: &HoldView,
         deadline: Instant,
     ) -> Option<Vec<HoldView>> {
-        let deadline = (deadline - REPLY_MARGIN).min(runtime::now() + SETTLE_MAX);
-        let is_sold = if cart.cart()?.lines_ended { None } else { cart.sells_lines() };
+        let deadline = settle_deadline(deadline);
+        let is_sold = cart.cart().map(|_| cart.owed_end())?;
         let command = |line: LineRef| match is_sold {
             Some(is_sold) => line.end(is_sold),
             None => line.read(),
@@ -51,6 +53,48 @@ impl Gateway {
         let Answer::Hold { hold, .. } = answer else { return None };
         hold.cart()?;
         Box::pin(self.settle_lines(hold, deadline)).await
+    }
+
+    /// Delivers the returns that the hold in an answer owes, and shows their result in that hold.
+    /// Returns whether all have arrived in time.
+    pub(crate) async fn settle_returns(&self, answer: &mut Answer, deadline: Instant) -> bool {
+        let Answer::Hold { hold, .. } = answer else { return true };
+        if hold.owed_returns().is_none() {
+            return true;
+        }
+        let deadline = settle_deadline(deadline);
+        let Some(mut lines) = Box::pin(self.deliver_returns(hold, deadline)).await else {
+            return false;
+        };
+        // The lines that are bundles pass the return on to their parts.
+        let onward = lines.iter_mut().map(|line| self.deliver_returns(line, deadline));
+        join_all(onward).await.iter().all(Option::is_some)
+    }
+
+    /// Runs steps 2 and 3 of `ledger/cart/returns.rs`, and returns the lines that exist.
+    async fn deliver_returns(
+        &self,
+        hold: &mut HoldView,
+        deadline: Instant,
+    ) -> Option<Vec<HoldView>> {
+        let Some(delivery) = hold.owed_returns() else { return Some(Vec::new()) };
+        loop {
+            let commands = delivery.messages().map(|(_, command)| command).collect();
+            let replies = self.send(commands, Consistency::Leader, deadline).await;
+            let answers: Vec<_> = replies.into_iter().map(Reply::into_answer).collect();
+            if let Some(last) = delivery.conclusion_from(&answers)
+                && let Some(Answer::Hold { hold: settled, .. }) =
+                    self.forward(last.into(), Consistency::Leader, deadline).await.into_answer()
+            {
+                // The rest of the view stays that of the caller's own return.
+                hold.facts.as_mut()?.bundle = settled.facts?.bundle;
+                let line = |it| if let Answer::Hold { hold, .. } = it { Some(*hold) } else { None };
+                return Some(answers.into_iter().flatten().filter_map(line).collect());
+            }
+            if !pause(deadline).await {
+                return None;
+            }
+        }
     }
 
     /// Returns the lines that exist, or `None` if the hold is no cart.
@@ -103,8 +147,13 @@ impl Gateway {
     }
 }
 
-/// Returns whether any line of a sold cart may still be sold, given the result of
+fn settle_deadline(deadline: Instant) -> Instant {
+    (deadline - REPLY_MARGIN).min(runtime::now() + SETTLE_MAX)
+}
+
+/// Returns whether any requested line of a sold cart may still be sold, given the result of
 /// `Gateway::settle_lines`.
 pub(crate) fn may_be_sold(lines: Option<&[HoldView]>) -> bool {
-    lines.is_none_or(|lines| lines.iter().any(|line| line.state == HoldState::Sold))
+    let is_sold = |line: &HoldView| line.state == HoldState::Sold && !line.is_part();
+    lines.is_none_or(|lines| lines.iter().any(is_sold))
 }

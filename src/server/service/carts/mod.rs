@@ -1,5 +1,6 @@
 //! Places a cart: a hold with lines. `ledger/cart` describes the protocol.
 
+pub(super) mod bundles;
 pub(super) mod extension;
 pub(super) mod lines;
 pub(super) mod obstacle;
@@ -69,23 +70,20 @@ impl From<FailedReply> for CartError {
 }
 
 impl Gateway {
-    /// Places a cart. Returns the decision, and the origin of the answer that made it.
+    /// Places a cart. Returns the decision, and the origin of the answer that made it. Adds the
+    /// parts of its bundles to `order`, so that a refusal can name one.
     pub(crate) async fn place_cart(
         &self,
-        order: &CartOrder,
+        order: &mut CartOrder,
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
-        let (outcome, origins) = if order.contested_items().is_empty() {
-            let driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
-            self.drive(order, driver, deadline).await?
-        } else {
-            Box::pin(self.drive_seated(order, deadline)).await?
-        };
+        let (outcome, origins) = self.drive_expanded(order, deadline).await?;
         let mut origin = origins.last().map(|(_, origin)| *origin).unwrap_or_default();
         let decision = match outcome {
             CartOutcome::Gathered { cart, lines } => CartDecision::Placed { cart, lines },
             CartOutcome::Known(cart) => self.replay(cart, deadline).await?,
             CartOutcome::Refused(why) => CartDecision::Refused(why),
+            CartOutcome::OtherParts(_) => return Err(CartError::Unknown),
             CartOutcome::LineRefused { refused: (at, mut refusal), cart } => {
                 origin = origin_of(at, &origins);
                 if let Some(cart) = &cart {

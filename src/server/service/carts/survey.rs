@@ -30,6 +30,9 @@ impl Gateway {
             refused: None,
             open_by: self.access.now().max(opens_at.unwrap_or_default()),
         };
+        if let Some(refused) = order.excess_line() {
+            return Ok(CartSurvey { refused: Some(refused), ..survey });
+        }
         // Only a line's leader knows the buyer's attempts. Its limit must not use up the cart's
         // key.
         let is_limited = self.access.limits_attempts(name.tenant);
@@ -99,6 +102,8 @@ fn is_sold_out(ledger: &Ledger, cart: &Place) -> bool {
 
 fn would_grant(ledger: &Ledger, line: &Place) -> bool {
     // Only the gate knows whether a draw admits the buyer.
+    // A bundle whose `includes` has just changed would refuse only after the key is used up.
     ledger.draw_named(line.name.borrowed()).is_none()
+        && !line.is_bundle_line()
         && ledger.precheck(&line.probe()) == Precheck::Answer(Answer::Noted)
 }

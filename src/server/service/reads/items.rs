@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::server::collect::CollectTree;
+use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::{
     AdjustmentView, Availability, ItemView, Ledger, NameRef, ShardId, StockFacts, WaitingTotals,
 };
@@ -21,6 +22,8 @@ pub(crate) struct LocalStock {
     /// The mark of the item's draw.
     pub(crate) mark: Option<u64>,
     pub(crate) has_named_units: bool,
+    /// The parts, if the item is a bundle.
+    pub(crate) includes: Vec<BundlePart>,
 }
 
 impl Gateway {
@@ -54,6 +57,11 @@ impl Gateway {
         self.merged(|ledger| ledger.names_at_home(tenant, prefix, after, limit))
     }
 
+    /// Returns the names of all of a tenant's bundles, in order.
+    pub(crate) fn bundle_names(&self, tenant: &str) -> Vec<String> {
+        self.merged(|ledger| ledger.bundles_at_home(tenant))
+    }
+
     /// Returns the names of up to `limit` items, the busiest first.
     pub(crate) fn busiest_items(&self, tenant: &str, limit: usize) -> Vec<String> {
         let ranked = self.merged(|ledger| {
@@ -80,11 +88,12 @@ impl Gateway {
             }
         }
         parts.push((home, at_home.clone()));
-        let (waiting, mark, has_named_units) = self.read_local(home, |ledger| {
+        let (waiting, mark, has_named_units, includes) = self.read_local(home, |ledger| {
             let mark = ledger.draw_named(name).map(|draw| draw.mark().level);
-            (ledger.waiting_for(name), mark, ledger.has_named_units(name, number))
+            let includes = ledger.includes_of(name).unwrap_or_default().to_vec();
+            (ledger.waiting_for(name), mark, ledger.has_named_units(name, number), includes)
         })?;
-        Some(LocalStock { at_home, parts, facts, waiting, mark, has_named_units })
+        Some(LocalStock { at_home, parts, facts, waiting, mark, has_named_units, includes })
     }
 
     /// Reads a list from each shard, and sorts the lists into one.

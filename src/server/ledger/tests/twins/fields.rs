@@ -172,6 +172,8 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("a successor", bucket(&|it| it.records().any(|(_, it)| it.parts.has::<Predecessor>()))),
         ("an unfinished cart or line", !context.carts.unfinished.is_empty()),
         ("a cart's debt on a copy", context.carts.owing.keys().any(|at| at.0.home != shard)),
+        ("a bundle", item(StoredItem::is_bundle)),
+        ("an owed return", ledger.owing_carts(None).any(|it| it.1.owed_returns().is_some())),
         ("several waiting holds", ledger.waiting_figures().totals.holds > 1),
         ("earlier offers", ledger.waiting_figures().offers > 0),
         ("a draw's value", ledger.draws_after(ItemNumber(0)).next().is_some()),

@@ -14,7 +14,8 @@ impl Market {
         }
         let carts: Vec<_> = self.ledger(shard).owing_carts(None).collect();
         for (_, cart) in carts {
-            let Some(is_sold) = cart.sells_lines().filter(|_| !self.chance(3)) else { continue };
+            self.deliver_returns(shard, &cart);
+            let Some(is_sold) = cart.owed_end().filter(|_| !self.chance(3)) else { continue };
             for line in cart.lines() {
                 self.send(line.site.shard, line.end(is_sold));
             }

@@ -8,8 +8,10 @@
 //! | a released hold or a voided key | listed: no later confirm can have succeeded |
 //!
 //! The lines of a cart have keys of their own, which the shop does not know. Sales with the buyer
-//! and key of a cart are therefore compared with that cart's lines.
+//! and key of a cart are therefore compared with that cart's lines. A bundle's row stands for its
+//! parts too.
 
+mod bundles;
 mod lookalikes;
 mod placing;
 
@@ -17,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use self::bundles::includes_of;
 use self::lookalikes::lookalikes;
 use self::placing::SalePlacer;
 use super::ItemWarning;
@@ -207,7 +210,12 @@ impl SalesWork<'_> {
             let holds: Vec<_> = parts.iter().filter(|part| part.name == *name).chain(own).collect();
             let sold = holds.iter().copied().filter(|hold| is_sold(hold));
             let rest = sold.fold((*sale).clone(), without);
-            let orphan = orphans.get(&(name.clone(), buyer.clone())).filter(|_| holds.is_empty());
+            let included = includes_of(ledgers, name).iter().map(|part| &part.item);
+            let mut items = std::iter::once(&name.item)
+                .chain(included)
+                .map(|item| ItemName { tenant: name.tenant.clone(), item: item.clone() });
+            let orphan = items.find_map(|item| orphans.get(&(item, buyer.clone())));
+            let orphan = orphan.filter(|_| holds.is_empty());
             match (own.filter(|hold| is_sold(hold)), orphan) {
                 _ if rest.quantity == 0 && *was_unsold => self.report.confirmed += 1,
                 _ if rest.quantity == 0 => self.report.known += 1,
@@ -224,7 +232,10 @@ impl SalesWork<'_> {
         }
         // A cart is paid as a whole, even if the file has only the row of its own item.
         let is_unlisted = |part: &&HoldView| sales.iter().all(|it| it.scope.name != part.name);
-        for part in parts.iter().filter(|part| !is_sold(part)).filter(is_unlisted) {
+        // The bundles of an unsold cart are placed again, and bring their own parts.
+        let is_lost =
+            |part: &&HoldView| !is_sold(part) && (!part.is_part() || carts.iter().all(is_sold));
+        for part in parts.iter().filter(is_lost).filter(is_unlisted) {
             let (name, region) = (part.name.clone(), Some(part.region.clone()));
             let scope = KeyScope { name, region, ..sales[0].scope.clone() };
             let (row, quantity, seats) = (sales[0].row, part.quantity, seats_of(part).to_vec());

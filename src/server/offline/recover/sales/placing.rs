@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::bundles::includes_of;
 use super::{OPERATION, PaidSale, confirm, decide, describe, hold_of, unit_ids};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
@@ -19,7 +20,7 @@ use crate::server::offline::recover::transfers;
 
 /// Places sales one after another.
 pub(super) struct SalePlacer<'a> {
-    ledgers: &'a mut [Ledger],
+    pub(super) ledgers: &'a mut [Ledger],
     /// For each item and shard, the last hold that gave way. No earlier one is held.
     searched: BTreeMap<(ItemRef, ShardId), Option<HoldId>>,
     /// The ids of the holds and carts that gave way.
@@ -34,9 +35,9 @@ impl<'a> SalePlacer<'a> {
     /// Records a sale, or returns the reason why it does not fit.
     pub(super) fn place(&mut self, sale: &PaidSale) -> Result<(), String> {
         let (mut scope, name) = (sale.scope.clone(), &sale.scope.name);
-        let mut expired = None;
+        let (mut expired, includes) = (None, includes_of(self.ledgers, name).to_vec());
         if let Some((shard, hold)) = hold_of(self.ledgers, &scope) {
-            if hold.state == HoldState::Expired && hold.cart().is_none() {
+            if hold.state == HoldState::Expired && hold.cart().is_none() && includes.is_empty() {
                 expired = Some(hold.id);
             } else {
                 // The key belongs to a wait, an ended cart or another line of the same cart.
@@ -47,7 +48,7 @@ impl<'a> SalePlacer<'a> {
                 scope.key = format!("paid-{:032x}", xxh3_128(text.as_bytes()));
             }
         }
-        let (item, bucket) = self.owner(&scope)?;
+        let (item, _) = self.owner(&scope)?;
         let ledger = &self.ledgers[usize::from(item.home.0)];
         if ledger.has_named_units(name.borrowed(), item.item)
             && sale.seats.is_empty()
@@ -55,13 +56,27 @@ impl<'a> SalePlacer<'a> {
         {
             return Err("the item's units have names, and the row has no `seats`".to_owned());
         }
+        if !includes.is_empty() {
+            return self.sell_bundle(placement(&scope, sale), &includes, sale);
+        }
+        let take = |ledgers: &mut [Ledger], shard| match expired {
+            Some(hold) => confirm(ledgers, shard, hold, sale),
+            None => sell(ledgers, shard, placement(&scope, sale), sale),
+        };
+        self.with_room(&scope, sale.quantity, take).map(drop)
+    }
+
+    /// Frees units in a key's bucket until `take` succeeds there. Returns that bucket's shard.
+    pub(super) fn with_room(
+        &mut self,
+        scope: &KeyScope,
+        quantity: u64,
+        take: impl Fn(&mut [Ledger], ShardId) -> Result<(), Refusal>,
+    ) -> Result<ShardId, String> {
+        let ((item, bucket), name) = (self.owner(scope)?, &scope.name);
         let mut has_gathered = false;
         loop {
-            let refusal = match expired {
-                Some(hold) => confirm(self.ledgers, bucket.shard, hold, sale),
-                None => self.sell(bucket.shard, &scope, sale),
-            };
-            let Err(refusal) = refusal else { return Ok(()) };
+            let Err(refusal) = take(self.ledgers, bucket.shard) else { return Ok(bucket.shard) };
             let is_short = matches!(
                 refusal,
                 Refusal::SoldOut { .. }
@@ -72,13 +87,13 @@ impl<'a> SalePlacer<'a> {
                 *may_return && self.free_seats(item.home, name, units)
             } else {
                 is_short
-                    && transfers::reachable(self.ledgers, item, bucket.region) >= sale.quantity
+                    && transfers::reachable(self.ledgers, item, bucket.region) >= quantity
                     && (!std::mem::replace(&mut has_gathered, true) || self.free_any(item, name))
             };
             if !may_fit {
                 return Err(self.explain(refusal, item.home, name));
             }
-            transfers::gather(self.ledgers, item, bucket.bucket, sale.quantity);
+            transfers::gather(self.ledgers, item, bucket.bucket, quantity);
         }
     }
 
@@ -108,27 +123,6 @@ impl<'a> SalePlacer<'a> {
         let region = scope.region.as_deref().unwrap_or_default();
         let bucket = bucket.ok_or_else(|| format!("the item has no region {region:?}"))?;
         Ok((ItemRef { home: view.home, item: view.number }, bucket))
-    }
-
-    fn sell(&mut self, shard: ShardId, scope: &KeyScope, sale: &PaidSale) -> Result<(), Refusal> {
-        let KeyScope { name, region, buyer, key } = scope.clone();
-        // The shop finds a sale with a substitute key by its reference.
-        let reference = (key != sale.scope.key).then(|| sale.scope.key.clone());
-        let options = PlaceOptions {
-            choice: unit_ids(sale).map(UnitChoice::Named),
-            ..PlaceOptions::default()
-        };
-        let quantity = sale.quantity;
-        let place = Place { name, region, buyer, key, quantity, ttl_ms: None, reference, options };
-        let answer = decide(self.ledgers, shard, Command::Place(place))?;
-        let id = if let Answer::Placed(placed) = &answer {
-            placed.id
-        } else if let Answer::Hold { hold, .. } = &answer {
-            hold.id
-        } else {
-            return Err(Refusal::HoldNotFound);
-        };
-        confirm(self.ledgers, shard, id, sale)
     }
 
     /// Releases the holds that have these seats. Returns whether there were any.
@@ -185,4 +179,30 @@ impl<'a> SalePlacer<'a> {
         let answer = decide(self.ledgers, shard, Command::Release(release));
         matches!(answer, Ok(Answer::Hold { replayed: false, .. }))
     }
+}
+
+fn placement(scope: &KeyScope, sale: &PaidSale) -> Place {
+    let KeyScope { name, region, buyer, key } = scope.clone();
+    // The shop finds a sale with a substitute key by its reference.
+    let reference = (key != sale.scope.key).then(|| sale.scope.key.clone());
+    let choice = unit_ids(sale).map(UnitChoice::Named);
+    let (quantity, options) = (sale.quantity, PlaceOptions { choice, ..PlaceOptions::default() });
+    Place { name, region, buyer, key, quantity, ttl_ms: None, reference, options }
+}
+
+fn sell(
+    ledgers: &mut [Ledger],
+    shard: ShardId,
+    place: Place,
+    sale: &PaidSale,
+) -> Result<(), Refusal> {
+    let answer = decide(ledgers, shard, Command::Place(place))?;
+    let id = if let Answer::Placed(placed) = &answer {
+        placed.id
+    } else if let Answer::Hold { hold, .. } = &answer {
+        hold.id
+    } else {
+        return Err(Refusal::HoldNotFound);
+    };
+    confirm(ledgers, shard, id, sale)
 }

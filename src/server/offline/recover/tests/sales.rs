@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{HOME, OTHER, Scenario, settings};
 use crate::server::clock::WallClock;
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey};
+use crate::server::ledger::cart::{BundlePart, CartDriver, CartOrder, CartSurvey};
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
 use crate::server::ledger::{
@@ -109,10 +109,14 @@ impl Shop {
 
     fn cart_on(&mut self, own: u16, buyer: &str, steps: usize) {
         let order = CartOrder { cart: place(own, buyer, 1), lines: vec![place(1, buyer, 2)] };
+        self.drive(&order, steps);
+    }
+
+    fn drive(&mut self, order: &CartOrder, steps: usize) {
         let (site, life_ms) = self.0[1].site_of(&order.lines[0]).expect("an item");
         let (sites, doubtful) = (vec![site], Vec::new());
         let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by: UnixMs(0) };
-        let mut driver = CartDriver::new(&order, survey);
+        let mut driver = CartDriver::new(order, survey);
         for number in [0, 1, 0].into_iter().take(steps) {
             let (step, command) = driver.pending().remove(0);
             let answer = self.send(number, command);
@@ -402,4 +406,25 @@ fn upgrade_that_only_another_shard_remembers_is_repeated() {
     assert_eq!(shop.0[0].schema(), SchemaVersion::SIXTH);
     let own = MemberSpec { node: NodeId(4), ..MemberSpec::default() };
     assert_eq!(roster::reset(&mut shop.0, &own, [1; 16]), Ok(()));
+}
+
+/// Item 0 includes two units of item 1, which has four.
+#[test]
+fn lost_or_expired_bundle_is_sold_with_its_parts_or_not_at_all() {
+    let mut shop = Shop::plain(4);
+    let includes = vec![BundlePart { item: item(1).item, quantity: 2 }];
+    let settings = ItemSettings { includes: Some(includes.clone()), ..ItemSettings::default() };
+    let definition = Definition { settings, ..Definition::default() };
+    shop.send(0, Command::Define(Define { name: item(0), definition, ..Define::default() }));
+    let mut order = CartOrder { cart: place(0, "ann", 1), lines: Vec::new() };
+    order.expand(|_, _| includes.clone());
+    shop.drive(&order, 3);
+    shop.pass(600_000);
+    let unpaid = shop.hold(&place(1, "eve", 2));
+    let report = shop.recover(&["ann", "bob", "cy"].map(|buyer| place(0, buyer, 1))).sales;
+    assert_eq!((report.placed, report.released), (2, vec![unpaid.to_string()]));
+    assert!(matches!(&report.unfit[..], [last] if last.why.contains(&item(1).item)));
+    let parts = shop.holds(&item(1), HoldState::Sold);
+    assert_eq!(Vec::from_iter(parts.iter().map(|it| (it.is_part(), it.sold))), [(true, 2); 2]);
+    assert_eq!(shop.holds(&item(0), HoldState::Sold).len(), 2);
 }

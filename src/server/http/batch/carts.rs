@@ -1,0 +1,45 @@
+//! The carts of a batch: operations with `lines`, and placements that turn out to be on a bundle.
+//!
+//! They run after the batch's other operations, several at a time.
+
+use futures_util::{StreamExt, stream};
+
+use super::PendingResult;
+use crate::server::http::carts;
+use crate::server::http::state::HttpState;
+use crate::server::ledger::cart::CartOrder;
+use crate::server::raft::PackedPlaces;
+use crate::server::runtime::Instant;
+use crate::server::service::needs_parts;
+use crate::server::shard::Reply;
+
+/// The carts that are placed at once. With 32 lines each they still fit a shard's queue.
+const CARTS_AT_ONCE: usize = 128;
+
+/// Places the carts, and replaces their pending results. `orders` has the operations with `lines`,
+/// each with its position in `pending`.
+pub(super) async fn place_all(
+    state: &HttpState,
+    mut orders: Vec<(usize, CartOrder)>,
+    (places, replies): (&PackedPlaces, &[Reply]),
+    pending: &mut [PendingResult],
+    deadline: Instant,
+) {
+    let sent = pending.iter().enumerate().filter(|(_, one)| one.has_reply()).zip(replies);
+    let placements = sent.filter(|((_, one), _)| one.is_packed()).zip(places.borrowed());
+    for (((at, _), reply), place) in placements {
+        if needs_parts(reply) {
+            orders.push((at, CartOrder { cart: place.owned(), lines: Vec::new() }));
+        }
+    }
+    orders.sort_by_key(|(at, _)| *at);
+    let mut work = Vec::with_capacity(orders.len());
+    for (at, order) in orders {
+        work.push(async move { (at, Box::pin(carts::conclude(state, order, deadline)).await) });
+    }
+    let mut results = stream::iter(work).buffer_unordered(CARTS_AT_ONCE);
+    while let Some((at, result)) = results.next().await {
+        let was_sent = pending[at].has_reply();
+        pending[at] = PendingResult::Cart { was_sent, result: Some(Box::new(result)) };
+    }
+}

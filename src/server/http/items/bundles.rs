@@ -1,0 +1,221 @@
+//! The member `includes` of an item, and the stock that a bundle's parts allow.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::bodies::StockBody;
+use super::{overview, spread, stock};
+use crate::api::{ProblemKind, SaleState, SoldOutItem};
+use crate::server::http::openapi::unicode_name;
+use crate::server::http::problem::{BrokenRule, HttpError};
+use crate::server::http::request::HttpCall;
+use crate::server::http::request::fields::Fields;
+use crate::server::http::state::HttpState;
+use crate::server::ledger::cart::{BundlePart, LINES_MAX, PART_UNITS_MAX};
+use crate::server::ledger::{Found, ItemName, NameRef, Query, SchemaVersion, ShardId};
+use crate::server::shard::Consistency;
+
+// `#[schema]` takes only literals.
+const _: () = assert!(PART_UNITS_MAX == 1_000_000);
+
+/// An item of which every unit of a bundle takes units.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = BundlePart)]
+pub(crate) struct IncludedItem {
+    #[schema(schema_with = unicode_name)]
+    item: String,
+    /// The units for one unit of the bundle; 1 by default.
+    #[schema(required = false, minimum = 1, maximum = 1_000_000)]
+    quantity: u64,
+}
+
+impl From<BundlePart> for IncludedItem {
+    fn from(BundlePart { item, quantity }: BundlePart) -> IncludedItem {
+        IncludedItem { item, quantity }
+    }
+}
+
+/// Reads the member `includes` of an item's definition.
+pub(super) fn read(fields: &mut Fields<'_>) -> Option<Vec<BundlePart>> {
+    let list = fields.list("includes")?;
+    if list.len() > LINES_MAX {
+        let rule = format!("must list at most {LINES_MAX} items; got {}", list.len());
+        fields.reject("includes", BrokenRule::Predicate(rule));
+        return None;
+    }
+    let read_part = |part: &mut Fields<'_>| BundlePart {
+        item: part.required().id("item").unwrap_or_default(),
+        quantity: part.integer("quantity", 1, PART_UNITS_MAX).unwrap_or(1),
+    };
+    let parts = list.into_iter().enumerate();
+    Some(
+        parts
+            .filter_map(|(at, it)| fields.nested(&format!("includes.{at}"), it, read_part))
+            .collect(),
+    )
+}
+
+/// Refuses a new part that is missing, is a bundle or has sections. The parts are on other shards,
+/// so the ledger can check them only at a placement.
+pub(super) async fn check_parts(
+    state: &HttpState,
+    call: &HttpCall,
+    name: &ItemName,
+    parts: &[BundlePart],
+) -> Result<(), HttpError> {
+    let deadline = call.deadline()?;
+    state.require_schema("`includes`", SchemaVersion::SIXTH, deadline).await?;
+    let call = &call.without_redirect();
+    let current = spread::read(state, call, name).await?;
+    let known = current.as_ref().map_or(&[][..], |item| item.definition.settings.parts());
+    let check = async |at: usize, part: &BundlePart| {
+        if part.item == name.item || known.iter().any(|it| it.item == part.item) {
+            return Ok(());
+        }
+        let part = ItemName { tenant: name.tenant.clone(), item: part.item.clone() };
+        let (found, origin) = state.find(call, Query::Item(part), Consistency::Leader).await?;
+        let rule = if let Found::Item(item) = found {
+            state.gateway.still_lags(&origin, deadline).await;
+            if item.definition.settings.includes.is_some() {
+                "must not be a bundle: list its parts instead"
+            } else if state.gateway.is_distinct(&item) {
+                "must not have sections: a part is a counted item"
+            } else {
+                return Ok(());
+            }
+        } else {
+            "must be an existing item: create the parts first"
+        };
+        Err(HttpError::invalid(&format!("includes.{at}.item"), rule))
+    };
+    let mut checks = Vec::new();
+    for (at, part) in parts.iter().enumerate() {
+        checks.push(check(at, part));
+    }
+    join_all(checks).await.into_iter().collect()
+}
+
+/// The stock of one part, as far as it limits its bundles.
+#[derive(Debug, Clone, Default)]
+struct PartStock {
+    available: u64,
+    in_transit: u64,
+    held: u64,
+    /// The state and the `paused_reason` of a part whose sale will begin or resume.
+    delay: Option<(SaleState, Option<String>)>,
+}
+
+impl PartStock {
+    /// A part that is missing, is unfit or sells no more has no units.
+    fn of(stock: Option<StockBody>, is_bundle: bool) -> PartStock {
+        let is_fit = |it: &StockBody| {
+            !is_bundle
+                && !it.named_units
+                && !matches!(it.state, SaleState::Closed | SaleState::Over)
+        };
+        let Some(stock) = stock.filter(is_fit) else { return PartStock::default() };
+        let StockBody { state, paused_reason, available, in_transit, held, .. } = stock;
+        let is_delayed = matches!(state, SaleState::Paused | SaleState::Scheduled);
+        PartStock {
+            available,
+            in_transit,
+            held,
+            delay: is_delayed.then_some((state, paused_reason)),
+        }
+    }
+
+    fn within_reach(&self) -> u64 {
+        self.available.saturating_add(self.in_transit)
+    }
+}
+
+impl StockBody {
+    /// Lowers a bundle's `available` to what one of its parts allows.
+    fn limit_by(&mut self, part: &BundlePart, stock: &PartStock) {
+        let allowed = stock.available / part.quantity;
+        if allowed < self.available {
+            (self.available, self.limited_by) = (allowed, Some(part.item.clone()));
+        }
+        if !matches!(self.state, SaleState::OnSale | SaleState::SoldOut) {
+            return;
+        }
+        if let Some(delay) = stock.delay.clone() {
+            (self.state, self.paused_reason) = delay;
+        } else if stock.within_reach() < part.quantity {
+            self.state = SaleState::SoldOut;
+        }
+    }
+}
+
+/// Lowers a bundle's stock to what its parts allow, read with the given consistency.
+pub(super) async fn limit_stock(
+    state: &HttpState,
+    call: &HttpCall,
+    (bundle, parts): (&mut StockBody, &[BundlePart]),
+    consistency: Consistency,
+) -> Result<(), HttpError> {
+    let (tenant, call) = (call.tenant()?, &call.without_redirect());
+    let mut reads = Vec::new();
+    for part in parts {
+        let name = ItemName { tenant: tenant.to_owned(), item: part.item.clone() };
+        reads.push(stock::read_own(state, call, name, consistency, false));
+    }
+    for (part, read) in parts.iter().zip(join_all(reads).await) {
+        let stock = match read {
+            Ok((stock, includes, _)) => PartStock::of(Some(stock), !includes.is_empty()),
+            Err(failure) if failure.problem.status == ProblemKind::NotFound.status() => {
+                PartStock::default()
+            }
+            Err(failure) => return Err(failure),
+        };
+        bundle.limit_by(part, &stock);
+    }
+    Ok(())
+}
+
+/// Reads the parts of many bundles from this node's replicas, each part once.
+pub(super) struct LocalParts<'a> {
+    state: &'a HttpState,
+    tenant: &'a str,
+    shards: &'a [ShardId],
+    known: BTreeMap<String, PartStock>,
+}
+
+impl<'a> LocalParts<'a> {
+    pub(super) fn new(state: &'a HttpState, tenant: &'a str, shards: &'a [ShardId]) -> Self {
+        LocalParts { state, tenant, shards, known: BTreeMap::new() }
+    }
+
+    /// Returns an item's stock, within what its parts allow, and whether a hold's end may bring it
+    /// back on sale.
+    pub(super) fn stock_of(&mut self, item: &str) -> Option<(StockBody, bool)> {
+        let LocalParts { state, tenant, shards, .. } = *self;
+        let read = |item: &str| overview::own_stock(state, NameRef { tenant, item }, shards);
+        let (mut stock, includes) = read(item)?;
+        let mut may_return = stock.available > 0 || stock.in_transit > 0 || stock.held > 0;
+        for part in &includes {
+            let known = self.known.entry(part.item.clone()).or_insert_with(|| {
+                let (stock, includes) = read(&part.item).unzip();
+                PartStock::of(stock, includes.is_some_and(|parts| !parts.is_empty()))
+            });
+            stock.limit_by(part, known);
+            may_return &= known.within_reach().saturating_add(known.held) >= part.quantity;
+        }
+        Some((stock, may_return))
+    }
+
+    /// Returns the first `limit` bundles after `after` that are sold out or paused.
+    pub(super) fn sold_out(&mut self, after: Option<&str>, limit: usize) -> Vec<SoldOutItem> {
+        let names = self.state.gateway.bundle_names(self.tenant).into_iter();
+        let bundles = names.filter(|name| Some(name.as_str()) > after).filter_map(|item| {
+            let (StockBody { state, paused_reason, .. }, may_return) = self.stock_of(&item)?;
+            let is_listed = matches!(state, SaleState::SoldOut | SaleState::Paused);
+            is_listed.then_some(SoldOutItem { item, paused_reason, may_return })
+        });
+        bundles.take(limit).collect()
+    }
+}

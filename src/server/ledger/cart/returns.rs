@@ -1,0 +1,248 @@
+//! Returns that reach further lines: from a bundle to its parts, and from a cart that is returned
+//! whole to its requested lines.
+//!
+//! | step | entry | shard |
+//! |---|---|---|
+//! | 1 | the return, which raises the hold's running totals | the hold's |
+//! | 2 | `ReturnLine` for each line, with its share of the totals | the line's |
+//! | 3 | `LinesReturned`, if the totals are still the same | the hold's |
+//!
+//! The hold's leader repeats steps 2 and 3, and keeps the hold until then. A line always
+//! acknowledges, even if it can return nothing. A line that is a bundle passes its returns on in
+//! the same way. Only it knows how many of its units have shipped, and so must keep their parts.
+
+use serde::{Deserialize, Serialize};
+
+use super::bundle::{BundleFacts, BundleLine, PartSite};
+use super::{LINES_MAX, LinePart, LineRef, line_key};
+use crate::server::ledger::hold::transitions::{HoldEffect, HoldRef, Transition};
+use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
+use crate::server::ledger::record::{HoldRecord, OperationReceipt, RecordStatus};
+use crate::server::ledger::validate::{Checked, refuse};
+use crate::server::ledger::{
+    Answer, Command, HoldId, HoldView, LinesReturned, Refusal, ReturnLine, ReturnOptions, ShardId,
+};
+
+/// Running totals of returned units. Neither ever falls.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReturnTotals {
+    pub(crate) restocked: u64,
+    pub(crate) written_off: u64,
+}
+
+impl ReturnTotals {
+    pub(crate) fn of(units: u64, is_written_off: bool) -> ReturnTotals {
+        let written_off = if is_written_off { units } else { 0 };
+        ReturnTotals { restocked: units.saturating_sub(written_off), written_off }
+    }
+
+    pub(crate) fn units(self) -> u64 {
+        self.restocked.saturating_add(self.written_off)
+    }
+
+    /// Combines each total with its counterpart.
+    pub(crate) fn with(self, other: ReturnTotals, combine: fn(u64, u64) -> u64) -> ReturnTotals {
+        ReturnTotals {
+            restocked: combine(self.restocked, other.restocked),
+            written_off: combine(self.written_off, other.written_off),
+        }
+    }
+
+    /// Combines each total with a part's units for one unit of its bundle.
+    pub(super) fn scaled(self, each: u64, scale: fn(u64, u64) -> u64) -> ReturnTotals {
+        self.with(ReturnTotals { restocked: each, written_off: each }, scale)
+    }
+}
+
+/// The returns that a hold passes on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OwedReturns {
+    /// The hold's own returned units, if it is one of a bundle.
+    pub(super) own: ReturnTotals,
+    /// Present once a cart was returned whole: whether its lines are written off.
+    pub(super) whole: Option<bool>,
+}
+
+/// The record part of a hold that has passed on a return.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReturnDebt {
+    pub(crate) owed: OwedReturns,
+    /// Whether every line has acknowledged `owed`.
+    pub(crate) is_delivered: bool,
+    /// One bit for each line of the cart that has kept units which it was to return.
+    pub(crate) stayed_sold: u32,
+}
+
+impl RecordPart for ReturnDebt {
+    const TAG: PartTag = PartTag::ReturnDebt;
+}
+
+impl BundleFacts {
+    /// Returns whether a return has not reached all its lines yet.
+    pub(crate) fn is_returning(&self) -> bool {
+        self.returns.is_some_and(|debt| !debt.is_delivered)
+    }
+
+    /// Returns the numbers of the lines that have kept units which they were to return.
+    pub(crate) fn stayed_sold(&self) -> Vec<usize> {
+        let bits = self.returns.map_or(0, |debt| debt.stayed_sold);
+        (0..LINES_MAX).filter(|line| bits & bit_of(*line) != 0).collect()
+    }
+}
+
+fn bit_of(line: usize) -> u32 {
+    u32::try_from(line).ok().and_then(|line| 1_u32.checked_shl(line)).unwrap_or(0)
+}
+
+impl HoldRecord<'_> {
+    /// Returns whether the hold's leader has a return to deliver.
+    pub(in crate::server::ledger) fn owes_returns(&self) -> bool {
+        self.parts.get::<ReturnDebt>().is_some_and(|debt| !debt.is_delivered)
+    }
+
+    /// Returns whether a returned hold leads to lines which may be sold.
+    pub(in crate::server::ledger) fn may_have_sold_lines(&self) -> bool {
+        let has_kept = self.parts.get::<ReturnDebt>().is_some_and(|debt| debt.stayed_sold != 0);
+        self.has_requested_lines() || has_kept
+    }
+
+    /// Adds the debt of a return to `parts`, which are the hold's parts after it if they change.
+    /// `whole` is that of [`OwedReturns`].
+    pub(in crate::server::ledger) fn owe_returns(
+        &self,
+        parts: Option<OwnedParts>,
+        returned: ReturnTotals,
+        whole: Option<bool>,
+    ) -> Option<OwnedParts> {
+        let before = self.parts.get::<ReturnDebt>().unwrap_or_default();
+        let mut owed = before.owed;
+        if self.has_bundle_parts() {
+            owed.own = owed.own.with(returned, u64::saturating_add);
+        }
+        if self.has_requested_lines() {
+            owed.whole = owed.whole.or(whole);
+        }
+        if owed == before.owed {
+            return parts;
+        }
+        let debt = ReturnDebt { owed, is_delivered: false, ..before };
+        Some(parts.as_ref().map_or(self.parts, OwnedParts::borrowed).with(&debt))
+    }
+
+    /// Refuses a return that only the line's bundle or cart can make.
+    pub(super) fn check_own_return(&self, options: ReturnOptions) -> Checked<()> {
+        let Some(LinePart { cart, .. }) = self.parts.get() else { return Ok(()) };
+        if matches!(self.parts.get(), Some(BundleLine::Part(_))) {
+            return refuse(Refusal::PartOfBundle { cart });
+        }
+        if options.lines { refuse(Refusal::PartOfCart { cart }) } else { Ok(()) }
+    }
+}
+
+impl HoldRef<'_> {
+    /// Plans the return of a whole cart whose own units have all come back or shipped. Returns
+    /// `None` for any other return.
+    pub(in crate::server::ledger) fn return_only_lines(
+        &self,
+        operation: OperationReceipt,
+        options: ReturnOptions,
+    ) -> Option<Transition> {
+        let is_sold = matches!(self.record.status, RecordStatus::Sold | RecordStatus::Returned);
+        if !options.lines || !is_sold || self.record.unshipped() > 0 {
+            return None;
+        }
+        let parts =
+            self.record.owe_returns(None, ReturnTotals::default(), Some(options.write_off))?;
+        Some(Transition { parts: Some(parts), ..self.change(operation, HoldEffect::Nothing) })
+    }
+}
+
+/// A line's answer to step 2.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LineReceipt {
+    Returned,
+    StayedSold,
+    /// The line is forgotten or lost, or its item was deleted.
+    Absent,
+}
+
+impl ReturnLine {
+    /// Reads the answer to this command. Returns `None` unless it is an acknowledgement.
+    pub(crate) fn receipt(&self, answer: &Answer) -> Option<LineReceipt> {
+        let Answer::Hold { hold, .. } = answer else {
+            return (*answer == Answer::Noted).then_some(LineReceipt::Absent);
+        };
+        let has_kept = hold.sold > hold.quantity.saturating_sub(self.totals.units());
+        Some(if has_kept { LineReceipt::StayedSold } else { LineReceipt::Returned })
+    }
+}
+
+/// Steps 2 and 3 for one hold.
+#[derive(Debug, Clone)]
+pub(crate) struct ReturnDelivery {
+    /// Each line's number in its cart, and its command.
+    pub(crate) lines: Vec<(usize, ReturnLine)>,
+    hold: HoldId,
+    tenant: String,
+    owed: OwedReturns,
+}
+
+impl HoldView {
+    /// Returns the delivery of the hold's returns, unless every line has acknowledged them.
+    pub(crate) fn owed_returns(&self) -> Option<ReturnDelivery> {
+        self.bundle().filter(|facts| facts.is_returning()).and_then(|_| self.all_returns())
+    }
+
+    /// Returns the delivery of all returns that the hold has ever passed on.
+    pub(super) fn all_returns(&self) -> Option<ReturnDelivery> {
+        let owed = self.bundle()?.returns?.owed;
+        let mut lines = Vec::new();
+        if let Some(is_written_off) = owed.whole {
+            let totals = ReturnTotals::of(u64::MAX, is_written_off);
+            let mut requested = self.lines();
+            requested.truncate(self.requested_lines());
+            lines.extend(requested.into_iter().map(|line| ReturnLine { line, totals }).enumerate());
+        }
+        for part in self.bundle_parts().into_iter().filter(|_| owed.own.units() > 0) {
+            let totals = owed.own.scaled(part.each, u64::saturating_mul);
+            lines.push((usize::from(part.line), ReturnLine { line: self.line_of(part), totals }));
+        }
+        Some(ReturnDelivery { lines, hold: self.id, tenant: self.name.tenant.clone(), owed })
+    }
+
+    /// Identifies the line that holds one of this hold's [`HoldView::bundle_parts`].
+    pub(crate) fn line_of(&self, part: PartSite) -> LineRef {
+        let line = self.facts.as_ref().and_then(|facts| facts.line);
+        let key = line_key(&line.map_or(self.id, |line| line.cart), usize::from(part.line));
+        LineRef { site: part.site, buyer: self.buyer.clone().unwrap_or_default(), key }
+    }
+}
+
+impl ReturnDelivery {
+    /// Returns the commands of step 2, each with its shard.
+    pub(crate) fn messages(&self) -> impl Iterator<Item = (ShardId, Command)> {
+        self.lines.iter().map(|(_, it)| (it.line.site.shard, Command::ReturnLine(it.clone())))
+    }
+
+    /// Returns the command of step 3 if `answers` acknowledge all [`Self::messages`].
+    pub(crate) fn conclusion_from(&self, answers: &[Option<Answer>]) -> Option<Command> {
+        self.conclusion(|at, command| command.receipt(answers.get(at)?.as_ref()?))
+    }
+
+    /// Returns the command of step 3 if `receipt_at` has a receipt for each message.
+    pub(crate) fn conclusion(
+        &self,
+        receipt_at: impl Fn(usize, &ReturnLine) -> Option<LineReceipt>,
+    ) -> Option<Command> {
+        let (mut stayed_sold, mut absent) = (0, 0);
+        for (at, (line, command)) in self.lines.iter().enumerate() {
+            match receipt_at(at, command)? {
+                LineReceipt::Returned => {}
+                LineReceipt::StayedSold => stayed_sold |= bit_of(*line),
+                LineReceipt::Absent => absent |= bit_of(*line),
+            }
+        }
+        let (hold, tenant, owed) = (self.hold, self.tenant.clone(), self.owed);
+        Some(Command::LinesReturned(LinesReturned { hold, tenant, owed, stayed_sold, absent }))
+    }
+}

@@ -1,0 +1,49 @@
+//! Records that every line has acknowledged a hold's returns.
+
+use super::prelude::*;
+use crate::server::ledger::cart::{OwedReturns, RecordAddress, ReturnDebt};
+use crate::server::ledger::record::parts::OwnedParts;
+
+/// Ends a hold's debt, unless a later return has raised it. Answers with the hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinesReturned {
+    pub(crate) hold: HoldId,
+    pub(crate) tenant: String,
+    /// The returns that were delivered.
+    pub(crate) owed: OwedReturns,
+    /// One bit for each line that has kept units.
+    pub(crate) stayed_sold: u32,
+    /// One bit for each line that was not found.
+    pub(crate) absent: u32,
+}
+
+impl Handler for LinesReturned {
+    type Plan = (RecordAddress, OwnedParts);
+
+    fn destination(returned: &Self) -> Destination<'_> {
+        Destination::of_hold(&returned.hold)
+    }
+
+    fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let hold = ledger.hold(&returned.hold, &returned.tenant)?;
+        let is_open = |debt: &ReturnDebt| {
+            !debt.is_delivered && (debt.owed == returned.owed || planted(Fault::LateReturnReceipt))
+        };
+        let Some(debt) = hold.record.parts.get().filter(is_open) else {
+            return ledger.already_done(&hold);
+        };
+        // A forgotten sale stays sold. A line that is absent earlier has nothing left to return.
+        let age_ms = ledger.now().0.saturating_sub(hold.record.placed_at);
+        let is_old = age_ms >= ledger.context.settings.sold_retention_ms;
+        let stayed_sold = returned.stayed_sold | if is_old { returned.absent } else { 0 };
+        let debt = ReturnDebt { is_delivered: true, stayed_sold, ..debt };
+        Ok((hold.address(), hold.record.parts.with(&debt)))
+    }
+
+    fn apply(_: &Self, (at, parts): Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.set_parts(at, Some(&parts));
+        ledger.schedule_forgetting(at.0);
+        let Some(hold) = ledger.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
+        Answer::Hold { hold, replayed: false }
+    }
+}

@@ -1,0 +1,38 @@
+//! The page of an item.
+//!
+//! The record is encoded by position, with the old form of its definition (`frozen/item.rs`). If
+//! that form lacks a setting, the definition follows once more, tagged and without its metadata. So
+//! the pages of versions 1 to 5 keep their bytes, and a later setting needs no change here.
+
+use std::sync::Arc;
+
+use super::ItemRecord;
+use crate::server::ledger::page::{PAGE_VERSION, tagged, value};
+use crate::server::ledger::{Definition, SchemaVersion};
+
+impl ItemRecord {
+    /// Appends the encoding, which the digest covers.
+    pub(in crate::server::ledger) fn encode(&self, out: &mut Vec<u8>) {
+        value::encode(self, out);
+        if self.definition.terms.since() > SchemaVersion::FIFTH {
+            tagged::encode(&*self.definition.terms, out);
+        }
+    }
+
+    pub(in crate::server::ledger) fn encode_page(&self) -> Vec<u8> {
+        let mut page = vec![PAGE_VERSION];
+        self.encode(&mut page);
+        page
+    }
+
+    /// Decodes a record from exactly these bytes.
+    pub(in crate::server::ledger) fn decode(bytes: &[u8]) -> Option<ItemRecord> {
+        value::decode(bytes).or_else(|| {
+            let (mut record, tail) = value::split::<ItemRecord>(bytes)?;
+            let terms: Definition = tagged::decode(tail)?;
+            let needs_tail = terms.since() > SchemaVersion::FIFTH && terms.metadata.is_empty();
+            record.definition.terms = Arc::new(needs_tail.then_some(terms)?);
+            Some(record)
+        })
+    }
+}

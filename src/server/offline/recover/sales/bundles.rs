@@ -1,0 +1,82 @@
+//! Takes the units of a paid bundle again, with its parts, as a cart that can later be returned.
+
+use super::placing::SalePlacer;
+use super::{PaidSale, confirm, decide, describe};
+use crate::server::ledger::cart::{
+    BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey,
+};
+use crate::server::ledger::{
+    Answer, HoldView, ItemName, Ledger, Place, Refusal, ShardId, UnixMs, home_shard,
+};
+
+/// Returns the parts of a bundle. Any other item has none.
+pub(super) fn includes_of<'a>(ledgers: &'a [Ledger], name: &ItemName) -> &'a [BundlePart] {
+    let home = home_shard(name.borrowed(), u16::try_from(ledgers.len()).unwrap_or(u16::MAX));
+    ledgers[usize::from(home.0)].includes_of(name.borrowed()).unwrap_or_default()
+}
+
+impl SalePlacer<'_> {
+    /// Sells a bundle and all its parts, or nothing.
+    pub(super) fn sell_bundle(
+        &mut self,
+        place: Place,
+        includes: &[BundlePart],
+        sale: &PaidSale,
+    ) -> Result<(), String> {
+        let mut order = CartOrder { cart: place, lines: Vec::new() };
+        order.expand(|_, _| includes.to_vec());
+        let own = self.make_room(&order.cart)?;
+        let (mut sites, mut life_ms) = (Vec::new(), u64::MAX);
+        for part in &order.lines {
+            let of_part = |why| format!("its part {:?} does not fit: {why}", part.name.item);
+            let shard = self.make_room(part).map_err(of_part)?;
+            let site = self.ledgers[usize::from(shard.0)].site_of(part);
+            let (site, longest_ms) = site.ok_or_else(|| of_part(describe(Refusal::NotOwner)))?;
+            sites.push(site);
+            life_ms = life_ms.min(longest_ms);
+        }
+        let (doubtful, open_by) = (Vec::new(), UnixMs(0));
+        let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by };
+        let cart = gather(self.ledgers, own, &order, &survey).map_err(describe)?;
+        confirm(self.ledgers, own, cart.id, sale).map_err(describe)?;
+        for line in cart.lines() {
+            decide(self.ledgers, line.site.shard, line.end(true)).map_err(describe)?;
+        }
+        decide(self.ledgers, own, cart.lines_ended(own)).map(drop).map_err(describe)
+    }
+
+    /// Frees the units for a placement, without taking them. Returns its shard.
+    fn make_room(&mut self, place: &Place) -> Result<ShardId, String> {
+        let probe = |ledgers: &mut [Ledger], shard| decide(ledgers, shard, place.probe()).map(drop);
+        self.with_room(&place.borrowed().key_scope().owned(), place.quantity, probe)
+    }
+}
+
+/// Places a cart on the shard `own`, and its lines.
+fn gather(
+    ledgers: &mut [Ledger],
+    own: ShardId,
+    order: &CartOrder,
+    survey: &CartSurvey,
+) -> Result<Box<HoldView>, Refusal> {
+    let mut driver = CartDriver::new(order, survey.clone());
+    // The cart, its lines, and the decision.
+    for _ in 0..3 {
+        for (step, command) in driver.pending() {
+            let shard = if let CartStep::Line(at) = step { survey.sites[at].shard } else { own };
+            let answer = decide(ledgers, shard, command).unwrap_or_else(Answer::Refused);
+            match driver.advance(step, answer) {
+                None => {}
+                Some(CartOutcome::Gathered { cart, .. }) => return Ok(cart),
+                Some(
+                    CartOutcome::Refused(refusal)
+                    | CartOutcome::LineRefused { refused: (_, refusal), .. },
+                ) => return Err(refusal),
+                Some(CartOutcome::Known(_) | CartOutcome::OtherParts(_)) => {
+                    return Err(Refusal::KeyReused { field: "lines".to_owned() });
+                }
+            }
+        }
+    }
+    Err(Refusal::Gathering)
+}

@@ -1,0 +1,87 @@
+//! Adds the parts of a cart's bundles, and places the cart.
+//!
+//! The local replicas supply `includes`. If they lag, the bundle's leader refuses with its own
+//! `includes` before anything is taken, and the attempt is repeated with those.
+
+use std::collections::BTreeMap;
+
+use super::{CartError, StepOrigins};
+use crate::server::ledger::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, LineSite};
+use crate::server::ledger::{Answer, HoldView, ItemName, ItemRef, NameRef, Query, Refusal};
+use crate::server::runtime::Instant;
+use crate::server::service::gateway::Gateway;
+use crate::server::shard::{Outcome, Reply};
+
+/// Returns whether the reply to a placement without lines shows that it must be placed as a cart.
+#[inline]
+pub(crate) fn needs_parts(reply: &Reply) -> bool {
+    let Outcome::Answered(answer) = &reply.outcome else { return false };
+    // A leader that recovers a lost answer from the key's receipt does not compare the requests.
+    matches!(answer, Answer::Refused(Refusal::Unexpanded { .. }))
+        || matches!(answer, Answer::Hold { hold, .. } if hold.cart().is_some())
+}
+
+impl Gateway {
+    /// Returns the parts of a bundle in this node's replica. Any other item has none.
+    fn local_includes(&self, name: NameRef<'_>) -> Vec<BundlePart> {
+        let read =
+            self.read_local(self.home_of(name), |it| it.includes_of(name).map(<[_]>::to_vec));
+        read.flatten().unwrap_or_default()
+    }
+
+    /// Runs attempts until one has the right parts, and leaves those in `order`.
+    pub(super) async fn drive_expanded(
+        &self,
+        order: &mut CartOrder,
+        deadline: Instant,
+    ) -> Result<(CartOutcome, StepOrigins), CartError> {
+        let mut of_leaders: BTreeMap<ItemName, Vec<BundlePart>> = BTreeMap::new();
+        loop {
+            order.expand(|_, place| match of_leaders.get(&place.name) {
+                Some(includes) => includes.clone(),
+                None => self.local_includes(place.name.borrowed()),
+            });
+            let (outcome, origins) = if order.contested_items().is_empty() {
+                let driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
+                self.drive(order, driver, deadline).await?
+            } else {
+                Box::pin(self.drive_seated(order, deadline)).await?
+            };
+            if let CartOutcome::OtherParts(cart) = outcome {
+                return Box::pin(self.resume(order, cart, deadline)).await;
+            }
+            // Each item is corrected once, which bounds the attempts.
+            let Some((name, includes)) = order.outdated_by(&outcome) else {
+                return Ok((outcome, origins));
+            };
+            if of_leaders.insert(name.clone(), includes.to_vec()).is_some() {
+                return Ok((outcome, origins));
+            }
+        }
+    }
+
+    /// Completes a gathering cart with the parts that it was placed with.
+    async fn resume(
+        &self,
+        order: &mut CartOrder,
+        cart: Box<HoldView>,
+        deadline: Instant,
+    ) -> Result<(CartOutcome, StepOrigins), CartError> {
+        for line in cart.lines().iter().filter(|line| self.item_at(line.site).is_none()) {
+            // Only a replica that has caught up shows that the item is gone.
+            let item = ItemRef { home: line.site.bucket.home, item: line.site.bucket.item };
+            let asked = self.catch_up_with_leader(Query::Levels(item), Some(item.home), deadline);
+            if !asked.await.unwrap_or(false) {
+                return Err(CartError::Unknown);
+            }
+        }
+        let refused = order.expand_as(&cart, |site| self.item_at(site));
+        self.drive(order, CartDriver::resume(order, cart, refused), deadline).await
+    }
+
+    fn item_at(&self, LineSite { bucket, .. }: LineSite) -> Option<String> {
+        let item =
+            self.read_local(bucket.home, |it| it.item_by_number(bucket.home, bucket.item))??;
+        Some(item.name.item)
+    }
+}
