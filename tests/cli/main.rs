@@ -1,6 +1,7 @@
 //! The command line and the client library, against scripted servers and a real ledger.
 
 mod client;
+mod count_sheet;
 mod hall;
 mod import;
 mod manual;

@@ -11,9 +11,8 @@ use crate::cli::json::JsonFields;
 use crate::cli::output::progress;
 use crate::cli::request::{availability_path, find};
 use crate::client::{Client, path_segment};
+use crate::server::http::NAMED_ITEMS_MAX;
 
-/// The most `item` parameters of `GET /v1/stock`.
-const NAMES_MAX: usize = 100;
 /// A query takes no further name beyond this many bytes. Proxies commonly allow 8 KiB.
 const QUERY_BYTES_MAX: usize = 6 << 10;
 /// The concurrent calls of `GET /v1/stock`. More would only delay a running sale.
@@ -73,7 +72,7 @@ pub(super) async fn read_local(
     let mut rest = names;
     let calls = std::iter::from_fn(|| {
         let (mut path, mut taken) = ("/v1/stock?".to_owned(), 0);
-        while taken < rest.len().min(NAMES_MAX) && path.len() < QUERY_BYTES_MAX {
+        while taken < rest.len().min(NAMED_ITEMS_MAX) && path.len() < QUERY_BYTES_MAX {
             path += &format!("item={}&", path_segment(rest[taken]));
             taken += 1;
         }
