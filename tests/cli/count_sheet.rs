@@ -105,6 +105,7 @@ fn count_may_be_short_or_negative_and_an_empty_allowance_is_kept() {
     assert_eq!([&first["rows"][0]["short"], &stock(&url, "mug")["short"]], [1, 1]);
     assert_eq!(notes(&count("7", "50")), "");
     count("'-3", "");
+    assert_eq!(count("－３", "")["unchanged"], 1);
     let mug = stock(&url, "mug");
     assert_eq!([&mug["on_hand"], &mug["allowance"], &mug["available"]], [-3, 50, 39]);
     assert_eq!(import(&url, COUNT, export(&url), 0)["unchanged"], 1);
@@ -114,6 +115,7 @@ fn count_may_be_short_or_negative_and_an_empty_allowance_is_kept() {
 fn item_that_was_not_counted_needs_skip_invalid() {
     let url = shop();
     import(&url, &[], "item,total\na,5\nb,5", 0);
+    assert!(notes(&import(&url, COUNT, "item,on_hand,shipped,revision", 0)).contains("no rows"));
     let sheet = sheet_with(&url, &["3"]);
     assert!(cause(&import(&url, &[], &sheet, 2)).contains("add --count"));
     assert_eq!(import(&url, COUNT, &sheet, 2)["errors"][0]["row"], 3);

@@ -89,6 +89,12 @@ fn suggestion_fits_the_columns_that_the_shop_uses() {
         ),
         ("Handle,Option1 Value,Variant SKU,Variant Inventory Qty\nh,S,,3", "SKUs", "h/S=3"),
         ("\nItem Name,Variation Name,SKU,Current Quantity Main\nx,y,a,2", "Square", "a=2"),
+        (
+            "sku,attribute_set_code,product_type,qty,manage_stock,use_config_manage_stock\n\
+             a,D,simple,2.0,1.0,0.0\nb,D,simple,0.0,0.0,0.0",
+            "Magento",
+            "a=2",
+        ),
         ("Stock in May\nName,SKU,\"In\nstock\"\nMug,a,2", "If these", "a=2"),
     ] {
         assert_eq!(import_as_suggested(file, layout).0, items, "{file}");

@@ -132,7 +132,7 @@ pub(in crate::cli) fn number(text: &str, least: u64, most: u64) -> Result<u64, S
 /// Reads a number of units that may be negative. WooCommerce writes -3 as `'-3` or `'-3'`.
 pub(super) fn signed(text: &str) -> Result<i64, String> {
     let text = text.strip_prefix('\'').map_or(text, |rest| rest.trim_end_matches('\''));
-    let (sign, digits) = text.strip_prefix(['-', '−']).map_or((1, text), |rest| (-1, rest));
+    let (sign, digits) = text.strip_prefix(['-', '−', '－']).map_or((1, text), |rest| (-1, rest));
     let units = whole_number(digits)?.filter(|units| *units <= UNITS_MAX);
     let value = units.map(|units| sign * units.cast_signed());
     value.ok_or_else(|| format!("must be a whole number of at most {UNITS_MAX} units"))

@@ -63,6 +63,7 @@ pub(super) fn read_entries<T>(
         );
         return Err(SheetError::new(None, message).into());
     }
+    notes.extend(rows.is_empty().then(|| "the file has no rows below its header".to_owned()));
     notes.extend([reader.apostrophe, reader.empty_part].into_iter().flatten());
     Ok((rows, reader.skipped))
 }

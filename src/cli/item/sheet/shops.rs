@@ -2,7 +2,7 @@
 //!
 //! A known layout only shapes a refusal. No column is read until the user has named it.
 
-use super::cells::excerpt;
+use super::cells::{excerpt, signed};
 use super::header::SheetHeader;
 use super::{CsvRecord, SheetKind, is_named, money};
 use crate::cli::output::advice::shell_quote;
@@ -274,7 +274,9 @@ impl Placeholders {
     pub(super) fn check(&self, row: &CsvRecord<'_>) -> Result<(), String> {
         for (sign, positions) in &self.0 {
             let mut conditions = sign.conditions.iter().zip(positions);
-            if conditions.all(|((_, values), at)| values.contains(&row.cell(*at))) {
+            // A spreadsheet may have saved the flag 0 as `0.0`.
+            let cell = |at| if signed(row.cell(at)) == Ok(0) { "0" } else { row.cell(at) };
+            if conditions.all(|((_, values), at)| values.contains(&cell(*at))) {
                 let (column, cell) = (sign.conditions[0].0, row.cell(positions[0]));
                 let value = if cell.is_empty() { "empty".to_owned() } else { excerpt(cell) };
                 return Err(format!("is no stock: {column:?} is {value}, so {}", sign.meaning));
