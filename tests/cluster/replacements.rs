@@ -26,7 +26,7 @@ async fn holds_are_replaced_through_a_follower_in_a_batch_and_on_a_spread_item()
     let follower = fleet.others(fleet.leader_of("gig").await)[0];
     let sold = one_of_many_successors_wins(&fleet, follower).await;
     tickets_are_passed_on_in_order(&fleet, follower, &sold).await;
-    spread_item_fetches_only_the_difference(&fleet).await;
+    successor_gets_the_last_units_of_a_spread_item(&fleet).await;
     hold_of_another_item_or_tenant_is_refused(&fleet, follower).await;
     fleet.audit("gig").await;
     fleet.settle().await;
@@ -82,7 +82,7 @@ async fn tickets_are_passed_on_in_order(fleet: &Fleet, follower: usize, sold: &V
 }
 
 /// All other buckets together have fewer units than the successor, but enough for the difference.
-async fn spread_item_fetches_only_the_difference(fleet: &Fleet) {
+async fn successor_gets_the_last_units_of_a_spread_item(fleet: &Fleet) {
     fleet.put_item("lamp", &json!({"total": 10, "buckets": 2})).await;
     let mut old = hold(fleet, 1, "lamp", "a", json!({"quantity": 4, "buyer": "ann"})).await;
     for (node, quantity) in [(2, 9), (3, 10)] {

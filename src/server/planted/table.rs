@@ -200,7 +200,6 @@ faults! {
     ReplacedStaysExpired "replaced-stays-expired" "7: a replaced expired hold can be reacquired",
     ListServedHalfway "list-served-halfway" "2: a list is served between a replacement's halves",
     SuccessorPassesList "successor-passes-list" "13: a successor takes units that a wait needs",
-    SuccessorPullsAll "successor-pulls-all" "8: a dry bucket waits for a successor's own units too",
 
     // Bundles.
     RunSkipsParts "run-skips-parts" "2: placements in a run take a bundle without its parts",

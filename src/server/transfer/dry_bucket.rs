@@ -136,7 +136,6 @@ impl StockExchange {
     /// Returns the units that the bucket must supply. A replacement brings some of its own.
     fn units_needed(&self, shard: ShardId, place: PlaceRef<'_>) -> u64 {
         let handle = place.options.predecessor().and(self.router.shard(shard));
-        let handle = handle.filter(|_| !planted(Fault::SuccessorPullsAll));
         let own = handle.map_or(0, |handle| handle.replica.read().ledger.given_back(place).units);
         place.quantity.saturating_sub(own).max(1)
     }

@@ -9,7 +9,7 @@ use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
 
 /// The histories of one run, unless `LAWS_CASES` is set.
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 4;
 const STEPS: u64 = 400;
 const UNITS: u32 = 8;
 

@@ -129,10 +129,12 @@ impl Market {
         if self.is_sixth && self.chance(6) {
             self.keep_stock();
         }
+        if self.is_sixth && self.chance(10) {
+            self.replace_hold();
+        }
         match roll {
             0..24 => self.place(goods, &item),
-            24..35 => self.change_hold(),
-            35..40 => self.replace_hold(),
+            24..40 => self.change_hold(),
             40..50 => self.order_cart(goods),
             50..60 => self.do_duties(),
             60..70 => self.transfer(),
