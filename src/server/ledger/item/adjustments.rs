@@ -152,7 +152,8 @@ impl Ledger {
         total_before: Option<u64>,
     ) {
         self.forget_adjustments(key);
-        let Some(item) = self.items.get_mut(&key) else { return };
+        // Even a change without effect raises the item's counter.
+        let Some(item) = self.touch_item(key) else { return };
         let number = match &mut item.record.home {
             Some(home) => {
                 let number = home.next_adjustment;
