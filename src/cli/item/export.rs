@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use super::sheet::cells::{Delimiter, needs_apostrophe, quoted};
 use super::sheet::columns::{COLUMNS, STOCK_COLUMNS, with_buckets};
-use super::shelves::{self, ShelfFigures};
+use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
@@ -142,7 +142,7 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
             None => shelves::read_current(client, &item).await?,
         };
         match figures {
-            Some(ShelfFigures { is_countable: true, on_hand, shipped, revision, .. }) => {
+            Some(ShelfReading { is_countable: true, on_hand, shipped, revision, .. }) => {
                 rows.push(vec![item.into(), on_hand.into(), shipped.into(), revision.into()]);
             }
             Some(_) => left_out += 1,

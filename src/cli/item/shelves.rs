@@ -20,7 +20,7 @@ const READS_AT_ONCE: usize = 4;
 
 /// An item's stock, as far as a count concerns it.
 #[derive(Clone, Copy)]
-pub(super) struct ShelfFigures {
+pub(super) struct ShelfReading {
     /// `None` for an item that is not tracked.
     pub(super) on_hand: Option<i64>,
     pub(super) allowance: i64,
@@ -33,8 +33,8 @@ pub(super) struct ShelfFigures {
     pub(super) is_countable: bool,
 }
 
-impl ShelfFigures {
-    fn of(stock: &Value) -> Result<ShelfFigures, CliError> {
+impl ShelfReading {
+    fn of(stock: &Value) -> Result<ShelfReading, CliError> {
         let (Some(shipped), Some(revision)) =
             (stock["shipped"].as_u64(), stock["revision"].as_u64())
         else {
@@ -42,7 +42,7 @@ impl ShelfFigures {
                            counts: upgrade it";
             return Err(CliError::Usage(message.to_owned()));
         };
-        Ok(ShelfFigures {
+        Ok(ShelfReading {
             on_hand: stock["on_hand"].as_i64(),
             allowance: stock["allowance"].as_i64().unwrap_or_default(),
             shipped,
@@ -58,16 +58,16 @@ impl ShelfFigures {
 pub(super) async fn read_current(
     client: &Client,
     item: &str,
-) -> Result<Option<ShelfFigures>, CliError> {
+) -> Result<Option<ShelfReading>, CliError> {
     let stock = find(client, &(availability_path(item) + "&detail=buckets")).await?;
-    stock.as_ref().map(ShelfFigures::of).transpose()
+    stock.as_ref().map(ShelfReading::of).transpose()
 }
 
 /// Reads the figures of each name from a node's replicas, which may lag or still lack the item.
 pub(super) async fn read_local(
     client: &Client,
     names: &[&str],
-) -> Result<Vec<Option<ShelfFigures>>, CliError> {
+) -> Result<Vec<Option<ShelfReading>>, CliError> {
     let bar = progress::bar(names.len() as u64, "items read");
     let mut rest = names;
     let calls = std::iter::from_fn(|| {
@@ -94,8 +94,8 @@ async fn read_page(
     client: &Client,
     path: String,
     names: &[&str],
-) -> Result<Vec<Option<ShelfFigures>>, CliError> {
+) -> Result<Vec<Option<ShelfReading>>, CliError> {
     let page = client.get(&path).await?.body;
     let found: HashMap<_, _> = page.list("items").iter().map(|it| (it.text("item"), it)).collect();
-    names.iter().map(|name| found.get(name).copied().map(ShelfFigures::of).transpose()).collect()
+    names.iter().map(|name| found.get(name).copied().map(ShelfReading::of).transpose()).collect()
 }

@@ -17,7 +17,7 @@ use super::row::FieldChange;
 use crate::cli::CliError;
 use crate::cli::item::concurrency;
 use crate::cli::item::sheet::count::{CountBasis, CountRow, add_figures, read_count};
-use crate::cli::item::shelves::{self, ShelfFigures};
+use crate::cli::item::shelves::{self, ShelfReading};
 use crate::cli::json::without_nulls;
 use crate::cli::output::{Console, progress};
 use crate::cli::request::{item_path, repeatable};
@@ -167,7 +167,7 @@ impl CountRun<'_> {
     fn plan(
         &self,
         row: &CountRow,
-        item: ShelfFigures,
+        item: ShelfReading,
     ) -> Result<(CountBasis, CountOutcome), CountOutcome> {
         let refuse = |reason: &str| Err(CountOutcome::Refused { reason: reason.to_owned() });
         if !item.is_countable {
