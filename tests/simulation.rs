@@ -272,6 +272,45 @@ fn waiting_list_is_served_before_newcomers_after_an_outage() {
     assert_reached(&play_seeds("waiting-outage", 6), &["offer", "lapse", "backlog"]);
 }
 
+/// Plays a scene of stock keeping under the seeds that `SIM_STOCK_SEEDS` asks for.
+fn play_stock(name: &str, seeds: u64) -> Vec<Verdict> {
+    play_seeds(name, number("SIM_STOCK_SEEDS").unwrap_or(seeds))
+}
+
+#[test]
+fn chain_of_replacements_has_one_live_hold_and_one_lifetime_under_all_faults() {
+    let runs = play_stock("replacements", 9);
+    assert_reached(&runs, &["successor of a live hold", "successor of an expired hold"]);
+    assert_reached(&runs, &["successor beside a list", "successor in a hall", "spread successor"]);
+    assert_reached(&runs, &["passed on", "refused successor", "void", "end of a lifetime"]);
+    assert_disturbed(&runs);
+}
+
+#[test]
+fn successor_of_an_unswept_hold_gets_its_units_only_once_after_an_outage() {
+    assert_reached(&play_stock("replacements-outage", 4), &["successor of an expired hold"]);
+}
+
+#[test]
+fn no_grant_exceeds_the_shelf_and_its_allowance_under_all_faults() {
+    let runs = play_stock("warehouse", 18);
+    assert_reached(&runs, &["grant of the last unit", "entry with an excess"]);
+    assert_reached(&runs, &["report of a parcel", "count", "allowance"]);
+    assert_disturbed(&runs);
+}
+
+#[test]
+fn pre_order_outlives_the_retention_of_sales_until_it_ships() {
+    assert_reached(&play_stock("pre-orders", 4), &["report of a parcel", "count"]);
+}
+
+#[test]
+fn passes_have_exactly_their_parts_and_never_exceed_a_day_under_all_faults() {
+    let runs = play_stock("bundles", 9);
+    assert_reached(&runs, &["sold pass", "full day", "refund", "refund of a cart", "other parts"]);
+    assert_disturbed(&runs);
+}
+
 #[test]
 fn draw_grants_only_below_a_mark_that_never_falls_under_all_faults() {
     let runs = play_seeds("draws", 9);

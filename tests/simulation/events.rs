@@ -55,8 +55,17 @@ async fn catch_up(world: &Arc<World>, consumer: &mut Consumer) -> Result<(), Str
     Ok(())
 }
 
+/// Returns a consumer that has read the cluster's first events.
+pub(super) async fn subscribe(world: &Arc<World>) -> Result<Consumer, String> {
+    let mut consumer = Consumer::default();
+    while consumer.events == 0 {
+        step(world, &mut consumer, 0).await?;
+    }
+    Ok(consumer)
+}
+
 /// Compares a consumer with the ledger. Holds may still expire, so it has several attempts.
-async fn agree(world: &Arc<World>, consumer: &mut Consumer) -> Result<(), String> {
+pub(super) async fn agree(world: &Arc<World>, consumer: &mut Consumer) -> Result<(), String> {
     let mut compared = Ok(());
     for _ in 0..20 {
         let mut snapshot = Consumer::by_snapshot();
@@ -91,12 +100,7 @@ async fn follow(
 pub(super) fn hopping(seed: u64, trace: Trace) -> Verdict {
     let cut = Cut::default();
     super::run_with(Plan::draw(seed, &cut), &cut, trace, |world, stop| async move {
-        let (mut quick, mut late) = (Consumer::default(), Consumer::default());
-        for consumer in [&mut quick, &mut late] {
-            while consumer.events == 0 {
-                step(&world, consumer, 0).await?;
-            }
-        }
+        let (quick, late) = (subscribe(&world).await?, subscribe(&world).await?);
         let faults = async {
             Nemesis::new(&world, &stop).run().await;
             world.faults_are_over();

@@ -163,12 +163,13 @@ pub(crate) fn heal(world: &Arc<World>) {
 
 /// Checks that every shard commits again soon, whatever the operators ordered.
 pub(crate) async fn commit_everywhere(world: &Arc<World>) -> Result<(), String> {
-    let healed = now();
+    // The hold of an earlier day has expired, so each day needs new keys.
+    let (healed, day) = (now(), runtime::since_start_ms() / 86_400_000);
     for shard in 0..world.plan.shards {
         let item = probe_of(world, shard);
         let mut tries = 0;
         loop {
-            let key = format!("probe-{shard}");
+            let key = format!("probe-{}", day * u64::from(world.plan.shards) + u64::from(shard));
             let ask = Ask::post(format!("/v1/items/{item}/holds"), &key, json!({"quantity": 1}));
             let members = world.members_at();
             let result = world.call(members[tries % members.len()], ask).await;

@@ -192,8 +192,10 @@ impl Judge {
         if is_one_picture && stock.held + stock.sold > stock.total {
             return Err(format!("oversold: {}", answer.body));
         }
-        let in_all = stock.available + stock.held + stock.sold + stock.in_transit;
-        if is_one_picture && in_all != stock.total {
+        let earmarked = answer.body["earmarked"].as_u64().unwrap_or(0);
+        let in_all = stock.available + stock.held + stock.sold + stock.in_transit + earmarked;
+        // A bundle shows only the units that its parts allow.
+        if is_one_picture && in_all != stock.total && answer.body["limited_by"].is_null() {
             return Err(format!("units are missing: {}", answer.body));
         }
         if stock.paused_reason.as_deref() == Some("invariant") {

@@ -127,6 +127,13 @@ impl ListModel {
     ) -> Result<(), String> {
         let (after, buyer) = (HoldPicture::of(hold), hold.buyer.as_deref().unwrap_or_default());
         let Some(before) = self.holds.insert(hold.id, after) else {
+            if let Some(old) = hold.facts.as_ref().and_then(|facts| facts.replaces) {
+                // A successor competes only for further units. Its predecessor's count as a gain.
+                let own = self.holds.get(&old).map_or(0, |old| old.quantity);
+                entry.newcomers.extend(after.quantity.checked_sub(own).filter(|units| *units > 0));
+                entry.gains.extend((after.units == 0).then_some(after.quantity));
+                return Ok(());
+            }
             if !self.buyers.insert(buyer.to_owned()) {
                 return Err(format!("a retry made a second hold: {buyer}"));
             }

@@ -405,7 +405,7 @@ impl World {
             "settings": {
                 "shards": self.plan.shards, "tag_key": hex(self.plan.seed + 2), "slots": 16,
                 "sweep_max": 8, "receipt_retention_ms": 86_400_000_u64,
-                "sold_retention_ms": 7_776_000_000_u64,
+                "sold_retention_ms": self.plan.sold_retention_ms,
             },
         })
     }

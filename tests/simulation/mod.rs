@@ -7,9 +7,11 @@
 //! A seed and a [`Cut`] determine the trace, in any process.
 
 pub(crate) mod backup;
+pub(crate) mod bundles;
 pub(crate) mod buyers;
 pub(crate) mod call;
 pub(crate) mod carts;
+pub(crate) mod chain_model;
 pub(crate) mod cut;
 #[path = "../draw_number/mod.rs"]
 mod draw_number;
@@ -31,6 +33,7 @@ pub(crate) mod plan;
 pub(crate) mod receiver;
 pub(crate) mod records;
 pub(crate) mod recreation;
+pub(crate) mod replacements;
 pub(crate) mod retention;
 pub(crate) mod revocation;
 pub(crate) mod scale;
@@ -43,6 +46,7 @@ pub(crate) mod stock;
 pub(crate) mod trace;
 pub(crate) mod verdict;
 pub(crate) mod waiting;
+pub(crate) mod warehouse;
 pub(crate) mod webhooks;
 pub(crate) mod world;
 

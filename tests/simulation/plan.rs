@@ -14,6 +14,8 @@ use super::cut::{Cut, Unease};
 
 /// Nodes of the cluster.
 pub(crate) const NODES: usize = 3;
+/// The default of 90 days.
+const SOLD_RETENTION_MS: u64 = 7_776_000_000;
 
 macro_rules! kinds {
     ($($(#[doc = $text:literal])* $name:ident,)*) => {
@@ -186,6 +188,8 @@ pub(crate) struct Plan {
     pub(crate) log_queue_max: usize,
     /// The schema version at which the clients begin.
     pub(crate) schema: u16,
+    /// How long a sale is kept.
+    pub(crate) sold_retention_ms: u64,
     /// The only machine that may lose its pages, log or disk, so that good copies remain.
     pub(crate) victim: usize,
     /// Whether the nodes run their senders of webhooks, against the model in `receiver.rs`.
@@ -257,6 +261,7 @@ impl Plan {
             segment_bytes: one_of(rng, &[1 << 20, 64 << 10]),
             log_queue_max: NodeConfig::default().log.queue_max,
             schema: first_schema(seed),
+            sold_retention_ms: SOLD_RETENTION_MS,
             sends_webhooks: false,
         };
         plan.leave_out(cut);
@@ -297,6 +302,7 @@ impl Plan {
             segment_bytes: 1 << 20,
             log_queue_max: NodeConfig::default().log.queue_max,
             schema: first_schema(seed),
+            sold_retention_ms: SOLD_RETENTION_MS,
             sends_webhooks: false,
         }
     }

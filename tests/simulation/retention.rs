@@ -91,7 +91,8 @@ async fn place_all(
     Ok(holds)
 }
 
-async fn idle(world: &World) {
+/// Stops every process for 26 hours.
+pub(super) async fn idle(world: &World) {
     let lives: Vec<_> = (0..NODES).filter_map(|at| world.life(at)).collect();
     world.trace.say("world", format!("idles for {IDLE:?}"));
     lives.iter().for_each(|life| life.stop());

@@ -9,6 +9,7 @@ use futures_util::future::join;
 use holdfast::server::ledger::{Found, HoldView, ItemName, Ledger, Query, SchemaVersion, ShardId};
 use holdfast::server::raft::{ApplyObserver, set_apply_observer};
 use holdfast::server::runtime::{self, now};
+use serde_json::{Value, json};
 
 use super::call::{Answer, Ask, CallResult};
 use super::cut::Cut;
@@ -90,6 +91,35 @@ pub(super) async fn attempt(world: &Arc<World>, ask: Ask) -> Option<Answer> {
         pause(world, 1..30).await;
     }
     None
+}
+
+pub(super) fn batch(operations: impl IntoIterator<Item = Value>) -> Ask {
+    let body = json!({"operations": Value::from_iter(operations)});
+    Ask { body: Some(body), ..Ask::new("POST", "/v1/holds:batch") }
+}
+
+/// Sends a placement once, alone or in a batch, perhaps with a short deadline. Returns the
+/// placement's own response, if its status is below 500.
+pub(super) async fn place_once(
+    world: &Arc<World>,
+    item: &str,
+    key: &str,
+    body: &Value,
+) -> Option<Answer> {
+    let mut ask = Ask::post(format!("/v1/items/{item}/holds"), key, body.clone());
+    if world.pick(4) == 0 {
+        let mut place = body.clone();
+        (place["op"], place["item"], place["key"]) = (json!("place"), json!(item), json!(key));
+        ask = batch([place]);
+    }
+    let deadline_ms = [8, 30, 400, 400, 1_500][world.pick(5)];
+    let result = world.call(world.pick(NODES), Ask { deadline_ms, ..ask }).await;
+    let CallResult::Answer(mut answer) = result else { return None };
+    if let Some(result) = answer.body["results"].get(0).cloned() {
+        answer.status = u16::try_from(result["status"].as_u64()?).ok()?;
+        answer.body = result.get("problem").unwrap_or(&result["hold"]).clone();
+    }
+    Some(answer).filter(|answer| answer.status < 500)
 }
 
 /// Repeats a request until it gets a status below 500, or until the faults end.

@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 31] = [
+pub(crate) const SCENES: [(&str, Scene); 36] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -59,6 +59,11 @@ pub(crate) const SCENES: [(&str, Scene); 31] = [
     ("webhook-out-of-step", super::webhooks::out_of_step),
     ("webhook-removal", super::webhooks::removal),
     ("backup", super::backup::scene),
+    ("replacements", super::replacements::scene),
+    ("replacements-outage", super::replacements::outage),
+    ("warehouse", super::warehouse::scene),
+    ("pre-orders", super::warehouse::pre_orders),
+    ("bundles", super::bundles::scene),
 ];
 
 /// Plays a scene by its name.

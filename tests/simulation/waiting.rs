@@ -161,7 +161,7 @@ impl<'a> ListSale<'a> {
             (place["op"], place["key"], place["item"]) = (json!("place"), json!("k"), json!(LAMP));
             place
         });
-        Ask { body: Some(json!({"operations": operations})), ..Ask::new("POST", "/v1/holds:batch") }
+        side_sale::batch(operations)
     }
 
     fn cart(&self, buyer: &str) -> Ask {
