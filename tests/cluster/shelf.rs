@@ -185,11 +185,11 @@ async fn lines_and_spread_items_ship_by_their_own_ids() {
     let cart = fleet.insist(1, "/v1/items/mug/holds", "cart", &order).await;
     let line = cart.body["lines"][0]["id"].as_str().expect("a line");
     for (hold, is_retryable) in [(line, true), (cart.text_of("id"), false)] {
-        let early = act(&fleet, 1, hold, "ship", json!({})).await;
-        assert_eq!(
-            (early.slug(), &early.body["retryable"]),
-            ("hold-not-sold", &json!(is_retryable))
-        );
+        for verb in ["ship", "return"] {
+            let early = act(&fleet, 1, hold, verb, json!({})).await;
+            assert_eq!(early.slug(), "hold-not-sold");
+            assert_eq!(early.body["retryable"], is_retryable, "{verb}");
+        }
     }
     act(&fleet, 1, cart.text_of("id"), "confirm", json!({})).await;
     wait_for("the line ships", SOON, async || {

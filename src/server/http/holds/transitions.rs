@@ -46,10 +46,10 @@ pub(crate) async fn conclude(
                     false => Answer::Refused(Refusal::HoldConfirmed { hold }),
                 };
             }
-        } else if let (HoldAction::Ship, Answer::Refused(Refusal::NotSold { hold })) =
-            (action, &*answer)
+        } else if let Answer::Refused(Refusal::NotSold { hold }) = &*answer
+            && (action == HoldAction::Ship || hold.facts.iter().any(|facts| facts.line.is_some()))
         {
-            return Err(holds::not_sold_for_shipping((**hold).clone()).with_origin(origin));
+            return Err(holds::not_sold_yet((**hold).clone()).with_origin(origin));
         } else if let Answer::Refused(Refusal::Invalid { field, rule }) = answer
             && field == "key"
             && let Some(Command::Extend(extend)) = subject

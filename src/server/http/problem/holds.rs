@@ -48,8 +48,8 @@ pub(super) fn shipped(hold: HoldView) -> HttpError {
     ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into()
 }
 
-/// Returns the problem of shipping a hold that is still held.
-pub(crate) fn not_sold_for_shipping(hold: HoldView) -> HttpError {
+/// Returns the problem of shipping a hold that is still held, or of returning such a line.
+pub(crate) fn not_sold_yet(hold: HoldView) -> HttpError {
     let cart = hold.facts.as_ref().and_then(|facts| facts.line).map(|line| line.cart.to_string());
     let detail = match cart {
         Some(_) => "The line is not sold yet. If its cart is, the sale reaches it shortly: retry.",
