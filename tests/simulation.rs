@@ -339,7 +339,7 @@ fn cut_off_leader_posts_nothing_to_a_removed_webhook() {
 
 #[test]
 fn backup_restores_at_every_mark_all_that_was_acknowledged_before_it() {
-    let runs = play_seeds("backup", number("SIM_BACKUP_SEEDS").unwrap_or(5));
+    let runs = play_seeds("backup", number("SIM_BACKUP_SEEDS").unwrap_or(7));
     let counted = [
         ("restored marks", "with an unconfirmed shard"),
         ("items at confirmed marks", "listed"),
