@@ -18,13 +18,14 @@ import threading
 import time
 import uuid
 import weakref
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, Literal
 from urllib.parse import SplitResult, quote, urlsplit
 
 __all__ = [
     "Client",
+    "Counted",
     "Done",
     "Held",
     "Hold",
@@ -32,6 +33,7 @@ __all__ = [
     "Json",
     "Refused",
     "Response",
+    "Stock",
     "Unknown",
     "Waiting",
 ]
@@ -40,17 +42,22 @@ Json = dict[str, Any]
 
 _BATCH_MAX = 500
 _BATCHES_IN_FLIGHT = 2
-# A larger placement travels alone, so that it cannot push a batch over a node's body limit.
+# A larger operation travels alone, so that it cannot push a batch over a node's body limit.
 _BATCHED_BYTES_MAX = 2_000
 _INTEGER_MAX = 2**53 - 1
 # Sockets and locks refuse an infinite timeout.
 _ATTEMPT_SECONDS_MAX = 86_400.0
 _ANSWER_BYTES_MAX = 16 << 20
+_STOCK_ITEMS_MAX = 100
+# Many proxies refuse a request line above 8 KiB.
+_QUERY_BYTES_MAX = 7_000
 _IDLE_SECONDS = 30.0
 # The node answers by the deadline; the answer then needs time to arrive.
 _GRACE_SECONDS = 0.05
 # These refusals hold for every copy of a request, including one that is still in transit.
-_FINAL = {"key-voided", "idempotency-key-reused", "hold-confirmed", "hold-released"}
+_FINAL = {"key-voided", "idempotency-key-reused", "hold-confirmed", "hold-released", "hold-shipped"}
+# So does `not-replaceable`, except for a hold that can still get its units or be sold.
+_MAY_BECOME_REPLACEABLE = ("waiting", "not-sold")
 _LINE_MEMBER = re.compile(
     "item|quantity|units|category|section|row|adjacent|region|reference|buyer"
 )
@@ -87,6 +94,46 @@ class Hold:
     offered_at: str | None = None
     confirm_reference: str | None = None
     release_reason: str | None = None
+    shipped: int = 0
+    replaces: str | None = None
+    included: bool = False
+    returning: bool = False
+    stayed_sold: list[int] | None = field(default=None, hash=False)
+
+
+@dataclass(frozen=True)
+class Stock:
+    """An item's figures. Read them before a stock-take, and pass them to `Client.count` after it.
+
+    `on_hand`, `allowance` and `short` are `None` until the item's first count or allowance.
+    `limited_by` names the part that limits a bundle's `available`.
+    """
+
+    item: str
+    state: Literal["on-sale", "sold-out", "scheduled", "over", "paused", "closed"]
+    available: int
+    held: int
+    sold: int
+    shipped: int
+    total: int
+    revision: int
+    on_hand: int | None = None
+    allowance: int | None = None
+    short: int | None = None
+    limited_by: str | None = None
+
+
+@dataclass(frozen=True)
+class Counted:
+    """A count or an allowance was recorded. The shelf lacks `short` of the promised units."""
+
+    item: str
+    revision: int
+    on_hand: int
+    allowance: int
+    shipped: int
+    short: int
+    replayed: bool
 
 
 @dataclass(frozen=True)
@@ -131,7 +178,10 @@ class Refused:
 
 @dataclass(frozen=True)
 class Unknown:
-    """The call may still take effect. Repeat it with the same key and `again=True`."""
+    """The call may still take effect. Repeat it with the same key and `again=True`.
+
+    After `Client.ship`, which needs neither, `key` is empty.
+    """
 
     key: str
     detail: str
@@ -176,6 +226,12 @@ class _Attempt:
     def refusal(self) -> Refused:
         return Refused(self.slug or "unavailable", self.detail, self.body, self.retry_after_s)
 
+    def is_final(self) -> bool:
+        """Returns whether the refusal also holds for a copy that is still in transit."""
+        if self.slug == "not-replaceable":
+            return self.body.get("reason") not in _MAY_BECOME_REPLACEABLE
+        return self.slug in _FINAL
+
     def limits_every_node(self) -> bool:
         """Returns whether a 429 names a limit that another node would apply too."""
         return "type" in self.body and self.body.get("reason") not in ("tenant", "in-flight")
@@ -193,8 +249,8 @@ class _Call:
 
 
 @dataclass(eq=False)
-class _Placement:
-    """One attempt to place, waiting to be sent alone or in a batch."""
+class _Queued:
+    """One attempt to place or to ship, waiting to be sent alone or in a batch."""
 
     operation: Json
     call: _Call
@@ -212,7 +268,7 @@ class _ProcessState:
         self.lock = threading.Condition()
         self.idle: list[list[tuple[float, http.client.HTTPConnection]]]
         self.idle = [[] for _ in range(node_count)]
-        self.queue: list[_Placement] = []
+        self.queue: list[_Queued] = []
         self.in_flight = 0
         _STATES.add(self)
 
@@ -275,10 +331,15 @@ def _classify(
     return _Attempt("refused", detail, body, slug or f"http-{status}")
 
 
+def _known(kind: type[Hold | Stock | Counted], body: Json) -> Json:
+    """Returns the members of an answer that the class has. A newer node may send more."""
+    return {f.name: body[f.name] for f in fields(kind) if f.name in body}
+
+
 def _hold(body: Json) -> Hold:
     if "lines" in body:
         body = body | {"lines": [_hold(line) for line in body["lines"]]}
-    return Hold(**{f.name: body[f.name] for f in fields(Hold) if f.name in body})
+    return Hold(**_known(Hold, body))
 
 
 def _may_be_sold(cart: Json) -> bool:
@@ -304,6 +365,12 @@ def _integer(name: str, value: object) -> int:
     return int(value)
 
 
+def _flag(name: str, value: object) -> bool:
+    if not isinstance(value, bool):
+        raise TypeError(_wrong(name, "True or False", value))
+    return value
+
+
 def _seconds(name: str, value: object) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise TypeError(_wrong(name, "a number of seconds", value))
@@ -315,12 +382,12 @@ def _seconds(name: str, value: object) -> float:
 def _member(name: str, value: object, prefix: str) -> object:
     """Returns a checked copy of one member of a request about a hold."""
     label = prefix + name
-    if name in ("quantity", "ttl_ms", "wait_ms"):
+    if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "allowance"):
         return _integer(label, value)
     if name in ("adjacent", "reacquire"):
-        if not isinstance(value, bool):
-            raise TypeError(_wrong(label, "True or False", value))
-        return value
+        return _flag(label, value)
+    if name == "returns":
+        return _sold_units(label, value)
     if name in ("units", "lines"):
         if not isinstance(value, list | tuple):
             raise TypeError(_wrong(label, "a list", value))
@@ -350,9 +417,40 @@ def _line(name: str, line: object) -> Json:
     return _selection(f"{name}.", **line)
 
 
+def _sold_units(name: str, value: object) -> Json:
+    given = {k: v for k, v in value.items() if v is not None} if isinstance(value, Mapping) else {}
+    if given.keys() not in ({"hold", "quantity"}, {"hold", "units"}):
+        raise TypeError(_wrong(name, 'a dict with "hold" and either "quantity" or "units"', value))
+    return _members(f"{name}.", **given)
+
+
+def _row(value: object) -> Stock:
+    if not isinstance(value, Stock):
+        raise TypeError(_wrong("row", "a Stock that `Client.stock` returned", value))
+    return value
+
+
+def _stock_queries(items: Iterable[str]) -> list[str]:
+    """Returns the queries that together name each item once."""
+    if isinstance(items, str | bytes) or not isinstance(items, Iterable):
+        raise TypeError(_wrong("items", "a list of names", items))
+    queries: list[list[str]] = []
+    size = 0
+    for pair in dict.fromkeys(f"item={_segment('each of items', it)}" for it in items):
+        size += len(pair) + 1
+        if not queries or len(queries[-1]) == _STOCK_ITEMS_MAX or size > _QUERY_BYTES_MAX:
+            queries.append([])
+            size = len(pair) + 1
+        queries[-1].append(pair)
+    return ["&".join(pairs) for pairs in queries]
+
+
 def _early_refusal(body: Json) -> _Attempt | None:
     """Refuses, as a node would, two faults that come from a buyer's input rather than from code."""
-    parts = [("", body), *((f"lines.{at}.", it) for at, it in enumerate(body.get("lines", [])))]
+    # In a return, `lines` is a flag.
+    lines = body["lines"] if isinstance(body.get("lines"), list) else []
+    parts = [("", body), ("returns.", body.get("returns", {}))]
+    parts += [(f"lines.{at}.", it) for at, it in enumerate(lines)]
     for prefix, part in parts:
         for name, value in part.items():
             texts = value if name == "units" else [value]
@@ -470,14 +568,23 @@ class Client:
         row: str | None = None,
         adjacent: bool | None = None,
         lines: list[Json] | None = None,
+        replaces: str | None = None,
+        returns: Json | None = None,
         again: bool = False,
     ) -> Held | Refused | Unknown:
         """Sets units aside. Pass `again` if an earlier call with this key has no known result.
 
         `quantity` defaults to 1, or to the number of `units`, also in a line. Without `units`, a
         distinct item gives its best. `lines`, like `[{"item": "parking"}]`, make the hold a cart.
+
+        In the same step, `replaces` releases the unsold hold with this id, and `returns`, like
+        `{"hold": id, "quantity": 2}`, takes back sold units; `quantity` then defaults to as many.
+        Both leave the old hold unchanged if the placement is refused.
         """
-        terms = _selection(
+        given_back = _members(replaces=replaces, returns=returns)
+        if quantity is None and units is None:
+            quantity = given_back.get("returns", {}).get("quantity")
+        terms = given_back | _selection(
             quantity=quantity, units=units, category=category, section=section, row=row
         )
         terms |= _members(adjacent=adjacent, ttl_ms=ttl_ms, reference=reference, lines=lines)
@@ -518,14 +625,8 @@ class Client:
         call = _Call("POST", path, body, _check_header("key", key))
         operation = {"op": "place", "key": key, "item": item} | body
         is_cart = "lines" in body
-        # A cart cannot travel in a batch.
-        is_alone = is_cart or len(json.dumps(operation)) > _BATCHED_BYTES_MAX
-
-        def attempt(until: float) -> _Attempt:
-            if is_alone:
-                return self._send(call, until)
-            return self._submit(_Placement(operation, call, until))
-
+        # An older node refuses a cart in a batch.
+        attempt = self._sender(call, None if is_cart else operation)
         deadline = time.monotonic() + self._timeout
         time_to_void = min(self._timeout / 4, 1.0)
         early = _early_refusal(body)
@@ -534,7 +635,7 @@ class Client:
             last = self._review_returned(last, deadline, has_lines=True)
         if last.kind == "ok":
             return Held(_hold(last.body), last.replayed)
-        if not (doubt or again) or last.slug in _FINAL or last.slug == "hold-expired":
+        if not (doubt or again) or last.is_final() or last.slug == "hold-expired":
             return last.refusal()
 
         path = f"/v1/receipts/{_segment('key', key)}/void"
@@ -593,10 +694,91 @@ class Client:
         key: str,
         quantity: int | None = None,
         units: list[str] | None = None,
+        restock: bool = True,
+        lines: bool = False,
         again: bool = False,
     ) -> Done | Refused | Unknown:
-        """Brings sold units back to stock: `quantity`, the named `units`, or all of them."""
-        return self._change(hold_id, "return", _members(quantity=quantity, units=units), key, again)
+        """Takes back sold units that have not shipped: `quantity`, the named `units`, or all.
+
+        Without `restock` the units are written off. With `lines` a cart's lines come back too.
+        """
+        body = _members(quantity=quantity, units=units)
+        # The defaults stay out of the request, because an older node knows neither member.
+        if not _flag("restock", restock):
+            body["restock"] = False
+        if _flag("lines", lines):
+            body["lines"] = True
+        return self._change(hold_id, "return", body, key, again)
+
+    def ship(self, hold_id: str, *, shipped: int | None = None) -> Done | Refused | Unknown:
+        """Reports that sold units have left the shelf, for good. The call is safe to repeat.
+
+        `shipped` is the hold's running total, and defaults to all its sold units.
+        """
+        body = _members(shipped=shipped)
+        call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
+        deadline = time.monotonic() + self._timeout
+        attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
+        last, doubt = self._retry(attempt, deadline)
+        return self._changed(call, last, doubt, deadline)
+
+    def stock(self, items: Iterable[str]) -> dict[str, Stock]:
+        """Reads the figures of any number of items, by name. Raises `HoldfastError`.
+
+        Unknown items are left out. The figures are one node's, and may lag by a moment.
+        """
+        pages = [self.request("GET", f"/v1/stock?{query}") for query in _stock_queries(items)]
+        return {row["item"]: Stock(**_known(Stock, row)) for it in pages for row in it["items"]}
+
+    def count(
+        self,
+        row: Stock,
+        on_hand: int,
+        *,
+        key: str,
+        allowance: int | None = None,
+        reason: str | None = None,
+        again: bool = False,
+    ) -> Counted | Refused | Unknown:
+        """Reports the units on the shelf, including those that are held or sold but not shipped.
+
+        Read `row` with `stock` before the units are counted: a later row can oversell.
+        After `revision-mismatch`, read the row again and then count again.
+        """
+        body = {"on_hand": _integer("on_hand", on_hand)}
+        body["shipped"] = _integer("row.shipped", _row(row).shipped)
+        return self._adjust(row, body | _members(allowance=allowance, reason=reason), key, again)
+
+    def set_allowance(
+        self,
+        row: Stock,
+        allowance: int,
+        *,
+        key: str,
+        reason: str | None = None,
+        again: bool = False,
+    ) -> Counted | Refused | Unknown:
+        """Sells this many units beyond the shelf. A negative allowance is safety stock."""
+        body = {"allowance": _integer("allowance", allowance)} | _members(reason=reason)
+        return self._adjust(_row(row), body, key, again)
+
+    def _adjust(self, row: Stock, body: Json, key: str, again: bool) -> Counted | Refused | Unknown:
+        path = f"/v1/items/{_segment('row.item', row.item)}/adjustments"
+        if_match = _entity_tag(_integer("row.revision", row.revision))
+        call = _Call("POST", path, body, _check_header("key", key), if_match)
+        early = _early_refusal(body)
+        last, doubt = (
+            (early, False) if early else self._call(call, time.monotonic() + self._timeout)
+        )
+        if last.kind == "ok":
+            return Counted(**_known(Counted, last.body), replayed=last.replayed)
+        # A revision never comes back.
+        final = last.is_final() or last.slug == "revision-mismatch"
+        return Unknown(key, last.detail) if (doubt or again) and not final else last.refusal()
+
+    def holds_of(self, buyer: str, *, state: str | None = None) -> Iterator[Hold]:
+        """Lists a buyer's holds on all items, fetching page after page. Raises `HoldfastError`."""
+        return map(_hold, self.walk("holds", buyer=_text("buyer", buyer), **_members(state=state)))
 
     def availability(self, item: str, *, linearizable: bool = False) -> Json:
         """Reads an item's figures. Raises `HoldfastError`."""
@@ -682,13 +864,19 @@ class Client:
         deadline = time.monotonic() + self._timeout
         early = _early_refusal(body)
         last, doubt = (early, False) if early else self._call(call, deadline)
-        last = self._review_returned(last, deadline, has_lines=False, is_confirm=verb == "confirm")
+        return self._changed(call, last, doubt or again, deadline, is_confirm=verb == "confirm")
+
+    def _changed(
+        self, call: _Call, last: _Attempt, doubt: bool, deadline: float, is_confirm: bool = False
+    ) -> Done | Refused | Unknown:
+        last = self._review_returned(last, deadline, has_lines=False, is_confirm=is_confirm)
         if last.kind == "ok":
             return Done(_hold(last.body), last.replayed)
         doubt = doubt or last.kind == "unanswered"
         # With `reacquire`, a copy that is still in transit can sell an expired hold.
-        final = last.slug in _FINAL or (last.slug == "hold-expired" and not body.get("reacquire"))
-        return Unknown(key, last.detail) if (doubt or again) and not final else last.refusal()
+        reacquires = call.body and call.body.get("reacquire")
+        final = last.is_final() or (last.slug == "hold-expired" and not reacquires)
+        return Unknown(call.key or "", last.detail) if doubt and not final else last.refusal()
 
     def _review_returned(
         self, last: _Attempt, deadline: float, has_lines: bool, is_confirm: bool = False
@@ -757,10 +945,16 @@ class Client:
             pause = min(pause * 2, 0.5)
         return last, doubt
 
-    def _submit(self, own: _Placement) -> _Attempt:
+    def _sender(self, call: _Call, operation: Json | None) -> Callable[[float], _Attempt]:
+        """Returns a function that makes one attempt. In a batch, the call is `operation`."""
+        if operation is None or len(json.dumps(operation)) > _BATCHED_BYTES_MAX:
+            return lambda until: self._send(call, until)
+        return lambda until: self._submit(_Queued(operation, call, until))
+
+    def _submit(self, own: _Queued) -> _Attempt:
         """Sends at once if there is room; otherwise the next sender takes all waiting callers."""
         state = self._own_state()
-        batch: list[_Placement] = []
+        batch: list[_Queued] = []
         with state.lock:
             state.queue.append(own)
             try:
@@ -779,23 +973,23 @@ class Client:
                 batch = [own, *state.queue[: _BATCH_MAX - 1]]
                 del state.queue[: _BATCH_MAX - 1]
                 state.in_flight += 1
-                for placement in batch:
-                    placement.taken = True
-                    placement.result = _Attempt("unanswered", "the batch was interrupted")
+                for queued in batch:
+                    queued.taken = True
+                    queued.result = _Attempt("unanswered", "the batch was interrupted")
         if batch:
             try:
-                for placement, result in zip(batch, self._send_batch(batch), strict=False):
-                    placement.result = result
+                for queued, result in zip(batch, self._send_batch(batch), strict=False):
+                    queued.result = result
             finally:
                 with state.lock:
                     state.in_flight -= 1
-                    for placement in batch:
-                        placement.finished = True
+                    for queued in batch:
+                        queued.finished = True
                     state.lock.notify_all()
         return own.result or self._send(own.call, own.until)
 
-    def _send_batch(self, batch: list[_Placement]) -> Sequence[_Attempt | None]:
-        """Returns `None` for each placement that its caller must send alone."""
+    def _send_batch(self, batch: list[_Queued]) -> Sequence[_Attempt | None]:
+        """Returns `None` for each operation that its caller must send alone."""
         if len(batch) == 1:
             return [self._send(batch[0].call, batch[0].until)]
         call = _Call("POST", "/v1/holds:batch", {"operations": [p.operation for p in batch]})

@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 
-from holdfast import Client
+from holdfast import Client, Stock
 
 job = json.load(sys.stdin)
 timeout = job["timeout_ms"] / 1000
@@ -17,9 +17,14 @@ start = threading.Barrier(len(job["calls"]))
 def run(call):
     if call["call"] == "get":
         return client.request("GET", call["target"])
+    if call["call"] == "stock":
+        return {name: asdict(row) for name, row in client.stock(call["target"]).items()}
+    if call["call"] == "holds_of":
+        return [asdict(hold) for hold in client.holds_of(call["target"], **call["options"])]
+    given = [Stock(**call["target"]), call["units"]] if "units" in call else [call["target"]]
     method = getattr(client, call["call"].replace("return", "return_units"))
     start.wait()
-    result = method(call["target"], **call["options"])
+    result = method(*given, **call["options"])
     return asdict(result) | {"outcome": type(result).__name__.lower()}
 
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast::client::{
-    Changed, Client, ClientConfig, Hold, HoldDetails, HoldOrder, Joining, NewHold, Placing,
-    Problem, Selection, Step,
+    CallError, Changed, Client, ClientConfig, Hold, HoldDetails, HoldOrder, HoldState, Joining,
+    ListedHold, NewHold, Placing, Problem, ReturnOrder, Selection, SoldUnits, Step, StockReport,
+    StockRow,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -22,8 +23,18 @@ struct Job {
 #[derive(Deserialize)]
 struct Call {
     call: String,
-    target: String,
+    /// A name, an id or a path; a list of names for `stock`; a row for a count or an allowance.
+    target: Value,
+    /// The units on hand, or the allowance.
+    #[serde(default)]
+    units: i64,
     options: Options,
+}
+
+impl Call {
+    fn name(&self) -> &str {
+        self.target.as_str().unwrap_or_default()
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -38,7 +49,22 @@ struct Options {
     units: Option<Vec<String>>,
     category: Option<String>,
     adjacent: bool,
-    lines: Vec<Line>,
+    /// The lines of a placement, or the flag of a return.
+    lines: Value,
+    replaces: Option<String>,
+    returns: Option<Returns>,
+    restock: Option<bool>,
+    shipped: Option<u64>,
+    allowance: Option<i64>,
+    reason: Option<String>,
+    state: Option<HoldState>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Returns {
+    Any { hold: String, quantity: u64 },
+    Named { hold: String, units: Vec<String> },
 }
 
 #[derive(Deserialize)]
@@ -48,15 +74,26 @@ struct Line {
 }
 
 impl Options {
-    /// Returns the order, if the call is about seats.
+    /// Returns the order, if the call has a quantity, is about seats or gives units back.
     fn order(&self) -> Option<HoldOrder> {
+        let returns = self.returns.as_ref().map(|returns| match returns {
+            Returns::Any { hold, quantity } => SoldUnits::any(hold, *quantity),
+            Returns::Named { hold, units } => SoldUnits::named(hold, units),
+        });
+        let quantity = self.quantity.or(returns.as_ref().and_then(|sold| sold.quantity));
+        let any = Selection::any(quantity.unwrap_or(1));
         let mut selection = match &self.units {
             Some(units) => Selection::named(units),
-            None => Selection::any(self.quantity.unwrap_or(1)).in_category(self.category.as_ref()?),
+            None if quantity.is_some() && self.category.is_none() => any,
+            None if self.replaces.is_some() || returns.is_some() => any,
+            None => any.in_category(self.category.as_ref()?),
         };
         selection.adjacent = self.adjacent;
         let order = HoldOrder::new(selection, &self.buyer);
-        Some(self.lines.iter().fold(order, |order, line| {
+        let order = self.replaces.iter().fold(order, HoldOrder::replacing);
+        let order = returns.into_iter().fold(order, HoldOrder::returning);
+        let lines = Vec::<Line>::deserialize(&self.lines).unwrap_or_default();
+        Some(lines.iter().fold(order, |order, line| {
             order.with_line(&line.item, Selection::any(line.quantity.unwrap_or(1)))
         }))
     }
@@ -78,10 +115,24 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn run(client: &Client, call: &Call) -> Value {
     match call.call.as_str() {
         "place" | "place_or_wait" => place(client, call).await,
-        "get" => match client.get(&call.target).await {
+        "get" => match client.get(call.name()).await {
             Ok(answer) => answer.body,
-            Err(error) => json!({"outcome": "failed", "detail": error.to_string()}),
+            Err(error) => failed(error),
         },
+        "stock" => {
+            let items = Vec::<String>::deserialize(&call.target).expect("the target lists items");
+            client.stock(items).await.map_or_else(failed, |rows| json!(rows))
+        }
+        "holds_of" => match client.holds_of(call.name(), call.options.state).await {
+            Ok(holds) => holds.iter().map(listed).collect(),
+            Err(error) => failed(error),
+        },
+        "count" => count(client, call, StockReport::on_hand(call.units)).await,
+        "set_allowance" => count(client, call, StockReport::allowance(call.units)).await,
+        "ship" => changed(client.ship(call.name(), call.options.shipped, client.deadline()).await),
+        "return" if call.options.restock.is_some() || call.options.lines.is_boolean() => {
+            return_units(client, call).await
+        }
         "extend" => change(client, call, Step::Extend { ttl_ms: None }).await,
         "release" => change(client, call, Step::Release { reason: None }).await,
         "return" => change(client, call, Step::Return { quantity: None }).await,
@@ -94,11 +145,33 @@ async fn run(client: &Client, call: &Call) -> Value {
     }
 }
 
+fn members(hold: &Hold, details: &HoldDetails) -> Value {
+    let HoldDetails { units, lines, line_count, shipped, replaces, .. } = details;
+    let HoldDetails { returning, stayed_sold, .. } = details;
+    json!({"id": hold.id, "state": hold.state, "buyer": hold.buyer, "units": units,
+        "lines": lines, "line_count": line_count, "shipped": shipped, "replaces": replaces,
+        "returning": returning, "stayed_sold": stayed_sold})
+}
+
+fn listed(hold: &ListedHold) -> Value {
+    match hold {
+        ListedHold::Placed { hold, details } => members(hold, details),
+        ListedHold::Waiting(hold) => json!(hold),
+        other => json!(format!("{other:?}")),
+    }
+}
+
 fn succeeded(outcome: &str, hold: &Hold, details: &HoldDetails, replayed: bool) -> Value {
-    let HoldDetails { units, lines, line_count, .. } = details;
-    let hold = json!({"id": hold.id, "state": hold.state, "buyer": hold.buyer, "units": units,
-        "lines": lines, "line_count": line_count});
-    json!({"outcome": outcome, "replayed": replayed, "hold": hold})
+    json!({"outcome": outcome, "replayed": replayed, "hold": members(hold, details)})
+}
+
+fn failed(error: CallError) -> Value {
+    match error {
+        CallError::Refused(problem) => refused(&problem),
+        CallError::Unavailable(_) => json!({"outcome": "refused", "reason": "unavailable"}),
+        CallError::Unknown { key, .. } => json!({"outcome": "unknown", "key": key}),
+        CallError::Invalid(detail) => json!({"outcome": "invalid", "detail": detail}),
+    }
 }
 
 fn refused(problem: &Problem) -> Value {
@@ -106,7 +179,20 @@ fn refused(problem: &Problem) -> Value {
         "retry_after_s": problem.retry_after_s})
 }
 
-async fn place(client: &Client, Call { target, options, .. }: &Call) -> Value {
+async fn count(client: &Client, Call { target, options, .. }: &Call, report: StockReport) -> Value {
+    let row = StockRow::deserialize(target).expect("the target is a row");
+    let report = options.allowance.into_iter().fold(report, StockReport::with_allowance);
+    let report = options.reason.iter().fold(report, StockReport::with_reason);
+    let counted = client.count(&row, &report, &options.key, client.deadline()).await;
+    counted.map_or_else(failed, |counted| {
+        let mut result = json!(counted);
+        result["outcome"] = json!("counted");
+        result
+    })
+}
+
+async fn place(client: &Client, call: &Call) -> Value {
+    let (target, options) = (call.name(), &call.options);
     let wanted = NewHold::new(1, &options.buyer);
     let mut details = HoldDetails::default();
     let placing = if let Some(wait) = options.wait_ms.map(Duration::from_millis) {
@@ -136,13 +222,27 @@ async fn place(client: &Client, Call { target, options, .. }: &Call) -> Value {
 }
 
 async fn change(client: &Client, call: &Call, step: Step) -> Value {
-    let (hold, key, until) = (&call.target, &call.options.key, client.deadline());
+    let (hold, key, until) = (call.name(), &call.options.key, client.deadline());
     let units = call.options.units.as_deref();
-    let (changed, details) = if units.is_some() || call.call == "confirm" {
+    changed(if units.is_some() || call.call == "confirm" {
         client.change_units(hold, &step, units, key, until).await
     } else {
         (client.change(hold, &step, key, until).await, HoldDetails::default())
-    };
+    })
+}
+
+async fn return_units(client: &Client, call: &Call) -> Value {
+    let mut order = call.options.quantity.map_or_else(ReturnOrder::all, ReturnOrder::any);
+    if call.options.restock == Some(false) {
+        order = order.without_restock();
+    }
+    if call.options.lines == true {
+        order = order.with_lines();
+    }
+    changed(client.return_units(call.name(), &order, &call.options.key, client.deadline()).await)
+}
+
+fn changed((changed, details): (Changed, HoldDetails)) -> Value {
     match changed {
         Changed::Done { hold, replayed } => succeeded("done", &hold, &details, replayed),
         Changed::Refused(problem) => refused(&problem),

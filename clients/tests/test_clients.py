@@ -1,7 +1,8 @@
 """Runs cases.json with the Python, TypeScript and Rust clients against three real nodes.
 
 A case names a call, the state `before` it, a `script` of faults (see proxy.py), and the expected
-result, requests and final figures. `make clients` builds the programs and runs this file.
+result, requests and final figures. With `gives_back`, the placement names the hold from `before`.
+`make clients` builds the programs and runs this file.
 """
 
 import dataclasses
@@ -63,7 +64,10 @@ class Shop:
             self.client.request("POST", f"/v1/receipts/{key}/void", scope, key=key)
         elif before:
             hold = self.client.place(self.item, key=key, buyer="ann").hold.id
-            if before != "place":
+            if before == "ship":
+                self.client.confirm(hold, key="confirm")
+                self.client.ship(hold)
+            elif before != "place":
                 getattr(self.client, before)(hold, key=before)
             return hold
         return None
@@ -101,6 +105,17 @@ def test_case(nodes, language, case):
     options = {"key": key, "buyer": "ann"} if verb == "place" else {"key": "key-2"}
     options |= {name: case[name] for name in ("again", "reacquire") if name in case}
     call = {"call": verb, "target": shop.item if verb == "place" else hold, "options": options}
+    if gives_back := case.get("gives_back"):
+        key = options["key"] = "successor"
+        returns = {"hold": hold, "quantity": 1}
+        options[gives_back] = returns if gives_back == "returns" else hold
+    if verb == "ship":
+        call["options"] = options = {}
+    if verb == "count":
+        row = {"item": shop.item, "state": "on-sale", "available": 1, "total": 1}
+        row |= {"held": 0, "sold": 0, "shipped": 0}
+        row["revision"] = shop.client.availability(shop.item, linearizable=True)["revision"]
+        call |= {"target": row, "units": 7}
     if "wait_ms" in case:
         shop.client.request("PUT", shop.path, {"limit_per_buyer": 1, "waiting": {}}, key="list")
         call |= {"call": "place_or_wait", "options": options | {"wait_ms": case["wait_ms"]}}
@@ -121,10 +136,10 @@ def test_case(nodes, language, case):
     expected = {"sold": 0} | case["expect"]
     assert {name: seen.get(name) for name in expected} == expected, result
     if result["outcome"] == "unknown":
-        assert result["key"] == options["key"]
+        assert result["key"] == options.get("key", "")
     assert len({(request.path, request.body) for request in proxy.requests}) == len(set(verbs))
     for request in proxy.requests:
-        assert request.headers["idempotency-key"] == options["key"]
+        assert request.headers.get("idempotency-key") == options.get("key")
         assert 1 <= int(request.headers["holdfast-deadline-ms"]) <= timeout_ms / 3
         assert_documented(request)
 

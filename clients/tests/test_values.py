@@ -5,11 +5,15 @@ values.mjs has the TypeScript client's cases, and tests/cli/client.rs those of t
 
 import socket
 import subprocess
+from dataclasses import replace
 from math import inf, nan
 
 import pytest
-from holdfast import Client, HoldfastError
+from holdfast import Client, HoldfastError, Stock
 from test_clients import HERE, Shop
+
+ROW = Stock("x", "on-sale", available=1, held=0, sold=0, shipped=0, total=1, revision=1)
+NOT_INTEGERS = [nan, inf, 1.5, 2**53, -(2**53), True, "2", [1]]
 
 # Each row: a method, its arguments, its options, and a word of the error.
 WRONG = [
@@ -22,7 +26,7 @@ WRONG = [
             ("return_units", "quantity"),
             ("extend", "ttl_ms"),
         ]
-        for value in [nan, inf, 1.5, 2**53, True, "2", [1]]
+        for value in NOT_INTEGERS
     ),
     *(
         (method, ["x"], {"key": "k", "units": value}, "units")
@@ -51,6 +55,34 @@ WRONG = [
     ("confirm", ["x"], {"key": "k", "reacquire": "false"}, "reacquire"),
     ("place_or_wait", ["x"], {"key": "k", "buyer": "ann", "wait_ms": None}, "wait_ms"),
     ("place_or_wait", ["x"], {"key": "k", "buyer": None, "wait_ms": 1}, "buyer"),
+    *(
+        row
+        for value in NOT_INTEGERS
+        for row in [
+            ("ship", ["x"], {"shipped": value}, "shipped"),
+            ("count", [ROW, value], {"key": "k"}, "on_hand"),
+            ("count", [ROW, 1], {"key": "k", "allowance": value}, "allowance"),
+            ("count", [replace(ROW, shipped=value), 1], {"key": "k"}, "row.shipped"),
+            ("count", [replace(ROW, revision=value), 1], {"key": "k"}, "row.revision"),
+            ("set_allowance", [ROW, value], {"key": "k"}, "allowance"),
+            ("place", ["x"], {"key": "k", "returns": {"hold": "h", "quantity": value}}, "returns"),
+        ]
+    ),
+    ("count", [ROW, None], {"key": "k"}, "on_hand"),
+    *(("count", [value, 1], {"key": "k"}, "row") for value in ["x", None, {"item": "x"}]),
+    *(("stock", [value], {}, "items") for value in ["x", None, [""], [None]]),
+    ("ship", [""], {}, "hold_id"),
+    ("holds_of", [None], {}, "buyer"),
+    ("place", ["x"], {"key": "k", "replaces": {"id": "h"}}, "replaces"),
+    *(
+        ("place", ["x"], {"key": "k", "returns": value}, "returns")
+        for value in ["h", {}, {"hold": "h"}, {"hold": "h", "qty": 1}, {"hold": "h", "units": "a"}]
+    ),
+    *(
+        ("return_units", ["x"], {"key": "k", name: value}, name)
+        for name in ["restock", "lines"]
+        for value in ["false", 0, None, []]
+    ),
     ("availability", [""], {}, "item"),
     ("walk", ["holds"], {"item": "x", "buyer": None}, "buyer"),
     ("walk", ["holds"], {"item": ["x"]}, "item"),
@@ -89,10 +121,12 @@ def test_python_refuses_a_buyers_empty_choice_or_broken_text_without_a_request(u
         client.return_units("x", key="k", units=[]),
         client.place("x", key="k", buyer="\ud800"),
         client.place("x", key="k", buyer="ann", lines=[{"item": "hall", "units": []}]),
+        client.place("x", key="k", returns={"hold": "h", "units": []}),
+        client.count(ROW, 1, key="k", reason="\ud800"),
     ]
     assert {each.reason for each in results} == {"validation"}
     fields = [each.problem["errors"][0]["field"] for each in results]
-    assert fields == ["units", "buyer", "lines.0.units"]
+    assert fields == ["units", "buyer", "lines.0.units", "returns.units", "reason"]
 
 
 def test_python_refuses_malformed_settings(uncalled):

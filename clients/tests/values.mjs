@@ -8,6 +8,7 @@ const url = process.argv[2];
 const key = "k";
 const put = (body, options) => ["request", "PUT", "/v1/items/x", body, options];
 const NOT_INTEGERS = [NaN, Infinity, 1.5, 2 ** 53, 2n, true, "2", [1]];
+const row = { item: "x", shipped: 0, revision: 1 };
 const NOT_UNITS = ["a.1.1", "", new Set(["a.1.1"]), [undefined], new Array(1), [1]];
 
 // Each row: a word of the error, a method and its arguments.
@@ -54,6 +55,30 @@ const WRONG = [
   ["wait_ms", "placeOrWait", "x", { key, buyer: "ann" }],
   ["buyer", "place", "x", { key, buyer: NaN }],
   ["reacquire", "confirm", "x", { key, reacquire: "false" }],
+  ...[...NOT_INTEGERS, null].flatMap((value) => [
+    ["shipped", "ship", "x", { shipped: value }],
+    ["onHand", "count", row, value, { key }],
+    ["row.shipped", "count", { ...row, shipped: value }, 1, { key }],
+    ["row.revision", "count", { ...row, revision: value }, 1, { key }],
+    ["allowance", "setAllowance", row, value, { key }],
+    ["returns", "place", "x", { key, returns: { hold: "h", quantity: value } }],
+  ]),
+  ["allowance", "count", row, 1, { key, allowance: NaN }],
+  ["shipped", "count", row, 1, { key, shipped: 2 }],
+  ...["x", undefined, { item: "x" }].map((value) => ["row", "count", value, 1, { key }]),
+  ["options", "ship", "x", 2],
+  ["quantity", "ship", "x", { quantity: 2 }],
+  ...["x", undefined, [""], [null], ["\ud800"]].map((items) => ["items", "stock", items]),
+  ["replaces", "place", "x", { key, replaces: { id: "h" } }],
+  ["replaces", "place", "x", { key, replace: "h" }],
+  ...["h", {}, { hold: "h", qty: 1 }, { hold: "h", quantity: 1, units: ["a.1.1"] }].map(
+    (returns) => ["returns", "place", "x", { key, returns }],
+  ),
+  ...["false", 0, null, []].flatMap((value) => [
+    ["restock", "returnUnits", "x", { key, restock: value }],
+    ["lines", "returnUnits", "x", { key, lines: value }],
+  ]),
+  ["restock", "confirm", "x", { key, restock: false }],
   ["item", "availability", undefined],
   ["linearisable", "availability", "x", { linearisable: true }],
   ...["v1/items/x", "/v1/items/x#2", "/v1/items//pause", "/v1/items/x/..", "/v1/items/%2E/x"]
@@ -84,13 +109,16 @@ test("a wrong value rejects before any request", async (t) => {
     await assert.rejects(client[method](...given), expected, `row ${at}: ${word} of ${method}`);
   }
   await assert.rejects(client.walk("holds", { buyer: undefined }).next(), /buyer/);
+  await assert.rejects(client.holdsOf(undefined).next(), /buyer/);
   const refused = await Promise.all([
     client.returnUnits("x", { key, units: [] }),
     client.place("x", { key, buyer: "\ud800" }),
     client.place("x", { key, buyer: "ann", lines: [{ item: "hall", units: [] }] }),
+    client.place("x", { key, returns: { hold: "h", units: [] } }),
   ]);
-  const fields = refused.map(({ reason, problem }) => `${reason} ${problem.errors[0].field}`);
-  assert.deepEqual(fields, ["validation units", "validation buyer", "validation lines.0.units"]);
+  assert.ok(refused.every(({ reason }) => reason === "validation"));
+  const fields = refused.map(({ problem }) => problem.errors[0].field);
+  assert.deepEqual(fields, ["units", "buyer", "lines.0.units", "returns.units"]);
   assert.equal(mock.callCount(), 0);
 });
 

@@ -38,6 +38,44 @@ export interface Hold {
   offered_at?: string;
   confirm_reference?: string;
   release_reason?: string;
+  /** Absent until a unit has shipped. */
+  shipped?: number;
+  replaces?: string;
+  included?: boolean;
+  returning?: boolean;
+  stayed_sold?: number[];
+}
+
+/**
+ * An item's figures. Read them before a stock-take, and pass them to `Client.count` after it.
+ * `on_hand`, `allowance` and `short` are absent until the item's first count or allowance.
+ */
+export interface Stock {
+  item: string;
+  state: "on-sale" | "sold-out" | "scheduled" | "over" | "paused" | "closed";
+  available: number;
+  held: number;
+  sold: number;
+  shipped: number;
+  total: number;
+  revision: number;
+  on_hand?: number;
+  allowance?: number;
+  short?: number;
+  /** The part that limits a bundle's `available`. */
+  limited_by?: string;
+}
+
+/** The part of a `Stock` that must be kept during a stock-take. */
+export type StockRow = Pick<Stock, "item" | "shipped" | "revision">;
+
+/** A count or an allowance was recorded. The shelf lacks `short` of the promised units. */
+export interface Counted extends StockRow {
+  outcome: "counted";
+  on_hand: number;
+  allowance: number;
+  short: number;
+  replayed: boolean;
 }
 
 /**
@@ -74,7 +112,10 @@ export interface Refused {
   retry_after_s?: number;
 }
 
-/** The call may still take effect. Repeat it with the same key and `again: true`. */
+/**
+ * The call may still take effect. Repeat it with the same key and `again: true`.
+ * After `Client.ship`, which needs neither, `key` is empty.
+ */
 export interface Unknown {
   outcome: "unknown";
   key: string;
@@ -111,13 +152,27 @@ export interface Line extends UnitSelection {
 /** Some of a hold's units: a number, or names on a distinct item. Defaults to all. */
 export type Part = Pick<UnitSelection, "quantity" | "units">;
 
+/** Sold units of a hold, by number or by name. */
+export type SoldUnits = { hold: string } & ({ quantity: number } | { units: readonly string[] });
+
 export interface PlaceOptions extends Keyed, UnitSelection {
   /** Makes the hold a cart, which is held, confirmed and released as one. Needs `buyer`. */
   lines?: readonly Line[];
+  /** Releases this unsold hold in the same step, unless the placement is refused. */
+  replaces?: string;
+  /** Takes back these sold units in the same step. `quantity` then defaults to as many. */
+  returns?: SoldUnits;
   buyer?: string;
   region?: string;
   ttl_ms?: number;
   reference?: string;
+}
+
+export interface ReturnOptions extends Keyed, Part {
+  /** `false` writes the units off. */
+  restock?: boolean;
+  /** `true` takes back a cart's lines too. */
+  lines?: boolean;
 }
 
 export interface ClientOptions {
@@ -159,14 +214,25 @@ export class HoldfastError extends Error {
 }
 
 const BATCH_MAX = 500;
-/** A larger placement travels alone, so that it cannot push a batch over a node's body limit. */
+/** A larger operation travels alone, so that it cannot push a batch over a node's body limit. */
 const BATCHED_CHARS_MAX = 2_000;
+const STOCK_ITEMS_MAX = 100;
+/** Many proxies refuse a request line above 8 KiB. */
+const QUERY_CHARS_MAX = 7_000;
 /** The longest deadline that a node accepts. */
 const DEADLINE_MS_MAX = 30_000;
 /** The node answers by the deadline; the answer then needs time to arrive. */
 const GRACE_MS = 50;
 /** These refusals hold for every copy of a request, including one that is still in transit. */
-const FINAL = ["key-voided", "idempotency-key-reused", "hold-confirmed", "hold-released"];
+const FINAL = [
+  "key-voided",
+  "idempotency-key-reused",
+  "hold-confirmed",
+  "hold-released",
+  "hold-shipped",
+];
+/** So does `not-replaceable`, except for a hold that can still get its units or be sold. */
+const MAY_BECOME_REPLACEABLE = ["waiting", "not-sold"];
 /** Error codes which prove that no request was sent. */
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
 /** So do the codes of a failed TLS handshake. */
@@ -175,7 +241,8 @@ const LONG_POLL = /^(\/v1\/events\?(?:.*&)?wait_ms=)(\d{1,5})(&.*|)$/;
 const LONE_SURROGATE = /\p{Surrogate}/u;
 
 const SELECTION = ["quantity", "units", "category", "section", "row", "adjacent"];
-const PLACEMENT = [...SELECTION, "buyer", "region", "ttl_ms", "reference", "lines"];
+const GIVEN_BACK = ["replaces", "returns"];
+const PLACEMENT = [...SELECTION, ...GIVEN_BACK, "buyer", "region", "ttl_ms", "reference", "lines"];
 const LINE = [...SELECTION, "item", "region", "reference", "buyer"];
 const CHANGES = {
   confirm: ["quantity", "units", "reacquire", "reference"],
@@ -183,6 +250,8 @@ const CHANGES = {
   release: ["reason"],
   return: ["quantity", "units"],
 };
+/** The flags of a return, with their defaults. */
+const RETURN_FLAGS = { restock: true, lines: false };
 
 /** The result of one attempt. `retry` means that nothing was taken. */
 interface Attempt {
@@ -213,8 +282,8 @@ interface Call {
   waitMs?: number;
 }
 
-/** One attempt to place, waiting to be sent alone or in a batch. */
-interface Placement {
+/** One attempt to place or to ship, waiting to be sent alone or in a batch. */
+interface Queued {
   operation: Json;
   call: Call;
   until: number;
@@ -264,6 +333,12 @@ function refusal({ slug, detail, body, retryAfterS }: Attempt): Refused {
   return { outcome: "refused", reason: slug || "unavailable", detail, problem: body, ...wait };
 }
 
+/** Returns whether a refusal also holds for a copy that is still in transit. */
+function isFinal({ slug, body }: Attempt): boolean {
+  if (slug === "not-replaceable") return !MAY_BECOME_REPLACEABLE.includes(asText(body.reason));
+  return FINAL.includes(slug);
+}
+
 /** Returns whether a 429 names a limit that another node would apply too. */
 function limitsEveryNode({ body }: Attempt): boolean {
   return "type" in body && body.reason !== "tenant" && body.reason !== "in-flight";
@@ -288,6 +363,11 @@ function checkText(name: string, value: unknown): string {
 function checkInteger(name: string, value: unknown): number {
   if (typeof value !== "number") throw new TypeError(wrong(name, "a number", value));
   if (!Number.isSafeInteger(value)) throw new RangeError(wrong(name, "a safe integer", value));
+  return value;
+}
+
+function checkFlag(name: string, value: unknown): boolean {
+  if (typeof value !== "boolean") throw new TypeError(wrong(name, "true or false", value));
   return value;
 }
 
@@ -336,11 +416,9 @@ function rejectMisspelt(options: unknown, known: readonly string[]): Json {
 /** Returns a checked copy of one member of a request about a hold. */
 function member(name: string, value: unknown, prefix: string): unknown {
   const label = prefix + name;
-  if (["quantity", "ttl_ms"].includes(name)) return checkInteger(label, value);
-  if (["adjacent", "reacquire"].includes(name)) {
-    if (typeof value !== "boolean") throw new TypeError(wrong(label, "true or false", value));
-    return value;
-  }
+  if (["quantity", "ttl_ms", "allowance"].includes(name)) return checkInteger(label, value);
+  if (["adjacent", "reacquire"].includes(name)) return checkFlag(label, value);
+  if (name === "returns") return soldUnits(label, value);
   if (["units", "lines"].includes(name)) {
     if (!Array.isArray(value)) throw new TypeError(wrong(label, "an array", value));
     const check = name === "units" ? checkText : line;
@@ -361,13 +439,29 @@ function members(given: Json, names: readonly string[], prefix = ""): Json {
 /** Like `members`, for the units of one item: one unit, unless the members say otherwise. */
 function selection(given: Json, names: readonly string[], prefix = ""): Json {
   const checked = members(given, names, prefix);
-  return "units" in checked ? checked : { quantity: 1, ...checked };
+  const quantity = asObject(checked.returns)?.quantity ?? 1;
+  return "units" in checked ? checked : { quantity, ...checked };
 }
 
 function line(name: string, value: unknown): Json {
   const given = rejectUnknown(name, value, LINE);
   checkText(`${name}.item`, given.item);
   return selection(given, LINE, `${name}.`);
+}
+
+function soldUnits(name: string, value: unknown): Json {
+  const names = ["hold", "quantity", "units"];
+  const checked = members(rejectUnknown(name, value, names), names, `${name}.`);
+  if ("hold" in checked && Object.keys(checked).length === 2) return checked;
+  throw new TypeError(`${name} must have "hold" and either "quantity" or "units"`);
+}
+
+/** Returns the flags of a return that differ from their defaults, which an older node lacks. */
+function returnFlags(given: Json): Json {
+  const flags = Object.entries(RETURN_FLAGS).filter(([name, usual]) => {
+    return given[name] !== undefined && checkFlag(name, given[name]) !== usual;
+  });
+  return Object.fromEntries(flags.map(([name, usual]) => [name, !usual]));
 }
 
 /** Refuses, as a node would, two faults that come from a buyer's input rather than from code. */
@@ -382,8 +476,10 @@ function earlyRefusal(body: Json, prefix = ""): Attempt | undefined {
     const problem = { type: "/problems/validation", status: 422, detail: `\`${field}\` ${rule}.` };
     return classify(422, { ...problem, errors: [{ field, rule }] }, false);
   }
-  const lines = (body.lines ?? []) as Json[];
-  return lines.map((each, at) => earlyRefusal(each, `lines.${at}.`)).find(Boolean);
+  // In a return, `lines` is a flag.
+  const lines = (Array.isArray(body.lines) ? body.lines : []) as Json[];
+  const inLine = lines.map((each, at) => earlyRefusal(each, `lines.${at}.`)).find(Boolean);
+  return inLine ?? (body.returns ? earlyRefusal(body.returns as Json, "returns.") : undefined);
 }
 
 /** Returns a copy of a body. Throws for every value that JSON would change or leave out. */
@@ -422,6 +518,29 @@ function segment(name: string, value: unknown): string {
   return encodeURIComponent(text);
 }
 
+/** Returns the queries that together name each item once. */
+function stockQueries(items: unknown): string[] {
+  if (!Array.isArray(items)) throw new TypeError(wrong("items", "an array", items));
+  const pairs = Array.from(items, (item: unknown, at) => {
+    const name = checkId(`items[${at}]`, item);
+    if (name && !LONE_SURROGATE.test(name)) return `item=${encodeURIComponent(name)}`;
+    throw new RangeError(`items[${at}] is not a name: ${JSON.stringify(name)}`);
+  });
+  const queries: string[][] = [];
+  let size = 0;
+  for (const pair of new Set(pairs)) {
+    const last = queries.at(-1);
+    size += pair.length + 1;
+    if (last && last.length < STOCK_ITEMS_MAX && size <= QUERY_CHARS_MAX) {
+      last.push(pair);
+    } else {
+      queries.push([pair]);
+      size = pair.length + 1;
+    }
+  }
+  return queries.map((query) => query.join("&"));
+}
+
 /** Throws for a path that `fetch` would turn into another. */
 function checkPath(path: string): string {
   const [route = ""] = checkText("path", path).split("?");
@@ -457,7 +576,7 @@ export class Client {
   readonly #timeoutMs: number;
   readonly #attemptTimeoutMs: number;
   #current = 0;
-  #queue: Placement[] = [];
+  #queue: Queued[] = [];
 
   /** Throws a `RangeError` or a `TypeError` for a malformed address or option. */
   constructor(nodes: string | readonly string[], options: ClientOptions = {}) {
@@ -515,10 +634,9 @@ export class Client {
     const scope = { item: checkId("item", item), buyer: body.buyer, region: body.region };
     const voidPath = `/v1/receipts/${segment("key", checkHeader("key", key))}/void`;
     const operation = { op: "place", key, item: scope.item, ...body };
-    // A cart cannot travel in a batch.
-    const isAlone = isCart || JSON.stringify(operation).length > BATCHED_CHARS_MAX;
+    // An older node refuses a cart in a batch.
     const send = (until: number): Promise<Attempt> =>
-      isAlone ? this.#send(call, until) : this.#submit(operation, call, until);
+      isCart ? this.#send(call, until) : this.#submit(operation, call, until);
     const deadline = performance.now() + this.#timeoutMs;
     const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
     const early = earlyRefusal(body);
@@ -529,7 +647,7 @@ export class Client {
     if (last.kind === "ok") {
       return { outcome: "held", hold: last.body as unknown as Hold, replayed: last.replayed };
     }
-    if (!(doubt || again) || FINAL.includes(last.slug) || last.slug === "hold-expired") {
+    if (!(doubt || again) || isFinal(last) || last.slug === "hold-expired") {
       return refusal(last);
     }
 
@@ -576,9 +694,96 @@ export class Client {
     return this.#change(holdId, "release", options);
   }
 
-  /** Brings sold units back to stock: `quantity`, the named `units`, or all of them. */
-  returnUnits(holdId: string, options: Keyed & Part): Promise<Changed> {
+  /** Takes back sold units that have not shipped: `quantity`, the named `units`, or all. */
+  returnUnits(holdId: string, options: ReturnOptions): Promise<Changed> {
     return this.#change(holdId, "return", options);
+  }
+
+  /**
+   * Reports that sold units have left the shelf, for good. `shipped` is the hold's running total,
+   * and defaults to all its sold units. The call is safe to repeat, and is batched like `place`.
+   */
+  async ship(holdId: string, options: { shipped?: number } = {}): Promise<Changed> {
+    const { shipped } = rejectUnknown("options", options, ["shipped"]);
+    const body = shipped === undefined ? {} : { shipped: checkInteger("shipped", shipped) };
+    const call = { method: "POST", path: `/v1/holds/${segment("holdId", holdId)}/ship`, body };
+    const operation = { op: "ship", hold: checkId("holdId", holdId), ...body };
+    const deadline = performance.now() + this.#timeoutMs;
+    const attempts = await this.#retry((until) => this.#submit(operation, call, until), deadline);
+    return this.#changed(call, "ship", attempts, deadline);
+  }
+
+  /**
+   * Reads the figures of any number of items, by name. Unknown items are left out. The figures are
+   * one node's, and may lag by a moment. Rejects with a `HoldfastError`.
+   */
+  async stock(items: readonly string[]): Promise<Map<string, Stock>> {
+    const rows = new Map<string, Stock>();
+    for (const query of stockQueries(items)) {
+      const page = await this.request("GET", `/v1/stock?${query}`);
+      for (const row of page.items as Stock[]) rows.set(row.item, row);
+    }
+    return rows;
+  }
+
+  /**
+   * Reports the units on the shelf, including those that are held or sold but not shipped.
+   * Read `row` with `stock` before the units are counted: a later row can oversell.
+   * After `revision-mismatch`, read the row again and then count again.
+   */
+  async count(
+    row: StockRow,
+    onHand: number,
+    options: Keyed & { allowance?: number; reason?: string },
+  ): Promise<Counted | Refused | Unknown> {
+    const shipped = checkInteger("row.shipped", checkObject("row", row).shipped);
+    const figures = { on_hand: checkInteger("onHand", onHand), shipped };
+    return this.#adjust(row, figures, options, ["allowance", "reason"]);
+  }
+
+  /** Sells this many units beyond the shelf. A negative allowance is safety stock. */
+  async setAllowance(
+    row: StockRow,
+    allowance: number,
+    options: Keyed & { reason?: string },
+  ): Promise<Counted | Refused | Unknown> {
+    const figures = { allowance: checkInteger("allowance", allowance) };
+    return this.#adjust(row, figures, options, ["reason"]);
+  }
+
+  async #adjust(
+    row: StockRow,
+    figures: Json,
+    options: Keyed,
+    names: string[],
+  ): Promise<Counted | Refused | Unknown> {
+    const given = rejectUnknown("options", options, [...names, "key", "again"]);
+    const body = { ...figures, ...members(given, names) };
+    const path = `/v1/items/${segment("row.item", checkObject("row", row).item)}/adjustments`;
+    const ifMatch = entityTag(checkInteger("row.revision", row.revision));
+    const key = checkHeader("key", given.key);
+    const early = earlyRefusal(body);
+    const { last, doubt } = early
+      ? { last: early, doubt: false }
+      : await this.#call({ method: "POST", path, body, key, ifMatch });
+    if (last.kind === "ok") {
+      const answer = last.body as unknown as Counted;
+      const { item, revision, on_hand, allowance, shipped, short } = answer;
+      const { replayed } = last;
+      return { outcome: "counted", item, revision, on_hand, allowance, shipped, short, replayed };
+    }
+    // A revision never comes back.
+    const final = isFinal(last) || last.slug === "revision-mismatch";
+    if ((doubt || given.again) && !final) return { outcome: "unknown", key, detail: last.detail };
+    return refusal(last);
+  }
+
+  /** Lists a buyer's holds on all items, page after page. Rejects with a `HoldfastError`. */
+  async *holdsOf(buyer: string, options: { state?: Hold["state"] } = {}): AsyncGenerator<Hold> {
+    const filter = members(rejectUnknown("options", options, ["state"]), ["state"]);
+    for await (const hold of this.walk("holds", { buyer: checkText("buyer", buyer), ...filter })) {
+      yield hold as unknown as Hold;
+    }
   }
 
   /** Reads an item's figures. Rejects with a `HoldfastError`. */
@@ -646,8 +851,9 @@ export class Client {
   }
 
   async #change(holdId: string, verb: keyof typeof CHANGES, options: Keyed): Promise<Changed> {
-    const given = rejectUnknown("options", options, [...CHANGES[verb], "key", "again"]);
-    const body = members(given, CHANGES[verb]);
+    const flags = verb === "return" ? Object.keys(RETURN_FLAGS) : [];
+    const given = rejectUnknown("options", options, [...CHANGES[verb], ...flags, "key", "again"]);
+    const body = { ...members(given, CHANGES[verb]), ...returnFlags(given) };
     if ((given.quantity === null || given.units === null) && !(body.quantity ?? body.units)) {
       throw new TypeError(`quantity and units must not be null: leave both out to ${verb} all`);
     }
@@ -655,16 +861,23 @@ export class Client {
     const path = `/v1/holds/${segment("holdId", holdId)}/${verb}`;
     const deadline = performance.now() + this.#timeoutMs;
     const early = earlyRefusal(body);
-    const { last: answer, doubt } = early
+    const call = { method: "POST", path, body, key };
+    const { last, doubt } = early
       ? { last: early, doubt: false }
-      : await this.#call({ method: "POST", path, body, key }, deadline);
+      : await this.#call(call, deadline);
+    return this.#changed(call, verb, { last, doubt: doubt || Boolean(given.again) }, deadline);
+  }
+
+  async #changed(call: Call, verb: string, attempts: Attempts, deadline: number): Promise<Changed> {
+    const { key = "", body = {} } = call;
+    const { last: answer, doubt } = attempts;
     const last = await this.#reviewReturned(answer, verb, deadline);
     if (last.kind === "ok") {
       return { outcome: "done", hold: last.body as unknown as Hold, replayed: last.replayed };
     }
     // With `reacquire`, a copy that is still in transit can sell an expired hold.
-    const final = FINAL.includes(last.slug) || (last.slug === "hold-expired" && !body.reacquire);
-    const isInDoubt = doubt || given.again || last.kind === "unanswered";
+    const final = isFinal(last) || (last.slug === "hold-expired" && !body.reacquire);
+    const isInDoubt = doubt || last.kind === "unanswered";
     if (isInDoubt && !final) return { outcome: "unknown", key, detail: last.detail };
     return refusal(last);
   }
@@ -736,6 +949,7 @@ export class Client {
   }
 
   #submit(operation: Json, call: Call, until: number): Promise<Attempt> {
+    if (JSON.stringify(operation).length > BATCHED_CHARS_MAX) return this.#send(call, until);
     return new Promise((resolve) => {
       if (this.#queue.push({ operation, call, until, resolve }) > 1) return;
       soon(() => {
@@ -748,25 +962,25 @@ export class Client {
     });
   }
 
-  async #sendBatch(batch: Placement[]): Promise<void> {
+  async #sendBatch(batch: Queued[]): Promise<void> {
     const node = this.#current;
     const operations = batch.map(({ operation }) => operation);
     const call = { method: "POST", path: "/v1/holds:batch", body: { operations } };
-    const until = Math.min(...batch.map((placement) => placement.until));
+    const until = Math.min(...batch.map((queued) => queued.until));
     const whole = batch.length > 1 ? await this.#send(call, until) : undefined;
-    for (const [at, placement] of batch.entries()) {
+    for (const [at, queued] of batch.entries()) {
       if (whole === undefined || whole.kind === "refused") {
         // A body limit or a proxy's list of routes may let single calls pass.
-        placement.resolve(this.#send(placement.call, placement.until));
+        queued.resolve(this.#send(queued.call, queued.until));
       } else if (whole.kind === "ok") {
         const own = asObject(asObject(whole.body.results)?.[at]) ?? { status: 200 };
         const result = classify(Number(own.status), own.problem ?? own.hold, own.replayed === true);
         this.#leaveIfFailing(node, result);
         // Only the answer to a single call has `Retry-After`.
         const isLimited = result.slug === "too-many-requests";
-        placement.resolve(isLimited ? this.#send(placement.call, placement.until) : result);
+        queued.resolve(isLimited ? this.#send(queued.call, queued.until) : result);
       } else {
-        placement.resolve(whole);
+        queued.resolve(whole);
       }
     }
   }

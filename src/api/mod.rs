@@ -12,6 +12,7 @@ mod item;
 mod layout;
 mod nodes;
 mod problem;
+mod stock;
 mod time;
 
 pub use adjustment::*;
@@ -22,6 +23,7 @@ pub use item::*;
 pub use layout::*;
 pub use nodes::*;
 pub use problem::*;
+pub use stock::*;
 pub use time::*;
 
 use crate::server::printable::is_printable;

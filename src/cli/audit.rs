@@ -13,6 +13,8 @@ use crate::client::Client;
 
 /// Items per page of the item list.
 const PAGE_SIZE: usize = 500;
+/// The figures that tables show only if they are above zero.
+const SHELF: [&str; 2] = ["shipped", "excess"];
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -56,6 +58,7 @@ fn render(audit: &Value) -> String {
     if let Some(members) = summary.as_object_mut() {
         members.remove("buckets");
         members.remove("transfers");
+        members.retain(|name, value| !SHELF.contains(&name.as_str()) || *value != 0);
     }
     let mut text = members(&summary).to_string();
     let (buckets, transfers) = (audit.list("buckets"), audit.list("transfers"));
@@ -155,11 +158,14 @@ pub(super) fn violations(audit: &Value, total: u64) -> Vec<String> {
 }
 
 fn audits_table(audits: &[(String, Value)]) -> Table {
-    let mut table = table(&["item", "law", "total", "available", "held", "sold", "written off"]);
+    let is_used = |column: &&str| audits.iter().any(|(_, audit)| sum(audit, column) > 0);
+    let shelf: Vec<&str> = SHELF.into_iter().filter(is_used).collect();
+    let header = ["item", "law", "total", "available", "held", "sold", "written off"];
+    let mut table = table(&[&header[..], &shelf].concat());
     for (name, audit) in audits {
         let law = if is_conserved(audit) { "holds" } else { "BROKEN" };
         let columns = ["total", "available", "held", "sold", "written_off"];
-        let sums = columns.map(|column| sum(audit, column).to_string());
+        let sums = columns.iter().chain(&shelf).map(|column| sum(audit, column).to_string());
         table.add_row([name.clone(), law.to_owned()].into_iter().chain(sums));
     }
     table

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
+use super::item::includes::parts_of;
 use super::json::JsonFields;
 use super::output::{Console, cell};
 use super::serve::stop_signal;
@@ -19,7 +20,7 @@ const WAIT_MS: u64 = 1_000;
 /// The pause after no node has answered.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The members of an event that its line shows.
-const LINE_MEMBERS: [&str; 12] = [
+const LINE_MEMBERS: [&str; 17] = [
     "id",
     "state",
     "total",
@@ -28,10 +29,15 @@ const LINE_MEMBERS: [&str; 12] = [
     "available",
     "held",
     "sold",
+    "shipped",
+    "on_hand",
+    "allowance",
+    "short",
     "returned",
     "buyer",
     "reference",
     "cart",
+    "replaces",
 ];
 
 #[derive(Debug, Args)]
@@ -128,5 +134,7 @@ fn line(event: &Value) -> String {
     let [time, kind, item] = ["time", "type", "subject"].map(|name| cell(&event[name]));
     let members =
         LINE_MEMBERS.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
-    format!("{time}  {kind:<14}  {item} {}", members.collect::<String>()).replace('\n', "\\n")
+    let parts = data.has("includes").then(|| format!(" includes={}", parts_of(data).join(",")));
+    let members: String = members.chain(parts).collect();
+    format!("{time}  {kind:<14}  {item} {members}").replace('\n', "\\n")
 }

@@ -12,10 +12,13 @@ use serde_json::Value;
 use super::json::{JsonFields, read_input};
 use super::output::advice::shell_quote;
 use super::output::{Console, list_in, rows};
-use super::parse::{quantity, whole_ms};
+use super::parse::{quantity, total_units, whole_ms};
 use super::request::{KeyArg, repeatable, with_key};
 use super::{CliError, GlobalArgs};
-use crate::client::{Changed, Client, Hold, Placing, Problem, Step, is_cart, path_segment};
+use crate::client::{
+    CallError, ChangeCall, Changed, Client, Hold, Placing, Problem, ReturnOrder, Step, is_cart,
+    path_segment,
+};
 
 /// The note for a cart in the state `returned`.
 const CART_IS_PAID: &str =
@@ -30,7 +33,9 @@ pub(super) enum HoldVerb {
   holdfast hold place ticket-1 --buyer ann --key 7c9e   # safe to repeat
   holdfast hold place concert --unit 104.12.8 --unit 104.12.9 --buyer ann
   holdfast hold place concert --quantity 2 --category gold --adjacent --buyer ann
-  holdfast hold place concert --quantity 2 --line parking=1 --line shirt=2 --buyer ann")]
+  holdfast hold place concert --quantity 2 --line parking=1 --line shirt=2 --buyer ann
+  holdfast hold place concert --quantity 3 --buyer ann --replaces hld_...   # more or fewer
+  holdfast hold place concert --buyer bob --returns hld_...=1               # a ticket passed on")]
     Place(Box<place::PlaceArgs>),
     /// Show a hold, with its units and lines.
     #[command(
@@ -87,17 +92,37 @@ pub(super) enum HoldVerb {
         #[command(flatten)]
         hold: HoldArgs,
     },
-    /// Return sold units to stock.
+    /// Report that sold units have left the shelf. This is final, and safe to repeat.
+    #[command(after_help = "Examples:
+  holdfast hold ship hld_...
+  holdfast hold ship hld_... --shipped 2    # two so far, including earlier parcels")]
+    Ship {
+        /// The hold's id. Each line of a cart ships by its own id.
+        id: String,
+        /// The hold's running total of shipped units. Default: all its sold units.
+        #[arg(long, value_name = "UNITS", value_parser = total_units,
+            allow_negative_numbers = true)]
+        shipped: Option<u64>,
+    },
+    /// Return sold units that have not shipped to stock.
     #[command(after_help = "Examples:
   holdfast hold return hld_... --quantity 1
-  holdfast hold return hld_... --unit 104.12.8")]
+  holdfast hold return hld_... --unit 104.12.8
+  holdfast hold return hld_... --quantity 1 --no-restock   # refunded, and not for sale again
+  holdfast hold return hld_... --lines                     # a whole cart")]
     Return {
         /// Return only this unit (repeatable).
         #[arg(long = "unit", value_name = "UNIT", conflicts_with = "quantity")]
         units: Option<Vec<String>>,
-        /// Number of units. Default: all.
+        /// Number of units. Default: all that have not shipped.
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
+        /// Write the units off instead of selling them again. A seat is blocked.
+        #[arg(long)]
+        no_restock: bool,
+        /// Return a cart's lines too.
+        #[arg(long)]
+        lines: bool,
         #[command(flatten)]
         hold: HoldArgs,
     },
@@ -172,8 +197,10 @@ impl HoldVerb {
             HoldVerb::Release { reason, hold } => {
                 hold.change(&client, console, Step::Release { reason }, None).await?;
             }
-            HoldVerb::Return { quantity, units, hold } => {
-                hold.change(&client, console, Step::Return { quantity }, units).await?;
+            HoldVerb::Ship { id, shipped } => ship(&client, console, &id, shipped).await?,
+            HoldVerb::Return { quantity, units, no_restock, lines, hold } => {
+                let order = ReturnOrder { quantity, units, restock: !no_restock, lines };
+                hold.return_units(&client, console, &order).await?;
             }
             HoldVerb::List(list) => list.run(&client, console).await?,
             HoldVerb::Receipt(scope) => {
@@ -231,36 +258,75 @@ impl HoldArgs {
         step: Step,
         units: Option<Vec<String>>,
     ) -> Result<(), CliError> {
-        let (id, key) = (&self.id, self.key.or_fresh(client));
-        let changing = client.change_raw(id, &step, units.as_deref(), &key, client.deadline());
-        let (body, changed) = match with_key(&key, changing).await? {
-            Ok(raw) => (raw.parse().unwrap_or_default(), raw.into_changed()),
-            Err(failed) => (Value::Null, *failed),
-        };
-        match changed {
-            Changed::Done { hold, replayed } => {
-                console.object(&body);
-                if replayed {
-                    console.message("(already done: nothing was changed now)");
-                } else if !moved_deadline(&step, hold.expires_in_ms) {
-                    console.message("(deadline unchanged: the hold already lasts longer)");
-                }
-                if matches!(step, Step::Confirm { .. }) && body["state"] == "returned" {
-                    console.message(CART_IS_PAID);
-                }
-                Ok(())
-            }
-            Changed::Refused(problem) => Err(CliError::Refused(problem)),
-            Changed::Unavailable(last) => Err(CliError::Unavailable(format!(
-                "no node could act in time, and nothing was changed: {last}\nRun it again"
-            ))),
-            Changed::Unresolved { key, last } if matches!(step, Step::Confirm { .. }) => {
-                let last = format!("{last}\nDo not refund until this confirmation has an answer.");
-                Err(CliError::unknown(&key, &last))
-            }
-            Changed::Unresolved { key, last } => Err(CliError::unknown(&key, &last)),
-            Changed::Invalid(message) => Err(CliError::Usage(message)),
+        let key = self.key.or_fresh(client);
+        let call = ChangeCall::of_step(&step, units.as_deref(), &key);
+        let is_confirm = matches!(step, Step::Confirm { .. });
+        let (body, changed) = with_key(&key, send_change(client, &self.id, call)).await?;
+        if is_confirm && let Changed::Unresolved { key, last } = &changed {
+            let last = format!("{last}\nDo not refund until this confirmation has an answer.");
+            return Err(CliError::unknown(key, &last));
         }
+        let (hold, replayed) = show_change(console, &body, changed)?;
+        if !replayed && !moved_deadline(&step, hold.expires_in_ms) {
+            console.message("(deadline unchanged: the hold already lasts longer)");
+        }
+        if is_confirm && body["state"] == "returned" {
+            console.message(CART_IS_PAID);
+        }
+        Ok(())
+    }
+
+    async fn return_units(
+        self,
+        client: &Client,
+        console: Console,
+        order: &ReturnOrder,
+    ) -> Result<(), CliError> {
+        let key = self.key.or_fresh(client);
+        let returning = send_change(client, &self.id, ChangeCall::of_return(order, &key));
+        let (body, changed) = with_key(&key, returning).await?;
+        show_change(console, &body, changed).map(drop)
+    }
+}
+
+async fn ship(
+    client: &Client,
+    console: Console,
+    id: &str,
+    shipped: Option<u64>,
+) -> Result<(), CliError> {
+    let shipping = send_change(client, id, ChangeCall::of_shipment(shipped));
+    let (body, changed) = repeatable(shipping).await?;
+    if let Changed::Unresolved { last, .. } = changed {
+        return Err(CallError::Unknown { key: None, last }.into());
+    }
+    show_change(console, &body, changed).map(drop)
+}
+
+/// Returns the hold as the node sent it, or null, and the outcome.
+async fn send_change(client: &Client, id: &str, call: ChangeCall<'_>) -> (Value, Changed) {
+    match Box::pin(client.change_raw(id, call, client.deadline())).await {
+        Ok(raw) => (raw.parse().unwrap_or_default(), raw.into_changed()),
+        Err(failed) => (Value::Null, *failed),
+    }
+}
+
+/// Prints a changed hold and returns it with its replay flag, or returns the failure.
+fn show_change(console: Console, body: &Value, changed: Changed) -> Result<(Hold, bool), CliError> {
+    match changed {
+        Changed::Done { hold, replayed } => {
+            console.object(body);
+            if replayed {
+                console.message("(already done: nothing was changed now)");
+            }
+            Ok((hold, replayed))
+        }
+        Changed::Refused(problem) => Err(CliError::Refused(problem)),
+        Changed::Unavailable(last) => Err(CliError::Unavailable(format!(
+            "no node could act in time, and nothing was changed: {last}\nRun it again"
+        ))),
+        Changed::Unresolved { key, last } => Err(CliError::unknown(&key, &last)),
+        Changed::Invalid(message) => Err(CliError::Usage(message)),
     }
 }
 

@@ -5,6 +5,7 @@ mod create;
 mod draw;
 mod export;
 mod import;
+pub(super) mod includes;
 mod layout;
 mod lookalikes;
 mod resume;
@@ -12,6 +13,7 @@ mod rules;
 pub(super) mod sections;
 pub(super) mod sheet;
 mod shelves;
+mod show;
 mod stock;
 mod waiting;
 
@@ -22,7 +24,7 @@ use serde_json::{Map, Value};
 use super::json::JsonFields;
 use super::output::advice::shell_quote;
 use super::output::format::counted;
-use super::output::{list_in, prompt, rows};
+use super::output::prompt;
 use super::request::{availability_path, edit, find, item_path, repeatable, send};
 use super::{CliError, GlobalArgs};
 use crate::client::{Answered, Client};
@@ -41,7 +43,8 @@ pub(super) enum ItemVerb {
   holdfast item create ticket-1 --total 100
   holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --buyer-required --ttl-ms 600000
   holdfast item create ticket-1 --total 10000 --buckets 4
-  holdfast item create ticket-1 --total 100 --region eu=60:10:2 --region us=40:15:2")]
+  holdfast item create ticket-1 --total 100 --region eu=60:10:2 --region us=40:15:2
+  holdfast item create weekend --total 1000 --includes saturday --includes sunday")]
     Create(Box<create::CreateArgs>),
     /// Change the given rules of an item and keep the others.
     #[command(after_help = "Example:
@@ -55,9 +58,12 @@ pub(super) enum ItemVerb {
         #[command(flatten)]
         rules: Box<RuleArgs>,
     },
-    /// Show an item's definition and layout.
-    #[command(after_help = "Example:
-  holdfast item get ticket-1")]
+    /// Show an item's definition and layout, and the shelf of a tracked item.
+    #[command(
+        visible_alias = "show",
+        after_help = "Example:
+  holdfast item get ticket-1"
+    )]
     Get(ItemArg),
     /// List the tenant's items.
     #[command(after_help = "Example:
@@ -105,12 +111,19 @@ hall.json:
   {"sections": [{"section": "104", "category": "gold",
                  "rows": [{"row": "12", "numbers": [1, 40]}, {"row": "W", "names": ["A"]}]}]}"#)]
     Sections(sections::SectionsArgs),
-    /// Change an item's total.
+    /// Change an item's total, report a count of its shelf, or set its allowance.
+    ///
+    /// For a count, first read `shipped` and `revision` with `item availability`, then count the
+    /// shelf, then send all three. Sales and shipments can go on meanwhile. The first count or
+    /// allowance makes the item tracked, for good.
     #[command(after_help = "Examples:
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'
   holdfast item adjust ticket-1 --delta -10 --reason damaged
   holdfast item adjust ticket-1 --delta -10 --region eu        # an item with several regions
-  holdfast item adjust ticket-1 --set-total 140 --if-match 7   # 7: from `item get`")]
+  holdfast item adjust ticket-1 --set-total 140 --if-match 7   # 7: from `item get`
+  holdfast item adjust mug --on-hand 3 --shipped 4 --if-match 7
+  holdfast item adjust mug --allowance 50 --if-match 8         # pre-orders
+  holdfast item adjust mug --allowance -2 --if-match 9         # safety stock")]
     Adjust(adjustments::AdjustArgs),
     /// List the changes of an item's total, newest first: time, delta and reason.
     #[command(after_help = "Example:
@@ -202,8 +215,16 @@ pub(super) struct ItemArg {
 }
 
 /// The fields of an item's definition that `PUT` accepts.
-const DEFINITION: &[&str] =
-    &["hold", "limit_per_buyer", "buyer_required", "sale", "metadata", "waiting", "draw"];
+const DEFINITION: &[&str] = &[
+    "hold",
+    "limit_per_buyer",
+    "buyer_required",
+    "sale",
+    "metadata",
+    "waiting",
+    "draw",
+    "includes",
+];
 
 /// The concurrent calls for the rows of a file. Concurrent writes share a log entry and its sync.
 const CALLS_AT_ONCE: u64 = 64;
@@ -268,17 +289,9 @@ impl ItemVerb {
                 rules.warn_of_open_limit(&changed, console);
                 changed
             }
-            ItemVerb::Get(ItemArg { item }) => client.get(&item_path(&item, "")).await?.body,
+            ItemVerb::Get(ItemArg { item }) => show::read(&client, &item).await?,
             ItemVerb::Sections(args) => return Box::pin(args.run(&client, console)).await,
-            ItemVerb::List => {
-                let list = client.get("/v1/items").await?.body;
-                let columns = ["item", "state", "total", "limit_per_buyer", "revision"];
-                console.data(&list, || rows(list_in(&list), &columns));
-                if list.has("next_cursor") {
-                    console.message("there are more items: `holdfast item export` lists all");
-                }
-                return Ok(());
-            }
+            ItemVerb::List => return show::list(&client, console).await,
             ItemVerb::Import(import) => return import.run(&client, console).await,
             ItemVerb::Export(export) => return export.run(&client, console).await,
             ItemVerb::Adjust(adjust) => adjust.run(&client).await?,

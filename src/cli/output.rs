@@ -23,7 +23,7 @@ static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
 const WIDTH_MAX: u16 = 118;
 
 /// Fields that tables show first, in this order. Other fields keep their order.
-const FIRST: [&str; 25] = [
+const FIRST: [&str; 30] = [
     "id",
     "item",
     "cluster_id",
@@ -33,14 +33,19 @@ const FIRST: [&str; 25] = [
     "paused_reason",
     "quantity",
     "sold",
+    "shipped",
     "buyer",
     "total",
     "available",
     "held",
+    "on_hand",
+    "allowance",
+    "short",
     "written_off",
     "in_transit",
     "limit_per_buyer",
     "reference",
+    "replaces",
     "region",
     "placed_at",
     "expires_at",
@@ -193,6 +198,12 @@ pub(super) fn rows(list: &[Value], columns: &[&str]) -> Table {
         }));
     }
     table
+}
+
+/// Returns the optional columns that at least one row has.
+pub(super) fn present<'a>(list: &[Value], columns: &[&'a str]) -> Vec<&'a str> {
+    let is_present = |column: &&str| list.iter().any(|row| !row[*column].is_null());
+    columns.iter().copied().filter(is_present).collect()
 }
 
 /// Returns `value` if it is a list, or else its first field that is a list.

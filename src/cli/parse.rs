@@ -12,6 +12,12 @@ pub(super) fn total_units(text: &str) -> Result<u64, String> {
     units_from(0, text)
 }
 
+/// Parses a number of units that may be negative.
+pub(super) fn signed_units(text: &str) -> Result<i64, String> {
+    let units = text.parse().ok().filter(|units: &i64| units.unsigned_abs() <= QUANTITY_MAX);
+    units.ok_or_else(|| format!("must be a whole number from -{QUANTITY_MAX} to {QUANTITY_MAX}"))
+}
+
 fn units_from(least: u64, text: &str) -> Result<u64, String> {
     let units = text.parse().ok().filter(|units| (least..=QUANTITY_MAX).contains(units));
     units.ok_or_else(|| format!("must be a whole number from {least} to {QUANTITY_MAX}"))

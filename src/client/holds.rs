@@ -1,4 +1,4 @@
-//! Placing, changing and voiding holds.
+//! Placing and voiding holds, and the outcomes of calls about a hold.
 //!
 //! A refusal is final only if no earlier attempt is unanswered. For example: attempt 1 times out,
 //! attempt 2 gets `sold-out`, a unit is released, and attempt 1 arrives and takes it. After an
@@ -11,12 +11,12 @@ use bytes::Bytes;
 use http::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::batcher::BatchOperation;
 use super::request::ClientRequest;
 use super::retry::RetryOutcome;
-use super::returned::{ReviewedRefusal, is_cart, may_be_sold};
+use super::returned::{is_cart, may_be_sold};
 use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime::{Instant, now};
@@ -92,46 +92,11 @@ pub enum Step {
         /// The reason to record.
         reason: Option<String>,
     },
-    /// Returns sold units to stock.
+    /// Returns sold units that have not shipped. [`Client::return_units`] has more options.
     Return {
         /// The number of units. Defaults to all.
         quantity: Option<u64>,
     },
-}
-
-impl Step {
-    fn verb(&self) -> &'static str {
-        match self {
-            Step::Extend { .. } => "extend",
-            Step::Confirm { .. } => "confirm",
-            Step::Release { .. } => "release",
-            Step::Return { .. } => "return",
-        }
-    }
-
-    fn body(&self) -> Value {
-        let mut body = match self {
-            Step::Extend { ttl_ms } => json!({ "ttl_ms": ttl_ms }),
-            Step::Confirm { quantity, reacquire, reference } => json!({
-                "quantity": quantity,
-                "reacquire": reacquire.then_some(true),
-                "reference": reference,
-            }),
-            Step::Release { reason } => json!({ "reason": reason }),
-            Step::Return { quantity } => json!({ "quantity": quantity }),
-        };
-        if let Some(members) = body.as_object_mut() {
-            members.retain(|_, value| !value.is_null());
-        }
-        body
-    }
-
-    /// Returns whether the refusal of a retry also applies to earlier attempts. An expired hold can
-    /// still be sold, but only with `reacquire`.
-    fn settled_by(&self, problem: &Problem) -> bool {
-        let expired = problem.slug == "hold-expired";
-        problem.settles() || (expired && !matches!(self, Step::Confirm { reacquire: true, .. }))
-    }
 }
 
 /// The outcome of a change.
@@ -151,7 +116,7 @@ pub enum Changed {
     /// A copy may still take effect. Retry with this key until the change is done or refused. A
     /// void does not stop it: after a confirm the hold may be sold, so refund nothing yet.
     Unresolved {
-        /// The key.
+        /// The key; empty after [`Client::ship`], which needs none.
         key: String,
         /// The failure of the last attempt.
         last: String,
@@ -169,7 +134,7 @@ pub(crate) struct PlaceCall<'a> {
     pub(crate) key: &'a str,
     /// Whether an earlier call may have left the key unresolved.
     pub(crate) key_was_used: bool,
-    /// A cart cannot travel in a batch.
+    /// An older node refuses a cart in a batch.
     pub(crate) is_cart: bool,
 }
 
@@ -188,7 +153,7 @@ pub(crate) struct RawHold {
 }
 
 impl RawHold {
-    fn of(answer: Incoming) -> RawHold {
+    pub(super) fn of(answer: Incoming) -> RawHold {
         RawHold {
             replayed: answer.header(crate::api::HEADER_REPLAYED) == Some("true"),
             json: answer.body,
@@ -196,7 +161,7 @@ impl RawHold {
     }
 
     /// Wraps a hold that an earlier attempt or call created or changed.
-    fn found(hold: &Value) -> RawHold {
+    pub(super) fn found(hold: &Value) -> RawHold {
         RawHold { json: hold.to_string().into(), replayed: true }
     }
 
@@ -274,7 +239,7 @@ impl Client {
         let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
         let operation =
-            (!call.is_cart).then(|| BatchOperation::new("place", item, key, &request.body));
+            (!call.is_cart).then(|| BatchOperation::new("place", item, Some(key), &request.body));
         let RetryOutcome { result, unanswered, problem } =
             self.retry_batched(&request, operation, until).await;
         let limit = problem.filter(|problem| problem.status == 429);
@@ -397,59 +362,6 @@ impl Client {
             result => read_void(&result?),
         }
     }
-
-    /// Changes a hold under `key`, retrying with the same key until the deadline.
-    pub async fn change(&self, hold: &str, step: &Step, key: &str, deadline: Instant) -> Changed {
-        let changed = self.change_raw(hold, step, None, key, deadline).await;
-        changed.map_or_else(|failed| *failed, RawHold::into_changed)
-    }
-
-    /// Runs any change. Returns the hold, or any outcome but [`Changed::Done`].
-    pub(crate) async fn change_raw(
-        &self,
-        hold: &str,
-        step: &Step,
-        units: Option<&[String]>,
-        key: &str,
-        deadline: Instant,
-    ) -> Result<RawHold, Box<Changed>> {
-        let path = format!("/v1/holds/{}/{}", path_segment(hold), step.verb());
-        let mut body = step.body();
-        if let Some(units) = units {
-            if units.is_empty() {
-                return Err(Box::new(Changed::Refused(no_units())));
-            }
-            body["units"] = json!(units);
-        }
-        let body = to_json(&body).map_err(|e| Changed::Invalid(e.to_string()))?;
-        let operation = BatchOperation::new(step.verb(), hold, key, &body);
-        let request = ClientRequest::new(Method::POST, &path, Some(key), body);
-        let outcome = self.retry_batched(&request, Some(operation), deadline).await;
-        let unresolved = |last: String| Changed::Unresolved { key: key.to_owned(), last };
-        let is_final = |problem: &Problem| !outcome.unanswered || step.settled_by(problem);
-        let failed = match outcome.result {
-            Ok(answer) => return Ok(RawHold::of(answer)),
-            Err(CallError::Refused(problem)) if is_final(&problem) => {
-                match self.review_refusal(problem, false, deadline).await {
-                    ReviewedRefusal::PaidCart { cart, .. }
-                        if matches!(step, Step::Confirm { .. }) =>
-                    {
-                        return Ok(RawHold::found(&cart));
-                    }
-                    ReviewedRefusal::PaidCart { problem, .. }
-                    | ReviewedRefusal::Stands(problem) => Changed::Refused(problem),
-                    ReviewedRefusal::Unreadable(_) => {
-                        unresolved("the hold was returned, but lines of it may be sold".into())
-                    }
-                }
-            }
-            Err(CallError::Refused(problem)) => unresolved(problem.to_string()),
-            Err(CallError::Unavailable(last)) => Changed::Unavailable(last),
-            Err(CallError::Unknown { last, .. }) => unresolved(last),
-            Err(CallError::Invalid(reason)) => Changed::Invalid(reason),
-        };
-        Err(Box::new(failed))
-    }
 }
 
 /// Returns whether a refusal applies to every attempt with this placement key: the key is void,
@@ -461,18 +373,6 @@ fn settles_placement(problem: &Problem) -> bool {
 fn with_key_voided(outcome: Placing) -> Placing {
     let Placing::Refused(problem) = outcome else { return outcome };
     Placing::Refused(problem.with_key_voided())
-}
-
-/// Returns the refusal that a node gives for an empty list of units.
-fn no_units() -> Problem {
-    let members = [
-        ("type", json!("/problems/validation")),
-        ("status", json!(422)),
-        ("detail", json!("`units` must list at least one unit.")),
-        ("errors", json!([{"field": "units", "rule": "must list at least one unit"}])),
-    ];
-    let members = members.into_iter().map(|(name, value)| (name.to_owned(), value));
-    Problem::from_members(422, members.collect(), None)
 }
 
 fn read_void(answer: &Incoming) -> Result<Option<Value>, CallError> {

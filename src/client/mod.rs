@@ -17,6 +17,8 @@
 mod addresses;
 mod backoff;
 mod batcher;
+mod buyer;
+mod changes;
 pub(crate) mod connector;
 mod credentials;
 mod download;
@@ -28,6 +30,7 @@ mod problem;
 mod request;
 mod retry;
 mod returned;
+mod stock;
 mod transport;
 mod waiting;
 
@@ -40,18 +43,22 @@ use serde::Serialize;
 use serde_json::Value;
 
 pub(crate) use addresses::is_https;
+pub use buyer::ListedHold;
+pub(crate) use changes::ChangeCall;
+pub use changes::ReturnOrder;
 pub use credentials::Credentials;
 pub(crate) use download::Download;
 pub use encoding::path_segment;
 pub(crate) use holds::PlaceCall;
 pub use holds::{Changed, Placing, Step, Voiding};
-pub use orders::{HoldDetails, HoldOrder, LineDetails, OrderLine, Selection};
+pub use orders::{HoldDetails, HoldOrder, LineDetails, OrderLine, Selection, SoldUnits};
 pub use problem::{Problem, WAS_REMOVED};
 pub(crate) use returned::is_cart;
+pub use stock::{Counted, StockReport};
 pub use transport::{Failure, Incoming, Outgoing, Tcp, Transport};
 pub use waiting::{Joining, WaitingHold};
 
-pub use crate::api::{Hold, HoldState, PlaceHold as NewHold};
+pub use crate::api::{Hold, HoldState, PlaceHold as NewHold, StockRow};
 
 use crate::server::clock::WallClock;
 use crate::server::runtime::{Instant, now};
@@ -391,16 +398,27 @@ impl Client {
         request: ClientRequest,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let RetryOutcome { result, unanswered, problem } = self.retry(&request, deadline).await;
-        let limit = problem.filter(|problem| problem.limits_every_node());
-        let result = limit.map_or(result, |problem| Err(CallError::Refused(*problem)));
-        let may_still_apply = unanswered && request.method != Method::GET;
-        match result {
-            Err(CallError::Refused(problem)) if may_still_apply && !problem.settles() => {
-                Err(CallError::Unknown { key: request.key, last: problem.to_string() })
-            }
-            result => answered(&result?, unanswered),
+        let outcome = self.retry(&request, deadline).await;
+        judge(request, outcome, Problem::settles)
+    }
+}
+
+/// Returns a request's result. A refusal of a write that follows an unanswered attempt is
+/// `Unknown`, unless it `settles` that attempt too.
+fn judge(
+    request: ClientRequest,
+    outcome: RetryOutcome,
+    settles: fn(&Problem) -> bool,
+) -> Result<Answered, CallError> {
+    let RetryOutcome { result, unanswered, problem } = outcome;
+    let limit = problem.filter(|problem| problem.limits_every_node());
+    let result = limit.map_or(result, |problem| Err(CallError::Refused(*problem)));
+    let may_still_apply = unanswered && request.method != Method::GET;
+    match result {
+        Err(CallError::Refused(problem)) if may_still_apply && !settles(&problem) => {
+            Err(CallError::Unknown { key: request.key, last: problem.to_string() })
         }
+        result => answered(&result?, unanswered),
     }
 }
 

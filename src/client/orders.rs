@@ -1,9 +1,9 @@
-//! Seats and carts: placements that choose units or have lines.
+//! Seats, carts and replacements: placements that choose units, have lines or give units back.
 
 use serde::{Deserialize, Serialize};
 
 use super::holds::{PlaceCall, RawHold};
-use super::{Changed, Client, Hold, Placing, Step};
+use super::{ChangeCall, Changed, Client, Hold, Placing, Step};
 use crate::server::runtime::Instant;
 
 /// The units to take from one item.
@@ -88,6 +88,42 @@ pub struct HoldOrder {
     /// The further items, at most 32. They make the hold a cart.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lines: Vec<OrderLine>,
+    /// The id of an unsold hold on the same item, which is released in the same step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
+    /// Sold units of the same item, which come back in the same step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub returns: Option<SoldUnits>,
+}
+
+/// Sold units that a [`HoldOrder`] takes back, by number or by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SoldUnits {
+    /// The id of the sold hold.
+    pub hold: String,
+    /// The number of units.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quantity: Option<u64>,
+    /// The ids of the units on a distinct item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub units: Option<Vec<String>>,
+}
+
+impl SoldUnits {
+    /// Names `quantity` units of a sold hold.
+    pub fn any(hold: impl Into<String>, quantity: u64) -> SoldUnits {
+        SoldUnits { hold: hold.into(), quantity: Some(quantity), units: None }
+    }
+
+    /// Names these units of a sold hold.
+    pub fn named(
+        hold: impl Into<String>,
+        units: impl IntoIterator<Item = impl Into<String>>,
+    ) -> SoldUnits {
+        let units = Some(units.into_iter().map(Into::into).collect());
+        SoldUnits { hold: hold.into(), quantity: None, units }
+    }
 }
 
 /// A further item of a [`HoldOrder`].
@@ -117,6 +153,19 @@ impl HoldOrder {
         self
     }
 
+    /// Releases an unsold hold in the same step, unless the placement is refused. Its units count
+    /// as free for this placement alone. Needs schema version 6 and a new key.
+    #[must_use]
+    pub fn replacing(self, hold: impl Into<String>) -> HoldOrder {
+        HoldOrder { replaces: Some(hold.into()), ..self }
+    }
+
+    /// As [`HoldOrder::replacing`], for sold units: an exchange, or a ticket that is passed on.
+    #[must_use]
+    pub fn returning(self, units: SoldUnits) -> HoldOrder {
+        HoldOrder { returns: Some(units), ..self }
+    }
+
     /// Returns the call that places this order under a fresh key.
     pub(crate) fn call<'a>(&'a self, item: &'a str, key: &'a str) -> PlaceCall<'a> {
         let (buyer, region) = (self.buyer.as_deref(), self.region.as_deref());
@@ -141,22 +190,43 @@ pub struct HoldDetails {
     pub line_count: usize,
     /// The cart's id, if the hold is a line.
     pub cart: Option<String>,
+    /// The sold units that have left the shelf.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub shipped: u64,
+    /// The id of the hold whose units this hold's placement gave back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
+    /// Whether the hold is a part of a bundle. It then comes back only with its bundle.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub included: bool,
+    /// Whether a return is still on its way to the lines.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub returning: bool,
+    /// The indexes of the lines that have kept units after a return, such as shipped ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stayed_sold: Vec<usize>,
 }
 
-fn is_zero(count: &usize) -> bool {
-    *count == 0
+fn is_zero<T: Default + PartialEq>(count: &T) -> bool {
+    *count == T::default()
 }
 
 /// A line as its cart shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LineDetails {
-    /// The line's own hold. A return takes its id.
+    /// The line's own hold. A return or a shipment takes its id.
     #[serde(flatten)]
     pub hold: Hold,
     /// The line's units on a distinct item.
     #[serde(default)]
     pub units: Vec<String>,
+    /// The line's sold units that have left the shelf.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub shipped: u64,
+    /// Whether the line is a part of a bundle. It then comes back only with its bundle.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub included: bool,
 }
 
 impl Client {
@@ -196,12 +266,12 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> (Changed, HoldDetails) {
-        let changed = self.change_raw(hold, step, units, key, deadline).await;
+        let changed = self.change_raw(hold, ChangeCall::of_step(step, units, key), deadline).await;
         with_details(changed, RawHold::into_changed, Changed::Invalid)
     }
 }
 
-fn with_details<T>(
+pub(super) fn with_details<T>(
     result: Result<RawHold, Box<T>>,
     succeeded: fn(RawHold) -> T,
     invalid: fn(String) -> T,

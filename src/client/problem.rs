@@ -137,12 +137,16 @@ impl Problem {
     }
 
     /// Returns whether the refusal applies to every attempt with this key: the key is void, belongs
-    /// to another request, or its hold has ended permanently.
+    /// to another request, its hold has ended permanently, or the units that it gives back are
+    /// gone for good.
     pub fn settles(&self) -> bool {
-        matches!(
-            self.slug.as_str(),
-            "key-voided" | "idempotency-key-reused" | "hold-confirmed" | "hold-released"
-        )
+        match self.slug.as_str() {
+            "key-voided" | "idempotency-key-reused" => true,
+            "hold-confirmed" | "hold-released" | "hold-shipped" => true,
+            // A waiting hold can still get its units, and an unsold one can still be sold.
+            "not-replaceable" => !matches!(self.reason_code(), Some("waiting" | "not-sold")),
+            _ => false,
+        }
     }
 }
 

@@ -11,5 +11,6 @@ mod resume;
 mod sales;
 mod scripted;
 mod shop_files;
+mod stock;
 mod verbs;
 mod with_ledger;

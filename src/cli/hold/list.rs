@@ -7,7 +7,7 @@ use super::query;
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
 use crate::cli::json::{JsonFields, without_nulls};
-use crate::cli::output::{Console, list_in, rows};
+use crate::cli::output::{Console, list_in, present, rows};
 use crate::client::Client;
 
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ impl HoldListArgs {
             self.pages_of_buyer(client).await?
         };
         let holds = list_in(&body);
-        columns.extend(holds.iter().any(|hold| hold.has("units")).then_some("units"));
+        columns.extend(present(holds, &["shipped", "units"]));
         console.data(&body, || rows(holds, &columns));
         if let Some(next) = body["next_cursor"].as_str() {
             console.message(&format!("more: --cursor {next}"));

@@ -1,4 +1,4 @@
-//! `holdfast hold place`: counted units, seats, carts and waits.
+//! `holdfast hold place`: counted units, seats, carts, waits and replacements.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -9,13 +9,13 @@ use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::output::Console;
 use crate::cli::parse::{quantity, span_ms, whole_ms};
 use crate::cli::request::{KeyArg, with_key};
-use crate::client::{Client, HoldOrder, OrderLine, PlaceCall, Selection};
+use crate::client::{Client, HoldOrder, OrderLine, PlaceCall, Selection, SoldUnits};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PlaceArgs {
     /// The item's id.
     item: String,
-    /// Number of units. Default: 1, or the number of --unit flags.
+    /// Number of units. Default: 1, or the number of --unit flags, or the quantity of --returns.
     #[arg(long, value_parser = quantity, allow_negative_numbers = true)]
     quantity: Option<u64>,
     /// The buyer's id.
@@ -53,29 +53,53 @@ pub(in crate::cli) struct PlaceArgs {
     /// Add an item to make a cart, like parking=1 or late-show=104.12.8,104.12.9 (repeatable).
     #[arg(long = "line", value_name = "ITEM=UNITS", value_parser = line, requires = "buyer")]
     lines: Vec<OrderLine>,
+    /// Release this unsold hold of the item in the same step. Its units count as free for this
+    /// placement alone, and it stays as it is if the placement is refused.
+    #[arg(long, value_name = "HOLD", conflicts_with_all = ["returns", "wait", "lines"])]
+    replaces: Option<String>,
+    /// As --replaces, for sold units, like hld_...=1 or hld_...=104.12.8,104.12.9.
+    #[arg(long, value_name = "HOLD=UNITS", value_parser = sold_units,
+        conflicts_with_all = ["wait", "lines"])]
+    returns: Option<SoldUnits>,
     #[command(flatten)]
     key: KeyArg,
 }
 
-/// Parses `item=quantity` or `item=unit,unit`. Every unit's id has a dot.
-fn line(text: &str) -> Result<OrderLine, String> {
-    let parts = text.rsplit_once('=').filter(|(item, _)| !item.is_empty());
-    let (item, units) = parts.ok_or("must look like parking=1 or late-show=104.12.8,104.12.9")?;
+/// Parses `name=quantity` or `name=unit,unit`. Every unit's id has a dot.
+fn units_of<'a>(text: &'a str, example: &str) -> Result<(&'a str, Selection), String> {
+    let parts = text.rsplit_once('=').filter(|(name, _)| !name.is_empty());
+    let (name, units) = parts.ok_or_else(|| format!("must look like {example}"))?;
     let selection = if units.contains('.') {
         Selection::named(units.split(',').map(str::trim))
     } else {
         Selection::any(quantity(units).map_err(|rule| format!("the quantity {rule}"))?)
     };
+    Ok((name, selection))
+}
+
+fn line(text: &str) -> Result<OrderLine, String> {
+    let (item, selection) = units_of(text, "parking=1 or late-show=104.12.8,104.12.9")?;
     Ok(OrderLine { item: item.to_owned(), selection, region: None })
+}
+
+fn sold_units(text: &str) -> Result<SoldUnits, String> {
+    let (hold, selection) = units_of(text, "hld_...=1 or hld_...=104.12.8,104.12.9")?;
+    Ok(match selection.units.is_empty() {
+        true => SoldUnits::any(hold, selection.quantity),
+        false => SoldUnits::named(hold, selection.units),
+    })
 }
 
 impl PlaceArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let PlaceArgs { units, category, section, row, adjacent, .. } = self;
-        let quantity = self.quantity.unwrap_or(units.len().max(1) as u64);
+        let named = (!units.is_empty()).then_some(units.len() as u64);
+        let returned = self.returns.as_ref().and_then(|sold| sold.quantity);
+        let quantity = self.quantity.or(named).or(returned).unwrap_or(1);
         let selection = Selection { quantity, units, category, section, row, adjacent };
-        let PlaceArgs { buyer, region, ttl_ms, reference, lines, .. } = self;
-        let order = HoldOrder { selection, buyer, region, ttl_ms, reference, lines };
+        let PlaceArgs { buyer, region, ttl_ms, reference, lines, replaces, returns, .. } = self;
+        let order =
+            HoldOrder { selection, buyer, region, ttl_ms, reference, lines, replaces, returns };
         let mut body = json!(order);
         body["wait_ms"] = json!(self.wait);
         // An earlier run with this key may have had an unknown outcome.

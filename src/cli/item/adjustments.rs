@@ -1,4 +1,5 @@
-//! `holdfast item adjust` and `adjustments`: changes an item's total and lists the changes.
+//! `holdfast item adjust` and `adjustments`: changes or counts an item's stock, and lists the
+//! changes.
 
 use clap::{ArgGroup, Args};
 use http::Method;
@@ -8,18 +9,21 @@ use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::output::advice::shell_quote;
-use crate::cli::output::{Console, list_in, rows};
-use crate::cli::parse::total_units;
+use crate::cli::output::{Console, list_in, present, rows};
+use crate::cli::parse::{signed_units, total_units};
 use crate::cli::request::{KeyArg, item_path, with_key};
 use crate::client::{CallError, Client, Problem};
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("change").required(true).args(["delta", "set_total"])))]
+#[command(group(ArgGroup::new("change").required(true).multiple(true)
+    .args(["delta", "set_total", "on_hand", "allowance"])))]
+#[command(group(ArgGroup::new("shelf").multiple(true).args(["on_hand", "shipped", "allowance"])
+    .conflicts_with_all(["delta", "set_total", "region"])))]
 pub(in crate::cli) struct AdjustArgs {
     /// The item's id.
     item: String,
     /// Units to add, or to remove if negative.
-    #[arg(long, value_name = "UNITS", allow_negative_numbers = true)]
+    #[arg(long, value_name = "UNITS", allow_negative_numbers = true, conflicts_with = "set_total")]
     delta: Option<i64>,
     /// The region whose quota changes too. Required to remove units from an item with several
     /// regions.
@@ -29,7 +33,19 @@ pub(in crate::cli) struct AdjustArgs {
     #[arg(long, value_name = "UNITS", value_parser = total_units, requires = "if_match",
             allow_negative_numbers = true)]
     set_total: Option<u64>,
-    /// Apply --set-total only if the item still has this revision (from `item get`).
+    /// The units counted on the shelf, including those that are held or sold but not shipped.
+    /// Requires --shipped and --if-match.
+    #[arg(long, value_name = "UNITS", value_parser = signed_units, allow_negative_numbers = true)]
+    on_hand: Option<i64>,
+    /// The item's `shipped`, as `item availability` showed it BEFORE the units were counted.
+    #[arg(long, value_name = "UNITS", value_parser = total_units, requires = "on_hand",
+            allow_negative_numbers = true)]
+    shipped: Option<u64>,
+    /// The units to sell beyond the shelf, or to keep back if negative. Requires --if-match.
+    #[arg(long, value_name = "UNITS", value_parser = signed_units, allow_negative_numbers = true)]
+    allowance: Option<i64>,
+    /// Apply the change only if the item still has this revision (from `item get` or `item
+    /// availability`).
     #[arg(long, value_name = "REVISION", alias = "if-revision", conflicts_with = "delta")]
     if_match: Option<u64>,
     /// The reason to record; `item adjustments` shows it.
@@ -41,10 +57,13 @@ pub(in crate::cli) struct AdjustArgs {
 
 impl AdjustArgs {
     pub(super) async fn run(self, client: &Client) -> Result<Value, CliError> {
-        let AdjustArgs { item, delta, region, set_total, if_match, reason, key } = self;
-        let body = without_nulls(
-            json!({"delta": delta, "region": region, "set_total": set_total, "reason": reason}),
-        );
+        self.check_shelf()?;
+        let AdjustArgs { on_hand, shipped, allowance, .. } = self;
+        let AdjustArgs { item, delta, region, set_total, if_match, reason, key, .. } = self;
+        let body = without_nulls(json!({
+            "delta": delta, "region": region, "set_total": set_total, "reason": reason,
+            "on_hand": on_hand, "shipped": shipped, "allowance": allowance,
+        }));
         let (key, path) = (key.or_fresh(client), item_path(&item, "/adjustments"));
         let deadline = client.deadline();
         let sent = async {
@@ -59,6 +78,9 @@ impl AdjustArgs {
             Err(CallError::Refused(problem)) => problem,
             answered => return Ok(answered?.body),
         };
+        if on_hand.is_some() && problem.slug == "revision-mismatch" {
+            return Err(CliError::Refused(with_recount_advice(problem, &item)));
+        }
         // For a valid removal, only the regions' quotas and floors can make the amount wrong.
         let may_remove = delta.is_none_or(|delta| delta < 0 && delta.unsigned_abs() <= UNITS_MAX);
         let is_below_quotas = may_remove
@@ -69,6 +91,35 @@ impl AdjustArgs {
             false => problem,
         }))
     }
+
+    /// Refuses a count or an allowance without the figures that must be read first. The command
+    /// cannot read them itself: `shipped` from after the count can oversell.
+    fn check_shelf(&self) -> Result<(), CliError> {
+        let read = format!("`holdfast item availability {}`", shell_quote(&self.item));
+        if self.on_hand.is_some() && (self.shipped.is_none() || self.if_match.is_none()) {
+            return Err(CliError::Usage(format!(
+                "--on-hand needs --shipped and --if-match. First read `shipped` and `revision` \
+                 with {read}, then count the shelf, then send all three. Figures that are read \
+                 after the count put the parcels that left meanwhile on sale again"
+            )));
+        }
+        if self.allowance.is_some() && self.if_match.is_none() {
+            return Err(CliError::Usage(format!(
+                "--allowance needs --if-match with the `revision` that {read} shows"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Rewords the refusal of an outdated count, which the new revision alone must not repair.
+fn with_recount_advice(problem: Problem, item: &str) -> Problem {
+    let detail = format!(
+        "the item was changed after its figures were read, so the count may be outdated. Read \
+         `holdfast item availability {}` again, and then count again.",
+        shell_quote(item)
+    );
+    Problem { detail, ..problem }
 }
 
 fn is_about_the_amount(problem: &Problem) -> bool {
@@ -112,7 +163,8 @@ impl ListAdjustments {
         let cursor = self.cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
         let tail = format!("/adjustments?limit={}{cursor}", self.limit);
         let page = client.get(&item_path(&self.item, &tail)).await?.body;
-        let columns = ["at", "delta", "set_total", "region", "reason"];
+        let counted = present(list_in(&page), &["on_hand", "shipped", "allowance"]);
+        let columns = [&["at", "delta", "set_total"], &counted[..], &["region", "reason"]].concat();
         console.data(&page, || rows(list_in(&page), &columns));
         if let Some(cursor) = page["next_cursor"].as_str() {
             console.message(&format!("older adjustments follow: add --cursor {cursor}"));

@@ -7,6 +7,7 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value, json};
 
+use super::includes::parts_of;
 use super::rules::RuleArgs;
 use super::{find, layout};
 use crate::cli::CliError;
@@ -165,6 +166,7 @@ fn difference(item: &str, requested: &Value, found: &Value, is_distinct: bool) -
         all.lines.push(format!("{flag}: it has {has} waiting list"));
         set.push_str(&format!(" {flag}"));
     }
+    set.extend(compare_parts(requested, found, &mut all));
     for (name, requested) in requested["metadata"].as_object().into_iter().flatten() {
         let is = found["metadata"].get(name);
         if is != Some(requested) {
@@ -184,6 +186,24 @@ fn difference(item: &str, requested: &Value, found: &Value, is_distinct: bool) -
         all.lines.join("\n  "),
         all.remedies.join("\n  ")
     ))
+}
+
+/// Compares the parts in any order, if the request specifies them. Returns the flags that set them.
+fn compare_parts(requested: &Value, found: &Value, all: &mut Difference) -> Option<String> {
+    requested.get("includes")?;
+    let (wanted, has) = (parts_of(requested), parts_of(found));
+    if wanted.len() == has.len() && has.iter().all(|part| wanted.contains(part)) {
+        return None;
+    }
+    let flags = match wanted.is_empty() {
+        true => " --no-includes".to_owned(),
+        false => {
+            wanted.iter().flat_map(|part| [" --includes ".into(), shell_quote(part)]).collect()
+        }
+    };
+    let has = if has.is_empty() { "nothing".to_owned() } else { has.join(", ") };
+    all.lines.push(format!("{}: it includes {has}", flags.trim_start()));
+    Some(flags)
 }
 
 /// Compares buckets and regions, if the request specifies them.

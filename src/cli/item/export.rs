@@ -68,11 +68,13 @@ fn header() -> Vec<&'static str> {
 async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
     let bar = progress::bar(0, "items");
     let (mut items, mut has_regions, mut has_settings) = (Vec::new(), false, false);
+    let mut bundles = 0;
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
         let item = with_buckets(item.clone());
         has_regions |= !item.has("buckets") || item["default_region"] != "default";
         has_settings |= item.has("waiting") || item.has("draw");
+        bundles += usize::from(item.has("includes"));
         let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
         items.push((item.text("item").to_owned(), rules));
         bar.inc_length(1);
@@ -96,6 +98,13 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     }
     if has_settings {
         console.message("note: waiting lists and draws are not exported");
+    }
+    if bundles > 0 {
+        console.message(&format!(
+            "note: the parts of bundles are not exported (bundles: {bundles}). An import keeps \
+             those of an existing item. Elsewhere, first create such items with `holdfast item \
+             create --includes`, or they sell without their parts"
+        ));
     }
     if halls > 0 {
         console.message(&format!(

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::includes::IncludesArgs;
 use super::waiting::WaitingArgs;
 use crate::api::Timestamp;
 use crate::cli::output::Console;
@@ -33,6 +34,8 @@ pub(in crate::cli) struct RuleArgs {
     buyer_required: Option<bool>,
     #[command(flatten)]
     waiting: WaitingArgs,
+    #[command(flatten)]
+    includes: IncludesArgs,
     /// Start of the sale, with a time zone, such as 2026-12-23T10:00:00+01:00.
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     opens_at: Option<Timestamp>,
@@ -75,6 +78,7 @@ impl RuleArgs {
             parent[name] = value;
         }
         self.waiting.write_into(definition);
+        self.includes.write_into(definition);
         if let Some(limit) = self.limit_per_buyer {
             definition.insert("limit_per_buyer".to_owned(), json!(limit));
         }
@@ -111,6 +115,7 @@ mod tests {
             limit_per_buyer: None,
             buyer_required: None,
             waiting: WaitingArgs::default(),
+            includes: IncludesArgs::default(),
             opens_at: None,
             closes_at: None,
             draw_source: None,

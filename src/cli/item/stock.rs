@@ -9,7 +9,7 @@ use unicode_normalization::UnicodeNormalization;
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
-use crate::cli::output::{Console, rows};
+use crate::cli::output::{Console, present, rows};
 use crate::cli::request::for_each_listed;
 use crate::client::{Client, path_segment};
 
@@ -47,7 +47,7 @@ impl StockArgs {
         }
         let mut columns = vec!["item", "state", "available", "held", "sold", "total"];
         let optional = ["shipped", "on_hand", "allowance", "short", "revision"];
-        columns.extend(optional.into_iter().filter(|it| items.iter().any(|item| item.has(it))));
+        columns.extend(present(&items, &optional));
         console.data(&json!({"items": items}), || rows(&items, &columns));
         for item in &items {
             seen.remove(item.text("item"));

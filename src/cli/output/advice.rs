@@ -49,7 +49,15 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              --reacquire` to sell it if stock remains.",
             text("expired_at")?
         ),
-        "revision-mismatch" => format!(
+        "hold-shipped" => "the units have shipped, which is final. `holdfast hold return` without \
+             --quantity takes back the unshipped ones. For a parcel that came back fit for sale, \
+             use `holdfast item adjust --delta`."
+            .to_owned(),
+        "not-replaceable" => {
+            format!("{} Nothing was changed.", why_not_replaceable(text("reason")?)?)
+        }
+        // A verb with better advice has reworded the detail.
+        "revision-mismatch" if text("detail").is_none_or(|it| it == problem.detail) => format!(
             "the revision is now {}. Review the item (`holdfast item get`) and try again.",
             number("revision")?
         ),
@@ -78,6 +86,28 @@ fn cli_detail(problem: &Problem) -> Option<String> {
         _ => return None,
     };
     Some(message)
+}
+
+fn why_not_replaceable(reason: &str) -> Option<&'static str> {
+    Some(match reason {
+        "sold" => "the old hold is sold. To exchange its units, use --returns HOLD=UNITS.",
+        "not-sold" => "the old hold is not sold. To change it, use --replaces HOLD.",
+        "ended" => {
+            "the old hold has ended, perhaps by another replacement. `holdfast hold list --buyer` \
+             shows the buyer's holds."
+        }
+        "waiting" => "the old hold is still waiting. Release it, and join the list again.",
+        "in-cart" => {
+            "the old hold belongs to a cart or a bundle, which cannot be edited. Release or \
+             return that, and place another."
+        }
+        "other-item" => "the old hold is on another item. `holdfast hold get` shows which.",
+        "other-bucket" => {
+            "the item is spread over several shards, so the new hold needs the old one's --buyer \
+             and --region."
+        }
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

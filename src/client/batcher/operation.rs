@@ -20,10 +20,18 @@ pub(in crate::client) struct BatchOperation {
 
 impl BatchOperation {
     /// Encodes a call on `subject`, an item or a hold. `body` is its compact JSON object.
-    pub(in crate::client) fn new(verb: &str, subject: &str, key: &str, body: &[u8]) -> Self {
-        let mut json = Vec::with_capacity(48 + subject.len() + key.len() + body.len());
+    pub(in crate::client) fn new(
+        verb: &str,
+        subject: &str,
+        key: Option<&str>,
+        body: &[u8],
+    ) -> Self {
+        let mut json =
+            Vec::with_capacity(48 + subject.len() + key.map_or(0, str::len) + body.len());
         let subject_name = if verb == "place" { ",\"item\":" } else { ",\"hold\":" };
-        for (name, value) in [("{\"op\":", verb), (",\"key\":", key), (subject_name, subject)] {
+        let members = [("{\"op\":", Some(verb)), (",\"key\":", key), (subject_name, Some(subject))];
+        for (name, value) in members {
+            let Some(value) = value else { continue };
             json.extend_from_slice(name.as_bytes());
             serde_json::to_writer(&mut json, value).expect("a Vec takes every write");
         }

@@ -1,0 +1,47 @@
+//! The flags for the parts of a bundle.
+
+use clap::Args;
+use serde_json::{Map, Value, json};
+
+use crate::cli::json::JsonFields;
+use crate::cli::parse::quantity;
+
+#[derive(Debug, Default, Args)]
+pub(super) struct IncludesArgs {
+    /// Make each unit take units of another item too, like saturday or sunday=2 (repeatable).
+    /// Replaces the item's whole list.
+    #[arg(long, value_name = "ITEM[=UNITS]", value_parser = part)]
+    includes: Vec<Value>,
+    /// Remove the item's list of included items.
+    #[arg(long, conflicts_with = "includes")]
+    no_includes: bool,
+}
+
+/// Parses `item` or `item=quantity`. A name with `=` needs its quantity.
+fn part(text: &str) -> Result<Value, String> {
+    let (item, units) = text.rsplit_once('=').unwrap_or((text, "1"));
+    if item.is_empty() {
+        return Err("must look like saturday or sunday=2".to_owned());
+    }
+    let quantity = quantity(units).map_err(|rule| format!("the quantity after = {rule}"))?;
+    Ok(json!({"item": item, "quantity": quantity}))
+}
+
+impl IncludesArgs {
+    /// Writes the given flags into a definition.
+    pub(super) fn write_into(&self, definition: &mut Map<String, Value>) {
+        if self.no_includes {
+            // A node refuses a definition that merely omits a bundle's parts.
+            definition.insert("includes".to_owned(), json!([]));
+        } else if !self.includes.is_empty() {
+            definition.insert("includes".to_owned(), json!(self.includes));
+        }
+    }
+}
+
+/// Returns the parts of an item as `--includes` takes them.
+pub(in crate::cli) fn parts_of(item: &Value) -> Vec<String> {
+    let text =
+        |part: &Value| format!("{}={}", part.text("item"), part["quantity"].as_u64().unwrap_or(1));
+    item.list("includes").iter().map(text).collect()
+}

@@ -1,0 +1,189 @@
+//! The verbs that ship, count and replace, against a real ledger.
+
+use serde_json::{Value, json};
+
+use crate::scripted::{Scripted, Step, json as answer};
+use crate::with_ledger::{holdfast, json as run, shop};
+
+/// Runs a command line, checks its exit code, and returns stdout followed by stderr.
+fn text(url: &str, line: &str, code: i32) -> String {
+    let output = holdfast(url, line);
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
+    assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+    text
+}
+
+/// Returns the words of the first line of a table that has `word`.
+fn row<'a>(table: &'a str, word: &str) -> Vec<&'a str> {
+    let words = |line: &'a str| line.split([' ', '│']).filter(|it| !it.is_empty()).collect();
+    table.lines().map(words).find(|row: &Vec<&str>| row.contains(&word)).unwrap_or_default()
+}
+
+fn place(url: &str, arguments: &str) -> String {
+    run(url, &format!("hold place {arguments}"), 0)["id"].as_str().expect("an id").to_owned()
+}
+
+fn sell(url: &str, arguments: &str) -> String {
+    let id = place(url, arguments);
+    run(url, &format!("hold confirm {id}"), 0);
+    id
+}
+
+fn figures<const N: usize>(url: &str, item: &str, names: [&str; N]) -> Value {
+    let stock = run(url, &format!("item availability {item}"), 0);
+    names.iter().map(|name| stock[name].clone()).collect()
+}
+
+#[test]
+fn shipment_is_a_running_total_and_final() {
+    let url = shop();
+    run(&url, "item create mug --total 5", 0);
+    let id = sell(&url, "mug --quantity 3");
+    assert_eq!(run(&url, &format!("hold ship {id} --shipped 2"), 0)["shipped"], 2);
+    assert!(text(&url, &format!("hold ship {id} --shipped 1"), 0).contains("already done"));
+    assert!(text(&url, &format!("hold ship {id} --shipped -1"), 2).contains("whole number"));
+    assert_eq!(row(&text(&url, &format!("hold show {id}"), 0), "shipped"), ["shipped", "2"]);
+    let refusal = text(&url, &format!("hold return {id} --quantity 2"), 1);
+    assert!(refusal.contains("hold-shipped") && refusal.contains("--delta"), "{refusal}");
+    assert_eq!(run(&url, &format!("hold return {id} --no-restock"), 0)["sold"], 2);
+    assert_eq!(figures(&url, "mug", ["total", "available", "shipped"]), json!([4, 2, 2]));
+}
+
+#[test]
+fn unanswered_shipment_asks_for_a_repetition_without_a_key() {
+    let server = Scripted::start(vec![Step::Break]);
+    let message = text(&server.url(), "--timeout-ms 300 hold ship hld_1", 3);
+    assert!(message.contains("safe to repeat") && !message.contains("--key"), "{message}");
+    assert_eq!(server.got()[0].header("idempotency-key"), None);
+}
+
+#[test]
+fn count_without_its_figures_says_where_they_come_from() {
+    let server = Scripted::start(Vec::new());
+    for flags in ["--on-hand 3", "--on-hand 3 --shipped 0", "--on-hand 3 --if-match 1"] {
+        let message = text(&server.url(), &format!("item adjust mug {flags}"), 2);
+        assert!(message.contains("`holdfast item availability mug`, then count"), "{message}");
+    }
+    for (flags, cause) in [
+        ("--allowance 5", "needs --if-match"),
+        ("--allowance 5 --shipped 0 --if-match 1", "--on-hand"),
+        ("--on-hand 2.5 --shipped 0 --if-match 1", "whole number"),
+        ("--allowance -9007199254740992 --if-match 1", "whole number"),
+        ("--on-hand 1 --shipped 0 --set-total 1 --if-match 1", "cannot be used with"),
+        ("--delta 1 --shipped 0", "cannot be used with"),
+        ("--delta 1 --set-total 1", "cannot be used with"),
+    ] {
+        let message = text(&server.url(), &format!("item adjust mug {flags}"), 2);
+        assert!(message.contains(cause), "{flags}: {message}");
+    }
+    assert!(server.got().is_empty());
+}
+
+#[test]
+fn tables_show_the_shelf_only_where_there_is_one() {
+    let url = shop();
+    run(&url, "item create cap --total 9", 0);
+    run(&url, "item adjust cap --delta 1", 0);
+    sell(&url, "cap");
+    let views = ["item show cap", "item adjustments cap", "hold list cap", "audit cap"];
+    for line in views.into_iter().chain(["item list", "audit"]) {
+        let table = text(&url, line, 0);
+        let added = ["on_hand", "allowance", "short", "shipped", "excess", "includes"];
+        assert!(!added.iter().any(|name| table.contains(name)), "{line}: {table}");
+    }
+    let revision = run(&url, "item create mug --total 10", 0)["revision"].clone();
+    run(&url, &format!("hold ship {} --shipped 1", sell(&url, "mug --quantity 4")), 0);
+    let count = format!("item adjust mug --on-hand -1 --shipped 1 --if-match {revision}");
+    assert_eq!(run(&url, &format!("{count} --allowance -2"), 0)["short"], 4);
+    assert!(text(&url, &count, 1).contains("and then count again"));
+    assert_eq!(row(&text(&url, "item show mug", 0), "on_hand"), ["on_hand", "-1"]);
+    let list = text(&url, "item list", 0);
+    assert!(row(&list, "item").ends_with(&["on_hand", "allowance", "short", "shipped"]), "{list}");
+    assert!(row(&list, "mug").ends_with(&["-1", "-2", "4", "1"]), "{list}");
+    let changes = text(&url, "item adjustments mug", 0);
+    assert!(row(&changes, "operator").ends_with(&["-1", "1", "-2", "operator"]), "{changes}");
+    assert_eq!(row(&text(&url, "audit mug", 0), "excess"), ["excess", "6"]);
+    assert!(row(&text(&url, "audit", 0), "mug").ends_with(&["1", "6"]));
+}
+
+#[test]
+fn sold_out_item_lets_a_buyer_change_a_hold_or_pass_units_on() {
+    let url = shop();
+    run(&url, "item create gig --total 4", 0);
+    let sold = sell(&url, "gig --quantity 2 --buyer bob");
+    let held = place(&url, "gig --quantity 2 --buyer ann");
+    let passed = run(&url, &format!("hold place gig --buyer cy --returns {sold}=2"), 0);
+    assert_eq!((&passed["quantity"], &passed["replaces"]), (&json!(2), &json!(sold)));
+    let fewer = sell(&url, &format!("gig --buyer ann --replaces {held}"));
+    assert_eq!(row(&text(&url, &format!("hold show {fewer}"), 0), "replaces"), ["replaces", &held]);
+    assert_eq!(figures(&url, "gig", ["available", "held", "sold"]), json!([1, 2, 1]));
+    for (flag, code, advice) in [
+        (format!("--replaces {fewer}"), 1, "use --returns"),
+        (format!("--replaces {held}"), 1, "has ended"),
+        (format!("--returns {}=1", passed["id"].as_str().expect("an id")), 1, "use --replaces"),
+        (format!("--returns {fewer}"), 2, "must look like hld_...=1"),
+        (format!("--replaces {held} --wait 1h"), 2, "cannot be used with"),
+    ] {
+        let message = text(&url, &format!("hold place gig --buyer ann {flag}"), code);
+        assert!(message.contains(advice), "{flag}: {message}");
+    }
+}
+
+#[test]
+fn sold_seat_is_exchanged_by_name() {
+    let url = shop();
+    run(&url, "item create hall --total 0", 0);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let plan = json!([{"section": "a", "rows": [{"row": "1", "numbers": [1, 4]}]}]);
+    std::fs::write(&file, plan.to_string()).expect("it is written");
+    run(&url, &format!("item sections hall --file {}", file.path().display()), 0);
+    let sold = sell(&url, "hall --unit a.1.1 --unit a.1.2");
+    place(&url, &format!("hall --unit a.1.4 --returns {sold}=a.1.2"));
+    assert_eq!(run(&url, &format!("hold get {sold}"), 0)["units"], json!(["a.1.1"]));
+}
+
+#[test]
+fn line_of_an_event_has_the_figures_that_the_event_has() {
+    let event = |kind: &str, data| json!({"time": "T", "type": kind, "subject": "x", "data": data});
+    let parts = json!([{"item": "sat", "quantity": 1}, {"item": "sun", "quantity": 2}]);
+    let events = [
+        event("stock.changed", json!({"sold": 2})),
+        event("stock.changed", json!({"shipped": 1, "on_hand": -1, "allowance": 0, "short": 2})),
+        event("hold.placed", json!({"id": "b", "replaces": "a"})),
+        event("item.changed", json!({"definition": {"total": 1, "includes": parts}})),
+    ];
+    let page = json!({"events": events, "next": "c", "more": false});
+    let server = Scripted::start(vec![answer(200, &page.to_string())]);
+    let output = text(&server.url(), "events", 0);
+    let ends: Vec<_> = output.lines().filter_map(|line| Some(line.split_once("x  ")?.1)).collect();
+    let shelf = "shipped=1 on_hand=-1 allowance=0 short=2";
+    assert_eq!(ends, ["sold=2", shelf, "id=b replaces=a", "total=1 includes=sat=1,sun=2"]);
+}
+
+#[test]
+fn bundle_keeps_its_parts_through_other_changes() {
+    let url = shop();
+    for day in ["sat", "sun"] {
+        run(&url, &format!("item create {day} --total 9"), 0);
+    }
+    let create = "item create pass --total 5";
+    let parts = json!([{"item": "sat", "quantity": 1}, {"item": "sun", "quantity": 2}]);
+    assert_eq!(
+        run(&url, &format!("{create} --includes sat --includes sun=2"), 0)["includes"],
+        parts
+    );
+    run(&url, &format!("{create} --includes sun=2 --includes sat=1"), 0);
+    let refusal = text(&url, &format!("{create} --includes sat"), 1);
+    assert!(refusal.contains("holdfast item set pass --includes 'sat=1'"), "{refusal}");
+    assert!(text(&url, &format!("{create} --includes sat=0"), 2).contains("whole number"));
+    assert_eq!(run(&url, "item set pass --ttl-ms 5000", 0)["includes"], parts);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "item,total,ttl_ms\npass,4,6000\n").expect("it is written");
+    run(&url, &format!("item import {} --update", file.path().display()), 0);
+    let item = run(&url, "item get pass", 0);
+    assert_eq!((&item["includes"], &item["hold"]["ttl_ms"]), (&parts, &json!(6000)));
+    assert!(row(&text(&url, "item list", 0), "pass").ends_with(&["sat=1,", "sun=2"]));
+    assert!(text(&url, "item export", 0).contains("--includes"));
+    assert_eq!(run(&url, "item set pass --includes sun", 0)["includes"][0]["item"], "sun");
+    assert_eq!(run(&url, "item set pass --no-includes", 0)["includes"], Value::Null);
+}
