@@ -31,7 +31,7 @@ class Proxy(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.node, self.script, self.voids_pass = node, script, voids_pass
         self.url = f"http://127.0.0.1:{self.server_port}"
-        self.requests, self.late, self.lock = [], [], threading.Lock()
+        self.requests, self.reads, self.late, self.lock = [], [], [], threading.Lock()
         self.stalled, self.resume, self.reads_pass = threading.Semaphore(0), threading.Event(), True
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
@@ -81,6 +81,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self):
         headers = {name.lower(): value for name, value in self.headers.items()}
+        self.server.reads.append(self.path)
         if self.server.reads_pass:
             self.answer(*self.server.forward(Request(self.path, headers, None), "GET"))
         else:

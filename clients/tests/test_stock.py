@@ -78,7 +78,7 @@ def test_allowance_outlasts_a_negative_count(nodes, language):
 @each_language
 def test_stock_splits_long_lists_and_omits_unknown_items(nodes, language):
     shop = Shop(nodes, 1)
-    # The long names exceed a node's limit for a request line, and the others that for items.
+    # The long names exceed a proxy's limit for a request line, the others a node's for items.
     names = [f"{n:03}" + "é" * 62 for n in range(100)] + [f"i{n}" for n in range(150)]
     known = [names[0], names[99], names[100], names[-1]]
     for name in known:
@@ -86,7 +86,11 @@ def test_stock_splits_long_lists_and_omits_unknown_items(nodes, language):
     read = {"call": "stock", "target": names + known, "options": {}}
     rows = eventually(lambda: run(shop, language, read)[0], lambda rows: len(rows) >= len(known))
     assert {name: row["available"] for name, row in rows.items()} == dict.fromkeys(known, 2)
-    assert run(shop, language, read | {"target": []}) == [{}]
+    with Proxy(shop.node, ["pass"]) as proxy:
+        assert shop.run(language, [proxy.url], [read | {"target": []}]) == [{}]
+        assert not proxy.reads
+        shop.run(language, [proxy.url], [read])
+    assert max(map(len, proxy.reads)) < 8_000
 
 
 @pytest.mark.parametrize("script", [["pass"], ["lose-answer"] * 3 + ["break", "pass"]], ids=len)
