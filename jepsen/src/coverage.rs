@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::check::Report;
+use crate::check::{Property, Report};
 use crate::history::{Action, History};
 use crate::nemesis::{Fault, FaultTally};
 use crate::profile::Floors;
@@ -47,7 +47,13 @@ impl Coverage {
         let idle: Vec<_> = names.filter(|name| !active.contains(name)).collect();
         let offers = Floor::at_least("offers to waiting holds", wanted.offers, report.offers);
         let offers = self.workloads.contains(&Workload::Waiting).then_some(offers);
-        offers.into_iter().chain([Floor::none("workloads without a hold", &idle)]).collect()
+        let due = Property::OF_WORKLOADS.iter().filter(|(_, of)| self.workloads.contains(of));
+        let fewest = due.map(|(property, _)| report.properties[property].checked).min();
+        let checks = fewest.map(|got| {
+            Floor::at_least("checks of each stock-keeping law", wanted.stock_checks, got)
+        });
+        let floors = offers.into_iter().chain(checks);
+        floors.chain([Floor::none("workloads without a hold", &idle)]).collect()
     }
 }
 

@@ -34,9 +34,7 @@ pub(crate) fn porcupine(history: &History, mut out: impl Write) -> std::io::Resu
     out.flush()?;
     let names: BTreeSet<_> = indexed.ops.iter().map(|op| &op.input().item).collect();
     let omitted = names.len() - exported;
-    Ok(format!(
-        "exported {exported} items; omitted {omitted} (spread, expiring, waiting, deleted, unused)"
-    ))
+    Ok(format!("exported {exported} items; omitted {omitted} (unused, or not one plain counter)"))
 }
 
 /// Converts one operation. An unknown outcome has no output and returns at `end`.

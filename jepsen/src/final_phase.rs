@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::check::bundles::are_settled;
 use crate::check::index::FINAL;
 use crate::history::{Action, Kind, Process, Value};
 use crate::observer::Observer;
@@ -19,7 +20,7 @@ const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 const PER_ITEM: Duration = Duration::from_millis(60);
 /// How long the replicas may take to reach the same index.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the last carts may take to expire and to end their lines.
+/// How long the last carts may take to expire, to end their lines and to deliver their returns.
 const CARTS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs the phase under a generous timeout. Returns a description if it could not finish.
@@ -74,17 +75,33 @@ async fn settle_and_read(
     (!converged).then(|| format!("the replicas did not converge within {CONVERGENCE_TIMEOUT:?}"))
 }
 
-/// Waits until carts hold no units. The checker reports a line that outlasts the wait.
+/// Waits until carts hold no units and owe no returns. The checker reports a line that outlasts the
+/// wait.
 async fn await_carts(worker: &mut Worker, items: &[Value]) {
     let began = Instant::now();
-    for item in items.iter().filter(|item| item.workload.as_deref() == Some(Workload::Carts.name()))
-    {
+    for item in items.iter().filter(|item| Workload::Carts.owns(item)) {
         while began.elapsed() < CARTS_TIMEOUT
             && worker.call(Action::Stock, input(item, "linearizable")).await.value.held != Some(0)
         {
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
+    for bundle in items.iter().filter(|item| item.includes.is_some()) {
+        while began.elapsed() < CARTS_TIMEOUT && !is_at_rest(worker, bundle).await {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+/// Lists the holds of a bundle and of its parts, and returns whether none will change any more.
+async fn is_at_rest(worker: &mut Worker, bundle: &Value) -> bool {
+    let mut rows = Vec::new();
+    for item in Workload::Bundles.companions(bundle).iter().chain([bundle]) {
+        let listed = worker.call(Action::Holds, input(item, "linearizable")).await;
+        let Some(listed) = listed.value.rows else { return false };
+        rows.extend(listed);
+    }
+    are_settled(&rows)
 }
 
 /// Reads every item from one replica; `false` when it does not answer.

@@ -43,10 +43,13 @@ pub(crate) enum Action {
     Confirm,
     Release,
     Return,
+    Ship,
     Void,
     /// Reads the receipt of a key.
     Receipt,
     Adjust,
+    /// Reports an item's shelf, its allowance, or both.
+    Count,
     /// Changes an item's regions.
     Relayout,
     /// Deletes an item.
@@ -111,8 +114,10 @@ impl Action {
             | Action::Confirm
             | Action::Release
             | Action::Return
+            | Action::Ship
             | Action::Void
             | Action::Adjust
+            | Action::Count
             | Action::Relayout
             | Action::Delete
             | Action::Pause
@@ -227,7 +232,7 @@ pub(crate) struct HoldRow {
     pub(crate) facts: HoldFacts,
 }
 
-/// The members of a hold that only seats, carts and waits have.
+/// The members of a hold that only seats, carts, waits, shipments and successors have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HoldFacts {
@@ -245,6 +250,10 @@ pub(crate) struct HoldFacts {
     pub(crate) offered_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ahead: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) shipped: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) replaces: Option<String>,
 }
 
 /// A line as its cart shows it.
@@ -284,6 +293,14 @@ value! {
     adjacent: bool;
     /// The other items of a cart.
     lines: Vec<Value>;
+    /// The unsold hold that a placement releases.
+    replaces: String;
+    /// The sold hold of which a placement returns `returned` units.
+    returns: String;
+    returned: u64;
+    /// The options `restock` and `lines` of a return.
+    restock: bool;
+    with_lines: bool;
     /// A hall's map, with one letter a seat.
     map: String;
     /// The definition of a new item.
@@ -293,7 +310,13 @@ value! {
     seats: u64;
     buckets: u64;
     regions: serde_json::Value;
+    includes: Vec<Value>;
     delta: i64;
+    /// The figures of a ship, a count or a read of the stock.
+    shipped: u64;
+    on_hand: i64;
+    allowance: i64;
+    short: u64;
     /// The item's revision, sent as `If-Match` or received.
     revision: u64;
     /// `local`, `leader` or `linearizable`.
@@ -352,6 +375,13 @@ value! {
     cpu_wait_ms: u64;
     sync_ms: u64;
     note: String;
+}
+
+impl Value {
+    /// Returns the hold whose units a placement gives back.
+    pub(crate) fn predecessor(&self) -> Option<&str> {
+        self.replaces.as_deref().or(self.returns.as_deref())
+    }
 }
 
 /// One line of the history.
@@ -428,14 +458,15 @@ impl<'a> Op<'a> {
     }
 
     /// Returns whether this attempt certainly appended a change. Voids, deletions and mode changes
-    /// may instead repeat or join an earlier attempt.
+    /// may instead repeat or join an earlier attempt, and ships and counts may change nothing.
     pub(crate) fn is_fresh_change(&self) -> bool {
         let replayed = self.output().is_some_and(|output| output.replayed == Some(true));
         let may_repeat = matches!(
             self.f(),
             Action::Void | Action::Delete | Action::Pause | Action::Resume | Action::Close
         );
-        self.is_ok() && self.f().changes() && !may_repeat && !replayed
+        let may_be_idle = matches!(self.f(), Action::Ship | Action::Count);
+        self.is_ok() && self.f().changes() && !may_repeat && !may_be_idle && !replayed
     }
 
     /// Returns the completion time, or `u64::MAX` if the outcome is unknown.

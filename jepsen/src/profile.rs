@@ -24,6 +24,8 @@ pub(crate) struct Floors {
     pub(crate) member_changes: u64,
     /// Holds that got their units after waiting, if the workload `waiting` runs.
     pub(crate) offers: u64,
+    /// Checks of each property of stock keeping whose workload runs.
+    pub(crate) stock_checks: u64,
     /// The greatest share of operations whose outcome may stay unknown.
     pub(crate) unresolved_per_million: u64,
     /// The greatest share of items that the search may leave undecided.
@@ -66,6 +68,7 @@ const FLOORS: Floors = Floors {
     leader_changes: 5,
     member_changes: 4,
     offers: 20,
+    stock_checks: 20,
     unresolved_per_million: 1_000,
     undecided_percent: 2,
 };
@@ -104,6 +107,7 @@ pub(crate) fn all() -> Vec<Profile> {
             leader_changes: 1,
             member_changes: 0,
             offers: 1,
+            stock_checks: 1,
             ..FLOORS
         },
         ..usual.clone()

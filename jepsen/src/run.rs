@@ -205,16 +205,15 @@ async fn work(
     let mut prober =
         Prober::new(worker(clients - 2, 400), Arc::clone(recorder), cluster.plan.shards).await?;
     let mut reader = worker(clients - 1, 2_000);
-    let has_seats = schema_version(&mut reader).await? >= hall::SCHEMA_VERSION;
+    let schema = schema_version(&mut reader).await?;
     let mut items = Vec::new();
     if run_plan.profile.racers > 0 && !run_plan.no_faults {
         let runners = run_plan.profile.clients()..run_plan.profile.clients() + RUNNERS;
         let runners = runners.map(|number| worker(number, DEADLINE_MS)).collect();
-        items = race::prepare(&mut reader, has_seats).await;
+        items = race::prepare(&mut reader, schema >= hall::SCHEMA_VERSION).await;
         race(run_plan, cluster, nemesis, &mut prober, items.clone(), runners).await;
     }
-    let groups =
-        supported_workloads(run_plan, &mut reader, has_seats, &mut coverage.skipped).await?;
+    let groups = supported_workloads(run_plan, &mut reader, schema, &mut coverage.skipped).await?;
     if run_plan.no_skips {
         coverage.require_all()?;
     }
@@ -281,7 +280,7 @@ async fn race(
 async fn supported_workloads(
     run_plan: &RunPlan,
     worker: &mut Worker,
-    has_seats: bool,
+    schema: u64,
     skipped: &mut Vec<String>,
 ) -> Result<Vec<(Workload, u64)>, String> {
     let mut groups = Vec::new();
@@ -294,8 +293,8 @@ async fn supported_workloads(
             skipped.push(format!("workload {name}: this version of Holdfast has no such call"));
             continue;
         }
-        if workload.needs_new_schema() && !has_seats {
-            let (name, version) = (workload.name(), hall::SCHEMA_VERSION);
+        if schema < workload.schema_version() {
+            let (name, version) = (workload.name(), workload.schema_version());
             skipped.push(format!("workload {name}: needs schema version {version} on every node"));
             continue;
         }

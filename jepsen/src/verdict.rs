@@ -214,6 +214,7 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
         .filter(|property| !Property::OF_FAULTS.contains(property) && !lacks_verb(property))
         .filter(|property| report.carts > 0 || !Property::OF_CARTS.contains(property))
         .filter(|property| report.offers > 0 || !Property::OF_WAITS.contains(property))
+        .filter(|property| Property::OF_WORKLOADS.iter().all(|(of, _)| of != property))
         .filter(|property| report.properties.get(property).is_none_or(|o| o.checked == 0))
         .map(Property::name)
         .collect();

@@ -91,6 +91,10 @@ pub(crate) fn request(action: Action, input: &Value) -> Request {
                 hold_action_body(action, input),
             )
         }
+        Action::Ship => {
+            let body = present([("shipped", json!(input.shipped))]);
+            post(format!("/v1/holds/{}/ship", hold()), None, Json::Object(body))
+        }
         Action::Void => {
             let mut body = scope(input);
             body.insert("item".to_owned(), json!(input.item));
@@ -105,10 +109,10 @@ pub(crate) fn request(action: Action, input: &Value) -> Request {
             }
             Request::get(path)
         }
-        Action::Adjust => {
-            let body = json!({"delta": input.delta, "reason": "jepsen"});
-            post(format!("/v1/items/{}/adjustments", item()), Some(key()), body)
-        }
+        Action::Adjust | Action::Count => Request {
+            if_match: input.revision,
+            ..post(format!("/v1/items/{}/adjustments", item()), Some(key()), adjustment(input))
+        },
         Action::Stock => read_request(format!("/v1/items/{}/availability?", item()), input),
         Action::Audit => read_request(format!("/v1/items/{}/audit?", item()), input),
         Action::Hold => read_request(format!("/v1/holds/{}?", hold()), input),
@@ -156,17 +160,28 @@ fn definition(input: &Value) -> Json {
     if let Some(regions) = &input.regions {
         members.insert("regions".to_owned(), regions.clone());
     }
+    members.extend(present([("includes", json!(input.includes))]));
     body
 }
 
+/// Collects the members that are not null.
+fn present<const N: usize>(members: [(&str, Json); N]) -> Map<String, Json> {
+    let members = members.into_iter().filter(|(_, value)| !value.is_null());
+    members.map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+fn adjustment(input: &Value) -> Json {
+    Json::Object(present([
+        ("delta", json!(input.delta)),
+        ("on_hand", json!(input.on_hand)),
+        ("shipped", json!(input.shipped)),
+        ("allowance", json!(input.allowance)),
+        ("reason", json!("jepsen")),
+    ]))
+}
+
 fn scope(input: &Value) -> Map<String, Json> {
-    let mut body = Map::new();
-    for (name, value) in [("buyer", &input.buyer), ("region", &input.region)] {
-        if let Some(value) = value {
-            body.insert(name.to_owned(), json!(value));
-        }
-    }
-    body
+    present([("buyer", json!(input.buyer)), ("region", json!(input.region))])
 }
 
 /// The body of a placement. The key goes along as the reference, so that lists show it.
@@ -174,16 +189,17 @@ pub(crate) fn placement_body(input: &Value) -> Json {
     let mut body = scope(input);
     body.insert("quantity".to_owned(), json!(input.quantity));
     body.insert("reference".to_owned(), json!(input.key));
-    let choice = [("units", json!(input.units)), ("adjacent", json!(input.adjacent))];
-    let options = [("lines", json!(input.lines)), ("wait_ms", json!(input.wait_ms))];
-    for (name, value) in choice.into_iter().chain(options) {
-        if !value.is_null() {
-            body.insert(name.to_owned(), value);
-        }
-    }
-    if let Some(ttl) = input.ttl_ms {
-        body.insert("ttl_ms".to_owned(), json!(ttl));
-    }
+    let returns =
+        input.returns.as_ref().map(|hold| json!({"hold": hold, "quantity": input.returned}));
+    body.extend(present([
+        ("units", json!(input.units)),
+        ("adjacent", json!(input.adjacent)),
+        ("lines", json!(input.lines)),
+        ("wait_ms", json!(input.wait_ms)),
+        ("ttl_ms", json!(input.ttl_ms)),
+        ("replaces", json!(input.replaces)),
+        ("returns", json!(returns)),
+    ]));
     Json::Object(body)
 }
 
@@ -198,6 +214,12 @@ fn hold_action_body(action: Action, input: &Value) -> Json {
         if input.reacquire == Some(true) {
             body.insert("reacquire".to_owned(), json!(true));
         }
+    } else if action == Action::Return {
+        body = present([
+            ("quantity", json!(input.quantity)),
+            ("restock", json!(input.restock)),
+            ("lines", json!(input.with_lines)),
+        ]);
     }
     Json::Object(body)
 }
@@ -249,7 +271,8 @@ pub(crate) fn interpret(
             }
         },
         400..=499 | 501 | 503 => {
-            value.row = row(&body["hold"]);
+            // A refused replacement may show its predecessor, which is not the hold of its key.
+            value.row = row(&body["hold"]).filter(|row| input.predecessor() != Some(&row.id));
             let error = slug.map_or_else(|| format!("status {status}"), str::to_owned);
             Completion { kind: Kind::Fail, value, commit, error: Some(error) }
         }
@@ -274,6 +297,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         | Action::Confirm
         | Action::Release
         | Action::Return
+        | Action::Ship
         | Action::Hold => {
             value.row = Some(row(body).ok_or("no hold")?);
         }
@@ -291,7 +315,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         Action::Pause | Action::Resume | Action::Close | Action::Relayout | Action::Layout => {
             value.revision = Some(number("revision")?)
         }
-        Action::Adjust => value.total = Some(number("total")?),
+        Action::Adjust | Action::Count => value.total = Some(number("total")?),
         Action::Stock | Action::Audit => {
             value.available = Some(number("available")?);
             value.held = Some(number("held")?);
@@ -303,6 +327,12 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
                 value.conserved = Some(body["conserved"].as_bool().ok_or("no `conserved`")?);
                 let broken = body["broken"].as_array().filter(|broken| !broken.is_empty());
                 value.note = broken.map(|broken| Json::Array(broken.clone()).to_string());
+            } else {
+                value.revision = body["revision"].as_u64();
+                value.shipped = body["shipped"].as_u64();
+                value.on_hand = body["on_hand"].as_i64();
+                value.allowance = body["allowance"].as_i64();
+                value.short = body["short"].as_u64();
             }
         }
         Action::Holds => {

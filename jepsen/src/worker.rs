@@ -18,6 +18,10 @@ const VOIDS: u32 = 2;
 /// The mean pause after a node was unavailable.
 const BACKOFF: Duration = Duration::from_millis(120);
 
+/// The longest head start in a race. Without one, a confirm or a release nearly always precedes a
+/// placement in their common entry.
+const HEAD_START_MS_MAX: u64 = 20;
+
 /// The share of calls that go to a removed node while one still runs.
 const STALE_CALLS_PERCENT: u64 = 8;
 
@@ -67,6 +71,8 @@ pub(crate) struct Worker {
     process: u64,
     context: Context,
     http: HttpClient,
+    /// The connections for the second call of a race.
+    rival_http: HttpClient,
     timeouts: Timeouts,
     keys: u64,
     lanes: Vec<u64>,
@@ -75,10 +81,19 @@ pub(crate) struct Worker {
 impl Worker {
     /// Creates client `number`. It owns [`LANES`] + 1 consecutive process numbers.
     pub(crate) fn new(context: &Context, number: u64, rng: Rng, timeouts: Timeouts) -> Worker {
-        let http = HttpClient::new(&context.roster);
+        let [http, rival_http] = [(); 2].map(|()| HttpClient::new(&context.roster));
         let process = number * (LANES + 1);
         let lanes = (1..=LANES).map(|lane| process + lane).collect();
-        Worker { rng, process, context: context.clone(), http, timeouts, keys: 0, lanes }
+        Worker {
+            rng,
+            process,
+            context: context.clone(),
+            http,
+            rival_http,
+            timeouts,
+            keys: 0,
+            lanes,
+        }
     }
 
     /// Returns the number of processes that `clients` clients need.
@@ -150,12 +165,16 @@ impl Worker {
     /// One attempt at a node.
     pub(crate) async fn call_at(&mut self, node: u64, action: Action, input: Value) -> Completion {
         let request = wire::request(action, &input);
-        let details = EventDetails { node: Some(node), ..EventDetails::default() };
-        self.note(Kind::Invoke, action, input.clone(), details);
+        self.begin(node, action, &input);
         let received = self.http.send(node, &request, self.timeouts).await;
         let completion = wire::completion(action, &input, received);
         self.end(node, action, &completion);
         completion
+    }
+
+    fn begin(&self, node: u64, action: Action, input: &Value) {
+        let details = EventDetails { node: Some(node), ..EventDetails::default() };
+        self.note(Kind::Invoke, action, input.clone(), details);
     }
 
     fn end(&mut self, node: u64, action: Action, completion: &Completion) {
@@ -164,6 +183,41 @@ impl Worker {
         if kind == Kind::Info {
             self.process += self.context.processes;
         }
+    }
+
+    /// Records an event under the process number of a lane.
+    fn in_lane(&mut self, lane: usize, record: impl FnOnce(&mut Worker)) {
+        std::mem::swap(&mut self.process, &mut self.lanes[lane]);
+        record(self);
+        std::mem::swap(&mut self.process, &mut self.lanes[lane]);
+    }
+
+    /// Sends one attempt of each of two operations, each to any node. In half of the races the
+    /// first has a head start.
+    pub(crate) async fn race(&mut self, calls: &[(Action, Value); 2]) -> Vec<Completion> {
+        let nodes = [self.any_node(), self.any_node()];
+        let requests = calls.each_ref().map(|(action, input)| wire::request(*action, input));
+        for (lane, (action, input)) in calls.iter().enumerate() {
+            self.in_lane(lane, |worker| worker.begin(nodes[lane], *action, input));
+        }
+        let lag = self.rng.percent(50).then(|| self.rng.between(1, HEAD_START_MS_MAX));
+        let rival = async {
+            if let Some(ms) = lag {
+                tokio::time::sleep(Duration::from_millis(ms)).await;
+            }
+            self.rival_http.send(nodes[1], &requests[1], self.timeouts).await
+        };
+        let (first, second) = tokio::join!(
+            Box::pin(self.http.send(nodes[0], &requests[0], self.timeouts)),
+            Box::pin(rival),
+        );
+        let mut completions = Vec::new();
+        for (lane, ((action, input), received)) in calls.iter().zip([first, second]).enumerate() {
+            let completion = wire::completion(*action, input, received);
+            self.in_lane(lane, |worker| worker.end(nodes[lane], *action, &completion));
+            completions.push(completion);
+        }
+        completions
     }
 
     /// Sends up to [`LANES`] placements in one request. They are concurrent, so each has its own
@@ -177,11 +231,8 @@ impl Worker {
             body: Some(serde_json::json!({ "operations": operations })),
             ..crate::client::Request::default()
         };
-        let usual = self.process;
         for (at, input) in input.iter().enumerate() {
-            self.process = self.lanes[at];
-            let details = EventDetails { node: Some(node), ..EventDetails::default() };
-            self.note(Kind::Invoke, Action::Place, input.clone(), details);
+            self.in_lane(at, |worker| worker.begin(node, Action::Place, input));
         }
         let received = self.http.send(node, &request, self.timeouts).await;
         let mut completions = Vec::with_capacity(input.len());
@@ -192,12 +243,9 @@ impl Worker {
                 }
                 Ok(_) | Err(_) => wire::completion(Action::Place, input, received.clone()),
             };
-            self.process = self.lanes[at];
-            self.end(node, Action::Place, &completion);
-            self.lanes[at] = self.process;
+            self.in_lane(at, |worker| worker.end(node, Action::Place, &completion));
             completions.push(completion);
         }
-        self.process = usual;
         completions
     }
 
@@ -225,7 +273,11 @@ impl Worker {
             completion = self.call(Action::Place, input.clone()).await;
         }
         // A refused retry does not resolve an earlier unanswered attempt.
-        if unknown { self.void(input).await } else { Placed::Nothing(Box::new(completion)) }
+        if unknown {
+            Box::pin(self.void(input)).await
+        } else {
+            Placed::Nothing(Box::new(completion))
+        }
     }
 
     /// Voids a key.

@@ -1,29 +1,31 @@
 //! Carts: held whole or not at all, and every line ends as its cart does.
 //!
-//! Each cart has its own buyer, which finds its holds even if no response ever listed them.
+//! Each cart has its own buyer, which finds its holds even if no response ever listed them. A
+//! bundle is a cart whose lines Holdfast adds, and a plain hold beside them is a cart without
+//! lines.
 
 use std::collections::BTreeMap;
 
 use super::index::HistoryIndex;
 use super::time::LedgerTimes;
-use super::{Outcome, Property, Report, seats};
+use super::{Outcome, Property, Report, bundles, seats};
 use crate::history::{Action, HoldRow, HoldState, Kind, Op, Value};
 
 /// The attempts to place one cart, and its holds in the final lists.
 #[derive(Default)]
-struct CartHistory<'a> {
-    attempts: Vec<Op<'a>>,
-    head: Option<&'a HoldRow>,
+pub(super) struct CartHistory<'a> {
+    pub(super) attempts: Vec<Op<'a>>,
+    pub(super) head: Option<&'a HoldRow>,
     /// Each line with its item.
-    lines: Vec<(&'a str, &'a HoldRow)>,
+    pub(super) lines: Vec<(&'a str, &'a HoldRow)>,
 }
 
 pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mut Report) {
     let mut carts: BTreeMap<Option<&str>, CartHistory<'_>> = BTreeMap::new();
-    for op in indexed.ops.iter().filter(|op| op.input().lines.is_some()) {
-        carts.entry(op.input().buyer.as_deref()).or_default().attempts.push(*op);
-    }
     for (name, item) in indexed.items.iter().filter(|(_, item)| item.has_carts) {
+        for op in item.ops.iter().map(|at| indexed.ops[*at]).filter(|op| op.f() == Action::Place) {
+            carts.entry(op.input().buyer.as_deref()).or_default().attempts.push(op);
+        }
         for row in item.last.unwrap_or_default() {
             let cart = carts.entry(row.buyer.as_deref()).or_default();
             match row.facts.cart {
@@ -32,9 +34,6 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
             }
         }
     }
-    report.carts = carts.len() as u64;
-    report.carts_sold =
-        carts.values().filter(|cart| cart.head.is_some_and(was_sold)).count() as u64;
     let was_read = |part: &Value| {
         let item = part.item.as_deref().and_then(|name| indexed.item(name));
         item.is_some_and(|item| item.last.is_some())
@@ -44,28 +43,34 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
             report.of(Property::CartIsWhole).expect(false, || format!("{buyer:?} placed no cart"));
             continue;
         };
-        if asked.lines.iter().flatten().chain([asked]).all(was_read) {
-            is_whole(indexed, cart, asked, report.of(Property::CartIsWhole));
+        let wanted = bundles::expanded(indexed, asked);
+        if !wanted.is_empty() {
+            report.carts += 1;
+            report.carts_sold += u64::from(cart.head.is_some_and(was_sold));
+        }
+        if wanted.iter().chain([asked]).all(was_read) {
+            bundles::parts_follow(cart, &wanted, report);
+            is_whole(indexed, cart, &wanted, report.of(Property::CartIsWhole));
             refusal_keeps_nothing(indexed, times, cart, report.of(Property::CartIsWhole));
             lines_follow(indexed, cart, report.of(Property::LinesFollowCart));
         }
     }
 }
 
-fn was_sold(row: &HoldRow) -> bool {
+pub(super) fn was_sold(row: &HoldRow) -> bool {
     matches!(row.state, HoldState::Sold | HoldState::Returned)
 }
 
 fn is_whole(
     indexed: &HistoryIndex<'_>,
     cart: &CartHistory<'_>,
-    asked: &Value,
+    wanted: &[Value],
     outcome: &mut Outcome,
 ) {
     let CartHistory { attempts, head, lines } = cart;
     let describe = |fault| format!("{fault}: {head:?} with {lines:?}: {}", attempts[0].show());
     let was_granted = attempts.iter().any(Op::is_ok) || head.is_some_and(was_sold);
-    for line in asked.lines.iter().flatten() {
+    for line in wanted {
         let is_as_asked = |(item, row): &(&str, &HoldRow)| {
             Some(row.quantity) == line.quantity
                 && (!indexed.items[item].has_seats || seats::fulfils(row, line))

@@ -44,9 +44,9 @@ fn intervals<'a>(ops: &[Op<'a>]) -> BTreeMap<&'a str, Taken> {
     }
     for op in ops {
         let partial = op.f() == Action::Confirm && op.input().quantity.is_some();
-        if (partial || matches!(op.f(), Action::Release | Action::Return))
-            && let Some(hold) = op.input().hold.as_deref().and_then(|id| holds.get_mut(id))
-        {
+        let frees = partial || matches!(op.f(), Action::Release | Action::Return);
+        let freed = op.input().hold.as_deref().filter(|_| frees).or(op.input().predecessor());
+        if let Some(hold) = freed.and_then(|id| holds.get_mut(id)) {
             hold.until = hold.until.min(op.invoke.time);
         }
     }

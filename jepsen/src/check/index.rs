@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::history::{Action, Commit, Event, History, HoldRow, HoldState, Kind, Op};
+use crate::history::{Action, Commit, Event, History, HoldRow, HoldState, Kind, Op, Value};
 use crate::starvation::Starvation;
 use crate::workload::{LONG_MS, Workload};
 
@@ -33,6 +33,12 @@ pub(crate) struct ItemHistory<'a> {
     pub(crate) has_carts: bool,
     /// Whether holds may wait for it.
     pub(crate) has_list: bool,
+    /// Whether counts make it a tracked item.
+    pub(crate) has_shelf: bool,
+    /// Whether its holds may be replaced.
+    pub(crate) has_chains: bool,
+    /// The parts of a bundle.
+    pub(crate) includes: &'a [Value],
     pub(crate) ttl_ms: u64,
     /// The item's operations, as positions in [`HistoryIndex::ops`].
     pub(crate) ops: Vec<usize>,
@@ -47,7 +53,8 @@ pub(crate) struct ItemHistory<'a> {
 impl ItemHistory<'_> {
     /// Returns whether the sequential model of one counter covers the item.
     pub(crate) fn is_one_counter(&self) -> bool {
-        !self.spread && !self.has_seats && !self.has_carts && !self.has_list
+        let has_other_calls = self.has_carts || self.has_list || self.has_shelf || self.has_chains;
+        !self.spread && !self.has_seats && !has_other_calls
     }
 }
 
@@ -87,7 +94,7 @@ impl<'a> HistoryIndex<'a> {
             let op = indexed.ops[at];
             let Some(name) = op.input().item.as_deref() else { continue };
             // A re-created name denotes several items; `verbs` checks those.
-            if op.input().workload.as_deref() == Some(Workload::ReCreate.name()) {
+            if Workload::ReCreate.owns(op.input()) {
                 continue;
             }
             if matches!(op.f(), Action::Create | Action::Section) {
@@ -112,12 +119,14 @@ impl<'a> HistoryIndex<'a> {
 
     fn define(&mut self, name: &'a str, op: Op<'a>) {
         let input = op.input();
-        let workload = input.workload.as_deref();
-        let spread = Workload::ALL.iter().any(|w| Some(w.name()) == workload && w.is_spread());
+        let spread = Workload::ALL.iter().any(|w| w.owns(input) && w.is_spread());
         let item = self.items.entry(name).or_default();
         item.total = input.total.unwrap_or(0);
         item.has_seats = input.seats.is_some();
-        item.has_carts = workload == Some(Workload::Carts.name());
+        item.has_carts = Workload::Carts.owns(input) || Workload::Bundles.owns(input);
+        item.has_shelf = Workload::Warehouse.owns(input);
+        item.has_chains = Workload::Chains.owns(input);
+        item.includes = input.includes.as_deref().unwrap_or_default();
         item.limit = input.limit;
         item.has_list = input.waiting_max.is_some();
         item.ttl_ms = input.ttl_ms.unwrap_or(LONG_MS);
@@ -151,6 +160,12 @@ impl<'a> HistoryIndex<'a> {
         self.items.get(name)
     }
 
+    /// Returns the attempts on an item that took effect or may have, in the order of their
+    /// invocations.
+    pub(crate) fn unrefused(&self, item: &ItemHistory<'_>) -> Vec<Op<'a>> {
+        item.ops.iter().map(|at| self.ops[*at]).filter(|op| op.kind() != Kind::Fail).collect()
+    }
+
     /// Returns the items that were used but have no complete final list.
     pub(crate) fn unread(&self) -> Vec<String> {
         let unread =
@@ -175,9 +190,9 @@ impl<'a> HistoryIndex<'a> {
             // A void changes nothing but its key, which was counted above.
             let on_hold = matches!(
                 op.f(),
-                Action::Extend | Action::Confirm | Action::Release | Action::Return
+                Action::Extend | Action::Confirm | Action::Release | Action::Return | Action::Ship
             );
-            let counts = on_hold || op.f() == Action::Adjust;
+            let counts = on_hold || matches!(op.f(), Action::Adjust | Action::Count);
             let known = answered.contains(&(op.f(), key)) || (on_hold && self.is_in_final_list(op));
             count += u64::from(counts && !known);
         }

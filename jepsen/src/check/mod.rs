@@ -3,7 +3,9 @@
 //! The first tier scans the whole history and uses the log positions that Holdfast reports. The
 //! second ignores them and searches each item's operations for a linearization.
 
+pub(crate) mod bundles;
 mod carts;
+mod chains;
 mod freshness;
 mod holds;
 pub(crate) mod index;
@@ -14,6 +16,8 @@ mod replay;
 mod replicas;
 pub(crate) mod search;
 mod seats;
+mod shelf;
+mod shipments;
 mod steps;
 mod stock;
 mod time;
@@ -26,6 +30,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::history::{Action, History};
+use crate::workload::Workload;
 use index::HistoryIndex;
 use time::LedgerTimes;
 
@@ -74,10 +79,20 @@ pub(crate) enum Property {
     NoUnitIdles,
     AheadIsExact,
     OneKeyOneWait,
+    ShippedNeverFalls,
+    GrantsFitTheShelf,
+    CountIsExact,
+    ShelfFormulasHold,
+    OneHoldPerChain,
+    RefusalKeepsTheHold,
+    ConfirmOrReplace,
+    PassesFitTheParts,
+    BundleHasItsParts,
+    ReturnFreesParts,
 }
 
 impl Property {
-    pub(crate) const ALL: [Property; 38] = [
+    pub(crate) const ALL: [Property; 48] = [
         Property::OneKeyOneHold,
         Property::RefusedLeftNothing,
         Property::VoidIsFinal,
@@ -116,6 +131,16 @@ impl Property {
         Property::NoUnitIdles,
         Property::AheadIsExact,
         Property::OneKeyOneWait,
+        Property::ShippedNeverFalls,
+        Property::GrantsFitTheShelf,
+        Property::CountIsExact,
+        Property::ShelfFormulasHold,
+        Property::OneHoldPerChain,
+        Property::RefusalKeepsTheHold,
+        Property::ConfirmOrReplace,
+        Property::PassesFitTheParts,
+        Property::BundleHasItsParts,
+        Property::ReturnFreesParts,
     ];
 
     /// Properties that only certain faults exercise.
@@ -147,6 +172,20 @@ impl Property {
         Property::NoUnitIdles,
         Property::AheadIsExact,
         Property::OneKeyOneWait,
+    ];
+
+    /// The properties of stock keeping, each with the only workload that exercises it.
+    pub(crate) const OF_WORKLOADS: [(Property, Workload); 10] = [
+        (Property::ShippedNeverFalls, Workload::Warehouse),
+        (Property::GrantsFitTheShelf, Workload::Warehouse),
+        (Property::CountIsExact, Workload::Warehouse),
+        (Property::ShelfFormulasHold, Workload::Warehouse),
+        (Property::OneHoldPerChain, Workload::Chains),
+        (Property::RefusalKeepsTheHold, Workload::Chains),
+        (Property::ConfirmOrReplace, Workload::Chains),
+        (Property::PassesFitTheParts, Workload::Bundles),
+        (Property::BundleHasItsParts, Workload::Bundles),
+        (Property::ReturnFreesParts, Workload::Bundles),
     ];
 
     /// The property as a sentence.
@@ -201,6 +240,16 @@ impl Property {
             Property::NoUnitIdles => "no entry leaves units free that cover a waiting hold",
             Property::AheadIsExact => "`ahead` counts the holds that have waited longer",
             Property::OneKeyOneWait => "a key waits once, as long as it asked, for one offer",
+            Property::ShippedNeverFalls => "`shipped` never falls, and never exceeds `sold`",
+            Property::GrantsFitTheShelf => "no grant exceeds the shelf plus the allowance",
+            Property::CountIsExact => "the shelf is its last count with the changes since",
+            Property::ShelfFormulasHold => "`available` and `short` follow from the other figures",
+            Property::OneHoldPerChain => "a successor takes units that its predecessor gave up",
+            Property::RefusalKeepsTheHold => "a refused replacement leaves the old hold as it was",
+            Property::ConfirmOrReplace => "no hold is both confirmed and replaced",
+            Property::PassesFitTheParts => "the sold passes never exceed the capacity of a part",
+            Property::BundleHasItsParts => "a sold bundle has exactly its parts",
+            Property::ReturnFreesParts => "the return of a bundle or a whole cart frees its parts",
             Property::Linearizable => "an order of the operations explains every answer",
         }
     }
@@ -306,6 +355,10 @@ pub(crate) fn judge(history: &History) -> Report {
     seats::check(&indexed, &mut report);
     carts::check(&indexed, &times, &mut report);
     waiting::check(&indexed, &mut report);
+    shipments::check(&indexed, &mut report);
+    shelf::check(&indexed, &mut report);
+    chains::check(&indexed, &mut report);
+    bundles::check(&indexed, &mut report);
     replay::check(&indexed, &mut report);
     replicas::check(&indexed, &mut report);
     members::check(&indexed, &mut report);

@@ -53,13 +53,14 @@ fn digests(indexed: &HistoryIndex<'_>, report: &mut Report) {
 
 /// Returns the fields that must be equal on all replicas. Expiry depends on the time of the read,
 /// and a hold that waits in the leader's list `last` may get its units before a replica is read.
-fn shape<'a>(row: &'a HoldRow, last: &[HoldRow]) -> (&'a str, HoldState, u64, u64, u64) {
+fn shape<'a>(row: &'a HoldRow, last: &[HoldRow]) -> (&'a str, HoldState, [u64; 3], u64) {
+    let units = [row.quantity, row.sold, row.facts.shipped.unwrap_or(0)];
     let waits = |other: &HoldRow| other.state == HoldState::Waiting && other.id == row.id;
     if row.facts.wait_ms.is_some() && last.iter().any(waits) {
-        return (&row.id, HoldState::Waiting, row.quantity, row.sold, 0);
+        return (&row.id, HoldState::Waiting, units, 0);
     }
     let state = if row.state == HoldState::Expired { HoldState::Held } else { row.state };
-    (&row.id, state, row.quantity, row.sold, row.revision)
+    (&row.id, state, units, row.revision)
 }
 
 fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
@@ -85,9 +86,9 @@ fn consumed(indexed: &HistoryIndex<'_>, report: &mut Report) {
     fn shapes<'a>(
         rows: &'a [HoldRow],
         last: &[HoldRow],
-    ) -> BTreeSet<(&'a str, HoldState, u64, u64)> {
+    ) -> BTreeSet<(&'a str, HoldState, [u64; 3])> {
         let shapes = rows.iter().map(|row| shape(row, last));
-        shapes.map(|(id, state, units, sold, _)| (id, state, units, sold)).collect()
+        shapes.map(|(id, state, units, _)| (id, state, units)).collect()
     }
     let values = indexed.events.iter().map(|event| &event.value);
     let tables: BTreeMap<_, _> = values

@@ -121,7 +121,9 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         Action::Return => Step::Return { key },
         Action::Extend => Step::Extend { key },
         Action::Create
+        | Action::Ship
         | Action::Adjust
+        | Action::Count
         | Action::Relayout
         | Action::Layout
         | Action::Section
@@ -217,8 +219,10 @@ impl<'a> FinalState<'a> {
             Action::Return => self.known && !ends_as(&[HoldState::Returned]),
             Action::Create
             | Action::Extend
+            | Action::Ship
             | Action::Receipt
             | Action::Adjust
+            | Action::Count
             | Action::Relayout
             | Action::Layout
             | Action::Section

@@ -16,7 +16,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
         // Shards are read one after another, so their sums are exact only at rest.
         let still = op.invoke.time >= indexed.final_from;
         if !item.spread || still {
-            read(*op, output, report);
+            read(item, *op, output, report);
         }
     }
     for (name, item) in &indexed.items {
@@ -24,7 +24,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
-fn read(op: Op<'_>, output: &Value, report: &mut Report) {
+fn read(item: &ItemHistory<'_>, op: Op<'_>, output: &Value, report: &mut Report) {
     let figure = |value: Option<u64>| value.unwrap_or(0);
     let (held, sold) = (figure(output.held), figure(output.sold));
     let (total, transit) = (figure(output.total), figure(output.in_transit));
@@ -34,7 +34,10 @@ fn read(op: Op<'_>, output: &Value, report: &mut Report) {
         .expect(fits, || format!("{held} held + {sold} sold of {total}: {}", op.show()));
     let sum = figure(output.available) + held + sold + transit;
     let outcome = report.of(Property::Conservation);
-    outcome.expect(sum == total, || format!("{sum} units of {total}: {}", op.show()));
+    // A short shelf, or a bundle's parts, may keep free units off sale.
+    let may_withhold = item.has_shelf || !item.includes.is_empty();
+    let adds_up = sum == total || (may_withhold && sum < total);
+    outcome.expect(adds_up, || format!("{sum} units of {total}: {}", op.show()));
     if op.f() == Action::Audit {
         let sound = output.conserved == Some(true);
         outcome.expect(sound, || format!("the audit reports a broken invariant: {}", op.show()));

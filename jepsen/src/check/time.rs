@@ -32,7 +32,10 @@ impl LedgerTimes {
         let mut times: BTreeMap<u64, BTreeMap<u64, Stamp>> = BTreeMap::new();
         for op in indexed.ops.iter().filter(|op| op.f() == Action::Place && op.is_fresh_change()) {
             // The position in the response to a cart is later than its placement.
-            if let (Some(row), Some(commit), None) = (op.row(), op.commit(), &op.input().lines) {
+            let item = op.input().item.as_deref().and_then(|name| indexed.item(name));
+            let is_cart =
+                op.input().lines.is_some() || item.is_some_and(|item| !item.includes.is_empty());
+            if let (Some(row), Some(commit), false) = (op.row(), op.commit(), is_cart) {
                 let stamp = Stamp { ms: row.placed_at, invoked_at: op.invoke.time };
                 let of_entry = times.entry(commit.shard).or_default().entry(commit.index);
                 let last = of_entry.or_insert(stamp);

@@ -51,7 +51,8 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
             requests,
         ));
     }
-    for (name, item) in &indexed.items {
+    // Counts change the total of a tracked item. `shelf` checks its grants.
+    for (name, item) in indexed.items.iter().filter(|(_, item)| !item.has_shelf) {
         let mut changes = changes.remove(name).unwrap_or_default();
         changes.extend(adjusted(indexed, item));
         // At equal times, freed units count first, so that no hold counts for too long.
@@ -73,13 +74,14 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
 fn freeing_requests<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<&'a str, Vec<LowerBound>> {
     let mut found: BTreeMap<&str, Vec<LowerBound>> = BTreeMap::new();
     for op in &indexed.ops {
-        let (Some(id), time) = (op.input().hold.as_deref(), op.invoke.time) else { continue };
+        let replaced = op.input().predecessor().filter(|_| op.kind() != Kind::Fail);
+        let Some(id) = op.input().hold.as_deref().or(replaced) else { continue };
         let units = match (op.f(), op.input().quantity) {
-            (Action::Release | Action::Return, _) => 0,
+            (Action::Release | Action::Return | Action::Place, _) => 0,
             (Action::Confirm, Some(part)) => signed(part),
             _ => continue,
         };
-        found.entry(id).or_default().push(LowerBound { time, units });
+        found.entry(id).or_default().push(LowerBound { time: op.invoke.time, units });
     }
     found
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{OPERATIONS, waiting, world};
+use super::{OPERATIONS, stock_keeping, waiting, world};
 use crate::coverage::{self, Coverage};
 use crate::history::History;
 use crate::nemesis::{Fault, FaultTally};
@@ -30,6 +30,15 @@ fn workload_that_got_no_hold_misses_a_floor() {
     let history = world::history(7, OPERATIONS);
     assert!(missed(&history, &[]).is_empty());
     assert_eq!(missed(&history, &[Workload::Seats]), ["workloads without a hold"]);
+}
+
+#[test]
+fn stock_keeping_counts_as_tested_only_after_a_check_of_each_law() {
+    let workloads = [Workload::Warehouse, Workload::Chains, Workload::Bundles];
+    let mut history = stock_keeping::history();
+    assert!(missed(&history, &workloads).is_empty());
+    history.events.retain(|event| event.value.predecessor().is_none());
+    assert_eq!(missed(&history, &workloads), ["checks of each stock-keeping law"]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod output;
 mod seats;
 mod spread;
 mod starved;
+mod stock_keeping;
 mod verbs;
 mod waiting;
 mod world;
@@ -33,7 +34,8 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
     let histories = (0..VALID).flat_map(|seed| {
         let mut history = world::history(seed, OPERATIONS);
         verbs::append(&mut history, &mut Rng::new(seed, "verbs"));
-        [(seed, history), (seed, waiting::history(&mut Rng::new(seed, "waiting"), None))]
+        let list = waiting::history(&mut Rng::new(seed, "waiting"), None);
+        [history, list, stock_keeping::history()].map(|history| (seed, history))
     });
     for (seed, history) in histories {
         let report = check::judge(&history);
@@ -119,6 +121,16 @@ mutation_tests! {
     unit_that_idles_beside_a_wait_is_found NoUnitIdles;
     wrong_place_in_the_list_is_found AheadIsExact;
     changed_wait_is_found OneKeyOneWait;
+    wrong_shipped_figure_is_found ShippedNeverFalls;
+    grant_beyond_the_shelf_is_found GrantsFitTheShelf;
+    inexact_count_is_found CountIsExact;
+    read_against_the_formulas_is_found ShelfFormulasHold;
+    second_live_hold_of_a_chain_is_found OneHoldPerChain;
+    refused_replacement_with_an_effect_is_found RefusalKeepsTheHold;
+    confirm_beside_a_replacement_is_found ConfirmOrReplace;
+    pass_beyond_a_capacity_is_found PassesFitTheParts;
+    bundle_without_its_parts_is_found BundleHasItsParts;
+    refund_that_misses_its_parts_is_found ReturnFreesParts;
     lost_hold_is_found NothingLost;
     second_end_of_a_hold_is_found HoldEndsOnce;
     confirm_after_expiry_is_found NoConfirmAfterExpiry;

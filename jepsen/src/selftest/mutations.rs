@@ -15,6 +15,7 @@ use nodes::{
 use order::{answered, from_the_past, leaders_back, time_back, time_leaps, two_leaders};
 use units::oversold_for_a_moment;
 
+use super::stock_keeping;
 use crate::check::Property;
 use crate::check::index::FINAL;
 use crate::history::{Action, Event, History, HoldRow, HoldState, Kind, Process, Value};
@@ -46,6 +47,16 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::NoUnitIdles => vec![super::waiting::IDLE_MUTATION],
         Property::AheadIsExact => vec![super::waiting::AHEAD_MUTATION],
         Property::OneKeyOneWait => vec![super::waiting::WAIT_MUTATION],
+        Property::ShippedNeverFalls => stock_keeping::SHIPPED_MUTATIONS.to_vec(),
+        Property::GrantsFitTheShelf => stock_keeping::GRANT_MUTATIONS.to_vec(),
+        Property::CountIsExact => stock_keeping::COUNT_MUTATIONS.to_vec(),
+        Property::ShelfFormulasHold => stock_keeping::FORMULA_MUTATIONS.to_vec(),
+        Property::OneHoldPerChain => stock_keeping::CHAIN_MUTATIONS.to_vec(),
+        Property::RefusalKeepsTheHold => stock_keeping::REFUSAL_MUTATIONS.to_vec(),
+        Property::ConfirmOrReplace => stock_keeping::CONFIRM_MUTATIONS.to_vec(),
+        Property::PassesFitTheParts => stock_keeping::CAPACITY_MUTATIONS.to_vec(),
+        Property::BundleHasItsParts => stock_keeping::PART_MUTATIONS.to_vec(),
+        Property::ReturnFreesParts => stock_keeping::REFUND_MUTATIONS.to_vec(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {
             vec![("a hold is gone", gone), ("a sold hold is held again", undone)]

@@ -57,7 +57,7 @@ pub(super) const LINE_MUTATIONS: [Mutation; 5] = [
 ];
 
 /// Changes every sighting of a buyer's hold.
-fn edit_hold(
+pub(super) fn edit_hold(
     history: &mut History,
     item: &str,
     buyer: &str,
@@ -75,14 +75,14 @@ fn seats(numbers: std::ops::Range<u64>) -> Vec<String> {
     numbers.map(hall::seat).collect()
 }
 
-fn held(item: &str, buyer: &str, units: Vec<String>, revision: u64) -> HoldRow {
+pub(super) fn held(item: &str, buyer: &str, units: Vec<String>, revision: u64) -> HoldRow {
     let (quantity, facts) =
         (units.len().max(1) as u64, HoldFacts { units, ..HoldFacts::default() });
     HoldRow { buyer: Some(buyer.to_owned()), quantity, revision, facts, ..invented(item, buyer) }
 }
 
 /// Returns a hold after its next change. A sold hold keeps its first unit.
-fn ended(row: &HoldRow, state: HoldState) -> HoldRow {
+pub(super) fn ended(row: &HoldRow, state: HoldState) -> HoldRow {
     let mut row = HoldRow { state, revision: row.revision + 1, ..row.clone() };
     if state == Sold {
         row.sold = 1;
@@ -91,11 +91,11 @@ fn ended(row: &HoldRow, state: HoldState) -> HoldRow {
     row
 }
 
-fn on(item: &str) -> Value {
+pub(super) fn on(item: &str) -> Value {
     Value { item: Some(item.to_owned()), ..Value::default() }
 }
 
-fn showing(item: &str, row: &HoldRow) -> Value {
+pub(super) fn showing(item: &str, row: &HoldRow) -> Value {
     let (key, buyer, quantity) = (row.reference.clone(), row.buyer.clone(), Some(row.quantity));
     Value { key, buyer, quantity, row: Some(row.clone()), ..on(item) }
 }

@@ -47,7 +47,8 @@ pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, hall: &Value)
     }
 }
 
-async fn on_lines(worker: &mut Worker, hall: &Value, cart: &HoldRow, action: Action) {
+/// Sends one attempt of an operation to each line that the cart shows.
+pub(super) async fn on_lines(worker: &mut Worker, hall: &Value, cart: &HoldRow, action: Action) {
     for line in &cart.facts.lines {
         let Some(id) = &line.id else { continue };
         let item = Some(line.item.clone());

@@ -3,7 +3,9 @@
 //! Each workload's file defines one turn of one client, which may consist of several operations.
 
 mod batches;
+mod bundles;
 mod carts;
+mod chains;
 mod expiry;
 mod freshness;
 mod last_unit;
@@ -15,16 +17,21 @@ mod seats;
 mod spread;
 mod storm;
 mod waiting;
+mod warehouse;
 
 use serde_json::json;
 
 use crate::group::{ClientGroup, SharedHold};
+use crate::hall;
 use crate::history::{Action, HoldRow, Value};
 use crate::wire::Completion;
 use crate::worker::{Placed, Worker};
 
 /// The lifetime of holds that must not expire during a run.
 pub(crate) const LONG_MS: u64 = 24 * 3_600_000;
+
+/// The first schema version with ships, counts, replacements and bundles.
+const STOCK_KEEPING_VERSION: u64 = 6;
 
 /// A pattern of client operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -44,10 +51,13 @@ pub(crate) enum Workload {
     Seats,
     Carts,
     Waiting,
+    Warehouse,
+    Chains,
+    Bundles,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Workload; 15] = [
+    pub(crate) const ALL: [Workload; 18] = [
         Workload::LastUnit,
         Workload::LifeCycle,
         Workload::Expiry,
@@ -63,6 +73,9 @@ impl Workload {
         Workload::Seats,
         Workload::Carts,
         Workload::Waiting,
+        Workload::Warehouse,
+        Workload::Chains,
+        Workload::Bundles,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -82,6 +95,9 @@ impl Workload {
             Workload::Seats => "seats",
             Workload::Carts => "carts",
             Workload::Waiting => "waiting",
+            Workload::Warehouse => "warehouse",
+            Workload::Chains => "chains",
+            Workload::Bundles => "bundles",
         }
     }
 
@@ -106,6 +122,9 @@ impl Workload {
             Workload::Seats => "named and best seats are held, sold and returned, also in part",
             Workload::Carts => "crossing carts of seats, a counted item and a spread item",
             Workload::Waiting => "buyers wait for few units, take offers or leave; newcomers try",
+            Workload::Warehouse => "sales, ships, deliveries, counts, an allowance and write-offs",
+            Workload::Chains => "replacements race a confirm, a release, a void or one another",
+            Workload::Bundles => "day passes, weekend passes and carts are sold and refunded",
         }
     }
 
@@ -125,7 +144,10 @@ impl Workload {
             | Workload::ReLayout
             | Workload::Operator
             | Workload::Seats
-            | Workload::Carts => 2,
+            | Workload::Carts
+            | Workload::Warehouse
+            | Workload::Chains
+            | Workload::Bundles => 2,
         }
     }
 
@@ -135,14 +157,25 @@ impl Workload {
         matches!(self, Workload::Buckets | Workload::Regions | Workload::ReLayout)
     }
 
-    /// Returns whether it needs [`crate::hall::SCHEMA_VERSION`].
-    pub(crate) fn needs_new_schema(self) -> bool {
-        matches!(self, Workload::Seats | Workload::Carts | Workload::Waiting)
+    /// Returns the schema version that it needs, or 0 if any will do.
+    pub(crate) fn schema_version(self) -> u64 {
+        if matches!(self, Workload::Warehouse | Workload::Chains | Workload::Bundles) {
+            STOCK_KEEPING_VERSION
+        } else if matches!(self, Workload::Seats | Workload::Carts | Workload::Waiting) {
+            hall::SCHEMA_VERSION
+        } else {
+            0
+        }
+    }
+
+    /// Returns whether a request or an item belongs to this workload.
+    pub(crate) fn owns(self, value: &Value) -> bool {
+        value.workload.as_deref() == Some(self.name())
     }
 
     /// Returns the further items that each generation needs.
     pub(crate) fn companions(self, item: &Value) -> Vec<Value> {
-        if self == Workload::Carts { carts::companions(item) } else { Vec::new() }
+        if self == Workload::Carts { carts::companions(item) } else { bundles::parts(item) }
     }
 
     /// Returns a required route that older builds may lack.
@@ -153,11 +186,15 @@ impl Workload {
     /// Returns the number of refusals after which the next item is created.
     pub(crate) fn refusals_max(self, generation: u64) -> u64 {
         match self {
-            Workload::Storm | Workload::Waiting => generation,
-            Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
-            Workload::LastUnit | Workload::Batches | Workload::Seats | Workload::Carts => {
-                generation / 3
+            Workload::Storm | Workload::Waiting | Workload::Warehouse | Workload::Chains => {
+                generation
             }
+            Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
+            Workload::LastUnit
+            | Workload::Batches
+            | Workload::Seats
+            | Workload::Carts
+            | Workload::Bundles => generation / 3,
             Workload::LifeCycle
             | Workload::Expiry
             | Workload::Retries
@@ -192,6 +229,9 @@ impl Workload {
             }
             Workload::Storm => Value { total: Some(2), ..plain },
             Workload::Waiting => waiting::definition(plain, generation),
+            Workload::Warehouse => plain,
+            Workload::Chains => chains::definition(plain, generation),
+            Workload::Bundles => bundles::definition(plain, generation),
             Workload::Batches => Value { total: Some(60), ..plain },
             Workload::Freshness => Value { total: Some(1_000), ..plain },
             Workload::Operator | Workload::ReCreate => {
@@ -229,6 +269,9 @@ impl Workload {
             Workload::Seats => Box::pin(seats::turn(group, worker, item)).await,
             Workload::Carts => Box::pin(carts::turn(group, worker, item)).await,
             Workload::Waiting => Box::pin(waiting::turn(group, worker, item)).await,
+            Workload::Warehouse => Box::pin(warehouse::turn(group, worker, item)).await,
+            Workload::Chains => Box::pin(chains::turn(group, worker, item)).await,
+            Workload::Bundles => Box::pin(bundles::turn(group, worker, item)).await,
             Workload::Storm => storm::turn(group, worker, item).await,
             Workload::Batches => batches::turn(group, worker, item).await,
             Workload::Buckets => spread::turn(group, worker, item, &[]).await,
@@ -279,7 +322,26 @@ async fn place(
     item: &Value,
     input: Value,
 ) -> Option<HoldRow> {
-    match worker.place(input).await {
+    granted(group, item, worker.place(input).await)
+}
+
+/// Like [`place`], but one first attempt in four is sent as a batch.
+async fn place_or_batch(
+    group: &ClientGroup,
+    worker: &mut Worker,
+    item: &Value,
+    input: Value,
+) -> Option<HoldRow> {
+    if worker.rng.percent(75) {
+        return place(group, worker, item, input).await;
+    }
+    let first = worker.batch(std::slice::from_ref(&input)).await.pop()?;
+    granted(group, item, worker.settle(input, first).await)
+}
+
+/// Returns the hold of a placement, or reports its refusal to the group.
+fn granted(group: &ClientGroup, item: &Value, placed: Placed) -> Option<HoldRow> {
+    match placed {
         Placed::Hold(row) => Some(*row),
         Placed::Nothing(completion) => {
             note_refusal(group, item, &completion);
