@@ -212,6 +212,8 @@ async fn definitions_and_unfit_parts_are_refused_by_name() {
     let first = place(&fleet, 1, "weekend", "k", buying("ann", 1)).await.body;
     let changed = put(&fleet, "weekend", json!({"includes": [{"item": "shirt"}]})).await;
     assert_eq!(changed.body["includes"], json!([{"item": "shirt", "quantity": 1}]), "{changed:?}");
+    let events = fleet.read(1, "/v1/events?item=weekend&type=item.changed").await.body;
+    assert_eq!(events["events"][1]["data"]["definition"]["includes"], changed.body["includes"]);
     fleet.order("DELETE", "/v1/items/shirt", &Value::Null).await;
     let gone = place(&fleet, 1, "weekend", "k", buying("bob", 1)).await;
     assert_eq!((gone.status, gone.text_of("item")), (404, "shirt"), "{gone:?}");
