@@ -37,6 +37,7 @@ pub(super) struct ChartRow {
     /// Empty for a section's only row, if that has no name.
     name: String,
     pub(super) category: Option<String>,
+    pub(super) is_on_request: bool,
     pub(super) places: Vec<(String, SeatState)>,
 }
 
@@ -87,19 +88,25 @@ impl HallChart {
         all.filter(move |(_, state)| *state == wanted).map(|(id, _)| id)
     }
 
-    /// Draws one centred line a row, with a gap at each aisle, and the sums below.
+    /// Draws one centred line a row, with a gap at each aisle and a note if it is on request, and
+    /// the sums below.
     pub(super) fn draw(&self) -> String {
         let same_row = |a: &ChartRow, b: &ChartRow| (&a.section, &a.name) == (&b.section, &b.name);
         let lines = self.rows.chunk_by(same_row).map(|parts| {
             let symbols: Vec<_> = parts.iter().map(ChartRow::symbols).collect();
-            (format!("{} {}", parts[0].section, parts[0].name), symbols.join("  "))
+            let note = match parts.iter().filter(|part| part.is_on_request).count() {
+                0 => "",
+                count if count == parts.len() => "on request",
+                _ => "partly on request",
+            };
+            (format!("{} {}", parts[0].section, parts[0].name), symbols.join("  "), note)
         });
         let lines: Vec<_> = lines.collect();
-        let names = lines.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
-        let width = lines.iter().map(|(_, row)| row.chars().count()).max().unwrap_or(0);
+        let names = lines.iter().map(|(name, ..)| name.chars().count()).max().unwrap_or(0);
+        let width = lines.iter().map(|(_, row, _)| row.chars().count()).max().unwrap_or(0);
         let mut text = String::new();
-        for (name, row) in lines {
-            text.extend([format!("{name:names$}  {row:^width$}").trim_end(), "\n"]);
+        for (name, row, note) in lines {
+            text.extend([format!("{name:names$}  {row:^width$}  {note}").trim_end(), "\n"]);
         }
         let sums = SeatState::value_variants().iter().zip(LEGEND).map(|(state, (symbol, name))| {
             format!("{symbol} {} {name}", self.units_in(*state).count())
@@ -115,6 +122,7 @@ impl ChartRow {
             section: section.text("section").to_owned(),
             name: row.text("row").to_owned(),
             category: row["category"].as_str().or(section["category"].as_str()).map(str::to_owned),
+            is_on_request: row.has("on_request") || section.has("on_request"),
             places: places_of(row).into_iter().map(|place| (place, SeatState::Free)).collect(),
         })
     }

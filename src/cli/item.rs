@@ -100,9 +100,9 @@ pub(super) enum ItemVerb {
     /// Show an item's sections of named units, or add and change them from a file.
     ///
     /// Create the item with --total 0 first. The file is safe to apply again: it can change
-    /// categories, ranks and labels, and block units. It never unblocks a unit (see `unit unblock`)
-    /// or removes a section, and a section's units are fixed once it exists. The whole file is
-    /// checked first: if it has an error, nothing is changed.
+    /// categories, ranks, labels and `on_request`, and block units. It never unblocks a unit (see
+    /// `unit unblock`) or removes a section, and a section's units are fixed once it exists. The
+    /// whole file is checked first: if it has an error, nothing is changed.
     #[command(after_help = r#"Examples:
   holdfast item sections concert --file hall.json
   holdfast item sections concert --json > hall.json

@@ -70,16 +70,27 @@ impl UnitVerb {
                 let listed = chart.rows.iter().flat_map(|row| {
                     row.units()
                         .filter(|(id, is)| is_chosen(id) && state.is_none_or(|state| state == *is))
-                        .map(|(id, is)| json!({"unit": id, "state": is, "category": row.category}))
+                        .map(|(id, is)| unit_json(&id, is, row))
                 });
                 let body = json!({"units": listed.collect::<Value>()});
-                console.data(&body, || rows(body.list("units"), &["unit", "state", "category"]));
+                let mut columns = vec!["unit", "state", "category"];
+                columns
+                    .extend(chart.rows.iter().any(|row| row.is_on_request).then_some("on_request"));
+                console.data(&body, || rows(body.list("units"), &columns));
                 Ok(())
             }
             UnitVerb::Block(args) => args.set_blocked(&client, console, true).await,
             UnitVerb::Unblock(args) => args.set_blocked(&client, console, false).await,
         }
     }
+}
+
+fn unit_json(id: &str, state: SeatState, row: &ChartRow) -> Value {
+    let mut unit = json!({"unit": id, "state": state, "category": row.category});
+    if row.is_on_request {
+        unit["on_request"] = true.into();
+    }
+    unit
 }
 
 /// Expands ids of units, rows and sections to unit ids. Fails if one matches nothing.

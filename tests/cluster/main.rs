@@ -21,6 +21,7 @@ mod leadership;
 mod machine;
 mod many_items;
 mod monitoring;
+mod on_request;
 mod race;
 mod released;
 mod replacements;

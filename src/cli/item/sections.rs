@@ -14,7 +14,7 @@ use unicode_normalization::UnicodeNormalization;
 use super::lookalikes::skeleton;
 use crate::api::{Problem, ProblemKind};
 use crate::cli::CliError;
-use crate::cli::hall::section_path;
+use crate::cli::hall::{ChartRow, section_path};
 use crate::cli::json::{JsonFields, read_input};
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::counted;
@@ -53,12 +53,17 @@ impl SectionsArgs {
         let plan = client.get(&item_path(&self.item, "/sections")).await?.body;
         console.data(&plan, || {
             let mut sections = plan.list("sections").to_vec();
+            let mut columns = vec!["section", "category", "rows", "units", "blocked", "resale"];
+            columns.extend(sections.iter().any(mentions_on_request).then_some("on_request"));
             for section in &mut sections {
+                let marked = ChartRow::all_of(section).filter(|row| row.is_on_request);
+                let units: usize = marked.map(|row| row.places.len()).sum();
+                section["on_request"] = units.into();
                 for list in ["rows", "blocked"] {
                     section[list] = json!(section.list(list).len());
                 }
             }
-            rows(&sections, &["section", "category", "rows", "units", "blocked", "resale"])
+            rows(&sections, &columns)
         });
         Ok(())
     }
@@ -101,6 +106,10 @@ impl SectionsArgs {
             if section.has("blocked") && after.list("blocked").len() > section.list("blocked").len()
             {
                 let note = "keeps blocks that the file lacks: `holdfast unit unblock` lifts them";
+                indicator.suspend(|| console.message(&format!("section {name:?} {note}")));
+            }
+            if mentions_on_request(&after) && !mentions_on_request(section) {
+                let note = r#"keeps its units on request: `"on_request": false` lifts that"#;
                 indicator.suspend(|| console.message(&format!("section {name:?} {note}")));
             }
             added += usize::from(known.is_none());
@@ -191,6 +200,11 @@ fn check(wanted: &[FileSection<'_>], live: &[Value], console: Console) -> Result
         console.object(&json!({"error": detail, "exit_code": code, "problem": problem}));
     }
     Err(failure)
+}
+
+/// Returns whether a section or any of its rows has `on_request`, true or false.
+fn mentions_on_request(section: &Value) -> bool {
+    section.list("rows").iter().chain([section]).any(|it| it["on_request"].is_boolean())
 }
 
 /// Adds the live blocks to a file's section. A repeated file must not put a broken seat or a

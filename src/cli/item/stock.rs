@@ -46,7 +46,7 @@ impl StockArgs {
             .await?;
         }
         let mut columns = vec!["item", "state", "available", "held", "sold", "total"];
-        let optional = ["shipped", "on_hand", "allowance", "short", "revision"];
+        let optional = ["on_request", "shipped", "on_hand", "allowance", "short", "revision"];
         columns.extend(present(&items, &optional));
         console.data(&json!({"items": items}), || rows(&items, &columns));
         for item in &items {

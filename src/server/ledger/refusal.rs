@@ -127,6 +127,8 @@ pub enum Refusal {
     UnitsTaken { units: Vec<String>, may_return: bool },
     /// Enough units are free, but not side by side.
     NotAdjacent,
+    /// Only `available` matching units are free, beside others that are on request.
+    OnRequest { available: u64 },
     /// The change needs an item whose units are only counted.
     UnitsAreNamed,
     /// The cart does not have all its lines yet.
@@ -164,14 +166,18 @@ impl Refusal {
         Refusal::Invalid { field: field.to_owned(), rule: rule.to_owned() }
     }
 
-    /// Returns whether named units or a waiting list lack units. Metrics and the buyer's rate count
-    /// such a refusal as sold out.
+    /// Returns whether named units or a waiting list lack units. The buyer's rate counts such a
+    /// refusal as sold out.
     #[inline]
     pub(crate) fn is_shortage(&self) -> bool {
-        use Refusal::{NotAdjacent, SoldOutWithList, UnitsTaken, WaitingListFull};
+        use Refusal::{NotAdjacent, OnRequest, SoldOutWithList, UnitsTaken, WaitingListFull};
         matches!(
             self,
-            UnitsTaken { .. } | NotAdjacent | WaitingListFull { .. } | SoldOutWithList { .. }
+            UnitsTaken { .. }
+                | NotAdjacent
+                | OnRequest { .. }
+                | WaitingListFull { .. }
+                | SoldOutWithList { .. }
         )
     }
 }

@@ -208,6 +208,10 @@ faults! {
     PartReturnsTwice "part-returns-twice" "2: a repeated delivery returns a part's units again",
     LateReturnReceipt "late-return-receipt" "9: a late receipt ends the debt of a newer return",
 
+    // Seats on request.
+    FilterOpensOnRequest "filter-opens-on-request" "2: naming a section gets its rows on request",
+    OnRequestDropped "on-request-dropped" "2: a plan from an older client lifts `on_request`",
+
     // Backups.
     MarkUnconfirmed "mark-unconfirmed" "4: a backup of a cut-off node claims to be current",
     MarkSkipsReplica "mark-skips-replica" "4: a backup's mark does not wait for its replica",

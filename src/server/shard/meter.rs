@@ -32,7 +32,7 @@ macro_rules! refusal_labels {
 
 refusal_labels! {
     SoldOut | SoldOutWithList | WaitingListFull | UnitsTaken | NotAdjacent => "sold-out",
-    InsufficientStock => "insufficient-stock",
+    InsufficientStock | OnRequest => "insufficient-stock",
     BuyerLimit => "buyer-limit",
     ItemPaused => "item-paused",
     ItemClosed => "item-closed",

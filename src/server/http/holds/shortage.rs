@@ -8,6 +8,7 @@ use crate::api::ProblemKind;
 use crate::server::http::problem::HttpError;
 use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::request::HttpCall;
+use crate::server::http::seats::problems::ON_REQUEST;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::PlaceRef;
 use crate::server::runtime::{self, Instant};
@@ -103,7 +104,7 @@ pub(crate) async fn review(
 
 /// Says why a request is unattainable. `available` is the figure of a refusal for stock.
 pub(crate) fn explain(estimate: StockEstimate, available: Option<u64>) -> String {
-    let StockEstimate { wanted, attainable, allowed, is_closed, given_back } = estimate;
+    let StockEstimate { wanted, attainable, withheld, allowed, is_closed, given_back } = estimate;
     if is_closed {
         return "The item or its region is closed, or its sale is over.".to_owned();
     }
@@ -115,6 +116,12 @@ pub(crate) fn explain(estimate: StockEstimate, available: Option<u64>) -> String
     }
     let available = available.map(|units| units.saturating_add(given_back));
     let now = available.map(|units| format!(" now: {units};")).unwrap_or_default();
+    if withheld > 0 {
+        return format!(
+            "Units requested: {wanted}. Available to this request{now} if every hold ends: \
+             {attainable}. A retry cannot succeed. {ON_REQUEST}"
+        );
+    }
     let advice = if attainable > 0 { "Ask for fewer" } else { "Ask for something else" };
     format!(
         "Units requested: {wanted}. Available{now} if every hold ends: {attainable}. {advice}: \

@@ -254,6 +254,11 @@ pub(crate) struct StockBody {
     /// Present and true if the item has sections.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub named_units: bool,
+    /// The part of `available` that a placement must ask for by name; absent if no section or row
+    /// is on request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub on_request: Option<u64>,
     /// The item's revision, for the `If-Match` of a count.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -280,11 +285,12 @@ impl StockBody {
     /// Adds the facts of the home shard, whose `shipped` is the sum over all shards.
     pub(super) fn with_facts(
         self,
-        StockFacts { revision, shipped, shelf }: StockFacts,
+        StockFacts { revision, shipped, shelf, on_request }: StockFacts,
     ) -> StockBody {
         StockBody {
             revision: Some(revision),
             shipped: Some(shipped),
+            on_request,
             on_hand: shelf.map(|shelf| shelf.on_hand),
             allowance: shelf.map(|shelf| shelf.allowance),
             short: shelf.map(|shelf| shelf.short),

@@ -139,6 +139,7 @@ impl StockBody {
         let allowed = stock.available / part.quantity;
         if allowed < self.available {
             (self.available, self.limited_by) = (allowed, Some(part.item.clone()));
+            self.on_request = self.on_request.map(|units| units.min(allowed));
         }
         if !matches!(self.state, SaleState::OnSale | SaleState::SoldOut) {
             return;

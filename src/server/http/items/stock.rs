@@ -157,6 +157,7 @@ pub(super) fn sum_stock(
         waiting_holds: None,
         mark: None,
         named_units: false,
+        on_request: None,
         revision: None,
         shipped: None,
         on_hand: None,

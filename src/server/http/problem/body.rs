@@ -37,7 +37,7 @@ pub(crate) struct ProblemBody {
     #[schema(nullable = false)]
     pub field: Option<String>,
     /// The cause in one word: why nothing is granted (`quorum-lost`), which rule refuses
-    /// (`not-a-placing-key`), why a node does not serve (`loading`), or
+    /// (`not-a-placing-key`, `on-request`), why a node does not serve (`loading`), or
     /// which operation has an unknown outcome (`confirm-unanswered`).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -35,6 +35,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::Throttled(throttled) => return throttled.into(),
         Refusal::UnitsTaken { units, may_return } => return seats::units_taken(units, may_return),
         Refusal::NotAdjacent => return seats::not_adjacent(),
+        Refusal::OnRequest { available } => return seats::on_request(available),
         Refusal::UnitsAreNamed => return seats::units_are_named(),
         Refusal::NotReplaceable { hold, obstacle } => return not_replaceable(hold, obstacle),
         Refusal::Waiting { ahead } => return waiting::hold_waiting(ahead),
@@ -129,6 +130,8 @@ pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str
         Some(why_insufficient(*available).into())
     } else if let Refusal::Unexpanded { .. } = refused {
         Some(INCLUDES_CHANGED.into())
+    } else if let Refusal::OnRequest { available } = refused {
+        Some(seats::why_on_request(*available).into())
     } else if let Refusal::ItemPaused { reason } = refused {
         Some(why_paused(reason.word()).into())
     } else {

@@ -6,6 +6,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::server::ledger::seats::Section;
+use crate::server::ledger::seats::on_request::RowAccess;
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 
 /// Up to 4,096 units in rows. A response can be sent back as a request.
@@ -28,6 +29,12 @@ pub(crate) struct SectionBody {
     /// Whether a returned unit goes back on sale, which is the default. Otherwise it is blocked.
     #[schema(required = false)]
     resale: bool,
+    /// Whether a placement gets these units only by naming them, this section, their row, or a
+    /// category that only rows on request have. A request that has `on_request` neither here nor in
+    /// a row keeps the present settings. A response omits it while nothing is on request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    on_request: Option<bool>,
     /// The units that are off sale, as `row.place`. When absent there are none, except that a
     /// section without resale keeps its list.
     #[schema(required = false)]
@@ -73,6 +80,11 @@ struct RowBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     label: Option<String>,
+    /// Whether a placement gets these units only by naming them, this row, or a category that only
+    /// rows on request have. Cannot be false in a section that is on request.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    on_request: bool,
 }
 
 /// A place, by its number or its name.
@@ -112,9 +124,16 @@ impl From<SectionRecord> for SectionBody {
             section.write_id(at, &mut id);
             id
         });
-        let (blocked, rows) = (blocked.collect(), section.rows().map(RowBody::from).collect());
+        let marks = &section.record.on_request;
+        let rows = section.rows().enumerate().map(|(at, row)| RowBody {
+            on_request: marks.access(at) == RowAccess::ByRow,
+            ..RowBody::from(row)
+        });
+        // With `false`, the response lifts a row's mark if it is sent back without that.
+        let on_request = (!marks.is_empty()).then_some(marks.section);
+        let (blocked, rows) = (blocked.collect(), rows.collect());
         let SectionRecord { name, revision, category, resale, .. } = section.record;
-        SectionBody { section: name, revision, units, category, resale, blocked, rows }
+        SectionBody { section: name, revision, units, category, resale, on_request, blocked, rows }
     }
 }
 
@@ -133,6 +152,16 @@ impl From<RowPlan<'_>> for RowBody {
         });
         let [row, category, label] =
             [plan.name, plan.category, plan.label].map(|text| text.map(str::to_owned));
-        RowBody { row, numbers, step, names, focus, rank: plan.rank, category, label }
+        RowBody {
+            row,
+            numbers,
+            step,
+            names,
+            focus,
+            rank: plan.rank,
+            category,
+            label,
+            on_request: false,
+        }
     }
 }

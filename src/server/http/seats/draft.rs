@@ -40,7 +40,7 @@ impl HallDraft {
             let rule = format!("is not valid at {place}: {rule}");
             HttpError::invalid("section", BrokenRule::Predicate(rule))
         })?;
-        let section = read_section(name.to_owned(), Fields::of(sent, "section")?)?;
+        let section = read_section(name.to_owned(), Fields::of(sent, "section")?)?.section;
         let mut rows = self.rows + section.rows().len();
         match self.sections.get(name) {
             Some(old) => {

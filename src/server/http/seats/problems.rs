@@ -1,5 +1,6 @@
 //! The problems of distinct items.
 
+use crate::api::ProblemKind;
 use crate::server::http::problem::HttpError;
 use crate::server::http::problem::catalog::ProblemType;
 
@@ -37,6 +38,23 @@ pub(crate) const UNITS_ARE_NAMED: ProblemType = ProblemType {
                   list. Add a section for more units, and block units for fewer. Nothing was \
                   changed.",
 };
+
+/// The advice for a request that has passed over units on request.
+pub(crate) const ON_REQUEST: &str = "Other units are on request: name them in `units`, or name \
+    their own section or row, or a category that only such rows have.";
+
+/// Explains [`on_request`], without advice to retry.
+pub(crate) fn why_on_request(available: u64) -> String {
+    format!("Units available to this request now: {available}. {ON_REQUEST}")
+}
+
+/// Released clients know the type; `reason` tells the cause apart.
+pub(crate) fn on_request(available: u64) -> HttpError {
+    let detail = why_on_request(available) + " Or ask for fewer, or retry with the same key.";
+    let mut failure = HttpError::new(ProblemKind::InsufficientStock, detail);
+    failure.problem.available_hint = Some(available);
+    failure.with_reason("on-request")
+}
 
 pub(crate) fn units_taken(units: Vec<String>, may_return: bool) -> HttpError {
     let detail = format!("Not free: {}. Nothing was taken; choose others.", units.join(", "));

@@ -17,8 +17,9 @@ use crate::server::http::request::{HttpCall, percent_encode};
 use crate::server::http::response::{self, HandlerResult, tagged, to_json};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::seats::Section;
+use crate::server::ledger::seats::on_request::OnRequest;
 use crate::server::ledger::seats::plan::*;
-use crate::server::ledger::{Answer, Command, SectionReply, SetSection};
+use crate::server::ledger::{Answer, Command, SchemaVersion, SectionReply, SetSection};
 
 /// `PUT /v1/items/{item}/sections/{section}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -33,10 +34,18 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     };
     let fields = call.fields()?;
     let has_blocked = fields.has("blocked");
-    let record = read_section(section, fields)?.record;
+    let SentSection { section, mentions_on_request } = read_section(section, fields)?;
+    let record = section.record;
     // Sending the original plan again must not put returned units back on sale.
     let keeps_blocked = !has_blocked && !record.resale;
-    let command = Command::SetSection(SetSection { name, record, keeps_blocked, if_revision });
+    let (since, deadline) = (SchemaVersion::SIXTH, call.deadline()?);
+    if !record.on_request.is_empty() {
+        state.require_schema("`on_request`", since, deadline).await?;
+    }
+    // Before that version there is nothing to clear.
+    let clears_on_request = mentions_on_request && state.has_schema(since, deadline).await?;
+    let set = SetSection { name, record, keeps_blocked, if_revision, clears_on_request };
+    let command = Command::SetSection(set);
     let (answer, origin) = state.change(call, command).await.map_err(about_the_section)?;
     let Answer::Section(reply) = answer else { return Err(HttpError::unexpected(&answer)) };
     let (record, created) = match *reply {
@@ -85,8 +94,18 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(tagged(call, &tag, || to_json(&SectionList { sections: sections.collect() })))
 }
 
+/// The body of a `PUT`.
+pub(super) struct SentSection {
+    pub(super) section: Section,
+    /// Whether the section or any row has `on_request`, true or false.
+    mentions_on_request: bool,
+}
+
 /// Reads a section's body, and checks every rule that needs no other section.
-pub(super) fn read_section(section: String, mut fields: Fields<'_>) -> Result<Section, HttpError> {
+pub(super) fn read_section(
+    section: String,
+    mut fields: Fields<'_>,
+) -> Result<SentSection, HttpError> {
     if name(&mut fields, "section").is_some_and(|given| given != section) {
         fields.reject("section", "must be the section in the path");
     }
@@ -96,8 +115,14 @@ pub(super) fn read_section(section: String, mut fields: Fields<'_>) -> Result<Se
     let category = name(&mut fields, "category").map(Cow::into_owned);
     let resale = !fields.has("resale") | fields.flag("resale");
     let mut record = SectionRecord { name: section, category, resale, ..SectionRecord::default() };
+    let mut mentions_on_request = fields.has("on_request");
+    record.on_request.section = fields.flag("on_request");
     for (at, row) in bounded(fields.required(), "rows", SECTION_ROWS_MAX).into_iter().enumerate() {
-        fields.nested(&format!("rows.{at}"), row, |row| read_row(row, &mut record.rows));
+        fields.nested(&format!("rows.{at}"), row, |row| {
+            mentions_on_request |= row.has("on_request");
+            read_on_request(row, at, &mut record.on_request);
+            read_row(row, &mut record.rows);
+        });
     }
     let blocked = bounded(&mut fields, "blocked", SECTION_UNITS_MAX);
     let blocked = lines(&mut fields, "blocked", blocked);
@@ -108,7 +133,19 @@ pub(super) fn read_section(section: String, mut fields: Fields<'_>) -> Result<Se
         let unknown = || HttpError::invalid(&format!("blocked.{at}"), rule);
         section.block(section.position_of(id).ok_or_else(unknown)?);
     }
-    Ok(section)
+    Ok(SentSection { section, mentions_on_request })
+}
+
+/// Reads the `on_request` of the row `at`, and adds it to the section's marks.
+fn read_on_request(fields: &mut Fields<'_>, at: usize, marks: &mut OnRequest) {
+    let is_given = fields.has("on_request");
+    if fields.flag("on_request") {
+        marks.rows.extend(u8::try_from(at));
+    } else if is_given && marks.section && fields.is_valid() {
+        let rule = "cannot be false in a section that is on request: set it on the other rows \
+                    instead of the section";
+        fields.reject("on_request", BrokenRule::Predicate(rule.into()));
+    }
 }
 
 /// Reads a list of at most `max` values. An absent list is empty.

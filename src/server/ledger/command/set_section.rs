@@ -7,7 +7,7 @@ use crate::server::ledger::seats::plan::SectionRecord;
 use crate::server::ledger::seats::{Section, check_item_rows, check_room_for_section};
 
 /// Sets a section's plan (home shard). Its units and their order never change.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetSection {
     pub(crate) name: ItemName,
     /// The ledger assigns the revision.
@@ -16,6 +16,10 @@ pub struct SetSection {
     pub(crate) keeps_blocked: bool,
     /// The revisions that a change may replace.
     pub(crate) if_revision: Option<Vec<u64>>,
+    /// Whether a record with nothing on request removes the section's marks. Otherwise they stay,
+    /// because the caller may not know of them.
+    #[serde(default)]
+    pub(crate) clears_on_request: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +41,10 @@ pub(crate) struct SectionChange {
 
 impl Handler for SetSection {
     type Plan = SectionChange;
+
+    fn since(set: &Self) -> SchemaVersion {
+        if set.clears_on_request { SchemaVersion::SIXTH } else { set.record.since() }
+    }
 
     fn destination(set: &Self) -> Destination<'_> {
         Destination::Home(set.name.borrowed())
@@ -102,6 +110,10 @@ impl SetSection {
         new.record.revision = revision;
         if self.keeps_blocked {
             new.record.blocked.clone_from(&old.record.blocked);
+        }
+        let keeps_marks = self.record.on_request.is_empty() && !self.clears_on_request;
+        if keeps_marks && !old.record.on_request.is_empty() && !planted(Fault::OnRequestDropped) {
+            new.keep_on_request(old);
         }
         if new.record == old.record {
             let reply = SectionReply::Stored { record: old.record.clone(), created: false };

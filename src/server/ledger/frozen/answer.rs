@@ -120,7 +120,7 @@ super::convert_enum! {
         Self::Refused(refusal) => Answer::Refused(refusal.freeze(is_exact)),
         Self::Access(reply) => pack_reply(&reply),
         Self::Webhook(reply) => pack_reply(&reply),
-        Self::Section(reply) => pack_reply(&reply),
+        Self::Section(reply) => pack_reply(&reply.freeze(is_exact)),
         Self::Draw(reply) => pack_reply(&reply),
         Self::Undecoded(packed) => {
             Answer::Hold { hold: Box::new(reply_carrier(Some(packed))), replayed: false }

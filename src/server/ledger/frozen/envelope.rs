@@ -16,7 +16,8 @@
 use serde::Serialize;
 
 use super::packing::{pack, unpack, unpack_exactly};
-use super::{Answer, Definition, Freeze, HoldView, LAST, OpenBucket};
+use super::section::{SectionReply, SetSection};
+use super::{Answer, Definition, Freeze, HoldView, LAST, OpenBucket, unfreeze};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::page::value;
 use crate::server::ledger::{
@@ -36,6 +37,9 @@ const HOME: u16 = 2;
 const OWNER: u16 = 3;
 const BUCKET: u16 = 4;
 
+/// The kind of the one command that the engine has in another form.
+const SET_SECTION: u16 = 30;
+
 /// Generates the code that lists the commands, from their kinds.
 macro_rules! kinds {
     ($($kind:literal $variant:ident,)*) => {
@@ -43,6 +47,9 @@ macro_rules! kinds {
         pub(super) fn open(carrier: &OpenBucket) -> Result<Command, Refusal> {
             let command = match (carrier.place.0, carrier.definition.metadata.get(PAYLOAD)) {
                 $(($kind, Some(payload)) => unpack(payload).map(Command::$variant),)*
+                (SET_SECTION, Some(payload)) => {
+                    unpack::<SetSection>(payload).map(|old| Command::SetSection(old.into()))
+                }
                 _ => {
                     let rule = "is not known to this version of Holdfast";
                     return Err(Refusal::invalid("command", rule));
@@ -56,6 +63,7 @@ macro_rules! kinds {
         pub(super) fn seal(command: &Command) -> Option<OpenBucket> {
             let (kind, payload) = match command {
                 $(Command::$variant(it) => ($kind, pack(it)),)*
+                Command::SetSection(it) => (SET_SECTION, pack(&SetSection::from(it.clone()))),
                 _ => return None,
             };
             Some(envelope(kind, command.destination(), payload))
@@ -66,6 +74,7 @@ macro_rules! kinds {
             pub(crate) fn check_size(&self) -> Result<(), Refusal> {
                 let fits = match self {
                     $(Command::$variant(it) => value::size_of(it).is_some(),)*
+                    Command::SetSection(it) => value::size_of(it).is_some(),
                     _ => true,
                 };
                 let rule = "must be at most 64 KiB when encoded";
@@ -81,7 +90,6 @@ kinds! {
     20 SetWebhook,
     21 RemoveWebhook,
     22 WebhookReached,
-    30 SetSection,
     31 FinishUnits,
     40 Gathered,
     41 EndLine,
@@ -172,7 +180,9 @@ impl Command {
         Some(ReplyDecoder(match self {
             Command::SetAccess(_) => |packed| unpack_exactly(packed).map(Access),
             Command::SetWebhook(_) => |packed| unpack_exactly(packed).map(Webhook),
-            Command::SetSection(_) => |packed| unpack_exactly(packed).map(Section),
+            Command::SetSection(_) => {
+                |packed| unpack_exactly::<Box<SectionReply>>(packed).map(unfreeze).map(Section)
+            }
             Command::DrawValue(_) => |packed| unpack_exactly(packed).map(Draw),
             _ => return None,
         }))

@@ -41,6 +41,7 @@ mod packing;
 mod place;
 mod query;
 mod refusal;
+mod section;
 #[cfg(test)]
 pub(super) mod tests;
 

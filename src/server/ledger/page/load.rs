@@ -105,7 +105,9 @@ impl PageLoader {
             PageKind::Pairs => self.load_pairs(page, body),
             PageKind::Floors => self.load_floors(page, body),
             PageKind::Records => self.load_records(page, body),
-            PageKind::Section => value::decode(body).map(|it| self.sections.push((page, it))),
+            PageKind::Section => {
+                SectionRecord::decode(body).map(|it| self.sections.push((page, it)))
+            }
             PageKind::Draw => self.ledger.load_draw(page, body),
             PageKind::Roster => roster.load(page, body, context, |roster| roster.revision > 0),
             PageKind::Schema => {

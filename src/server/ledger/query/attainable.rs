@@ -9,6 +9,8 @@ use crate::server::ledger::{Ledger, Mode, NameRef, PlaceRef};
 pub(crate) struct Attainable {
     /// The unsold units that fit the request. Exact if below its quantity, else a lower bound.
     pub(crate) units: u64,
+    /// If `units` is too few: the unsold units that would fit, but are on request.
+    pub(crate) withheld: u64,
     /// Whether the item or the region is closed, or the sale is over. `units` is then 0.
     pub(crate) is_closed: bool,
     /// Whether no other bucket can add to `units`.
@@ -28,7 +30,13 @@ impl Ledger {
         let (region, now) = (item.region(place.region)?, self.now());
         let has_ended = item.record.definition.terms.closes_at.is_some_and(|end| end <= now);
         if has_ended || region.closed || item.record.mode == Mode::Closed {
-            return Some(Attainable { units: 0, is_closed: true, is_whole: true, allowed: None });
+            return Some(Attainable {
+                units: 0,
+                withheld: 0,
+                is_closed: true,
+                is_whole: true,
+                allowed: None,
+            });
         }
         let units = match self.hall(key) {
             Some(hall) => hall.attainable(UnitWish { choice, quantity: place.quantity }),
@@ -45,7 +53,9 @@ impl Ledger {
             Some(limit.saturating_sub(sold))
         });
         let is_whole = item.record.layout.len() == 1;
-        Some(Attainable { units, is_closed: false, is_whole, allowed })
+        let hall = self.hall(key).filter(|_| units < place.quantity);
+        let withheld = hall.map_or(0, |hall| hall.withheld(choice));
+        Some(Attainable { units, withheld, is_closed: false, is_whole, allowed })
     }
 
     /// Returns whether any buyer can get any unit of the item that comes back.

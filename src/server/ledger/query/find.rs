@@ -122,7 +122,13 @@ impl Ledger {
 
     fn stock_facts(&self, (key, item): (ItemKey, &StoredItem)) -> StockFacts {
         let shipped = self.buckets_of(key).map(Bucket::shipped).fold(0, u64::saturating_add);
-        StockFacts { revision: item.record.revision, shipped, shelf: self.shelf_of(key) }
+        let on_request = self.hall(key).and_then(|hall| hall.free_on_request());
+        StockFacts {
+            revision: item.record.revision,
+            shipped,
+            shelf: self.shelf_of(key),
+            on_request,
+        }
     }
 
     fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {

@@ -322,6 +322,8 @@ pub struct StockFacts {
     pub shipped: u64,
     /// Present if the item is tracked.
     pub shelf: Option<ShelfFigures>,
+    /// The free units that are on request; present if any row is.
+    pub on_request: Option<u64>,
 }
 
 impl StockFacts {

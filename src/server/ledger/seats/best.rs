@@ -9,9 +9,14 @@
 //! 1. units side by side that leave no single free unit beside them;
 //! 2. units side by side;
 //! 3. the first free units, unless the caller asked for adjacent ones.
+//!
+//! A row on request (version 6) takes part only if a field of the filter names nothing but such
+//! rows: a section, a row's name within the filter's section, or a category. A section or row that
+//! is named for its section's mark does not open the rows that have a mark of their own.
 
 use std::ops::Range;
 
+use super::on_request::RowAccess;
 use super::ranking::{GroupSizes, RankedRow};
 use super::section::NameTag;
 use super::{Hall, Section, UnitFilter, UnitNumber};
@@ -20,11 +25,14 @@ use crate::server::ledger::validate::{Checked, invalid, refuse};
 use crate::server::planted::{Fault, planted};
 
 /// A search among the rows that match a filter.
+#[derive(Clone, Copy)]
 struct UnitSearch<'a> {
     hall: &'a Hall,
     section: Option<usize>,
     row: Option<(NameTag, &'a str)>,
     category: Option<(NameTag, &'a str)>,
+    /// The rows on request that the filter opens.
+    access: RowAccess,
     quantity: usize,
 }
 
@@ -46,21 +54,43 @@ impl Hall {
         if units.len() == quantity {
             return if filter.adjacent { refuse(Refusal::NotAdjacent) } else { Ok(units) };
         }
-        if !self.ranking.all().iter().any(|row| search.matches(row)) {
+        let available = units.len() as u64;
+        let is_withheld = |row: &RankedRow| row.has_free_units() && search.passes_over(row);
+        if self.free_on_request > 0 && self.ranking.all().iter().any(is_withheld) {
+            return refuse(Refusal::OnRequest { available });
+        }
+        if !self.ranking.all().iter().any(|row| search.fits_filter(row)) {
             let field = if filter.category.is_some() { "category" } else { "row" };
             return invalid(field, "must match a row of the item, as must the other filters");
         }
-        refuse(Refusal::InsufficientStock { available: units.len() as u64 })
+        refuse(Refusal::InsufficientStock { available })
     }
 
-    /// Returns the rows that match a filter, each as its section and its number there.
+    /// Returns the rows that a request with this filter can get, each as its section and its number
+    /// there.
     pub(super) fn matching_rows<'a>(
         &'a self,
         filter: &'a UnitFilter,
     ) -> impl Iterator<Item = (&'a Section, usize)> {
+        self.rows_where(filter, UnitSearch::matches)
+    }
+
+    /// Returns the rows that fit a filter, but are on request and not named by it.
+    pub(super) fn withheld_rows<'a>(
+        &'a self,
+        filter: &'a UnitFilter,
+    ) -> impl Iterator<Item = (&'a Section, usize)> {
+        self.rows_where(filter, UnitSearch::passes_over)
+    }
+
+    fn rows_where<'a>(
+        &'a self,
+        filter: &'a UnitFilter,
+        is_wanted: impl Fn(&UnitSearch<'a>, &RankedRow) -> bool,
+    ) -> impl Iterator<Item = (&'a Section, usize)> {
         let search = self.search(filter, 1);
         let rows = self.ranking.all().iter();
-        rows.filter(move |row| search.as_ref().is_some_and(|search| search.matches(row)))
+        rows.filter(move |row| search.as_ref().is_some_and(|search| is_wanted(search, row)))
             .map(|row| (&self.sections[usize::from(row.section)], usize::from(row.row)))
     }
 
@@ -73,12 +103,49 @@ impl Hall {
         let tagged = |name: &'a str| (NameTag::of(Some(name)), name);
         let row = filter.row.as_deref().map(tagged);
         let category = filter.category.as_deref().map(tagged);
-        Some(UnitSearch { hall: self, section, row, category, quantity })
+        let access = RowAccess::Open;
+        let search = UnitSearch { hall: self, section, row, category, access, quantity };
+        let access = if self.has_on_request() { search.named_access() } else { access };
+        Some(UnitSearch { access, ..search })
     }
 }
 
 impl UnitSearch<'_> {
+    /// Returns the access that the most exact field of the filter gives.
+    fn named_access(&self) -> RowAccess {
+        let section = self.section.map(|_| UnitSearch { row: None, category: None, ..*self });
+        let row = self.row.map(|_| UnitSearch { category: None, ..*self });
+        let category = self.category.map(|_| UnitSearch { section: None, row: None, ..*self });
+        if category.is_some_and(|it| it.least_access() != RowAccess::Open)
+            || (planted(Fault::FilterOpensOnRequest) && section.is_some())
+        {
+            return RowAccess::ByRow;
+        }
+        let named = section.into_iter().chain(row);
+        named.map(|it| it.least_access()).max().unwrap_or(RowAccess::Open)
+    }
+
+    /// Returns the least access among the rows that fit the filter.
+    fn least_access(&self) -> RowAccess {
+        let mut least = RowAccess::ByRow;
+        for row in self.hall.ranking.all().iter().filter(|row| self.fits_filter(row)) {
+            least = least.min(row.access);
+            if least == RowAccess::Open {
+                break;
+            }
+        }
+        least
+    }
+
     fn matches(&self, ranked: &RankedRow) -> bool {
+        ranked.access <= self.access && self.fits_filter(ranked)
+    }
+
+    fn passes_over(&self, ranked: &RankedRow) -> bool {
+        ranked.access > self.access && self.fits_filter(ranked)
+    }
+
+    fn fits_filter(&self, ranked: &RankedRow) -> bool {
         let (number, row) = (usize::from(ranked.section), usize::from(ranked.row));
         let section = &self.hall.sections[number];
         self.section.is_none_or(|wanted| wanted == number)
@@ -93,7 +160,7 @@ impl UnitSearch<'_> {
     /// Returns the indexes of the matching rows that fit any of `sizes`, best first.
     fn rows(&self, sizes: GroupSizes) -> impl Iterator<Item = usize> {
         let ranking = &self.hall.ranking;
-        ranking.fitting(sizes).filter(move |at| self.matches(&ranking.all()[*at]))
+        ranking.fitting(sizes, self.access).filter(move |at| self.matches(&ranking.all()[*at]))
     }
 
     /// Returns the free runs of a row and of the following rows of equal rank in its section. Each

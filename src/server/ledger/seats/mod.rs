@@ -9,6 +9,7 @@ mod best;
 mod exchange;
 mod holds;
 mod names;
+pub(crate) mod on_request;
 mod pages;
 pub(crate) mod plan;
 mod ranking;
@@ -28,6 +29,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use self::names::SectionNames;
+use self::on_request::RowAccess;
 use self::plan::SECTION_UNITS_MAX;
 use self::ranking::RowRanking;
 use super::LogIndex;
@@ -52,8 +54,8 @@ impl UnitNumber {
 
 /// The units of a distinct item. The item's only bucket owns them.
 ///
-/// Invariants: `counts` and `ranking` agree with the sections' bitmaps; every unit in a hold's list
-/// exists, which loading verifies.
+/// Invariants: the counts and `ranking` agree with the sections' bitmaps; every unit in a hold's
+/// list exists, which loading verifies.
 #[derive(Debug, Default)]
 pub(super) struct Hall {
     /// In order of creation.
@@ -61,6 +63,8 @@ pub(super) struct Hall {
     names: SectionNames,
     ranking: RowRanking,
     counts: UnitCounts,
+    /// The free units in rows that are on request.
+    free_on_request: u64,
 }
 
 /// The number of units in each state, indexed by [`UnitState`].
@@ -146,6 +150,7 @@ impl Hall {
     fn list(&mut self, numbers: Range<usize>) {
         for section in &self.sections[numbers.clone()] {
             self.counts.iter_mut().zip(section.counts()).for_each(|(sum, count)| *sum += count);
+            self.free_on_request += section.free_on_request();
         }
         self.ranking.insert(numbers, &self.sections);
     }
@@ -154,6 +159,7 @@ impl Hall {
     fn unlist(&mut self, number: usize) {
         let counts = self.sections[number].counts();
         self.counts.iter_mut().zip(counts).for_each(|(sum, count)| *sum -= count);
+        self.free_on_request -= self.sections[number].free_on_request();
         self.ranking.remove(number);
     }
 
@@ -182,11 +188,16 @@ impl Hall {
         for (at, unit) in units.iter().enumerate() {
             let (number, position) = (unit.section(), unit.position());
             let section = &mut self.sections[number];
-            self.counts[section.state(position) as usize] -= 1;
+            let before = section.state(position);
             change(section, position);
-            self.counts[section.state(position) as usize] += 1;
+            let (after, row) = (section.state(position), section.row_at(position));
+            self.counts[before as usize] -= 1;
+            self.counts[after as usize] += 1;
+            if section.access(row) != RowAccess::Open {
+                self.free_on_request += u64::from(after == UnitState::Free);
+                self.free_on_request -= u64::from(before == UnitState::Free);
+            }
             section.changed = index;
-            let row = section.row_at(position);
             let end = UnitNumber::new(number, section.positions(row).end);
             // Units are sorted, so each row is scanned once, after its last change.
             if units.get(at + 1).is_none_or(|next| *next >= end) {

@@ -1,18 +1,52 @@
 //! Stores, erases and loads sections. Each has one page, numbered like the section.
+//!
+//! A page has the fields of schema version 5 by position. A tagged tail follows only if a later
+//! field is set, so other pages keep their bytes and digests.
+
+use serde::{Deserialize, Serialize};
 
 use super::holds::HoldUnits;
+use super::on_request::OnRequest;
 use super::plan::{SECTIONS_MAX, SectionRecord};
 use super::{Hall, Section, UnitShare};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::item::ItemKey;
-use crate::server::ledger::page::value::{self, encode_value_page};
-use crate::server::ledger::page::{PageId, PageKind};
+use crate::server::ledger::page::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::server::ledger::{Ledger, LoadError, LogIndex};
 use crate::server::planted::{Fault, planted};
 
 /// The share of an entry's clean-up budget that erasing a section uses, in records.
 const ERASE_COST: usize = 128;
+
+/// Name, revision, category, resale, rows and blocked units.
+type SectionHead = (String, u64, Option<String>, bool, Vec<u8>, Vec<u64>);
+
+#[derive(Serialize, Deserialize)]
+struct SectionTail {
+    on_request: OnRequest,
+}
+
+impl SectionRecord {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let SectionRecord { name, revision, category, resale, rows, blocked, on_request } = self;
+        value::encode(&(name, revision, category, resale, rows, blocked), out);
+        if !on_request.is_empty() {
+            tagged::encode(&SectionTail { on_request: on_request.clone() }, out);
+        }
+    }
+
+    /// Decodes the body of a page.
+    pub(in crate::server::ledger) fn decode(bytes: &[u8]) -> Option<SectionRecord> {
+        let (head, tail) = value::split::<SectionHead>(bytes)?;
+        let on_request = match tail {
+            [] => OnRequest::default(),
+            tail => tagged::decode::<SectionTail>(tail)?.on_request,
+        };
+        let (name, revision, category, resale, rows, blocked) = head;
+        Some(SectionRecord { name, revision, category, resale, rows, blocked, on_request })
+    }
+}
 
 impl Hall {
     fn record(&self, number: usize) -> Option<&SectionRecord> {
@@ -48,17 +82,20 @@ impl Bucket {
         context.pages.touch(page, || self.encode_section(page.number));
         let hall = self.hall.get_or_insert_default();
         if let Some(old) = hall.record(number) {
-            context.remove_from_digest(page, |out| value::encode(old, out));
+            context.remove_from_digest(page, |out| old.encode(out));
         }
         change(hall, context.index);
         if let Some(new) = hall.record(number) {
-            context.add_to_digest(page, |out| value::encode(new, out));
+            context.add_to_digest(page, |out| new.encode(out));
         }
         self.earmark = hall.blocked();
     }
 
     pub(in crate::server::ledger) fn encode_section(&self, number: u64) -> Option<Vec<u8>> {
-        self.hall.as_ref()?.record(usize::try_from(number).ok()?).map(encode_value_page)
+        let record = self.hall.as_ref()?.record(usize::try_from(number).ok()?)?;
+        let mut page = vec![PAGE_VERSION];
+        record.encode(&mut page);
+        Some(page)
     }
 }
 
@@ -105,7 +142,7 @@ fn load_hall(
             return None;
         }
         let mut section = Section::new(std::mem::take(record)).ok()?;
-        context.add_to_digest(*page, |out| value::encode(&section.record, out));
+        context.add_to_digest(*page, |out| section.record.encode(out));
         section.changed = index;
         sections.push(section);
     }

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::on_request::OnRequest;
+use crate::server::ledger::SchemaVersion;
 use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::put_bytes;
 
@@ -20,7 +22,7 @@ pub(crate) const NAME_BYTES_MAX: usize = 32;
 /// The longest label of a row, in bytes.
 pub(crate) const LABEL_BYTES_MAX: usize = 128;
 
-/// The stored state of a section.
+/// The stored state of a section. `pages.rs` has its encoding in a page.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SectionRecord {
     pub(crate) name: String,
@@ -34,6 +36,15 @@ pub struct SectionRecord {
     pub(crate) rows: Vec<u8>,
     /// One bit per unit.
     pub(crate) blocked: Vec<u64>,
+    #[serde(default)]
+    pub(crate) on_request: OnRequest,
+}
+
+impl SectionRecord {
+    /// Returns the first schema version that has this record.
+    pub(crate) fn since(&self) -> SchemaVersion {
+        if self.on_request.is_empty() { SchemaVersion::FIFTH } else { SchemaVersion::SIXTH }
+    }
 }
 
 /// Units side by side. Rows that share a name are separated by an aisle.

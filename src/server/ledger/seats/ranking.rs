@@ -1,10 +1,12 @@
 //! A hall's rows from best to worst, with the sizes of the groups that fit into each.
 //!
-//! A summary of every [`BLOCK`] rows lets a search skip the part of the hall that is full.
+//! A summary of every [`BLOCK`] rows lets a search skip the part of the hall that is full. It
+//! omits the rows on request, which tend to stay free.
 
 use std::ops::Range;
 
 use super::HOLD_UNITS_MAX;
+use super::on_request::RowAccess;
 use super::section::{NameTag, Section};
 
 /// Rows per summary.
@@ -19,10 +21,11 @@ pub(super) type GroupSizes = u128;
 pub(super) struct RowRanking {
     /// Sorted by [`RankedRow::key`].
     rows: Vec<RankedRow>,
-    /// The union of [`RankedRow::sizes`] over each block.
+    /// The union of [`RankedRow::sizes`] over the open rows of each block.
     blocks: Vec<GroupSizes>,
     /// The key of each block's first row. A search here stays in the CPU cache.
     first_keys: Vec<u64>,
+    has_on_request: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -31,6 +34,7 @@ pub(super) struct RankedRow {
     pub(super) section: u16,
     pub(super) row: u8,
     pub(super) category: NameTag,
+    pub(super) access: RowAccess,
     /// Twice the longest free run, plus 1 if another run is exactly one unit shorter.
     space: u8,
 }
@@ -38,6 +42,10 @@ pub(super) struct RankedRow {
 impl RankedRow {
     fn key(&self) -> u64 {
         sort_key(self.rank, self.section.into(), self.row.into())
+    }
+
+    pub(super) fn has_free_units(&self) -> bool {
+        self.sizes() > 1
     }
 
     fn sizes(&self) -> GroupSizes {
@@ -68,6 +76,10 @@ impl RowRanking {
         self.rows.len()
     }
 
+    pub(super) fn has_on_request(&self) -> bool {
+        self.has_on_request
+    }
+
     /// Adds the rows of the sections with these numbers.
     pub(super) fn insert(&mut self, numbers: Range<usize>, sections: &[Section]) {
         let mut added = Vec::new();
@@ -77,6 +89,7 @@ impl RowRanking {
                 section: number as u16,
                 row: row as u8,
                 category: NameTag::of(section.category(row)),
+                access: section.access(row),
                 space: space_in(section, row),
             }));
         }
@@ -116,10 +129,15 @@ impl RowRanking {
         &self.rows
     }
 
-    /// Returns the indexes in [`RowRanking::all`] of the rows that fit any of `sizes`.
-    pub(super) fn fitting(&self, sizes: GroupSizes) -> impl Iterator<Item = usize> {
+    /// Returns the indexes in [`RowRanking::all`] of the rows that fit any of `sizes`. May omit
+    /// rows that `access` does not open.
+    pub(super) fn fitting(
+        &self,
+        sizes: GroupSizes,
+        access: RowAccess,
+    ) -> impl Iterator<Item = usize> {
         (0..self.blocks.len())
-            .filter(move |block| self.blocks[*block] & sizes != 0)
+            .filter(move |block| self.blocks[*block] & sizes != 0 || access != RowAccess::Open)
             .flat_map(|block| block * BLOCK..self.rows.len().min((block + 1) * BLOCK))
             .filter(move |at| self.rows[*at].sizes() & sizes != 0)
     }
@@ -127,11 +145,14 @@ impl RowRanking {
     fn summarise(&mut self) {
         self.blocks = self.rows.chunks(BLOCK).map(union).collect();
         self.first_keys = self.rows.iter().step_by(BLOCK).map(RankedRow::key).collect();
+        self.has_on_request = self.rows.iter().any(|row| row.access != RowAccess::Open);
     }
 }
 
 fn union(rows: &[RankedRow]) -> GroupSizes {
-    rows.iter().fold(0, |sizes, row| sizes | row.sizes())
+    rows.iter()
+        .filter(|row| row.access == RowAccess::Open)
+        .fold(0, |sizes, row| sizes | row.sizes())
 }
 
 /// Computes [`RankedRow::space`].

@@ -119,7 +119,8 @@ impl Bucket {
             Some(UnitChoice::Best(filter)) => &**filter,
             None => &UnitFilter::default(),
         };
-        if self.sellable(now) < quantity {
+        // The stock check would count the units on request as available to every request.
+        if self.sellable(now) < quantity && hall.free_on_request == 0 {
             return Ok(UnitPlan::Counted);
         }
         if self.has_due(now) && context.sweeps_left > 0 {

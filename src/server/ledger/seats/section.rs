@@ -66,6 +66,8 @@ impl Section {
         check_part("section", Some(&record.name))?;
         check_text("category", record.category.as_deref(), NAME_BYTES_MAX)?;
         let rows = index_rows(&record.rows)?;
+        let rule = "must name rows of the section";
+        require(record.on_request.is_valid(rows.len()), "on_request", rule)?;
         let units = rows.last().map_or(0, |row| usize::from(row.end));
         record.blocked.resize(units.div_ceil(WORD), 0);
         if let Some(last) = record.blocked.last_mut() {

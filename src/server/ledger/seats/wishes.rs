@@ -61,6 +61,21 @@ impl Hall {
         units
     }
 
+    /// Counts the unsold units that a wish passes over because they are on request.
+    pub(in crate::server::ledger) fn withheld(&self, choice: Option<&UnitChoice>) -> u64 {
+        if !self.has_on_request() {
+            return 0;
+        }
+        let filter = match choice {
+            Some(UnitChoice::Named(_)) => return 0,
+            Some(UnitChoice::Best(filter)) => &**filter,
+            None => &UnitFilter::default(),
+        };
+        let rows = self.withheld_rows(filter);
+        let runs = rows.flat_map(|(section, row)| section.unsold_runs(section.positions(row)));
+        runs.map(|run| run.len() as u64).sum()
+    }
+
     /// Finds an order in which all wishes are met: the given one, or else one that begins with the
     /// named units and the wishes that were left without. Returns each wish's index and units.
     fn block_for_all(&mut self, wishes: &[UnitWish<'_>]) -> Option<Vec<(usize, Vec<UnitNumber>)>> {

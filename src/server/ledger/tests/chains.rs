@@ -224,7 +224,7 @@ fn hall() -> Vec<Command> {
     let mut record = SectionRecord { name: "S".into(), resale: true, ..SectionRecord::default() };
     let places = RowPlaces::Numbers { first: 1, last: UNITS, step: 1 };
     RowPlan { places, ..RowPlan::default() }.append_to(&mut record.rows);
-    let set = SetSection { name: name(), record, keeps_blocked: false, if_revision: None };
+    let set = SetSection { name: name(), record, ..SetSection::default() };
     vec![define(0), set.into()]
 }
 

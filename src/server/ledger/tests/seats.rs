@@ -3,9 +3,12 @@
 #[cfg(test)]
 mod model;
 #[cfg(test)]
+mod on_request;
+#[cfg(test)]
 mod rules;
 
 use super::*;
+use crate::server::ledger::seats::on_request::OnRequest;
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::reads::{MapRevision, UnitMap};
 use crate::server::ledger::seats::{Section, UnitChoice, UnitFilter, UnitIds};
@@ -76,7 +79,7 @@ impl Theatre {
 
     fn put(&mut self, record: SectionRecord, if_revision: Option<u64>) -> String {
         let if_revision = if_revision.map(|revision| vec![revision]);
-        let set = SetSection { name: name(), record, keeps_blocked: false, if_revision };
+        let set = SetSection { name: name(), record, if_revision, ..SetSection::default() };
         self.run(set.into())
     }
 
@@ -134,6 +137,10 @@ impl Theatre {
 
     fn holder(&self, unit: &str) -> Option<String> {
         self.shard.ledger.hold_of_unit(name().borrowed(), unit).expect("a unit")?.buyer
+    }
+
+    fn free_on_request(&self) -> Option<u64> {
+        self.shard.ledger.stock_here(name().borrowed())?.1.on_request
     }
 
     fn map(&self, since: Option<MapRevision>) -> UnitMap {

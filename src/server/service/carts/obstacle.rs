@@ -55,24 +55,27 @@ impl Gateway {
         if self.read_local(home, |ledger| ledger.default_region(name).is_none())? {
             return Some(CartObstacle::NoItem);
         }
+        let has_choice = parts.iter().any(|part| part.options.choice.is_some());
         for part in parts {
             let own = part.borrowed();
             let shard = self.local_site(&shards, part).map_or(home, |(site, _)| site.shard);
             let alike = parts.iter().filter(|it| it.region == part.region);
             let quantity = alike.map(|it| it.quantity).fold(0, u64::saturating_add);
-            let sum = (quantity > own.quantity).then_some((PlaceRef { quantity, ..own }, None));
             let is_estimated = estimated.is_some_and(|it| std::ptr::eq(it, *part));
-            let alone = (!is_estimated).then_some((own, part.options.choice.as_ref()));
-            for (place, choice) in alone.into_iter().chain(sum) {
-                let estimate = self.estimate_placement(shard, place, choice);
-                if let Some(estimate) = estimate.filter(|it| it.is_unattainable()) {
-                    return Some(CartObstacle::Stock(estimate));
-                }
+            let choice = part.options.choice.as_ref();
+            let alone = (!is_estimated).then(|| self.estimate_placement(shard, own, choice));
+            let sum = (quantity > own.quantity).then(|| {
+                let sum = self.estimate_placement(shard, PlaceRef { quantity, ..own }, None)?;
+                Some(if has_choice { sum.with_withheld() } else { sum })
+            });
+            let mut estimates = alone.into_iter().chain(sum).flatten();
+            if let Some(estimate) = estimates.find(|it| it.is_unattainable()) {
+                return Some(CartObstacle::Stock(estimate));
             }
         }
         let wishes: Vec<_> = parts.iter().map(|part| part.wish()).collect();
         let is_hopeless = wishes.len() > 1
-            && wishes.iter().any(|wish| wish.choice.is_some())
+            && has_choice
             && self
                 .read_local(home, |it| it.hall_without_holds(name))??
                 .serving_order(&wishes)

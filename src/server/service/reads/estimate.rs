@@ -25,6 +25,8 @@ pub(crate) struct StockEstimate {
     pub(crate) wanted: u64,
     /// Exact when below `wanted`, otherwise a lower bound.
     pub(crate) attainable: u64,
+    /// If `attainable` is too few: the units that would fit, but are on request.
+    pub(crate) withheld: u64,
     /// The room in the buyer's limit, once the buyer's holds have ended.
     pub(crate) allowed: u64,
     pub(crate) is_closed: bool,
@@ -46,6 +48,12 @@ impl StockEstimate {
             self.allowed = self.allowed.saturating_add(if is_own { more } else { 0 });
         }
         self
+    }
+
+    /// Counts the units on request as attainable, for a request that may have named them.
+    pub(in crate::server::service) fn with_withheld(self) -> StockEstimate {
+        let attainable = self.attainable.saturating_add(self.withheld);
+        StockEstimate { attainable, withheld: 0, ..self }
     }
 }
 
@@ -96,7 +104,7 @@ impl Gateway {
             reference: None,
             options: PlaceOptions::none(),
         };
-        self.estimate_placement(shard, place, None)
+        self.estimate_placement(shard, place, None).map(StockEstimate::with_withheld)
     }
 
     /// Reads the local replicas, starting with that of the buyer's bucket.
@@ -106,13 +114,13 @@ impl Gateway {
         place: PlaceRef<'_>,
         choice: Option<&UnitChoice>,
     ) -> Option<StockEstimate> {
-        let Attainable { units, is_closed, is_whole, allowed } =
+        let Attainable { units, withheld, is_closed, is_whole, allowed } =
             self.read_local(shard, |ledger| ledger.attainable(place, choice))??;
         let PlaceRef { name, region, quantity: wanted, .. } = place;
         let attainable =
             if is_whole || units >= wanted { units } else { self.across_buckets(name, region)? };
         let allowed = allowed.unwrap_or(u64::MAX);
-        Some(StockEstimate { wanted, attainable, allowed, is_closed, given_back: 0 })
+        Some(StockEstimate { wanted, attainable, withheld, allowed, is_closed, given_back: 0 })
     }
 
     /// Returns the total of a spread item less its sales and the floors of other regions.

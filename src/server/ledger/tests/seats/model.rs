@@ -13,6 +13,8 @@ struct ModelSeat {
     offset: i64,
     is_gold: bool,
     is_blocked: bool,
+    /// 0 for any request, 1 if only its section is on request, 2 if its row is.
+    mark: u8,
     /// The hold's key and its deadline, which a sale does not have.
     owner: Option<(String, Option<u64>)>,
 }
@@ -26,13 +28,18 @@ impl ModelSeat {
 fn random_hall(random: &mut Random) -> (Theatre, Vec<ModelSeat>) {
     let (mut sections, mut seats) = (Vec::new(), Vec::new());
     let rows_max = [2, 4, 24][random.below(3) as usize];
+    let has_marks = random.below(2) == 0;
     for number in 0..3 {
         let mut record = section(&number.to_string(), &[]);
+        record.on_request.section = has_marks && random.below(4) == 0;
         for at in 1..=1 + random.below(rows_max) as u16 {
             let length = if random.below(24) == 0 { 62 } else { 1 } + random.below(9);
             let focus = (random.below(3) == 0).then(|| random.below(length) as u16);
             let rank = (random.below(2) == 0).then(|| random.below(3) as u16);
             let category = (random.below(3) == 0).then_some("gold");
+            let is_marked = has_marks && random.below(4) < if category.is_some() { 3 } else { 1 };
+            record.on_request.rows.extend(is_marked.then_some(at as u8 - 1));
+            let mark = if is_marked { 2 } else { record.on_request.section.into() };
             RowPlan { focus, rank, category, ..row(&at.to_string(), length as u32) }
                 .append_to(&mut record.rows);
             let (row, length) = (seats.len(), length as i64);
@@ -43,6 +50,7 @@ fn random_hall(random: &mut Random) -> (Theatre, Vec<ModelSeat>) {
                 offset: 2 * place - focus.map_or(length - 1, |focus| 2 * i64::from(focus)),
                 is_gold: category.is_some(),
                 is_blocked: false,
+                mark,
                 owner: None,
             }));
         }
@@ -53,13 +61,20 @@ fn random_hall(random: &mut Random) -> (Theatre, Vec<ModelSeat>) {
 
 /// The rule for the best units, as `docs/seats.md` states it.
 fn best(seats: &[ModelSeat], size: usize, filter: &UnitFilter) -> Option<Vec<usize>> {
+    let has = |seat: &ModelSeat, part, name: &Option<String>| {
+        name.is_none() || seat.id.split('.').nth(part) == name.as_deref()
+    };
+    let in_section = |seat: &ModelSeat| has(seat, 0, &filter.section);
+    let in_row = |seat: &ModelSeat| in_section(seat) && has(seat, 1, &filter.row);
+    let least_mark = |name: &Option<String>, is_named: &dyn Fn(&ModelSeat) -> bool| {
+        let named = seats.iter().filter(|seat| name.is_some() && is_named(seat));
+        named.map(|seat| seat.mark).min().unwrap_or(0)
+    };
+    let opened = least_mark(&filter.section, &in_section)
+        .max(least_mark(&filter.row, &in_row))
+        .max(2 * least_mark(&filter.category, &|seat| seat.is_gold));
     let is_wanted = |seat: &ModelSeat| {
-        let has = |part, name: &Option<String>| {
-            name.is_none() || seat.id.split('.').nth(part) == name.as_deref()
-        };
-        has(0, &filter.section)
-            && has(1, &filter.row)
-            && (seat.is_gold || filter.category.is_none())
+        in_row(seat) && (seat.is_gold || filter.category.is_none()) && seat.mark <= opened
     };
     let mut free: Vec<usize> =
         (0..seats.len()).filter(|at| seats[*at].is_free() && is_wanted(&seats[*at])).collect();
@@ -124,7 +139,7 @@ fn change_one(hall: &mut Theatre, seats: &mut [ModelSeat], key: &str, random: &m
 
 #[test]
 fn unit_is_never_in_two_holds() {
-    for seed in 1..=24_u64 {
+    for seed in 1..=36_u64 {
         let random = &mut Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let (mut hall, mut seats) = random_hall(random);
         for step in 1..=120 {
@@ -134,6 +149,10 @@ fn unit_is_never_in_two_holds() {
             }
             let act = if random.below(3) == 0 { change_one } else { place_some };
             act(&mut hall, &mut seats, &format!("seed {seed}, step {step}"), random);
+            let marks = seats.iter().map(|seat| seat.mark);
+            let drawn = hall.picture();
+            let free = drawn.chars().zip(marks).filter(|(state, mark)| *state == '.' && *mark > 0);
+            assert_eq!(hall.free_on_request().unwrap_or(0), free.count() as u64, "seed {seed}");
             if step % 40 == 0 {
                 hall.run(Command::Advance);
                 let before = (hall.picture(), hall.shard.stock());

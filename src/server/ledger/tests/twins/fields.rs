@@ -170,6 +170,10 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("sold seats", bucket(&|it| it.hall.is_some() && it.stock.sold > 0)),
         ("blocked seats", bucket(&|it| it.hall.is_some() && it.earmark > 0)),
         ("a successor", bucket(&|it| it.records().any(|(_, it)| it.parts.has::<Predecessor>()))),
+        (
+            "seats on request",
+            bucket(&|it| it.hall.as_ref().is_some_and(|it| it.free_on_request() > Some(0))),
+        ),
         ("an unfinished cart or line", !context.carts.unfinished.is_empty()),
         ("a cart's debt on a copy", context.carts.owing.keys().any(|at| at.0.home != shard)),
         ("a bundle", item(StoredItem::is_bundle)),

@@ -386,7 +386,7 @@ impl Market {
         self.at_home(goods, command);
     }
 
-    /// Adds a section, or changes its blocks and ranks.
+    /// Adds a section, or changes its blocks, its ranks and its rows on request.
     fn set_section(&mut self) {
         let (name, resale) = (self.pick(&["A", "B"]).into(), self.chance(2));
         let blocked = vec![(1 << self.below(16)) | (1 << self.below(16))];
@@ -401,7 +401,10 @@ impl Market {
         let hall = self.ledger(Goods::Hall.home()).hall_view(name.borrowed()).expect("the hall");
         let if_revision =
             hall.records().find(|it| it.name == record.name).map(|it| vec![it.revision]);
-        let set = SetSection { name, record, keeps_blocked: false, if_revision };
+        let marks = self.is_sixth.then(|| record.blocked[0].ilog2() % 4);
+        record.on_request.rows.extend(matches!(marks, Some(0 | 1)).then_some(1));
+        let clears_on_request = marks == Some(2);
+        let set = SetSection { name, record, keeps_blocked: false, if_revision, clears_on_request };
         self.at_home(Goods::Hall, Command::from(set));
     }
 

@@ -68,7 +68,7 @@ impl Shop {
         let mut record = SectionRecord { name: "A".into(), resale: true, ..Default::default() };
         RowPlan { places: RowPlaces::Numbers { first: 1, last: 4, step: 1 }, ..RowPlan::default() }
             .append_to(&mut record.rows);
-        let set = SetSection { name: item(0), record, keeps_blocked: false, if_revision: None };
+        let set = SetSection { name: item(0), record, ..SetSection::default() };
         shop.send(0, Command::SetSection(set));
         shop
     }
