@@ -53,8 +53,20 @@ pub(in crate::cli) fn findings(
     lines.join("\n")
 }
 
-/// Describes the result of `--sales`, or the file that it would need.
+/// Describes the result of `--sales` or the file that it would need, and the tracked items.
 pub(super) fn sales_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
+    let mut lines = paid_lines(recovery, has_sales);
+    if recovery.tracked_items() > 0 {
+        lines.push(format!(
+            "{} may have lost shipments, deliveries and counts, so `on_hand` may be wrong. First \
+             repeat the shipments, then count with a new sheet: holdfast item export --count FILE.",
+            counted(recovery.tracked_items(), "tracked item")
+        ));
+    }
+    lines
+}
+
+fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
     if !has_sales {
         return vec![format!(
             "Units whose confirm is lost can sell again. To prevent that, pass the orders paid \
@@ -62,11 +74,14 @@ pub(super) fn sales_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<St
             Timestamp(recovery.unconfirmed_since().0)
         )];
     }
-    let SalesReport { known, confirmed, placed, released, unfit } = recovery.sales();
+    let SalesReport { known, confirmed, placed, shipped, released, unfit } = recovery.sales();
     let mut lines = vec![format!(
         "Paid sales: {known} known, {confirmed} confirmed, {placed} placed again, {} not recorded.",
         unfit.len()
     )];
+    if *shipped > 0 {
+        lines.push(format!("Repeated {}.", counted(*shipped, "lost shipment")));
+    }
     if !released.is_empty() {
         let holds = counted(released.len(), "unpaid hold");
         lines.push(format!("{holds} had to be released for them; --json lists the ids."));
@@ -96,6 +111,7 @@ pub(in crate::cli) fn add_findings(
     report["left"] = json!(recovery.left());
     report["broken_carts"] = json!(recovery.broken_carts());
     report["sales_since"] = json!(Timestamp(recovery.unconfirmed_since().0));
+    report["tracked_items"] = json!(recovery.tracked_items());
     if has_sales {
         report["sales"] = json!(recovery.sales());
     }

@@ -15,19 +15,19 @@ use crate::server::clock::WallClock;
 use crate::server::http::NameRule;
 use crate::server::ledger::seats::HOLD_UNITS_MAX;
 use crate::server::ledger::{ItemName, KeyScope, unquoted};
-use crate::server::offline::recover::PaidSale;
+use crate::server::offline::recover::{PaidSale, SalePredecessor};
 
 const FORMAT: TableFormat = TableFormat {
     required: &["item", "buyer", "key"],
-    optional: &["tenant", "region", "quantity", "seats"],
+    optional: &["tenant", "region", "quantity", "seats", "shipped", "replaces", "returns"],
     effect_of_errors: "nothing was written",
 };
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SalesArg {
     /// A CSV file of paid sales, which are recorded so that their units do not sell again. Columns:
-    /// item, buyer and key as in the placement, quantity or seats, and optionally tenant and
-    /// region. At most 128 MiB and 1,000,000 rows.
+    /// item, buyer and key as in the placement, quantity or seats, and optionally tenant,
+    /// region, shipped, replaces and returns. At most 128 MiB and 1,000,000 rows.
     #[arg(long, value_name = "FILE")]
     sales: Option<PathBuf>,
 }
@@ -66,10 +66,7 @@ fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetEr
     let tenant = name("tenant")?.unwrap_or_else(|| default_tenant.to_owned());
     let key = name("key")?.ok_or_else(|| row.error("key", "is empty: give the placement's key"))?;
     let key = unquoted(&key).unwrap_or(&key).to_owned();
-    let seats = seats_in(row.text("seats").unwrap_or_default());
-    let seats = seats.into_iter().map(|seat| NameRule::Unicode.read(seat.into()).map(String::from));
-    let seats: Vec<String> =
-        seats.collect::<Result<_, _>>().map_err(|rule| row.error("seats", rule))?;
+    let seats = seats_of(row, "seats")?;
     let quantity = match row.text("quantity").filter(|text| !text.is_empty()) {
         Some(text) => cells::number(text, 1, UNITS_MAX).map_err(|it| row.error("quantity", &it))?,
         None if seats.is_empty() => return Err(row.error("quantity", "is needed without `seats`")),
@@ -80,7 +77,43 @@ fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetEr
     }
     let (region, buyer) = (name("region")?, name("buyer")?);
     let scope = KeyScope { name: ItemName { tenant, item: row.item()? }, region, buyer, key };
-    Ok(PaidSale { row: row.number(), scope, quantity, seats })
+    let (shipped, predecessor) = (shipped_of(row, quantity)?, predecessor_of(row)?);
+    Ok(PaidSale { row: row.number(), scope, quantity, seats, shipped, predecessor })
+}
+
+fn shipped_of(row: &TableRow<'_>, quantity: u64) -> Result<u64, SheetError> {
+    let Some(text) = row.text("shipped").filter(|text| !text.is_empty()) else { return Ok(0) };
+    let rule = format!("must be the number of units that have left, from 0 to {quantity}");
+    cells::number(text, 0, quantity).map_err(|_| row.error("shipped", &rule))
+}
+
+fn predecessor_of(row: &TableRow<'_>) -> Result<Option<SalePredecessor>, SheetError> {
+    let cell = |column| row.text(column).filter(|text| !text.is_empty());
+    let (mut returned, mut seats) = (0, Vec::new());
+    if let Some(text) = cell("returns") {
+        if let Ok(units) = cells::number(text, 0, UNITS_MAX) {
+            returned = units;
+        } else {
+            seats = seats_of(row, "returns")?;
+            returned = seats.len() as u64;
+            if seats.len() > HOLD_UNITS_MAX || seats.iter().any(|seat| !seat.contains('.')) {
+                let rule = format!("must be a number of units, or up to {HOLD_UNITS_MAX} seats");
+                return Err(row.error("returns", &rule));
+            }
+        }
+    }
+    match cell("replaces").map(str::parse) {
+        Some(Ok(hold)) => Ok(Some(SalePredecessor { hold, returned, seats })),
+        Some(Err(_)) => Err(row.error("replaces", "must be the id of a hold, as in `hld_3f…`")),
+        None if returned == 0 => Ok(None),
+        None => Err(row.error("returns", "needs the id of the hold that gave back, in `replaces`")),
+    }
+}
+
+fn seats_of(row: &TableRow<'_>, column: &'static str) -> Result<Vec<String>, SheetError> {
+    let seats = seats_in(row.text(column).unwrap_or_default());
+    let seats = seats.into_iter().map(|seat| NameRule::Unicode.read(seat.into()).map(String::from));
+    seats.collect::<Result<_, _>>().map_err(|rule| row.error(column, rule))
 }
 
 /// Splits a list of seats. A space separates only whole ids, because a section's name may have one.
@@ -110,8 +143,13 @@ fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<()
             format!("has more than the {HOLD_UNITS_MAX} seats of one hold, from row {}", first.row);
         return Err(row.error("key", &rule));
     }
+    if other.predecessor.is_some() && first.predecessor != other.predecessor {
+        let rule = format!("must be empty or as in row {}, and so must `returns`", first.row);
+        return Err(row.error("replaces", &rule));
+    }
     first.seats.extend(new);
     first.quantity = first.seats.len() as u64;
+    first.shipped = first.quantity.min(first.shipped + other.shipped);
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use crate::cli::item::sheet::cells::{Delimiter, quoted};
 use crate::server::ledger::events::EventPosition;
 
 /// New columns go last, because spreadsheets refer to columns by position.
-const COLUMNS: [&str; 14] = [
+const COLUMNS: [&str; 16] = [
     "time",
     "event",
     "type",
@@ -22,6 +22,8 @@ const COLUMNS: [&str; 14] = [
     "seats",
     "units_kept",
     "seats_kept",
+    "replaces",
+    "included",
 ];
 
 /// The members of an event that a row needs.
@@ -57,6 +59,9 @@ struct SaleEventHold {
     confirm_reference: Option<String>,
     cart: Option<String>,
     line_count: Option<u64>,
+    replaces: Option<String>,
+    #[serde(default)]
+    included: bool,
     /// The seats that are still sold. Once none is, all that the hold was placed with.
     #[serde(default)]
     units: Vec<String>,
@@ -108,6 +113,8 @@ impl SaleEvent {
             text_cell(changed_seats),
             hold.sold.to_string(),
             text_cell(if hold.sold == 0 { "" } else { &seats }),
+            optional(hold.replaces.as_ref()),
+            text_cell(if hold.included { "yes" } else { "" }),
         ];
         out.push_str(&cells.join(delimiter.as_str()));
         out.push('\n');

@@ -89,6 +89,7 @@ pub use refusal::*;
 pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion};
 pub use shelf::ShelfFigures;
+pub(crate) use shelf::loans::ShelfLoan;
 pub(crate) use waiting::rules::WaitingRules;
 pub(crate) use waiting::{HoldWait, WaitingFigures, WaitingTotals};
 

@@ -110,7 +110,7 @@ impl Ledger {
         if item.record.invariant_broken {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
         }
-        if item.record.mode == Mode::Paused {
+        if item.record.mode == Mode::Paused && !self.context.waives_sale_rules {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Operator });
         }
         Ok(())

@@ -23,6 +23,7 @@ mod reconciliation;
 mod retirement;
 mod roster;
 mod sales;
+mod shelves;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -42,7 +43,7 @@ pub use self::plan::{
 pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
 pub use self::retirement::RetiredDirectory;
-pub use self::sales::{PaidSale, SalesReport, UnfitSale};
+pub use self::sales::{PaidSale, SalePredecessor, SalesReport, UnfitSale};
 use self::source::{SourceDirectory, recover_shard};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
@@ -77,6 +78,7 @@ pub struct ClusterRecovery {
     old: OldCluster,
     node: NodeId,
     unconfirmed_since: UnixMs,
+    tracked_items: usize,
     ledgers: Vec<Ledger>,
 }
 
@@ -206,7 +208,8 @@ impl ClusterRecovery {
             voters: Voters::count(&old.sources, members, &roster),
         };
         let unconfirmed_since = unconfirmed_since(&ledgers, &left.shards);
-        Ok(ClusterRecovery { left, found, old, node, unconfirmed_since, ledgers })
+        let tracked_items = shelves::count_tracked(&ledgers);
+        Ok(ClusterRecovery { left, found, old, node, unconfirmed_since, tracked_items, ledgers })
     }
 
     /// Returns the state that the recovery would preserve.
@@ -237,6 +240,11 @@ impl ClusterRecovery {
     /// Returns the time from which a payment may lack its confirm.
     pub(crate) fn unconfirmed_since(&self) -> UnixMs {
         self.unconfirmed_since
+    }
+
+    /// Returns the number of items that have had a count or an allowance.
+    pub(crate) fn tracked_items(&self) -> usize {
+        self.tracked_items
     }
 
     /// Returns the ledger of each shard.

@@ -12,11 +12,12 @@
 //! | reconcile transfers | |
 //! | set the lost ids aside | only this step reads a clock |
 //! | place the other paid sales | their holds must not get the ids of lost ones |
+//! | repeat their shipments | |
 
 use std::collections::BTreeSet;
 
 use super::sales::{self, PaidSale, SalesReport};
-use super::{ItemWarning, pause, roster, transfers};
+use super::{ItemWarning, pause, roster, shelves, transfers};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::{
@@ -76,8 +77,9 @@ pub(super) fn reconcile_shards(
         set_lost_ids_aside(ledgers, wall.now());
         sales.place_lost(ledgers, &mut broken_carts);
     }
+    let overdrawn = shelves::warnings(ledgers, &sales.overdrawn);
     let sales = sales.into_report();
-    doubts.extend(sales.warnings());
+    doubts.extend(sales.warnings().into_iter().chain(overdrawn));
     for cart in &broken_carts {
         doubts.extend(cart.missing.iter().map(|hold| cart_warning(cart, hold)));
     }

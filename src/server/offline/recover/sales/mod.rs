@@ -14,14 +14,19 @@
 mod bundles;
 mod lookalikes;
 mod placing;
+mod shipments;
+mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use xxhash_rust::xxh3::xxh3_128;
 
 use self::bundles::includes_of;
 use self::lookalikes::lookalikes;
 use self::placing::SalePlacer;
+use self::shipments::Shipment;
+pub use self::successors::SalePredecessor;
 use super::ItemWarning;
 use super::pause::apply_command;
 use crate::server::collect::CollectTree;
@@ -46,6 +51,18 @@ pub struct PaidSale {
     pub quantity: u64,
     /// The ids of those units, if they have names and the shop knows them.
     pub seats: Vec<String>,
+    /// The units that have left.
+    pub shipped: u64,
+    /// The hold that this one has replaced.
+    pub predecessor: Option<SalePredecessor>,
+}
+
+impl PaidSale {
+    /// Returns the key under which the sale is placed if another hold has its own.
+    fn substitute_key(&self) -> String {
+        let text = format!("{} {} {:?}", self.scope.key, self.quantity, self.seats);
+        format!("paid-{:032x}", xxh3_128(text.as_bytes()))
+    }
 }
 
 /// The number of sales with each result.
@@ -57,6 +74,8 @@ pub struct SalesReport {
     pub confirmed: usize,
     /// Sales whose units had to be taken again.
     pub placed: usize,
+    /// Sales whose shipments had to be repeated.
+    pub shipped: usize,
     /// The unpaid holds and carts that were released to free those units.
     pub released: Vec<String>,
     /// The sales that are not recorded, by row.
@@ -93,6 +112,10 @@ pub(super) struct SalesWork<'a> {
     lost: Vec<(PaidSale, Vec<String>)>,
     /// The holds that rows have named exactly.
     claimed: BTreeSet<HoldId>,
+    /// By row.
+    shipments: BTreeMap<usize, Shipment>,
+    /// The tracked items that had too little stock for their sales.
+    pub(super) overdrawn: BTreeSet<ItemName>,
     report: SalesReport,
 }
 
@@ -165,7 +188,8 @@ impl SalesWork<'_> {
         for order in std::mem::take(&mut self.orders) {
             self.compare(ledgers, &order, &orphans);
         }
-        self.lost.sort_by_key(|(sale, _)| sale.row);
+        // A successor may take units of a predecessor that is sold again only now.
+        self.lost.sort_by_key(|(sale, _)| (sale.predecessor.is_some(), sale.row));
         self.refuse_lookalikes(ledgers);
     }
 
@@ -208,6 +232,7 @@ impl SalesWork<'_> {
             let own = hold_of(ledgers, &sale.scope).filter(|(_, hold)| hold.cart().is_none());
             let own = own.as_ref().map(|(_, hold)| &**hold);
             let holds: Vec<_> = parts.iter().filter(|part| part.name == *name).chain(own).collect();
+            self.note_shipment(sale, &holds);
             let sold = holds.iter().copied().filter(|hold| is_sold(hold));
             let rest = sold.fold((*sale).clone(), without);
             let included = includes_of(ledgers, name).iter().map(|part| &part.item);
@@ -239,7 +264,8 @@ impl SalesWork<'_> {
             let (name, region) = (part.name.clone(), Some(part.region.clone()));
             let scope = KeyScope { name, region, ..sales[0].scope.clone() };
             let (row, quantity, seats) = (sales[0].row, part.quantity, seats_of(part).to_vec());
-            self.lost.push((PaidSale { row, scope, quantity, seats }, cart_ids.clone()));
+            let sale = PaidSale { row, scope, quantity, seats, shipped: 0, predecessor: None };
+            self.lost.push((sale, cart_ids.clone()));
         }
     }
 
@@ -248,8 +274,12 @@ impl SalesWork<'_> {
         ledgers.iter_mut().for_each(Ledger::waive_sale_rules);
         let (mut placer, mut repaired) = (SalePlacer::new(ledgers), BTreeSet::new());
         for (sale, cart_ids) in std::mem::take(&mut self.lost) {
-            match placer.place(&sale) {
+            let placed = placer.place(&sale);
+            let borrowers = placer.end_loans();
+            match placed {
                 Ok(()) => {
+                    self.overdrawn.extend(borrowers);
+                    self.note_placed(placer.ledgers, &sale);
                     self.report.placed += 1;
                     let item = Some(sale.scope.name.item);
                     repaired.extend(cart_ids.into_iter().map(|cart| (cart, item.clone())));
@@ -258,6 +288,7 @@ impl SalesWork<'_> {
             }
         }
         self.report.released = placer.released;
+        self.ship_all(ledgers);
         for BrokenCart { cart, missing, .. } in &mut *carts {
             missing.retain(|hold| !repaired.contains(&(cart.clone(), hold.item.clone())));
         }

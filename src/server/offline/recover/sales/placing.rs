@@ -2,18 +2,17 @@
 //!
 //! The lost log had granted the sale, so the rules of its time no longer apply. That log may also
 //! have moved units between buckets and released holds. Free units are therefore fetched from any
-//! bucket, and a hold that is not paid gives way.
+//! bucket, and a hold that is not paid gives way. A tracked item can even borrow units.
 
 use std::collections::BTreeMap;
 
-use xxhash_rust::xxh3::xxh3_128;
-
 use super::bundles::includes_of;
+use super::successors::hold_by_id;
 use super::{OPERATION, PaidSale, confirm, decide, describe, hold_of, unit_ids};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
     Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, ItemName, ItemRef,
-    KeyScope, Ledger, Place, PlaceOptions, Query, Refusal, Release, ShardId, home_shard,
+    KeyScope, Ledger, Place, PlaceOptions, Query, Refusal, Release, ShardId, ShelfLoan, home_shard,
 };
 use crate::server::offline::recover::pause::apply_command;
 use crate::server::offline::recover::transfers;
@@ -25,11 +24,22 @@ pub(super) struct SalePlacer<'a> {
     searched: BTreeMap<(ItemRef, ShardId), Option<HoldId>>,
     /// The ids of the holds and carts that gave way.
     pub(super) released: Vec<String>,
+    /// The stock that tracked items have borrowed for the current sale.
+    loans: Vec<(ShardId, ItemName, ShelfLoan)>,
 }
 
 impl<'a> SalePlacer<'a> {
     pub(super) fn new(ledgers: &'a mut [Ledger]) -> SalePlacer<'a> {
-        SalePlacer { ledgers, searched: BTreeMap::new(), released: Vec::new() }
+        SalePlacer { ledgers, searched: BTreeMap::new(), released: Vec::new(), loans: Vec::new() }
+    }
+
+    /// Takes back the stock that the last sale has borrowed. Returns the items concerned.
+    pub(super) fn end_loans(&mut self) -> Vec<ItemName> {
+        let end = |(shard, name, loan): (ShardId, _, _)| {
+            self.ledgers[usize::from(shard.0)].end_loan(loan);
+            name
+        };
+        self.loans.drain(..).rev().map(end).collect()
     }
 
     /// Records a sale, or returns the reason why it does not fit.
@@ -44,8 +54,7 @@ impl<'a> SalePlacer<'a> {
                 if hold.state == HoldState::Waiting {
                     self.release(shard, &hold);
                 }
-                let text = format!("{} {} {:?}", scope.key, sale.quantity, sale.seats);
-                scope.key = format!("paid-{:032x}", xxh3_128(text.as_bytes()));
+                scope.key = sale.substitute_key();
             }
         }
         let (item, _) = self.owner(&scope)?;
@@ -61,9 +70,14 @@ impl<'a> SalePlacer<'a> {
         }
         let take = |ledgers: &mut [Ledger], shard| match expired {
             Some(hold) => confirm(ledgers, shard, hold, sale),
-            None => sell(ledgers, shard, placement(&scope, sale), sale),
+            None => {
+                let place = sale.succeeding(ledgers, placement(&scope, sale));
+                sell(ledgers, shard, place, sale)
+            }
         };
-        self.with_room(&scope, sale.quantity, take).map(drop)
+        let units =
+            if expired.is_some() { sale.quantity } else { sale.further_units(self.ledgers)? };
+        self.with_room(&scope, units, take).map(drop)
     }
 
     /// Frees units in a key's bucket until `take` succeeds there. Returns that bucket's shard.
@@ -83,6 +97,11 @@ impl<'a> SalePlacer<'a> {
                     | Refusal::SoldOutWithList { .. }
                     | Refusal::InsufficientStock { .. }
             );
+            let home = &mut self.ledgers[usize::from(item.home.0)];
+            if is_short && let Some(loan) = home.lend_stock(name.borrowed(), quantity) {
+                self.loans.push((item.home, name.clone(), loan));
+                continue;
+            }
             let may_fit = if let Refusal::UnitsTaken { units, may_return } = &refusal {
                 *may_return && self.free_seats(item.home, name, units)
             } else {
@@ -158,11 +177,7 @@ impl<'a> SalePlacer<'a> {
     /// Releases a held hold, with the whole cart that it belongs to.
     fn displace(&mut self, shard: ShardId, hold: &HoldView) {
         let cart = hold.facts.as_ref().and_then(|facts| facts.line).map(|line| line.cart);
-        let query = Query::Hold { id: cart.unwrap_or(hold.id), tenant: hold.name.tenant.clone() };
-        let found = (0..).map(ShardId).zip(&*self.ledgers).find_map(|(shard, ledger)| {
-            let Found::Hold(hold) = ledger.run_query(&query) else { return None };
-            Some((shard, hold))
-        });
+        let found = hold_by_id(self.ledgers, cart.unwrap_or(hold.id), &hold.name.tenant);
         let (shard, hold) = found.unwrap_or_else(|| (shard, Box::new(hold.clone())));
         if self.release(shard, &hold) {
             for line in hold.lines() {
