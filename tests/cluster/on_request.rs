@@ -49,7 +49,11 @@ async fn seats_on_request_stay_free_through_any_node_and_a_restart() {
     fleet.start_node(node);
     fleet.wait_ready().await;
     let figures = |stock: &Value| json!([stock["available"], stock["on_request"]]);
-    let stock = async || fleet.read(node, "/v1/items/hall/availability?consistency=leader").await;
+    // `retryable` and `/v1/stock` come from the node's replica. A read of sections waits for it.
+    let stock = async || {
+        fleet.read(node, "/v1/items/hall/sections").await;
+        fleet.read(node, "/v1/items/hall/availability?consistency=leader").await
+    };
     assert_eq!(figures(&stock().await.body), json!([2, 2]));
     assert_on_request(&in_batch(&fleet, node, one).await["problem"], 0, false);
     let wish = json!({"quantity": 1, "category": "wheelchair"});
