@@ -23,6 +23,9 @@ const SALES: &[&str] = &[
     "offer",
     "confirm of a cart",
     "retry of a placement",
+    "hold with a bundle",
+    "successor",
+    "ship",
 ];
 
 const OTHER_FEATURES: &[&str] = &[
@@ -54,6 +57,9 @@ const OTHER_FEATURES: &[&str] = &[
     "raise of a mark",
     "delete and create",
     "handover",
+    "cart with a bundle",
+    "successor of a sale",
+    "count",
 ];
 
 #[tokio::test]
@@ -61,6 +67,7 @@ async fn features_meet_and_keep_their_laws_through_a_recovery() {
     let plan = workload::plan().set("checkpoint.interval_ms", 4_000);
     let (mut fleet, sluices) = Sluices::start(plan).await;
     let mut workload = Workload::start(fleet.all_http()).await;
+    workload.keep_stock().await;
     workload.allow_leaders(&[1, 2, 3]);
     for _ in 0..rounds(1) {
         workload.reach(VERBS_PER_ROUND, &[SALES, OTHER_FEATURES].concat()).await;

@@ -18,6 +18,9 @@ pub(super) const FUTURE: &str = "2200-01-01T00:00:00.000Z";
 /// The first items of the catalog have neither seats nor a list nor a draw. Only the very
 /// first has no limit.
 pub(super) const PLAIN_WARES: usize = 3;
+/// The places of [`kept_wares`] in the catalog. The bundle includes one unit of the tracked item.
+pub(super) const TRACKED: usize = 8;
+pub(super) const BUNDLE: usize = 9;
 /// A counted item has this total when its value is drawn, which admits one buyer in 5,000.
 const TOTAL_AT_DRAW: u64 = 2_000;
 const DRAW_VALUE: &str = "5f0c";
@@ -49,6 +52,10 @@ pub(super) struct Ware {
     pub(super) loosest_limit: Option<u64>,
     /// The totals that the answers to adjustments allow. Usually there is one.
     pub(super) totals: BTreeSet<u64>,
+    /// The wanted totals that a tracked item has had, the present one last.
+    pub(super) wanted: Vec<i64>,
+    /// The name of a bundle's part.
+    part: Option<String>,
     /// The units by which a recovery has reported the item as oversold.
     pub(super) units_over: u64,
     pub(super) is_closed: bool,
@@ -73,22 +80,19 @@ pub(super) fn wares() -> Vec<Ware> {
         ("gala", Shape::Seats, 12, Some(4), true),
     ];
     let ware = |((stem, shape, stock, limit, has_draw), home)| Ware {
-        name: name_on(stem, home),
-        shape,
-        home,
         has_draw,
-        stock,
         limit,
         loosest_limit: limit,
-        totals: BTreeSet::new(),
-        units_over: 0,
-        is_closed: false,
-        draw_key: None,
-        insiders: Vec::new(),
-        mark: 0,
-        holds: Vec::new(),
+        ..Ware::new(stem, shape, home, stock)
     };
     table.into_iter().zip((0..SHARDS).cycle()).map(ware).collect()
+}
+
+/// Returns the items that need schema version 6.
+pub(super) fn kept_wares() -> [Ware; 2] {
+    let mug = Ware::new("mug", Shape::Counted, 2, 24);
+    let set = Ware { part: Some(mug.name.clone()), ..Ware::new("set", Shape::Counted, 0, 24) };
+    [mug, set]
 }
 
 fn name_on(stem: &str, shard: u16) -> String {
@@ -98,6 +102,27 @@ fn name_on(stem: &str, shard: u16) -> String {
 }
 
 impl Ware {
+    fn new(stem: &str, shape: Shape, home: u16, stock: u64) -> Ware {
+        Ware {
+            name: name_on(stem, home),
+            shape,
+            home,
+            has_draw: false,
+            stock,
+            limit: None,
+            loosest_limit: None,
+            totals: BTreeSet::new(),
+            wanted: Vec::new(),
+            part: None,
+            units_over: 0,
+            is_closed: false,
+            draw_key: None,
+            insiders: Vec::new(),
+            mark: 0,
+            holds: Vec::new(),
+        }
+    }
+
     pub(super) fn is_spread(&self) -> bool {
         matches!(self.shape, Shape::Spread | Shape::Regions)
     }
@@ -123,6 +148,9 @@ impl Ware {
         }
         if self.has_draw {
             body["draw"] = json!({"source": "dice"});
+        }
+        if let Some(part) = &self.part {
+            body["includes"] = json!([{"item": part}]);
         }
         Ask::new("PUT", format!("/v1/items/{}", self.name), "define", Some(body))
     }
@@ -167,6 +195,9 @@ impl Market {
             (ware.is_closed, ware.units_over) = (false, 0);
             (ware.has_draw, ware.stock)
         };
+        if at == TRACKED {
+            self.count(&mut link, stock.cast_signed(), 0).await;
+        }
         if has_draw {
             self.draw(&mut link, at).await;
         }
@@ -220,7 +251,8 @@ impl Market {
             // Sales also use up the limits of a draw's insiders.
             let is_sold = (ware.shape == Shape::Seats || ware.has_draw) && sold > 18;
             let is_used_up = ware.is_closed || is_sold || ware.mark > RANGE / 4;
-            (is_used_up, total as i64 - ware.total() as i64)
+            let present = ware.wanted.last().copied().unwrap_or(ware.total() as i64);
+            (is_used_up, total as i64 - present)
         };
         if is_used_up {
             Box::pin(self.replace(at)).await;
@@ -246,6 +278,10 @@ impl Market {
             if matches!(answer.status, 200 | 404) { Ok(()) } else { Err(answer.text) }
         })
         .await;
+        if matches!(at, TRACKED | BUNDLE) {
+            let carts = holds.iter().map(|hold| hold.cart_id().to_owned());
+            self.record.borrow_mut().parted.extend(carts);
+        }
         self.record.borrow_mut().erase(at, &self.name(at));
         self.create(at).await;
         self.note("delete and create");

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Market;
-use super::catalog::{PLAIN_WARES, SECTIONS, Shape};
+use super::catalog::{BUNDLE, PLAIN_WARES, SECTIONS, Shape};
 use super::link::{Ask, DEADLINE_MS, Link};
 use super::record::{Effect, Fate, HoldPhase, Order, SeenHold};
 use crate::harness::{Answer, Dice};
@@ -124,6 +124,7 @@ impl Customer {
             void: Ask::post(format!("/v1/receipts/{key}/void"), &key, scope),
             ask: Ask::post(format!("/v1/items/{item}/holds"), &key, body),
             wares: wares.iter().copied().map(Some).collect(),
+            has_bundle: wares.contains(&BUNDLE),
             fate: Fate::Refused,
         }
     }
@@ -181,7 +182,9 @@ impl Customer {
         for answer in &answers {
             note_placement(market, &order, answer);
             check_parts_together(market, &order, answer);
-            fate = market.take(answer, &Effect::Nothing).map_or(fate, Fate::Placed);
+            // This refusal shows the predecessor, not a hold of the key.
+            let shown = market.take(answer, &Effect::Nothing);
+            fate = shown.filter(|_| answer.slug() != "hold-shipped").map_or(fate, Fate::Placed);
         }
         if !is_settled {
             let void = link.enforce(&order.void).await;
@@ -222,6 +225,15 @@ impl Customer {
         };
         let sold: Vec<_> = parts.iter().filter(|part| own.was_sold() && part.taken() > 0).collect();
         let roll = self.dice.below(100);
+        if market.keeps_stock() && self.dice.chance(25) {
+            let is_single = parts.len() == 1 && (own.taken() > 0 || !own.was_sold());
+            if is_single && (sold.is_empty() || self.dice.chance(50)) {
+                return Box::pin(self.replace(market, link, own)).await;
+            } else if !sold.is_empty() {
+                let part = *self.dice.pick(&sold);
+                return self.ship(market, link, part).await;
+            }
+        }
         let is_over = sold.is_empty() && !matches!(own.state, HoldPhase::Held | HoldPhase::Waiting);
         if (is_over && roll < 70) || (own.was_sold() && roll >= 75) {
             self.open.swap_remove(at);
@@ -251,7 +263,7 @@ impl Customer {
     }
 
     async fn confirm(&mut self, market: &Market, link: &mut Link, hold: &SeenHold) {
-        let is_cart = market.record.borrow().orders[hold.origin().0].wares.len() > 1;
+        let is_cart = market.record.borrow().orders[hold.origin().0].is_cart();
         let is_partial = hold.quantity > 1 && self.dice.chance(if is_cart { 5 } else { 40 });
         let (quantity, reacquire) = (hold.quantity - u64::from(is_partial), self.dice.chance(60));
         let seats = hold.units.as_ref().filter(|_| is_partial).map(|seats| seats[1..].to_vec());
@@ -277,6 +289,42 @@ impl Customer {
         }
     }
 
+    async fn ship(&mut self, market: &Market, link: &mut Link, hold: &SeenHold) {
+        let shipped = if self.dice.chance(50) { 1 } else { hold.taken() };
+        let body = json!({"shipped": shipped});
+        self.change(market, link, hold, ("ship", body), &Effect::Ship { shipped }).await;
+    }
+
+    /// Places a successor for the same buyer. It releases an unsold hold, or returns a sold unit.
+    async fn replace(&mut self, market: &Market, link: &mut Link, old: &SeenHold) {
+        let Some(ware) = market.record.borrow().orders[old.origin().0].wares[0] else { return };
+        let mut order = self.order(market, &[ware], &old.buyer);
+        let body = order.ask.body.as_mut().expect("a placement");
+        let seats: Vec<String> = old.seats().iter().take(1).cloned().collect();
+        if body["region"].is_string() {
+            body["region"] = json!(old.region);
+            order.void.body.as_mut().expect("a scope")["region"] = json!(old.region);
+        } else if body["units"].is_null() && !seats.is_empty() {
+            *body = json!({"buyer": old.buyer, "reference": body["reference"], "units": seats});
+        }
+        let (feature, effect) = if old.was_sold() {
+            body["returns"] = match seats.is_empty() {
+                true => json!({"hold": old.id, "quantity": 1}),
+                false => json!({"hold": old.id, "units": seats}),
+            };
+            ("successor of a sale", Effect::Return { quantity: 1, seats })
+        } else {
+            body["replaces"] = json!(old.id);
+            ("successor", Effect::Release)
+        };
+        let is_placed = self.place(market, link, order).await.is_some();
+        let read = link.read(&format!("/v1/holds/{}", old.id)).await;
+        market.take(&read, if is_placed { &effect } else { &Effect::Nothing });
+        if is_placed {
+            market.note(feature);
+        }
+    }
+
     /// Sends an operation under a new key. Returns whether it succeeded.
     async fn change(
         &mut self,
@@ -288,7 +336,8 @@ impl Customer {
     ) -> bool {
         let key = market.record.borrow_mut().fresh_key();
         let mut ask = Ask::post(format!("/v1/holds/{}/{verb}", hold.id), &key, body);
-        if self.dice.chance(20) {
+        // A shipment takes no key in a batch.
+        if verb != "ship" && self.dice.chance(20) {
             ask = ask.in_batch(&[("op", verb), ("hold", &hold.id)]);
         }
         let is_done = market.operate(link, &hold.id, &ask, effect).await;
@@ -307,7 +356,8 @@ fn check_parts_together(market: &Market, order: &Order, answer: &Answer) {
     let lines = own["lines"].as_array().into_iter().flatten();
     let lines = lines.filter(|line| line["item"] == ware.name && line["region"] == own["region"]);
     let units: u64 = lines.chain([own]).filter_map(|part| part["quantity"].as_u64()).sum();
-    if ware.loosest_limit.is_some_and(|limit| units > limit) {
+    let is_successor = own["replaces"].is_string() || own["returns"].is_object();
+    if !is_successor && ware.loosest_limit.is_some_and(|limit| units > limit) {
         assert!(answer.status >= 300, "a cart is above the limit: {order:?}: {}", answer.text);
         if answer.slug() == "buyer-limit" && answer.body["retry_same_key"] == false {
             market.note("line above the limit");
@@ -335,6 +385,7 @@ fn note_placement(market: &Market, order: &Order, answer: &Answer) {
         ("with a spread item", wares.iter().any(|ware| ware.is_spread())),
         ("with a draw", wares.iter().any(|ware| ware.has_draw)),
         ("with a waiting list", wares.iter().any(|ware| ware.shape == Shape::Waiting)),
+        ("with a bundle", order.has_bundle),
         ("in the list", answer.status == 202),
     ];
     for (feature, _) in features.iter().filter(|(_, is_reached)| *is_reached) {

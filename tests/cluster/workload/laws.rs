@@ -13,6 +13,7 @@ use super::Market;
 use super::catalog::{FUTURE, PAST, Shape, Ware};
 use super::link::Link;
 use super::record::{Effect, Fate, HoldPhase, Order, Record, SeenHold};
+use super::stock_keeping::judge_successors;
 use crate::harness::{Answer, SOON, wait_for};
 
 /// The conditions under which an item has given out units for some time.
@@ -31,7 +32,7 @@ impl Restrictions {
 
     /// Checks every placement, offer and reacquisition between two lists of an item's holds.
     pub(super) fn check(&self, before: &[SeenHold], after: &[SeenHold]) {
-        let before = by_id(before);
+        let (before, listed) = (by_id(before), by_id(after));
         let is_shut = |at: &String| self.shut.as_ref().is_some_and(|shut| shut.contains(at));
         for hold in after {
             let known = before.get(hold.id.as_str());
@@ -41,14 +42,20 @@ impl Restrictions {
             }
             let is_reacquired =
                 hold.was_sold() && known.is_some_and(|known| known.state == HoldPhase::Expired);
-            if known.is_some() && !is_reacquired {
+            // A successor that needs no further unit passes all but a pause, and keeps its seats.
+            let old = hold.replaces.as_deref().and_then(|id| listed.get(id));
+            let is_covered = old.is_some_and(|old| old.quantity >= hold.quantity);
+            if (known.is_some() || is_covered) && !is_reacquired {
                 continue;
             }
             let is_late =
                 if is_reacquired { self.is_always_shut() } else { is_shut(&hold.placed_at) };
             assert!(!is_late, "a grant outside the sale: {hold:?} under {self:?}");
             let is_blocked = hold.seats().iter().any(|seat| self.blocked.contains(seat));
-            assert!(!is_blocked, "a blocked seat was granted: {hold:?} under {self:?}");
+            assert!(
+                !is_blocked || old.is_some(),
+                "a blocked seat was granted: {hold:?} under {self:?}"
+            );
             // A buyer's usage rises only by a grant, so it is at most that after the last grant.
             let is_same = |it: &&SeenHold| it.buyer == hold.buyer && it.region == hold.region;
             let own: Vec<_> = after.iter().filter(is_same).filter(|it| usage(it) > 0).collect();
@@ -95,6 +102,9 @@ impl Market {
                 self.wares[at].borrow_mut().holds = holds;
                 self.judge_sums(link, at).await?;
             }
+            if self.keeps_stock() {
+                self.judge_stock_keeping(link).await?;
+            }
             let record = self.record.borrow();
             record.orders.iter().try_for_each(|(key, order)| judge_order(&record, key, order))
         })
@@ -109,9 +119,13 @@ impl Market {
         let (ware, mut record) = (self.wares[at].borrow(), self.record.borrow_mut());
         let listed = by_id(holds);
         for known in record.holds.values().filter(|hold| hold.item == ware.name) {
-            assert!(listed.contains_key(&*known.id), "an acknowledged hold is gone: {known:?}");
+            let hold = listed.get(&*known.id);
+            assert!(hold.is_some(), "an acknowledged hold is gone: {known:?}");
+            let has_shipments = hold.is_some_and(|hold| hold.shipped == known.shipped);
+            assert!(has_shipments, "other units have shipped: {hold:?}, not {known:?}");
         }
-        for hold in holds {
+        judge_successors(&listed);
+        for hold in holds.iter().filter(|hold| !hold.is_part()) {
             let (key, part) = hold.origin();
             let ordered = record.orders.get(key).and_then(|order| *order.wares.get(part)?);
             assert_eq!(ordered, Some(at), "nobody has ordered {hold:?}");
@@ -130,6 +144,7 @@ impl Market {
         for waiting in holds.iter().filter(|hold| hold.state == HoldPhase::Waiting) {
             let passes = |it: &&SeenHold| {
                 it.taken() > 0
+                    && it.replaces.is_none()
                     && it.quantity >= waiting.quantity
                     && it.placed_at > waiting.placed_at
             };
@@ -174,8 +189,10 @@ impl Market {
             ["total", "available", "held", "sold"].map(|name| audit.number_of(name));
         let listed_sold: u64 = ware.holds.iter().map(|hold| hold.sold).sum();
         let listed_held = ware.holds.iter().map(SeenHold::taken).sum::<u64>() - listed_sold;
+        let listed_shipped: u64 = ware.holds.iter().map(|hold| hold.shipped).sum();
         let is_balanced = audit.body["conserved"] == true && available + held + sold == total;
         let is_right = (held - due, sold) == (listed_held, listed_sold)
+            && audit.body["shipped"].as_u64().unwrap_or(0) == listed_shipped
             && ware.totals.contains(&total)
             && (is_balanced || ware.units_over > 0);
         agrees(is_right, || {
@@ -214,7 +231,7 @@ fn judge_order(record: &Record, key: &str, order: &Order) -> Result<(), String> 
     let own = record.hold_of(key, 0);
     let is_unwanted = matches!(order.fate, Fate::Refused | Fate::Voided);
     // A cart that a line has refused leaves ended holds.
-    let is_harmless = |own: &SeenHold| order.wares.len() > 1 && own.taken() == 0;
+    let is_harmless = |own: &SeenHold| order.is_cart() && own.taken() == 0;
     assert!(!is_unwanted || own.is_none_or(is_harmless), "{order:?} has made {found:?}");
     let is_held = |hold: &&SeenHold| hold.state == HoldPhase::Held;
     let is_whole = found.len() == parts.len();

@@ -11,6 +11,7 @@
 //! | a request of a buyer | `customer.rs` |
 //! | a verb of an operator | `operator.rs` |
 //! | a law | `record.rs` for one hold, `laws.rs` for an item or a cart |
+//! | a count, or a law of bundles or successors | `stock_keeping.rs` |
 
 mod catalog;
 mod customer;
@@ -19,6 +20,7 @@ mod link;
 mod operator;
 mod record;
 mod recovery;
+mod stock_keeping;
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;

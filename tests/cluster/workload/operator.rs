@@ -9,7 +9,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::catalog::{FUTURE, PAST, SECTIONS, Shape, Ware};
+use super::catalog::{FUTURE, PAST, SECTIONS, Shape, TRACKED, Ware};
 use super::laws::Restrictions;
 use super::link::{Ask, Link};
 use super::record::HoldPhase;
@@ -25,6 +25,7 @@ enum Verb {
     ShutWindow,
     ChangeLimit,
     Adjust,
+    Count,
     Block,
     MoveStock,
     HandOver,
@@ -36,12 +37,13 @@ enum Verb {
 type Card = (Verb, fn(&Ware) -> bool);
 
 /// The operator plays all cards in a random order, each on a random item, and then deals again.
-const DECK: [Card; 10] = [
+const DECK: [Card; 11] = [
     (Verb::Pause, |_| true),
     (Verb::ShutWindow, |_| true),
     (Verb::ShutWindow, |ware| ware.shape == Shape::Waiting),
     (Verb::ChangeLimit, |ware| ware.limit.is_some()),
     (Verb::Adjust, |ware| ware.shape != Shape::Seats),
+    (Verb::Count, |ware| !ware.wanted.is_empty()),
     (Verb::Block, |ware| ware.shape == Shape::Seats),
     (Verb::MoveStock, Ware::is_spread),
     (Verb::HandOver, |_| true),
@@ -82,7 +84,10 @@ impl Operator {
     fn deal(&mut self, market: &Market) {
         for (verb, fits) in DECK {
             let wares = (0..market.wares.len()).filter(|at| fits(&market.wares[*at].borrow()));
-            self.deck.push((verb, *self.dice.pick(&wares.collect::<Vec<_>>())));
+            let wares: Vec<usize> = wares.collect();
+            if !wares.is_empty() {
+                self.deck.push((verb, *self.dice.pick(&wares)));
+            }
         }
     }
 
@@ -115,6 +120,10 @@ impl Operator {
             }
             Verb::Adjust => {
                 market.adjust(link, at, *self.dice.pick(&[-3, -2, -1, -1, 2])).await;
+            }
+            Verb::Count => {
+                let spare = *self.dice.pick(&[-3, -1, 2]);
+                market.take_stock(link, STEPS_PER_VERB, spare, *self.dice.pick(&[-2, 0, 5])).await;
             }
             Verb::Block => self.block(market, link, at).await,
             Verb::MoveStock => self.move_stock(market, link, &item).await,
@@ -211,7 +220,13 @@ impl Market {
         let body = json!({"delta": delta, "reason": "recount", "region": region});
         let path = format!("/v1/items/{}/adjustments", self.name(at));
         let answer = link.insist(&Ask::post(path, &key, body)).await;
-        let totals = &mut self.wares[at].borrow_mut().totals;
+        let Ware { totals, wanted, .. } = &mut *self.wares[at].borrow_mut();
+        if at == TRACKED {
+            assert_eq!(answer.status, 200, "a report of the shelf is refused: {answer:?}");
+            wanted.extend(wanted.last().map(|wanted| wanted + delta));
+            *totals = BTreeSet::from([answer.number_of("total")]);
+            return answer;
+        }
         let changed: BTreeSet<u64> =
             totals.iter().filter_map(|total| total.checked_add_signed(delta)).collect();
         if answer.status == 200 {

@@ -28,11 +28,15 @@ pub(super) struct SeenHold {
     pub(super) item: String,
     pub(super) region: String,
     pub(super) buyer: String,
-    /// The order's key, a slash, and the number of the part.
+    /// The order's key, a slash, and the number of the part. Empty for a bundle's part.
+    #[serde(default)]
     pub(super) reference: String,
     pub(super) state: HoldPhase,
     pub(super) quantity: u64,
     pub(super) sold: u64,
+    #[serde(default)]
+    pub(super) shipped: u64,
+    pub(super) replaces: Option<String>,
     pub(super) placed_at: String,
     pub(super) offered_at: Option<String>,
     pub(super) units: Option<Vec<String>>,
@@ -51,6 +55,16 @@ impl SeenHold {
     /// The copy of a line inside a problem omits `cart`, so the reference decides.
     pub(super) fn is_line(&self) -> bool {
         self.origin().1 > 0
+    }
+
+    /// Returns whether the server has added this line for a bundle.
+    pub(super) fn is_part(&self) -> bool {
+        self.reference.is_empty()
+    }
+
+    /// Returns the id of the hold's cart, or its own.
+    pub(super) fn cart_id(&self) -> &str {
+        self.cart.as_ref().unwrap_or(&self.id)
     }
 
     pub(super) fn was_sold(&self) -> bool {
@@ -97,6 +111,7 @@ pub(super) enum Effect {
     Confirm { quantity: u64, seats: Option<Vec<String>>, reacquire: bool },
     Release,
     Return { quantity: u64, seats: Vec<String> },
+    Ship { shipped: u64 },
 }
 
 impl Effect {
@@ -114,7 +129,11 @@ impl Effect {
             Effect::Return { quantity, seats } => {
                 after.was_sold()
                     && after.sold + quantity == before.taken()
+                    && after.sold >= before.shipped
                     && after.seats().iter().all(|seat| !seats.contains(seat))
+            }
+            Effect::Ship { shipped } => {
+                before.may_drift_to(after) && after.shipped == before.shipped.max(*shipped)
             }
         }
     }
@@ -138,7 +157,15 @@ pub(super) struct Order {
     pub(super) void: Ask,
     /// The items of its own hold and of each line, or `None` for one that was deleted.
     pub(super) wares: Vec<Option<usize>>,
+    pub(super) has_bundle: bool,
     pub(super) fate: Fate,
+}
+
+impl Order {
+    /// Returns whether the order has lines, of its own or as a bundle.
+    pub(super) fn is_cart(&self) -> bool {
+        self.wares.len() > 1 || self.has_bundle
+    }
 }
 
 #[derive(Debug, Default)]
@@ -155,6 +182,8 @@ pub(super) struct Record {
     pub(super) gone: BTreeSet<String>,
     /// The keys of the carts that a recovery has listed as broken.
     pub(super) broken: BTreeSet<String>,
+    /// The ids of the carts that have lost a bundle or a part to a deletion or a recovery.
+    pub(super) parted: BTreeSet<String>,
     /// How often each feature was reached.
     pub(super) reached: BTreeMap<String, u64>,
     keys: u64,
@@ -177,6 +206,9 @@ impl Record {
 
     /// Checks an answer about a hold and its lines against the previous one, and stores it.
     pub(super) fn observe(&mut self, mut hold: SeenHold, effect: &Effect) {
+        if hold.is_part() {
+            return;
+        }
         for line in std::mem::take(&mut hold.lines) {
             self.observe(line, &Effect::Nothing);
         }
@@ -193,8 +225,9 @@ impl Record {
                 (HoldPhase::Expired, HoldPhase::Sold) => self.note("reacquire"),
                 _ => {}
             }
-            // The copy of a hold inside a problem omits the seats.
+            // The copy of a hold inside a problem omits the seats and the shipments.
             hold.units = hold.units.or(before.units);
+            hold.shipped = hold.shipped.max(before.shipped);
         }
         self.holds.insert(hold.id.clone(), hold);
     }

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::Workload;
-use super::catalog::{PLAIN_WARES, Shape};
+use super::catalog::{PLAIN_WARES, Shape, TRACKED};
 use super::link::Ask;
 use super::record::{Fate, HoldPhase, Record, SeenHold};
 
@@ -43,12 +43,19 @@ impl Workload {
             let (name, holds) = (market.name(at), market.list(link, at).await);
             let item = link.read(&format!("/v1/items/{name}")).await;
             assert_eq!(item.text_of("state"), "paused", "{}", item.text);
-            recovered.extend(holds.iter().map(|hold| (hold.id.clone(), hold.clone())));
+            let ordered = holds.iter().filter(|hold| !hold.is_part());
+            recovered.extend(ordered.map(|hold| (hold.id.clone(), hold.clone())));
             let mut ware = market.wares[at].borrow_mut();
             // The last adjustments and raises may be lost.
             (ware.totals, ware.mark) = (BTreeSet::from([item.number_of("total")]), 0);
             ware.units_over = doubts_of(report, &name).filter_map(units_over).sum();
             ware.holds = holds;
+        }
+        if market.keeps_stock() {
+            let wanted = market.read_wanted(link).await;
+            let mut ware = market.wares[TRACKED].borrow_mut();
+            assert!(ware.wanted.contains(&wanted), "the recovery has invented a count: {wanted}");
+            ware.wanted.push(wanted);
         }
         let lost = market.record.borrow_mut().continue_from(recovered, safe, report);
         assert!(!lost.is_empty(), "the cuts have lost no hold");
@@ -124,7 +131,7 @@ impl Record {
         for before in safe.0.values() {
             let is_kept = |hold: &SeenHold| match before.state {
                 HoldPhase::Sold | HoldPhase::Returned => {
-                    hold.was_sold() && hold.sold <= before.sold
+                    hold.was_sold() && hold.sold <= before.sold && hold.shipped >= before.shipped
                 }
                 HoldPhase::Released => hold.state == HoldPhase::Released,
                 HoldPhase::Waiting | HoldPhase::Held | HoldPhase::Expired => true,
@@ -137,6 +144,7 @@ impl Record {
             let last = last.unwrap_or_else(|| panic!("the recovery has invented {hold:?}"));
             let is_true_sale = !hold.was_sold() || (last.was_sold() && hold.sold >= last.sold);
             assert!(is_true_sale, "the recovery has invented a sale: {hold:?}, not {last:?}");
+            assert!(hold.shipped <= last.shipped, "the recovery has shipped {hold:?}");
             let is_true_offer = hold.offered_at.is_none() || hold.offered_at == last.offered_at;
             assert!(is_true_offer, "the recovery has made an offer: {hold:?}, not {last:?}");
         }
@@ -146,7 +154,9 @@ impl Record {
             let parts = (0..self.orders[key].wares.len()).filter_map(|at| self.hold_of(key, at));
             let is_sold = |it: &SeenHold| recovered.get(&it.id).is_some_and(SeenHold::was_sold);
             let sold: BTreeSet<bool> = parts.map(is_sold).collect();
-            assert_eq!(sold.len(), 2, "a listed cart is not sold in part: {cart}");
+            let is_split = sold.len() == 2 || self.orders[key].has_bundle;
+            assert!(is_split, "a listed cart is not sold in part: {cart}");
+            self.parted.insert(own.id.clone());
             self.broken.insert(key.to_owned());
         }
         for order in self.orders.values_mut() {
