@@ -3,10 +3,13 @@
 //! `tests/formats/vN.bin` is a data directory of version N (identity, members, log, both page
 //! databases with their seals), without its zero blocks. `vN.json` lists its contents. Never
 //! regenerate them: a build that cannot read them cannot upgrade a running cluster.
-//! `HOLDFAST_MAKE_FORMATS=vN` creates the files of a new version, once.
+//! `HOLDFAST_MAKE_FORMATS=vN` creates the files of a new version, once, and `vN-NAME` those of
+//! further records of that version.
 
 mod backup;
+mod doors;
 mod sales;
+pub(crate) mod shop;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,6 +26,11 @@ const BLOCK: usize = 64;
 
 fn formats() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats")
+}
+
+/// Returns the schema version of a sample.
+fn version_of(name: &str) -> u16 {
+    name[1..].split('-').next().and_then(|number| number.parse().ok()).expect("vN or vN-NAME")
 }
 
 /// Lists the relative paths of all files below a directory.
@@ -176,7 +184,7 @@ async fn make(name: &str) {
         .set("log.segment_bytes", 1 << 20)
         .set("peer.append_bytes_max", 1 << 18)
         .set("checkpoint.interval_ms", 500);
-    let version: u16 = name[1..].trim_end_matches("-sales").parse().expect("a version");
+    let version = version_of(name);
     let mut fleet = start_sample(plan, 1, version).await;
     fleet.put_item("ticket", &json!({"total": 100, "limit_per_buyer": 90})).await;
     let (mut sold, mut tokens) = (Vec::new(), Vec::new());
@@ -211,6 +219,9 @@ async fn make(name: &str) {
             tokens.extend(add_version_5_records(&fleet, round).await);
             sales::add_records(&fleet, round).await;
         }
+        if version >= 6 {
+            Box::pin(shop::add_records(&fleet, round)).await;
+        }
         if round == 0 {
             wait_for("a purged log", SOON, async || {
                 let key = format!("more-{:x}", rand::random::<u32>());
@@ -226,12 +237,14 @@ async fn make(name: &str) {
         ask(&fleet, "/admin/v1/nodes", "k", &invited).await;
     }
     let sales = if version >= 5 { sales::read_back(&fleet).await } else { Value::Null };
+    let reads = if version >= 6 { shop::note_reads(&fleet, 2, true).await } else { Value::Null };
     fleet.terminate(1);
     fleet.wait_exit(1, Duration::from_secs(10)).await;
     let data = fleet.data_dir(1);
     let mut report = contents(&data);
     report["sold"] = json!(sold);
     report["sales"] = sales;
+    report["reads"] = reads;
     report["tokens"] = json!(tokens);
     fs::remove_file(data.join("operator-token")).expect("removed");
     fs::create_dir_all(formats()).expect("a directory");
@@ -296,8 +309,8 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
     if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
         make(&name.into_string().expect("a name")).await;
     }
-    for (name, schema) in [("v1", 1), ("v2", 2), ("v3", 3), ("v4", 4), ("v5", 5), ("v5-sales", 5)] {
-        goes_on(name, schema).await;
+    for name in ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6"] {
+        goes_on(name, version_of(name)).await;
     }
 }
 
@@ -306,6 +319,7 @@ async fn goes_on(name: &str, schema: u16) {
     let sold = report.as_object_mut().expect("an object").remove("sold").expect("sold holds");
     let tokens = report.as_object_mut().expect("an object").remove("tokens").unwrap_or_default();
     let sales = report.as_object_mut().expect("an object").remove("sales");
+    let reads = report.as_object_mut().expect("an object").remove("reads").unwrap_or_default();
     let data = dir.path().join("data");
     assert_eq!(contents(&data), report, "{name}");
     let doctor = holdfast(&["doctor", "--json", &data.display().to_string()]);
@@ -337,13 +351,13 @@ async fn goes_on(name: &str, schema: u16) {
     let audit = fleet.audit("ticket").await;
     assert_eq!(audit.number_of("total"), 110);
     let replayed = &report["replayed"][0];
-    let mut units_sold = audit.number_of("sold");
     if let Some(sales) = sales {
         assert_eq!(sales::read_back(&fleet).await, sales, "{name}");
-        for hall in ["hall-0", "hall-1"] {
-            units_sold += fleet.audit(hall).await.number_of("sold");
-        }
     }
+    shop::check_reads(&fleet, &reads).await;
+    let stock = fleet.read(1, "/v1/stock").await.body;
+    let items = stock["items"].as_array().expect("a list");
+    let units_sold: u64 = items.iter().filter_map(|item| item["sold"].as_u64()).sum();
     assert_eq!(json!(units_sold), replayed["sold"], "{replayed}");
     let placed = ask(&fleet, "/v1/items/ticket/holds", "new", &json!({"quantity": 1})).await;
     assert_eq!(placed["state"], "held");

@@ -2,7 +2,8 @@
 //!
 //! `tests/formats/backup-v5` has a base and a log file of a cluster with two shards and every kind
 //! of record. `backup-v5.json` has the answers of that cluster. [`make`] wrote both, with the first
-//! build that had backups. Never regenerate them: users keep such files for years.
+//! build that had backups. `backup-v6` adds the records of `shop.rs`. Never regenerate them: users
+//! keep such files for years.
 //! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once.
 
 use std::fs;
@@ -10,7 +11,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{
-    add_version_4_records, add_version_5_records, ask, formats, rights, sales, start_sample,
+    add_version_4_records, add_version_5_records, ask, formats, rights, sales, shop, start_sample,
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
@@ -84,6 +85,7 @@ async fn make(name: &str) {
         tokens.extend(add_version_5_records(&fleet, round).await);
         sales::add_records(&fleet, round).await;
         add_spread_records(&fleet, round).await;
+        Box::pin(shop::add_records(&fleet, round)).await;
         match round {
             0 => checkpoint(&fleet, SHARDS).await,
             1 => drop(exits(&fleet, "backup --to backup", 0)),
@@ -92,6 +94,7 @@ async fn make(name: &str) {
     }
     fleet.settle().await;
     let answers = read_back(&fleet).await;
+    let reads = shop::note_reads(&fleet, ROUNDS, false).await;
     Job::follow(&fleet, "").await.stop().await;
     let mut restores = report_of(&fleet, "backup verify backup", 0)["restores"].take();
     restores["age_ms"].take();
@@ -100,7 +103,7 @@ async fn make(name: &str) {
     for file in [".base", ".log"].iter().flat_map(|kind| names_in(&fleet, "backup", kind)) {
         fs::copy(fleet.dir().join("backup").join(&file), dir.join(file)).expect("copied");
     }
-    let known = json!({"restores": restores, "answers": answers, "tokens": tokens});
+    let known = json!({"restores": restores, "answers": answers, "reads": reads, "tokens": tokens});
     let text = serde_json::to_string_pretty(&known).expect("JSON") + "\n";
     fs::write(dir.with_extension("json"), text).expect("written");
 }
@@ -110,7 +113,9 @@ async fn backup_of_each_version_is_restored_to_its_known_contents() {
     if let Ok(name) = std::env::var("HOLDFAST_MAKE_BACKUP") {
         Box::pin(make(&name)).await;
     }
-    Box::pin(is_restored("backup-v5")).await;
+    for name in ["backup-v5", "backup-v6"] {
+        Box::pin(is_restored(name)).await;
+    }
 }
 
 async fn is_restored(name: &str) {
@@ -127,6 +132,7 @@ async fn is_restored(name: &str) {
     assert_eq!([&report["backup"]["logs"], &report["left"]["doubts"]], [&json!(1), &json!([])]);
     serve(&mut fleet, 1, "new").await;
     assert_eq!(read_back(&fleet).await, known["answers"], "{name}");
+    shop::check_reads(&fleet, &known["reads"]).await;
     for kept in known["tokens"].as_array().expect("a list") {
         let token = format!("hft_{}", kept["after_prefix"].as_str().expect("text"));
         if kept["rights"][0].is_null() {

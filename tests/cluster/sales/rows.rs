@@ -149,3 +149,33 @@ async fn read_token_exports_its_own_tenant_into_its_own_directory() {
     books.is_refused(&other, 2, &[".sales-state.json", "\"own\"", "\"other\"", "own directory"]);
     assert_eq!(Accountant::new(&fleet, "theirs").next(&flags[1], "buyer"), ["other"]);
 }
+
+#[tokio::test]
+async fn shipment_makes_no_row_and_exchanges_and_bundles_name_their_links() {
+    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let mut books = Accountant::new(&fleet, "books");
+    Box::pin(crate::formats::shop::add_records(&fleet, 0)).await;
+    books.export("", 0);
+    let rows = books.take();
+    let of = |item: &str| {
+        let show = |row: &super::SalesRow| {
+            let link = if row["replaces"].is_empty() { "" } else { " replaces" };
+            format!(
+                "{} {}{link}{}",
+                row["buyer"],
+                row["units"],
+                row["included"].replace("yes", " part")
+            )
+        };
+        let mut shown: Vec<_> = rows.iter().filter(|row| row["item"] == item).map(show).collect();
+        shown.sort();
+        shown.join(", ")
+    };
+    assert_eq!(of("mug-0"), "ann -1, ann 6");
+    assert_eq!(of("gig-0"), "ann -1 replaces, ann 3 replaces, bob 1 replaces");
+    assert_eq!(of("set-0"), "ann -1, ann 3, bob -1, bob 1");
+    assert_eq!(of("day-0"), "ann -2 part, ann 6 part, bob -1, bob -2 part, bob 1, bob 2 part");
+    for item in ["mug-0", "gig-0", "stalls-0", "day-0", "set-0"] {
+        books.agrees_with_audit(&fleet, item).await;
+    }
+}

@@ -6,3 +6,4 @@ mod copy;
 mod damage;
 mod follow;
 mod sale;
+mod shop;

@@ -1,0 +1,146 @@
+//! At schema version 5, every change of version 6 is refused at every door and leaves no trace.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{ask, start_sample};
+use crate::access::{Call, call};
+use crate::backup::command_in;
+use crate::cart_rules::{hall, in_batch};
+use crate::harness::{Fleet, Plan, finish};
+use crate::sales::{place, sell};
+
+/// A way to ask for one change.
+#[derive(Debug)]
+enum Door {
+    Single(Call),
+    Batch(Value),
+    /// A command line.
+    Verb(String),
+}
+
+impl Door {
+    /// Returns the answer, unless the change was made.
+    async fn refusal(&self, fleet: &Fleet) -> Option<String> {
+        match self {
+            Door::Single(call) => {
+                let answer = call.to(fleet, 1).await;
+                (answer.status >= 300).then_some(answer.text)
+            }
+            Door::Batch(operation) => {
+                let result = in_batch(fleet, 1, operation.clone()).await;
+                (result["status"].as_u64() >= Some(300)).then(|| result.to_string())
+            }
+            Door::Verb(line) => {
+                let finished = finish(&mut command_in(fleet, line));
+                (finished.code != Some(0)).then(|| finished.output())
+            }
+        }
+    }
+}
+
+/// Returns an operation of a batch, or the same as a request of its own.
+fn door(mut operation: Value, key: &str, is_batched: bool) -> Door {
+    let members = operation.as_object_mut().expect("an object");
+    if is_batched {
+        if members["op"] != "ship" {
+            members.insert("key".to_owned(), json!(key));
+        }
+        return Door::Batch(operation);
+    }
+    let mut take = |name| members.remove(name)?.as_str().map(str::to_owned);
+    let line = match (take("op").expect("a verb"), take("item"), take("hold")) {
+        (_, Some(item), _) => format!("POST /v1/items/{item}/holds"),
+        (verb, None, hold) => format!("POST /v1/holds/{}/{verb}", hold.expect("a hold")),
+    };
+    Door::Single(call("", &line).key(key).json(operation))
+}
+
+/// Prepares a hold for each operation on holds, and returns its door.
+async fn changes_of_holds(fleet: &Fleet, is_batched: bool) -> Vec<Door> {
+    let one = || json!({"buyer": "ann", "quantity": 1});
+    let sold = async || sell(fleet, "mug", one()).await["id"].clone();
+    let lines = json!([{"item": "cup", "quantity": 1}]);
+    let cart = sell(fleet, "mug", json!({"buyer": "ann", "quantity": 1, "lines": lines})).await;
+    let held = place(fleet, "mug", one()).await["id"].clone();
+    let seat = sell(fleet, "hall", one()).await;
+    let returns = json!({"hold": sold().await, "quantity": 1});
+    let operations = [
+        json!({"op": "ship", "hold": sold().await}),
+        json!({"op": "return", "hold": sold().await, "restock": false}),
+        json!({"op": "return", "hold": seat["id"], "units": seat["units"], "restock": false}),
+        json!({"op": "return", "hold": cart["id"], "lines": true}),
+        json!({"op": "place", "item": "mug", "buyer": "ann", "quantity": 2, "replaces": held}),
+        json!({"op": "place", "item": "mug", "buyer": "bob", "quantity": 1, "returns": returns}),
+    ];
+    let numbered = operations.into_iter().enumerate();
+    numbered.map(|(n, it)| door(it, &format!("{is_batched}-{n}"), is_batched)).collect()
+}
+
+/// Prepares an item for each change of an item, and returns its door.
+async fn changes_of_items(fleet: &Fleet) -> Vec<Door> {
+    let put = |path, body| Door::Single(call("", &format!("PUT /v1/items/{path}")).json(body));
+    let adjust = |item, body| {
+        let adjust = call("", &format!("POST /v1/items/{item}/adjustments"));
+        Door::Single(adjust.key("k").header("If-Match", "1").json(body))
+    };
+    for item in ["counted", "allowed", "listed", "typed", "plain"] {
+        fleet.put_units(item, 5).await;
+    }
+    let parts = json!([{"item": "cup"}]);
+    vec![
+        adjust("counted", json!({"on_hand": 3, "shipped": 0})),
+        adjust("allowed", json!({"allowance": 3})),
+        put("set", json!({"total": 5, "includes": parts})),
+        put("spread-set", json!({"total": 8, "buckets": 2, "includes": parts})),
+        put("plain", json!({"includes": parts})),
+        put("hall/sections/b", json!({"on_request": true, "rows": [{"numbers": [1, 2]}]})),
+        put("hall/sections/c", json!({"rows": [{"numbers": [1, 2], "on_request": true}]})),
+    ]
+}
+
+/// Prepares a hold for each command that needs one, and returns the doors of the command line.
+async fn verbs(fleet: &Fleet) -> Vec<Door> {
+    let one = || json!({"buyer": "ann", "quantity": 1});
+    let id = |hold: Value| hold["id"].as_str().expect("an id").to_owned();
+    let sold = async || id(sell(fleet, "mug", one()).await);
+    let sheet = "item,on_hand,shipped,revision\nlisted,4,0,1\n";
+    fs::write(fleet.dir().join("count.csv"), sheet).expect("written");
+    let lines = [
+        "item import --count count.csv".to_owned(),
+        "item adjust typed --on-hand 3 --shipped 0 --if-match 1".to_owned(),
+        "item create pack --total 5 --includes cup".to_owned(),
+        format!("hold ship {}", sold().await),
+        format!("hold return {} --no-restock", sold().await),
+        format!("hold place mug --buyer ann --replaces {}", id(place(fleet, "mug", one()).await)),
+        format!("hold place mug --buyer bob --returns {}=1", sold().await),
+    ];
+    lines.into_iter().map(Door::Verb).collect()
+}
+
+#[tokio::test]
+async fn each_change_of_version_6_is_refused_at_version_5_and_made_after_the_upgrade() {
+    let fleet = start_sample(Plan::new(1, 2), 2, 5).await;
+    fleet.put_units("mug", 100).await;
+    fleet.put_units("cup", 100).await;
+    hall(&fleet, "hall", json!({"rows": [{"numbers": [1, 9]}]})).await;
+    let mut doors = Box::pin(changes_of_items(&fleet)).await;
+    doors.extend(Box::pin(verbs(&fleet)).await);
+    for is_batched in [false, true] {
+        doors.extend(Box::pin(changes_of_holds(&fleet, is_batched)).await);
+    }
+    let now = fleet.read(1, "/v1/events?after=now").await;
+    for door in &doors {
+        let refusal = door.refusal(&fleet).await.unwrap_or_default();
+        // An import sees that the figures of a count are missing, and sends none.
+        let causes = ["needs schema version 6", "cannot take counts"];
+        assert!(causes.iter().any(|cause| refusal.contains(cause)), "{door:?}: {refusal}");
+    }
+    let since = fleet.read(1, &format!("/v1/events?after={}", now.text_of("next"))).await;
+    assert_eq!(since.body["events"], json!([]));
+    ask(&fleet, "/admin/v1/cluster/upgrade", "up", &json!({})).await;
+    for door in &doors {
+        assert_eq!(door.refusal(&fleet).await, None, "{door:?}");
+    }
+}
