@@ -1,4 +1,4 @@
-//! A modelled shelf beside a tracked item: sales, expiry, deliveries, and late and repeated
+//! A modelled shelf beside a tracked item: sales, expiry, deliveries, breakage, and late
 //! reports.
 //!
 //! `LAWS_SEED` and `LAWS_CASES` choose the histories.
@@ -153,6 +153,14 @@ impl Warehouse {
                 reference: None,
             }),
             (_, 0) => Command::Return(Return { hold, tenant, key, quantity: Some(1) }),
+            (_, 1) if self.shelf > 0 && self.dice.chance(40) => {
+                self.shelf -= 1;
+                let returned = Return { hold, tenant, key, quantity: Some(1) };
+                let options = ReturnOptions { write_off: true, ..ReturnOptions::default() };
+                self.one(Command::ReturnWith(ReturnWith { returned, units: None, options }));
+                self.orders[at].sold -= 1;
+                return;
+            }
             _ if self.shelf > 0 => {
                 (self.shelf, self.orders[at].left) = (self.shelf - 1, left + 1);
                 let shipped = Some(left + 1);

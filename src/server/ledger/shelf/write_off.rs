@@ -1,5 +1,6 @@
 //! Returns that do not restock: the units leave the sale and never go on sale again.
 
+use super::{Shelf, ShelfChange};
 use crate::server::ledger::cart::RecordAddress;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::seats::UnitShare;
@@ -33,13 +34,15 @@ impl Ledger {
         if units == 0 || planted(Fault::WriteOffRestocks) {
             return answer;
         }
+        let item = (key.home, key.item);
         if let Some(seats) = seats {
             bucket.block_returned(&seats, true, &mut self.context);
-        } else if let Some(shelf) = &mut bucket.stock.shelf {
-            // A lower total would need a new revision, which would fail a count in progress.
-            shelf.excess = shelf.excess.saturating_add(units);
+        } else if let Some(Shelf { allowance, .. }) = bucket.stock.shelf {
+            // The new revision fails an older count, which would put the units back.
+            let wanted = bucket.wanted().saturating_sub_unsigned(units);
+            self.set_shelf(ShelfChange { item, wanted, allowance });
         } else {
-            self.shift_sole_total((key.home, key.item), 0, units);
+            self.shift_sole_total(item, 0, units);
         }
         answer
     }

@@ -150,7 +150,7 @@ pub(crate) async fn start_group_with(
     events: Option<ShardEvents>,
 ) -> Result<Group, StartError> {
     let shard = options.shard;
-    let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options).await?;
+    let loaded = Box::pin(prepare(&log, &checkpoints, &page_worker, &network, &options)).await?;
     let LoadedState { ledger, position, membership } = loaded;
     let settings = options.settings.clone();
     let quiet = quiet_span(&ledger, position);
