@@ -48,7 +48,7 @@ fn return_of_an_older_build_has_no_units_and_exits_4() {
     let (code, message, _) = export(dir.path(), vec![page(10, &[event("hold.returned", 7, 1)])]);
     assert_eq!(code, Some(4), "{message}");
     assert!(message.contains("sales-000001.csv: `units` is empty in 1 row"), "{message}");
-    let row = r#""evt_0000abcd_0-7-0","return","x","default",,"hld_1",,,,,,1,"#;
+    let row = r#""evt_0000abcd_0-7-0","return","x","default",,"hld_1",,,,,,1,,,"#;
     assert!(first_file(dir.path()).trim_end().ends_with(row), "{}", first_file(dir.path()));
 }
 

@@ -19,9 +19,9 @@ pub(crate) async fn count(fleet: &Fleet, item: &str, report: Value) {
     count.gets(200, fleet, node).await;
 }
 
-/// Writes the items `mug`, `gig`, `stalls`, `day` and `set`, each with `-{round}` appended.
+/// Writes the items `mug`, `gig`, `stalls`, `day` and `kit`, each with `-{round}` appended.
 pub(crate) async fn add_records(fleet: &Fleet, round: u32) {
-    let [mug, gig, stalls, day, set] = ITEMS.map(|stem| format!("{stem}-{round}"));
+    let [mug, gig, stalls, day, kit] = ITEMS.map(|stem| format!("{stem}-{round}"));
     fleet.put_units(&mug, 10).await;
     let sold = sell(fleet, &mug, json!({"buyer": "ann", "quantity": 6})).await;
     change(fleet, &sold, "ship", json!({"shipped": 2})).await;
@@ -50,11 +50,11 @@ pub(crate) async fn add_records(fleet: &Fleet, round: u32) {
     change(fleet, &sell(fleet, &stalls, moved).await, "ship", json!({})).await;
 
     fleet.put_units(&day, 20).await;
-    fleet.put_item(&set, &json!({"total": 9, "includes": [{"item": day, "quantity": 2}]})).await;
-    let bundle = sell(fleet, &set, json!({"buyer": "ann", "quantity": 3})).await;
+    fleet.put_item(&kit, &json!({"total": 9, "includes": [{"item": day, "quantity": 2}]})).await;
+    let bundle = sell(fleet, &kit, json!({"buyer": "ann", "quantity": 3})).await;
     change(fleet, &bundle["lines"][0], "ship", json!({"shipped": 1})).await;
     change(fleet, &bundle, "return", json!({"quantity": 1})).await;
-    let order = json!({"buyer": "bob", "quantity": 1, "lines": [{"item": set, "quantity": 1}]});
+    let order = json!({"buyer": "bob", "quantity": 1, "lines": [{"item": kit, "quantity": 1}]});
     change(fleet, &sell(fleet, &day, order).await, "return", json!({"lines": true})).await;
     wait_for("the parts are back", SOON, async || {
         let stock = fleet.read(fleet.running()[0], &format!("/v1/items/{day}/availability")).await;
@@ -63,7 +63,7 @@ pub(crate) async fn add_records(fleet: &Fleet, round: u32) {
     .await;
 }
 
-const ITEMS: [&str; 5] = ["mug", "gig", "stalls", "day", "set"];
+const ITEMS: [&str; 5] = ["mug", "gig", "stalls", "day", "kit"];
 const HOLD_MEMBERS: &str = "id state buyer sold shipped replaces cart included line_count units";
 const STOCK_MEMBERS: &str = "sold shipped on_hand allowance short";
 

@@ -173,9 +173,9 @@ async fn shipment_makes_no_row_and_exchanges_and_bundles_name_their_links() {
     };
     assert_eq!(of("mug-0"), "ann -1, ann 6");
     assert_eq!(of("gig-0"), "ann -1 replaces, ann 3 replaces, bob 1 replaces");
-    assert_eq!(of("set-0"), "ann -1, ann 3, bob -1, bob 1");
+    assert_eq!(of("kit-0"), "ann -1, ann 3, bob -1, bob 1");
     assert_eq!(of("day-0"), "ann -2 part, ann 6 part, bob -1, bob -2 part, bob 1, bob 2 part");
-    for item in ["mug-0", "gig-0", "stalls-0", "day-0", "set-0"] {
+    for item in ["mug-0", "gig-0", "stalls-0", "day-0", "kit-0"] {
         books.agrees_with_audit(&fleet, item).await;
     }
 }
