@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::import::import;
 use crate::scripted::{Scripted, Step, json as answer};
 use crate::with_ledger::{holdfast, json as run, shop};
 
@@ -104,6 +105,20 @@ fn tables_show_the_shelf_only_where_there_is_one() {
     assert!(row(&changes, "operator").ends_with(&["-1", "1", "-2", "operator"]), "{changes}");
     assert_eq!(row(&text(&url, "audit mug", 0), "excess"), ["excess", "6"]);
     assert!(row(&text(&url, "audit", 0), "mug").ends_with(&["1", "6"]));
+}
+
+#[test]
+fn imported_total_does_not_undo_a_count_that_found_too_few() {
+    let url = shop();
+    let revision = run(&url, "item create mug --total 10", 0)["revision"].clone();
+    sell(&url, "mug --quantity 6");
+    run(&url, &format!("item adjust mug --on-hand 2 --shipped 0 --if-match {revision}"), 0);
+    let report = import(&url, &["--update"], "item,total\nmug,7\n", 1);
+    assert!(report["rows"].to_string().contains("would undo that count"), "{report}");
+    assert_eq!(figures(&url, "mug", ["on_hand", "available"]), json!([2, 0]));
+    run(&url, "item adjust mug --delta 4", 0);
+    import(&url, &["--update"], "item,total\nmug,7\n", 0);
+    assert_eq!(figures(&url, "mug", ["on_hand", "available"]), json!([7, 1]));
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn cli_detail(problem: &Problem) -> Option<String> {
         ),
         "hold-confirmed" if text("state") == Some("returned") => {
             "the cart was sold, and its own item was returned. `holdfast hold get` shows the lines \
-             that are still sold; return each by its own id."
+             that are still sold, and `holdfast hold return --lines` returns their unshipped units."
                 .to_owned()
         }
         "hold-confirmed" => "the hold is sold. `holdfast hold return` brings its units back to \
@@ -50,8 +50,8 @@ fn cli_detail(problem: &Problem) -> Option<String> {
             text("expired_at")?
         ),
         "hold-shipped" => "the units have shipped, which is final. `holdfast hold return` without \
-             --quantity takes back the unshipped ones. For a parcel that came back fit for sale, \
-             use `holdfast item adjust --delta`."
+             --quantity takes back the unshipped ones. For counted units that came back fit for \
+             sale, use `holdfast item adjust --delta`."
             .to_owned(),
         "not-replaceable" => {
             format!("{} Nothing was changed.", why_not_replaceable(text("reason")?)?)

@@ -44,7 +44,7 @@ pub(super) async fn of_item(
     if disagreement(row, total, &Value::Null).is_some() || (total >= current && sold > 0) {
         let live = find(client, &availability_path(&row.item)).await?.unwrap_or_default();
         notes.extend(disagreement(row, total, &live));
-        if total >= current && sold > live.count("sold") {
+        if total >= current && sold > live.count("sold") && live.count("short") == 0 {
             notes.push(format!(
                 "has {sold} sold, but the item has sold {}. With a total of {total}, the \
                  difference is on sale again",

@@ -135,12 +135,26 @@ async fn obstacle(
     if from != to && !current.has("buckets") {
         return Ok(Some("it has several regions: use `holdfast item adjust --region`".into()));
     }
-    if to >= from {
+    if to == from {
         return Ok(None);
     }
     let stock = find(client, &availability_path(current.text("item"))).await?.unwrap_or_default();
+    if has_excess(&stock) {
+        return Ok(Some(format!(
+            "its total of {from} includes units that its last count did not find, and a new total \
+             would undo that count: use `holdfast item import --count` or `holdfast item adjust \
+             --delta`"
+        )));
+    }
     let (held, sold) = (stock.count("held"), stock.count("sold"));
     Ok((to < held + sold).then(|| format!("total {to} is less than {held} held plus {sold} sold")))
+}
+
+/// Returns whether promises keep a tracked item's total above what its shelf allows.
+fn has_excess(stock: &Value) -> bool {
+    let figure = |name| i128::from(stock[name].as_i64().unwrap_or(0));
+    stock.has("on_hand")
+        && figure("total") > figure("on_hand") + figure("shipped") + figure("allowance")
 }
 
 async fn create(client: &Client, item: &str, wanted: Value) -> Result<(), CallError> {

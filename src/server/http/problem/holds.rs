@@ -35,15 +35,15 @@ pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
     retryable: false,
     retry_same_key: false,
     explanation: "Only unshipped units can be returned or passed on, because shipping is final. \
-                  When a parcel comes back fit for sale, add its units with a `delta`. Nothing was \
-                  changed.",
+                  When a parcel of counted units comes back fit for sale, add them with a `delta`. \
+                  Nothing was changed.",
 };
 
 pub(super) fn shipped(hold: HoldView) -> HttpError {
     let (sold, shipped) = (hold.sold, hold.shipped());
     let detail = format!(
         "Units sold: {sold}, shipped: {shipped}. Only unshipped units can be returned. When a \
-         parcel comes back fit for sale, add its units with a `delta`."
+         parcel of counted units comes back fit for sale, add them with a `delta`."
     );
     ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into()
 }

@@ -242,7 +242,7 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
         }
         HoldState::Returned if kind == K::HoldConfirmed => {
             "The cart is sold. Its own units were returned, but not all its lines: read the cart \
-             to see them, and return each by its own id, or all with `\"lines\": true`."
+             to see them. `\"lines\": true` returns their unshipped units."
                 .to_owned()
         }
         HoldState::Released | HoldState::Returned => {

@@ -150,7 +150,7 @@ pub(crate) async fn start_group_with(
     events: Option<ShardEvents>,
 ) -> Result<Group, StartError> {
     let shard = options.shard;
-    let loaded = Box::pin(prepare(&log, &checkpoints, &page_worker, &network, &options)).await?;
+    let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options).await?;
     let LoadedState { ledger, position, membership } = loaded;
     let settings = options.settings.clone();
     let quiet = quiet_span(&ledger, position);
@@ -187,9 +187,9 @@ pub(crate) async fn start_group_with(
     let peers = RaftClientFactory::new(network, shard, appended, replica.clone(), throttle.clone());
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
     let (ticks, pacing) = (store.ticks.clone(), peers.pacing.clone());
-    let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine)
-        .await
-        .map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
+    let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine);
+    let raft =
+        Box::pin(raft).await.map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
     let raft = Arc::new(raft);
     ticks.connect(&raft);
     let (context, membership_lock) = (Arc::new(context), Arc::default());
