@@ -111,9 +111,9 @@ node_modules/.package-lock.json: package-lock.json
 	npm ci --no-audit --no-fund
 
 scripts: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## lint and type-check Python, TypeScript and JavaScript
-	$(PYTHON_BIN)/ruff format --check
-	$(PYTHON_BIN)/ruff check
-	$(PYTHON_BIN)/mypy
+	$(PYTHON_BIN)/ruff format --config .ci/ruff.toml --check
+	$(PYTHON_BIN)/ruff check --config .ci/ruff.toml
+	$(PYTHON_BIN)/mypy --config-file .ci/mypy.ini
 	npx eslint .
 	npx tsc --project examples/draw
 	npx tsc --project examples/load
@@ -123,8 +123,8 @@ scripts: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## lint and type-c
 clients: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the clients' shared cases and examples/draw on a real cluster, and certificates by openssl
 	$(CARGO) build --workspace --bins --example client_driver
 	npx tsc --project clients/typescript
-	$(PYTHON_BIN)/pytest --quiet clients/tests tests/operations/test_draw.py
-	$(PYTHON_BIN)/pytest --quiet tests/operations/test_certificates.py
+	$(PYTHON_BIN)/pytest --quiet clients/tests
+	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py
 
 .PHONY: deb test-packages
 PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/release/holdfast)
@@ -174,15 +174,15 @@ target/released/holdfast: | released-source
 		--config profile.dev.package.holdfast.incremental=false
 	cp target/released/debug/holdfast $@
 
-# The released cases use today's conftest.py, which starts the nodes and with CI=true fails a skip.
+# The released cases use today's .ci/clusters.py, which starts the nodes and with CI=true fails a skip.
 test-released: released-source $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
 	@[ -x target/released/holdfast ] || $(MAKE) target/released/holdfast
 	$(RELEASED_TEST) --list | grep ': test$$'
 	$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") \
 		HOLDFAST_RELEASED_BINARY="$(abspath target/released/holdfast)" $(RELEASED_TEST)
 	npx tsc --project target/released/source/clients/typescript
-	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" PYTHONPATH="$(CURDIR)" \
-		$(PYTHON_BIN)/pytest --quiet --noconftest -p conftest target/released/source/clients/tests
+	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" PYTHONPATH="$(CURDIR)/.ci" \
+		$(PYTHON_BIN)/pytest --quiet --noconftest -p clusters target/released/source/clients/tests
 
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast --test tidy

@@ -1,4 +1,4 @@
-"""Real nodes for the pytest suites. The variable BINARY selects another build."""
+"""A pytest plugin with real nodes for all suites. The variable BINARY selects another build."""
 
 import os
 import socket
@@ -23,7 +23,7 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 
 @pytest.fixture(scope="session")
 def binary() -> Path:
-    target = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).parent / "target"))
+    target = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).parent.parent / "target"))
     return Path(os.environ.get("BINARY", target / "debug/holdfast")).resolve()
 
 
