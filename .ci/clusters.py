@@ -28,8 +28,16 @@ def binary() -> Path:
 
 
 @pytest.fixture(scope="module")
+def processes() -> dict[str, subprocess.Popen[bytes]]:
+    """The nodes that `start_cluster` has started, by URL."""
+    return {}
+
+
+@pytest.fixture(scope="module")
 def start_cluster(
-    binary: Path, tmp_path_factory: pytest.TempPathFactory
+    binary: Path,
+    processes: dict[str, subprocess.Popen[bytes]],
+    tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Callable[..., list[str]]]:
     """A function that founds a cluster of three with extra `key=value` settings; returns URLs."""
 
@@ -41,7 +49,9 @@ def start_cluster(
         for n, (http, peer) in enumerate(zip(addresses[:3], addresses[3:], strict=True)):
             keys = [f"node.data_dir=n{n}", f"http.listen={http}", f"peer.listen={peer}", *settings]
             command = [str(binary), "serve", *(f"--set={key}" for key in keys)]
-            running.callback(running.enter_context(subprocess.Popen(command, cwd=folder)).kill)
+            process = running.enter_context(subprocess.Popen(command, cwd=folder))
+            running.callback(process.kill)
+            processes[f"http://{http}"] = process
         urls = [f"http://{http}" for http in addresses[:3]]
         init = [str(binary), "cluster", "init", "--nodes", ",".join(urls)]
         # With `--url` instead, the command would also ask whatever runs on the default port.

@@ -2,43 +2,83 @@
 
 Every retry repeats the same idempotency key. A timeout is never reported as a refusal:
 after an unanswered attempt, `Client.place` voids the key before it says no.
+
+`_BaseClient` has every call and rule, as coroutines that do no I/O themselves. `Client` runs them
+on blocking sockets, without an event loop. `holdfast.aio`, in the package, runs them on asyncio.
 """
 
 from __future__ import annotations
 
+import base64
+import copy
+import functools
 import http.client
+import inspect
 import json
+import logging
 import os
 import random
 import re
 import reprlib
+import socket
 import ssl
 import string
 import threading
 import time
 import uuid
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, fields, replace
-from typing import Any, Literal
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field, fields, replace
+from typing import Any, Concatenate, Literal, ParamSpec, TypedDict, TypeVar, cast
 from urllib.parse import SplitResult, quote, urlsplit
 
 __all__ = [
+    "Adjusted",
+    "Adjustment",
+    "BundlePart",
     "Client",
     "Counted",
     "Done",
+    "DrawSource",
+    "Event",
+    "EventPage",
+    "Events",
     "Held",
     "Hold",
+    "HoldRules",
     "HoldfastError",
+    "Item",
+    "ItemDefinition",
     "Json",
     "Refused",
+    "Region",
     "Response",
+    "Row",
+    "SaleWindow",
+    "Section",
+    "SectionDefinition",
     "Stock",
+    "UnitState",
     "Unknown",
     "Waiting",
+    "WaitingList",
 ]
 
 Json = dict[str, Any]
+UnitState = Literal["free", "held", "sold", "blocked"]
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
 
 _BATCH_MAX = 500
 _BATCHES_IN_FLIGHT = 2
@@ -52,6 +92,10 @@ _STOCK_ITEMS_MAX = 100
 # Many proxies refuse a request line above 8 KiB.
 _QUERY_BYTES_MAX = 7_000
 _IDLE_SECONDS = 30.0
+_CONNECT_SECONDS_MAX = 1.0
+# Many proxies end a request after 30 seconds of silence.
+_FOLLOW_WAIT_MS = 20_000
+_UNIT_STATES: Sequence[UnitState] = ("free", "held", "sold", "blocked")
 # The node answers by the deadline; the answer then needs time to arrive.
 _GRACE_SECONDS = 0.05
 # These refusals hold for every copy of a request, including one that is still in transit.
@@ -121,6 +165,189 @@ class Stock:
     allowance: int | None = None
     short: int | None = None
     limited_by: str | None = None
+
+
+class HoldRules(TypedDict, total=False):
+    """The lifetimes of an item's holds."""
+
+    ttl_ms: int
+    max_ttl_ms: int
+    max_lifetime_ms: int
+    max_extends: int
+
+
+class SaleWindow(TypedDict, total=False):
+    """The period in which holds can be placed, in RFC 3339."""
+
+    opens_at: str
+    closes_at: str
+
+
+class WaitingList(TypedDict, total=False):
+    """How many holds may wait for an item's units, and how long. `{}` has the defaults."""
+
+    max: int
+    longest_ms: int
+
+
+class DrawSource(TypedDict):
+    """Names the public random value that will order an item's buyers."""
+
+    source: str
+
+
+# Python 3.10 lacks `Required`, so each required member has a base class.
+class _WithItem(TypedDict):
+    item: str
+
+
+class BundlePart(_WithItem, total=False):
+    """An item of which each unit of a bundle takes `quantity` units, or one."""
+
+    quantity: int
+
+
+class _WithQuota(TypedDict):
+    quota: int
+
+
+class Region(_WithQuota, total=False):
+    """A region's share of an item."""
+
+    floor: int
+    buckets: int
+
+
+class ItemDefinition(TypedDict, total=False):
+    """An item's rules. A new item needs `total`; later it must be absent or unchanged."""
+
+    total: int
+    limit_per_buyer: int
+    buyer_required: bool
+    hold: HoldRules
+    sale: SaleWindow
+    waiting: WaitingList
+    draw: DrawSource
+    includes: list[BundlePart]
+    buckets: int
+    regions: dict[str, Region]
+    metadata: dict[str, str]
+
+
+@dataclass(frozen=True)
+class Item:
+    """An item's definition and state. `Stock` has its figures."""
+
+    item: str
+    number: int
+    state: Literal["open", "paused", "closed"]
+    total: int
+    revision: int
+    created_at: str
+    default_region: str
+    hold: HoldRules = field(hash=False)
+    regions: dict[str, Region] = field(hash=False)
+    layout: Json = field(hash=False)
+    metadata: dict[str, str] = field(hash=False)
+    limit_per_buyer: int | None = None
+    buyer_required: bool = False
+    sale: SaleWindow | None = field(default=None, hash=False)
+    waiting: WaitingList | None = field(default=None, hash=False)
+    draw: DrawSource | None = field(default=None, hash=False)
+    includes: list[BundlePart] | None = field(default=None, hash=False)
+    paused_reason: str | None = None
+
+
+class Row(TypedDict, total=False):
+    """Units side by side. Give either `names`, or the first and last of the `numbers`."""
+
+    row: str
+    numbers: list[int]
+    step: int
+    names: list[str]
+    category: str
+    rank: int
+    focus: int | str
+    label: str
+    on_request: bool
+
+
+class _WithRows(TypedDict):
+    section: str
+    rows: list[Row]
+
+
+class SectionDefinition(_WithRows, total=False):
+    """A section's name, rows and rules. `blocked` names units without the section: `B.1`."""
+
+    category: str
+    blocked: list[str]
+    resale: bool
+    on_request: bool
+
+
+@dataclass(frozen=True)
+class Section:
+    """A stored section, which has `units` named units."""
+
+    section: str
+    rows: list[Row] = field(hash=False)
+    units: int
+    revision: int
+    category: str | None = None
+    blocked: list[str] | None = field(default=None, hash=False)
+    resale: bool = True
+    on_request: bool = False
+
+
+@dataclass(frozen=True)
+class Adjustment:
+    """A past change of an item's total: by `delta`, to `set_total`, or by a count."""
+
+    at: str
+    reason: str
+    delta: int | None = None
+    set_total: int | None = None
+    region: str | None = None
+    on_hand: int | None = None
+    shipped: int | None = None
+    allowance: int | None = None
+
+
+@dataclass(frozen=True)
+class Event:
+    """One change of the item `subject`. A `hold.*` event has its `data` as `hold` too.
+
+    An event can arrive twice: apply it only if (`revision`, `step`) exceeds the row's last pair.
+    """
+
+    id: str
+    type: str
+    subject: str
+    time: str
+    data: Json = field(hash=False)
+    revision: int
+    step: int
+    hold: Hold | None = None
+
+
+@dataclass(frozen=True)
+class EventPage:
+    """Events, perhaps none, and the cursor after them. `more` is false at the newest change."""
+
+    events: list[Event] = field(hash=False)
+    next: str
+    more: bool
+
+
+@dataclass(frozen=True)
+class Adjusted:
+    """The total was changed. `replayed` is true if an earlier attempt changed it."""
+
+    item: str
+    total: int
+    revision: int
+    replayed: bool
 
 
 @dataclass(frozen=True)
@@ -198,7 +425,10 @@ class Response:
 
 
 class HoldfastError(Exception):
-    """`Client.request` failed. `reason` is a slug, `unavailable` or `outcome-unknown`."""
+    """A read, a change of an item or a `request` failed.
+
+    `reason` is a slug, `unavailable` or `outcome-unknown`.
+    """
 
     def __init__(
         self, reason: str, detail: str, problem: Json, retry_after_s: int | None = None
@@ -247,6 +477,13 @@ class _Call:
     key: str | None = None
     if_match: str | None = None
 
+    def data(self) -> bytes | None:
+        return None if self.body is None else json.dumps(self.body, separators=(",", ":")).encode()
+
+
+# Makes one attempt, which must end by the given time.
+_Sender = Callable[[float], Awaitable[_Attempt]]
+
 
 @dataclass(eq=False)
 class _Queued:
@@ -256,54 +493,9 @@ class _Queued:
     call: _Call
     until: float
     taken: bool = False
-    result: _Attempt | None = None
+    # `None` tells the caller to send the call alone.
+    result: _Attempt | None = _Attempt("unanswered", "the batch was interrupted")
     finished: bool = False
-
-
-class _ProcessState:
-    """The connections, lock and queue of a client, which two processes must never share."""
-
-    def __init__(self, node_count: int) -> None:
-        self.pid: int | None = os.getpid()
-        self.lock = threading.Condition()
-        self.idle: list[list[tuple[float, http.client.HTTPConnection]]]
-        self.idle = [[] for _ in range(node_count)]
-        self.queue: list[_Queued] = []
-        self.in_flight = 0
-        _STATES.add(self)
-
-    def reuse(self, node: int) -> http.client.HTTPConnection | None:
-        with self.lock:
-            while self.idle[node]:
-                since, connection = self.idle[node].pop()
-                if time.monotonic() - since < _IDLE_SECONDS:
-                    return connection
-                connection.close()
-        return None
-
-    def close_idle(self) -> None:
-        closing, self.idle = self.idle, [[] for _ in self.idle]
-        for idle in closing:
-            for _, connection in idle:
-                connection.close()
-
-    def abandon(self) -> None:
-        """Runs in a child, without the lock, whose owner may not exist there.
-
-        Closing a copy of a socket sends nothing, so the parent's connection stays open.
-        """
-        self.pid = None
-        self.close_idle()
-
-
-def _abandon_all() -> None:
-    for state in list(_STATES):
-        state.abandon()
-
-
-_STATES: weakref.WeakSet[_ProcessState] = weakref.WeakSet()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_abandon_all)
 
 
 def _classify(
@@ -331,15 +523,49 @@ def _classify(
     return _Attempt("refused", detail, body, slug or f"http-{status}")
 
 
-def _known(kind: type[Hold | Stock | Counted], body: Json) -> Json:
-    """Returns the members of an answer that the class has. A newer node may send more."""
-    return {f.name: body[f.name] for f in fields(kind) if f.name in body}
+def _answer(status: int, text: bytes, header: Callable[[str], str | None]) -> _Attempt:
+    try:
+        body = json.loads(text)
+    except ValueError:
+        body = None
+    body = body if isinstance(body, dict) else None
+    replayed = header("idempotent-replayed") == "true"
+    return _classify(status, body, replayed, header("retry-after") or "", header("etag"))
+
+
+def _typed(kind: type[_T], body: Json, **more: object) -> _T:
+    """Builds a dataclass from the members of an answer that it has. A newer node may send more."""
+    known = {f.name: body[f.name] for f in fields(cast(Any, kind)) if f.name in body}
+    return kind(**known | more)
 
 
 def _hold(body: Json) -> Hold:
     if "lines" in body:
         body = body | {"lines": [_hold(line) for line in body["lines"]]}
-    return Hold(**_known(Hold, body))
+    return _typed(Hold, body)
+
+
+def _event(body: Json) -> Event:
+    data = body["data"]
+    hold = _hold(data) if body["type"].startswith("hold.") else None
+    return _typed(Event, body, revision=data["revision"], step=data["step"], hold=hold)
+
+
+def _unit_names(section: Section) -> Iterator[str]:
+    """Lists a section's units in the order of the map."""
+    for row in section.rows:
+        prefix = f"{section.section}.{row['row']}" if "row" in row else section.section
+        places: Iterable[object] = row.get("names", [])
+        if "numbers" in row:
+            first, last = row["numbers"]
+            direction = 1 if first <= last else -1
+            places = range(first, last + direction, direction * row.get("step", 1))
+        yield from (f"{prefix}.{place}" for place in places)
+
+
+def _unit_states(encoded: str) -> Iterator[UnitState]:
+    packed = base64.urlsafe_b64decode(encoded + "=" * (-len(encoded) % 4))
+    return (_UNIT_STATES[byte >> shift & 3] for byte in packed for shift in (6, 4, 2, 0))
 
 
 def _may_be_sold(cart: Json) -> bool:
@@ -477,6 +703,21 @@ def _segment(name: str, value: object) -> str:
     return segment.replace(".", "%2E") if segment in (".", "..") else segment
 
 
+def _item_path(item: str) -> str:
+    return f"/v1/items/{_segment('item', item)}"
+
+
+def _query(parameters: Mapping[str, object]) -> str:
+    pairs = ((name, _query_value(name, value)) for name, value in parameters.items())
+    return "&".join(f"{quote(name)}={quote(value, safe='')}" for name, value in pairs)
+
+
+def _dict(name: str, value: object) -> Json:
+    if not isinstance(value, Mapping):
+        raise TypeError(_wrong(name, "a dict", value))
+    return dict(value)
+
+
 def _check_path(path: str) -> str:
     """Returns the path with its spaces and its characters beyond ASCII percent-encoded."""
     route = _text("path", path).partition("?")[0]
@@ -515,14 +756,8 @@ def _node_url(text: str) -> SplitResult:
     return url
 
 
-class Client:
-    """A connection to one cluster. Threads may share it, and it may be used after a fork.
-
-    `timeout` bounds a whole call and `attempt_timeout` one attempt, both in seconds.
-    `ca_file` names the PEM file of a private certificate authority.
-    Methods raise `TypeError` or `ValueError`, before any request, for a value that cannot be sent
-    as it is meant. A key is 1 to 128 printable ASCII characters.
-    """
+class _BaseClient(ABC):
+    """The calls and their rules. A subclass supplies the connections and the waiting."""
 
     def __init__(
         self,
@@ -550,9 +785,26 @@ class Client:
         attempt_timeout = _seconds("attempt_timeout", attempt_timeout)
         self._attempt_timeout = min(attempt_timeout, _ATTEMPT_SECONDS_MAX)
         self._current = 0
-        self._state = _ProcessState(len(self._nodes))
+        self._reset()
 
-    def place(
+    @abstractmethod
+    def _reset(self) -> None:
+        """Gives the client an empty queue and no connections."""
+
+    @abstractmethod
+    async def _transmit(
+        self, node: int, call: _Call, headers: Mapping[str, str], until: float
+    ) -> _Attempt:
+        """Sends a request at most once. A failure is `retry` only if nothing was sent."""
+
+    @abstractmethod
+    async def _join_batch(self, own: _Queued) -> bool:
+        """Waits until `_send_batch` has sent `own`. Returns false if it never will."""
+
+    @abstractmethod
+    async def _sleep(self, seconds: float) -> None: ...
+
+    async def place(
         self,
         item: str,
         quantity: int | None = None,
@@ -590,9 +842,9 @@ class Client:
         terms |= _members(adjacent=adjacent, ttl_ms=ttl_ms, reference=reference, lines=lines)
         if not terms.get("lines"):
             terms.pop("lines", None)
-        return self._place(item, key, _members(buyer=buyer, region=region), terms, again)
+        return await self._place(item, key, _members(buyer=buyer, region=region), terms, again)
 
-    def place_or_wait(
+    async def place_or_wait(
         self,
         item: str,
         quantity: int = 1,
@@ -612,16 +864,16 @@ class Client:
         terms = _selection(quantity=quantity, ttl_ms=ttl_ms, reference=reference)
         terms["wait_ms"] = _integer("wait_ms", wait_ms)
         scope = _members(buyer=_text("buyer", buyer), region=region)
-        placed = self._place(item, key, scope, terms, again)
+        placed = await self._place(item, key, scope, terms, again)
         if isinstance(placed, Held) and placed.hold.state == "waiting":
             return Waiting(placed.hold, placed.replayed)
         return placed
 
-    def _place(
+    async def _place(
         self, item: str, key: str, scope: Json, terms: Json, again: bool
     ) -> Held | Refused | Unknown:
         body = terms | scope
-        path = f"/v1/items/{_segment('item', item)}/holds"
+        path = f"{_item_path(item)}/holds"
         call = _Call("POST", path, body, _check_header("key", key))
         operation = {"op": "place", "key": key, "item": item} | body
         is_cart = "lines" in body
@@ -630,21 +882,23 @@ class Client:
         deadline = time.monotonic() + self._timeout
         time_to_void = min(self._timeout / 4, 1.0)
         early = _early_refusal(body)
-        last, doubt = (early, False) if early else self._retry(attempt, deadline - time_to_void)
+        last, doubt = (
+            (early, False) if early else await self._retry(attempt, deadline - time_to_void)
+        )
         if is_cart:
-            last = self._review_returned(last, deadline, has_lines=True)
+            last = await self._review_returned(last, deadline, has_lines=True)
         if last.kind == "ok":
             return Held(_hold(last.body), last.replayed)
         if not (doubt or again) or last.is_final() or last.slug == "hold-expired":
             return last.refusal()
 
         path = f"/v1/receipts/{_segment('key', key)}/void"
-        void, _ = self._call(_Call("POST", path, scope | {"item": item}, key), deadline)
+        void, _ = await self._call(_Call("POST", path, scope | {"item": item}, key), deadline)
         if void.kind == "ok" and (found := void.body.get("hold")):
             live = {"held", "sold"} | ({"waiting"} if "wait_ms" in body else set())
             if (is_cart or found.get("line_count")) and found["state"] in live | {"returned"}:
                 # A receipt omits a cart's lines.
-                found = self._read_hold(found, deadline) or found
+                found = await self._read_hold(found, deadline) or found
                 if _may_be_sold(found):
                     live.add("returned")
             hold = _hold(found)
@@ -660,7 +914,7 @@ class Client:
             return replace(last, body=problem, detail=detail).refusal()
         return Unknown(key, f"{last.detail}; the void failed too: {void.detail}")
 
-    def confirm(
+    async def confirm(
         self,
         hold_id: str,
         *,
@@ -673,21 +927,21 @@ class Client:
     ) -> Done | Refused | Unknown:
         """Sells a hold, or some of its units. Refund nothing while the result is unknown."""
         body = _members(quantity=quantity, units=units, reacquire=reacquire, reference=reference)
-        return self._change(hold_id, "confirm", body, key, again)
+        return await self._change(hold_id, "confirm", body, key, again)
 
-    def extend(
+    async def extend(
         self, hold_id: str, *, key: str, ttl_ms: int | None = None, again: bool = False
     ) -> Done | Refused | Unknown:
         """Moves a hold's deadline to `ttl_ms` from now."""
-        return self._change(hold_id, "extend", _members(ttl_ms=ttl_ms), key, again)
+        return await self._change(hold_id, "extend", _members(ttl_ms=ttl_ms), key, again)
 
-    def release(
+    async def release(
         self, hold_id: str, *, key: str, reason: str | None = None, again: bool = False
     ) -> Done | Refused | Unknown:
         """Gives a hold's units back."""
-        return self._change(hold_id, "release", _members(reason=reason), key, again)
+        return await self._change(hold_id, "release", _members(reason=reason), key, again)
 
-    def return_units(
+    async def return_units(
         self,
         hold_id: str,
         *,
@@ -708,9 +962,9 @@ class Client:
             body["restock"] = False
         if _flag("lines", lines):
             body["lines"] = True
-        return self._change(hold_id, "return", body, key, again)
+        return await self._change(hold_id, "return", body, key, again)
 
-    def ship(self, hold_id: str, *, shipped: int | None = None) -> Done | Refused | Unknown:
+    async def ship(self, hold_id: str, *, shipped: int | None = None) -> Done | Refused | Unknown:
         """Reports that sold units have left the shelf, for good. The call is safe to repeat.
 
         `shipped` is the hold's running total, and defaults to all its sold units.
@@ -719,18 +973,18 @@ class Client:
         call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         deadline = time.monotonic() + self._timeout
         attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
-        last, doubt = self._retry(attempt, deadline)
-        return self._changed(call, last, doubt, deadline)
+        last, doubt = await self._retry(attempt, deadline)
+        return await self._changed(call, last, doubt, deadline)
 
-    def stock(self, items: Iterable[str]) -> dict[str, Stock]:
+    async def stock(self, items: Iterable[str]) -> dict[str, Stock]:
         """Reads the figures of any number of items, by name. Raises `HoldfastError`.
 
         Unknown items are left out. The figures are one node's, and may lag by a moment.
         """
-        pages = [self.request("GET", f"/v1/stock?{query}") for query in _stock_queries(items)]
-        return {row["item"]: Stock(**_known(Stock, row)) for it in pages for row in it["items"]}
+        pages = [await self.request("GET", f"/v1/stock?{query}") for query in _stock_queries(items)]
+        return {row["item"]: _typed(Stock, row) for it in pages for row in it["items"]}
 
-    def count(
+    async def count(
         self,
         row: Stock,
         on_hand: int,
@@ -747,9 +1001,11 @@ class Client:
         """
         body = {"on_hand": _integer("on_hand", on_hand)}
         body["shipped"] = _integer("row.shipped", _row(row).shipped)
-        return self._adjust(row, body | _members(allowance=allowance, reason=reason), key, again)
+        return await self._report(
+            row, body | _members(allowance=allowance, reason=reason), key, again
+        )
 
-    def set_allowance(
+    async def set_allowance(
         self,
         row: Stock,
         allowance: int,
@@ -760,45 +1016,194 @@ class Client:
     ) -> Counted | Refused | Unknown:
         """Sells this many units beyond the shelf. A negative allowance is safety stock."""
         body = {"allowance": _integer("allowance", allowance)} | _members(reason=reason)
-        return self._adjust(_row(row), body, key, again)
+        return await self._report(_row(row), body, key, again)
 
-    def _adjust(self, row: Stock, body: Json, key: str, again: bool) -> Counted | Refused | Unknown:
-        path = f"/v1/items/{_segment('row.item', row.item)}/adjustments"
-        if_match = _entity_tag(_integer("row.revision", row.revision))
+    async def _report(
+        self, row: Stock, body: Json, key: str, again: bool
+    ) -> Counted | Refused | Unknown:
+        item, revision = _text("row.item", row.item), _integer("row.revision", row.revision)
+        return await self._adjust(Counted, item, body, key, revision, again)
+
+    async def adjust(
+        self,
+        item: str,
+        delta: int,
+        *,
+        key: str,
+        reason: str,
+        region: str | None = None,
+        again: bool = False,
+    ) -> Adjusted | Refused | Unknown:
+        """Adds units to an item's total, or removes them. The quota of `region` changes with it."""
+        body = {"delta": _integer("delta", delta), "reason": _text("reason", reason)}
+        return await self._adjust(Adjusted, item, body | _members(region=region), key, None, again)
+
+    async def set_total(
+        self,
+        item: str,
+        total: int,
+        *,
+        revision: int,
+        key: str,
+        reason: str | None = None,
+        again: bool = False,
+    ) -> Adjusted | Refused | Unknown:
+        """Sets the total, which includes all sold units, if the item still has `revision`."""
+        body = {"set_total": _integer("total", total)} | _members(reason=reason)
+        return await self._adjust(Adjusted, item, body, key, _integer("revision", revision), again)
+
+    async def _adjust(
+        self, kind: type[_T], item: str, body: Json, key: str, revision: int | None, again: bool
+    ) -> _T | Refused | Unknown:
+        path = f"{_item_path(item)}/adjustments"
+        if_match = None if revision is None else _entity_tag(revision)
         call = _Call("POST", path, body, _check_header("key", key), if_match)
         early = _early_refusal(body)
         last, doubt = (
-            (early, False) if early else self._call(call, time.monotonic() + self._timeout)
+            (early, False) if early else await self._call(call, time.monotonic() + self._timeout)
         )
         if last.kind == "ok":
-            return Counted(**_known(Counted, last.body), replayed=last.replayed)
+            return _typed(kind, last.body, replayed=last.replayed)
         # A revision never comes back.
         final = last.is_final() or last.slug == "revision-mismatch"
         return Unknown(key, last.detail) if (doubt or again) and not final else last.refusal()
 
-    def holds_of(self, buyer: str, *, state: str | None = None) -> Iterator[Hold]:
-        """Lists a buyer's holds on all items, fetching page after page. Raises `HoldfastError`."""
-        return map(_hold, self.walk("holds", buyer=_text("buyer", buyer), **_members(state=state)))
+    async def get_hold(self, hold_id: str) -> Hold | None:
+        """Reads a hold; `None` if there is none. Raises `HoldfastError`."""
+        found = await self._find(f"/v1/holds/{_segment('hold_id', hold_id)}")
+        return None if found is None else _hold(found)
 
-    def availability(self, item: str, *, linearizable: bool = False) -> Json:
+    async def get_item(self, item: str) -> Item | None:
+        """Reads an item; `None` if there is none. Raises `HoldfastError`."""
+        found = await self._find(_item_path(item))
+        return None if found is None else _typed(Item, found)
+
+    async def _find(self, path: str) -> Json | None:
+        try:
+            return await self.request("GET", path)
+        except HoldfastError as error:
+            # The 404 of a proxy is `http-404`, and says nothing about the cluster.
+            if error.reason == "not-found":
+                return None
+            raise
+
+    async def put_item(
+        self, item: str, definition: ItemDefinition, *, if_match: int | str | None = None
+    ) -> Item:
+        """Creates an item or replaces all its rules. Raises `HoldfastError`.
+
+        An omitted rule gets its default. `if_match` is the `revision` that the item must have.
+        """
+        body = _dict("definition", definition)
+        return _typed(Item, await self.request("PUT", _item_path(item), body, if_match=if_match))
+
+    async def pause_item(self, item: str) -> Item:
+        """Stops new holds until `resume_item`. Raises `HoldfastError`."""
+        return _typed(Item, await self.request("POST", f"{_item_path(item)}/pause"))
+
+    async def resume_item(self, item: str) -> Item:
+        """Opens a paused item. Raises `HoldfastError`."""
+        return _typed(Item, await self.request("POST", f"{_item_path(item)}/resume"))
+
+    async def close_item(self, item: str) -> Item:
+        """Stops new holds for good, and keeps the sales. Raises `HoldfastError`."""
+        return _typed(Item, await self.request("POST", f"{_item_path(item)}/close"))
+
+    async def delete_item(self, item: str, *, if_match: int | str | None = None) -> None:
+        """Erases an item that has no open holds, with its sales. Raises `HoldfastError`."""
+        await self.request("DELETE", _item_path(item), if_match=if_match)
+
+    async def put_section(
+        self, item: str, section: SectionDefinition | Section, *, if_match: int | str | None = None
+    ) -> Section:
+        """Adds named units to an item. Raises `HoldfastError`.
+
+        To change a section, pass its `revision` as `if_match`.
+        """
+        body = asdict(section) if isinstance(section, Section) else _dict("section", section)
+        name = _segment('section["section"]', body.get("section"))
+        path = f"{_item_path(item)}/sections/{name}"
+        return _typed(Section, await self.request("PUT", path, body, if_match=if_match))
+
+    async def sections(self, item: str) -> list[Section]:
+        """Reads an item's sections, oldest first. Raises `HoldfastError`."""
+        plan = await self.request("GET", f"{_item_path(item)}/sections?consistency=leader")
+        return [_typed(Section, section) for section in plan["sections"]]
+
+    async def units(self, item: str) -> dict[str, UnitState]:
+        """Reads the state of each named unit, in the order of the rows. Raises `HoldfastError`."""
+        unit_map = await self.request("GET", f"{_item_path(item)}/units?consistency=leader")
+        states: dict[str, UnitState] = {}
+        for section in await self.sections(item):
+            # A section that was added between the two reads is left out.
+            encoded = unit_map["sections"].get(section.section, "")
+            states.update(zip(_unit_names(section), _unit_states(encoded), strict=False))
+        return states
+
+    async def availability(self, item: str, *, linearizable: bool = False) -> Json:
         """Reads an item's figures. Raises `HoldfastError`."""
         query = "?consistency=linearizable" if linearizable else ""
-        return self.request("GET", f"/v1/items/{_segment('item', item)}/availability{query}")
+        return await self.request("GET", f"{_item_path(item)}/availability{query}")
 
-    def walk(self, kind: Literal["items", "holds"], **parameters: str | int) -> Iterator[Json]:
-        """Lists items or holds, fetching page after page. Raises `HoldfastError`."""
-        query = {"limit": "1000"} | {
-            name: _query_value(name, it) for name, it in parameters.items()
-        }
+    def list_items(self) -> AsyncIterator[Item]:
+        """Lists the items by name, fetching page after page. Raises `HoldfastError`."""
+        return self._list("/v1/items", "items", {}, functools.partial(_typed, Item))
+
+    def list_stock(self, *, prefix: str | None = None) -> AsyncIterator[Stock]:
+        """Lists the figures of the items whose names begin with `prefix`, like `list_items`."""
+        query = _members(prefix=None if prefix == "" else prefix)
+        return self._list("/v1/stock", "items", query, functools.partial(_typed, Stock))
+
+    def list_holds(
+        self, item: str, *, state: str | None = None, buyer: str | None = None
+    ) -> AsyncIterator[Hold]:
+        """Lists an item's holds, fetching page after page. Raises `HoldfastError`."""
+        query = _members(item=_text("item", item), state=state, buyer=buyer)
+        return self._list("/v1/holds", "holds", query, _hold)
+
+    def holds_of(self, buyer: str, *, state: str | None = None) -> AsyncIterator[Hold]:
+        """Lists a buyer's holds on all items, fetching page after page. Raises `HoldfastError`."""
+        query = _members(buyer=_text("buyer", buyer), state=state)
+        return self._list("/v1/holds", "holds", query, _hold)
+
+    def list_adjustments(self, item: str) -> AsyncIterator[Adjustment]:
+        """Lists the changes of an item's total, newest first. Raises `HoldfastError`."""
+        path = f"{_item_path(item)}/adjustments"
+        return self._list(path, "adjustments", {}, functools.partial(_typed, Adjustment))
+
+    def walk(
+        self, /, kind: Literal["items", "holds"], **parameters: str | int
+    ) -> AsyncIterator[Json]:
+        """Lists items or holds as JSON, fetching page after page. Raises `HoldfastError`."""
+        return self._list(f"/v1/{kind}", kind, parameters, dict)
+
+    async def _list(
+        self, path: str, member: str, query: Json, parse: Callable[[Json], _T]
+    ) -> AsyncIterator[_T]:
+        query = {"limit": 1000} | query
         while True:
-            encoded = "&".join(f"{quote(name)}={quote(it, safe='')}" for name, it in query.items())
-            page = self.request("GET", f"/v1/{kind}?{encoded}")
-            yield from page[kind]
+            page = await self.request("GET", f"{path}?{_query(query)}")
+            for each in page[member]:
+                yield parse(each)
             if not page.get("next_cursor"):
                 return
             query["cursor"] = page["next_cursor"]
 
-    def request(
+    async def _read_events(self, query: Json, follow: bool) -> EventPage:
+        """Reads one page. With `follow`, it waits for an event, and only a refusal raises."""
+        wait = {"wait_ms": _FOLLOW_WAIT_MS} if follow else {}
+        call = _Call("GET", f"/v1/events?{_query(query | wait)}".rstrip("?"))
+        while True:
+            last, _ = await self._call(call, time.monotonic() + self._timeout)
+            if last.kind == "ok":
+                return _typed(EventPage, last.body, events=list(map(_event, last.body["events"])))
+            if last.kind == "refused" or not follow:
+                reason = last.refusal().reason
+                raise HoldfastError(reason, last.detail, last.body, last.retry_after_s)
+            await self._sleep(last.retry_after_s or 0.1)
+            logging.getLogger("holdfast").warning("still trying to read events: %r", last.detail)
+
+    async def request(
         self,
         method: str,
         path: str,
@@ -812,9 +1217,9 @@ class Client:
         An unanswered change is repeated only if it has a key. `if_match` is a revision or an ETag.
         The `wait_ms` of a read of events is added to both timeouts.
         """
-        return self.exchange(method, path, body, key=key, if_match=if_match).body
+        return (await self.exchange(method, path, body, key=key, if_match=if_match)).body
 
-    def exchange(
+    async def exchange(
         self,
         method: str,
         path: str,
@@ -836,40 +1241,28 @@ class Client:
             None if key is None else _check_header("key", key),
             None if if_match is None else _entity_tag(if_match),
         )
-        last, doubt = self._call(call, time.monotonic() + self._timeout)
+        last, doubt = await self._call(call, time.monotonic() + self._timeout)
         if last.kind == "ok":
             return Response(last.status, last.body, last.etag, last.replayed)
         reason = "outcome-unknown" if doubt and call.method != "GET" else last.refusal().reason
         raise HoldfastError(reason, last.detail, last.body, last.retry_after_s)
 
-    def close(self) -> None:
-        """Closes the idle connections."""
-        state = self._own_state()
-        with state.lock:
-            state.close_idle()
-
-    def _own_state(self) -> _ProcessState:
-        state = self._state
-        # A fork from C, as in uWSGI, runs no handler of `os.register_at_fork`.
-        if state.pid != os.getpid():
-            state.abandon()
-            state = self._state = _ProcessState(len(self._nodes))
-        return state
-
-    def _change(
+    async def _change(
         self, hold_id: str, verb: str, body: Json, key: str, again: bool
     ) -> Done | Refused | Unknown:
         path = f"/v1/holds/{_segment('hold_id', hold_id)}/{verb}"
         call = _Call("POST", path, body, _check_header("key", key))
         deadline = time.monotonic() + self._timeout
         early = _early_refusal(body)
-        last, doubt = (early, False) if early else self._call(call, deadline)
-        return self._changed(call, last, doubt or again, deadline, is_confirm=verb == "confirm")
+        last, doubt = (early, False) if early else await self._call(call, deadline)
+        return await self._changed(
+            call, last, doubt or again, deadline, is_confirm=verb == "confirm"
+        )
 
-    def _changed(
+    async def _changed(
         self, call: _Call, last: _Attempt, doubt: bool, deadline: float, is_confirm: bool = False
     ) -> Done | Refused | Unknown:
-        last = self._review_returned(last, deadline, has_lines=False, is_confirm=is_confirm)
+        last = await self._review_returned(last, deadline, has_lines=False, is_confirm=is_confirm)
         if last.kind == "ok":
             return Done(_hold(last.body), last.replayed)
         doubt = doubt or last.kind == "unanswered"
@@ -878,7 +1271,7 @@ class Client:
         final = last.is_final() or (last.slug == "hold-expired" and not reacquires)
         return Unknown(call.key or "", last.detail) if doubt and not final else last.refusal()
 
-    def _review_returned(
+    async def _review_returned(
         self, last: _Attempt, deadline: float, has_lines: bool, is_confirm: bool = False
     ) -> _Attempt:
         """Corrects a `hold-released` for a cart whose lines may still be sold.
@@ -888,7 +1281,7 @@ class Client:
         hold = last.body.get("hold") or {}
         if last.slug != "hold-released" or hold.get("state") != "returned":
             return last
-        whole = self._read_hold(hold, deadline)
+        whole = await self._read_hold(hold, deadline)
         hold = whole or hold
         if not (has_lines or hold.get("line_count")):
             detail = "the hold was returned, but lines of it may be sold"
@@ -901,34 +1294,36 @@ class Client:
         problem = last.body | {"type": "/problems/hold-confirmed", "detail": detail}
         return _classify(409, problem, replayed=False)
 
-    def _read_hold(self, hold: Json, deadline: float) -> Json | None:
-        read, _ = self._call(_Call("GET", f"/v1/holds/{_segment('id', hold['id'])}"), deadline)
+    async def _read_hold(self, hold: Json, deadline: float) -> Json | None:
+        read, _ = await self._call(
+            _Call("GET", f"/v1/holds/{_segment('id', hold['id'])}"), deadline
+        )
         return read.body if read.kind == "ok" else None
 
-    def _call(self, call: _Call, deadline: float) -> tuple[_Attempt, bool]:
+    async def _call(self, call: _Call, deadline: float) -> tuple[_Attempt, bool]:
         poll = _LONG_POLL.fullmatch(call.path)
         if not poll:
             idempotent = call.method == "GET" or call.key is not None
-            return self._retry(lambda until: self._send(call, until), deadline, idempotent)
+            return await self._retry(lambda until: self._send(call, until), deadline, idempotent)
         wait = int(poll[2]) / 1000
         wait_ends = time.monotonic() + wait
 
-        def attempt(until: float) -> _Attempt:
+        async def attempt(until: float) -> _Attempt:
             # A retry waits only for the rest of the time.
             left = max(wait_ends - time.monotonic(), 0)
             path = f"{poll[1]}{round(left * 1000)}{poll[3]}"
-            return self._send(replace(call, path=path), until + left)
+            return await self._send(replace(call, path=path), until + left)
 
-        return self._retry(attempt, deadline + wait)
+        return await self._retry(attempt, deadline + wait)
 
-    def _retry(
-        self, attempt: Callable[[float], _Attempt], deadline: float, idempotent: bool = True
+    async def _retry(
+        self, attempt: _Sender, deadline: float, idempotent: bool = True
     ) -> tuple[_Attempt, bool]:
         """Returns the last attempt, and whether any attempt went unanswered."""
         last, doubt, pause = _Attempt("retry", "no time was left for an attempt"), False, 0.01
         nodes_left = len(self._nodes)
         while (now := time.monotonic()) + 0.002 < deadline:
-            last = attempt(min(deadline, now + self._attempt_timeout))
+            last = await attempt(min(deadline, now + self._attempt_timeout))
             doubt = doubt or last.kind == "unanswered"
             if last.kind in ("ok", "refused") or (doubt and not idempotent):
                 break
@@ -941,20 +1336,205 @@ class Client:
                 wait = last.retry_after_s
             # The shared generator may have the same seed in every worker.
             wait += random.SystemRandom().uniform(0, pause)
-            time.sleep(max(0, min(wait, deadline - time.monotonic())))
+            await self._sleep(max(0, min(wait, deadline - time.monotonic())))
             pause = min(pause * 2, 0.5)
         return last, doubt
 
-    def _sender(self, call: _Call, operation: Json | None) -> Callable[[float], _Attempt]:
+    def _sender(self, call: _Call, operation: Json | None) -> _Sender:
         """Returns a function that makes one attempt. In a batch, the call is `operation`."""
         if operation is None or len(json.dumps(operation)) > _BATCHED_BYTES_MAX:
             return lambda until: self._send(call, until)
         return lambda until: self._submit(_Queued(operation, call, until))
 
-    def _submit(self, own: _Queued) -> _Attempt:
+    async def _submit(self, own: _Queued) -> _Attempt:
+        if not await self._join_batch(own):
+            return _Attempt("retry", "earlier requests are still unanswered")
+        return own.result or await self._send(own.call, own.until)
+
+    async def _send_batch(self, batch: list[_Queued]) -> None:
+        """Makes one attempt for all operations, and gives each its result."""
+        if len(batch) == 1:
+            batch[0].result = await self._send(batch[0].call, batch[0].until)
+            return
+        call = _Call("POST", "/v1/holds:batch", {"operations": [p.operation for p in batch]})
+        node, until = self._current, min(p.until for p in batch)
+        whole = await self._send(call, until)
+        if whole.kind != "ok":
+            for queued in batch:
+                # A body limit or a proxy's list of routes may let single calls pass.
+                queued.result = None if whole.kind == "refused" else whole
+            return
+        results = [
+            _classify(r["status"], r.get("problem") or r.get("hold"), r.get("replayed", False))
+            for r in whole.body.get("results", [])
+        ]
+        self._leave_if_failing(node, results)
+        for queued, result in zip(batch, results, strict=False):
+            # Only the answer to a single call has `Retry-After`.
+            queued.result = None if result.slug == "too-many-requests" else result
+
+    async def _send(self, call: _Call, until: float) -> _Attempt:
+        left_ms = int((until - time.monotonic()) * 1000)
+        headers = self._headers | {"holdfast-deadline-ms": str(min(max(left_ms, 1), 30_000))}
+        if call.key is not None:
+            headers["idempotency-key"] = call.key
+        if call.if_match is not None:
+            headers["if-match"] = call.if_match
+        node = self._current
+        attempt = await self._transmit(node, call, headers, until)
+        self._leave_if_failing(node, [attempt])
+        return attempt
+
+    def _leave_if_failing(self, node: int, attempts: Sequence[_Attempt]) -> None:
+        if any(it.kind in ("retry", "unanswered") for it in attempts) and self._current == node:
+            self._current = (node + 1) % len(self._nodes)
+
+
+class _BaseEvents(ABC):
+    """A position in the events. It changes only after a read, so a failed read loses nothing."""
+
+    cursor: str | None
+    """Store this after you have handled an event or a page, and resume with it as `after`.
+
+    It stays at a page's start until the page's last event, so a resumed reader may repeat some.
+    """
+
+    def __init__(
+        self, after: str | None, item: str | None, types: Sequence[str] | None, follow: bool
+    ) -> None:
+        self._filter = _members(item=item)
+        if types is not None:
+            if not isinstance(types, list | tuple):
+                raise TypeError(_wrong("types", 'a list like ["hold.confirmed"]', types))
+            if not types:
+                raise ValueError("types must not be empty; None reads all types")
+            self._filter["type"] = ",".join(_text("each of types", it) for it in types)
+        self.cursor = None if after is None else _text("after", after)
+        self._follow = _flag("follow", follow)
+        self._page = EventPage([], "", more=True)
+        self._unread: deque[Event] = deque()
+        self._closed = False
+
+    @abstractmethod
+    async def _read(self, query: Json) -> EventPage | None:
+        """Runs `_read_events`. Returns `None` if `close` interrupts it."""
+
+    async def _fill(self) -> bool:
+        """Reads a page unless events are unread. Returns false at the end."""
+        if not (self._closed or self._unread):
+            if not (self._follow or self._page.more):
+                return False
+            if page := await self._read(self._filter | _members(after=self.cursor)):
+                self._page, self._unread = page, deque(page.events)
+        return not self._closed
+
+    async def _next_event(self) -> Event | None:
+        while await self._fill():
+            event = self._unread.popleft() if self._unread else None
+            if not self._unread:
+                self.cursor = self._page.next
+            if event:
+                return event
+        return None
+
+    async def _next_page(self) -> EventPage | None:
+        if not await self._fill():
+            return None
+        page, self.cursor = replace(self._page, events=list(self._unread)), self._page.next
+        self._unread.clear()
+        return page
+
+
+class _ProcessState:
+    """The connections, lock and queue of a client, which two processes must never share."""
+
+    def __init__(self, node_count: int) -> None:
+        self.pid: int | None = os.getpid()
+        self.lock = threading.Condition()
+        self.idle: list[list[tuple[float, http.client.HTTPConnection]]]
+        self.idle = [[] for _ in range(node_count)]
+        self.queue: list[_Queued] = []
+        self.in_flight = 0
+        _STATES.add(self)
+
+    def reuse(self, node: int) -> http.client.HTTPConnection | None:
+        with self.lock:
+            while self.idle[node]:
+                since, connection = self.idle[node].pop()
+                if time.monotonic() - since < _IDLE_SECONDS:
+                    return connection
+                connection.close()
+        return None
+
+    def close_idle(self) -> None:
+        closing, self.idle = self.idle, [[] for _ in self.idle]
+        for idle in closing:
+            for _, connection in idle:
+                connection.close()
+
+    def abandon(self) -> None:
+        """Runs in a child, without the lock, whose owner may not exist there.
+
+        Closing a copy of a socket sends nothing, so the parent's connection stays open.
+        """
+        self.pid = None
+        self.close_idle()
+
+
+def _abandon_all() -> None:
+    for state in list(_STATES):
+        state.abandon()
+
+
+_STATES: weakref.WeakSet[_ProcessState] = weakref.WeakSet()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_abandon_all)
+
+
+class _Interrupted(Exception):
+    """`_SocketClient.interrupt` has ended the call."""
+
+
+class _SocketClient(_BaseClient):
+    """Waits by blocking the calling thread, so its coroutines never suspend."""
+
+    def _reset(self) -> None:
+        self._state = _ProcessState(len(self._nodes))
+        self._last_socket: socket.socket | None = None
+        self._interrupted = False
+
+    def _own_state(self) -> _ProcessState:
+        state = self._state
+        # A fork from C, as in uWSGI, runs no handler of `os.register_at_fork`.
+        if state.pid != os.getpid():
+            state.abandon()
+            state = self._state = _ProcessState(len(self._nodes))
+        return state
+
+    def close(self) -> None:
+        state = self._own_state()
+        with state.lock:
+            state.close_idle()
+
+    def interrupt(self) -> None:
+        """Ends the call of a client that has only one caller, and all its later calls."""
+        self._interrupted = True
+        if self._last_socket:
+            with suppress(OSError):
+                # The method of a TLS socket would discard state that the reading thread uses.
+                socket.socket.shutdown(self._last_socket, socket.SHUT_RDWR)
+
+    async def _sleep(self, seconds: float) -> None:
+        # A signal handler may call `interrupt`, which therefore cannot use a `threading.Event`.
+        end = time.monotonic() + seconds
+        while not self._interrupted and (left := end - time.monotonic()) > 0:
+            time.sleep(min(left, 0.1))
+        if self._interrupted:
+            raise _Interrupted
+
+    async def _join_batch(self, own: _Queued) -> bool:
         """Sends at once if there is room; otherwise the next sender takes all waiting callers."""
         state = self._own_state()
-        batch: list[_Queued] = []
         with state.lock:
             state.queue.append(own)
             try:
@@ -966,76 +1546,39 @@ class Client:
                 if not own.taken:
                     state.queue.remove(own)
             if not has_turn:
-                return _Attempt("retry", "earlier requests are still unanswered")
+                return False
             if own.taken:
-                state.lock.wait_for(lambda: own.finished)
-            else:
-                batch = [own, *state.queue[: _BATCH_MAX - 1]]
-                del state.queue[: _BATCH_MAX - 1]
-                state.in_flight += 1
+                return state.lock.wait_for(lambda: own.finished)
+            batch = [own, *state.queue[: _BATCH_MAX - 1]]
+            del state.queue[: _BATCH_MAX - 1]
+            state.in_flight += 1
+            for queued in batch:
+                queued.taken = True
+        try:
+            await self._send_batch(batch)
+        finally:
+            with state.lock:
+                state.in_flight -= 1
                 for queued in batch:
-                    queued.taken = True
-                    queued.result = _Attempt("unanswered", "the batch was interrupted")
-        if batch:
-            try:
-                for queued, result in zip(batch, self._send_batch(batch), strict=False):
-                    queued.result = result
-            finally:
-                with state.lock:
-                    state.in_flight -= 1
-                    for queued in batch:
-                        queued.finished = True
-                    state.lock.notify_all()
-        return own.result or self._send(own.call, own.until)
+                    queued.finished = True
+                state.lock.notify_all()
+        return True
 
-    def _send_batch(self, batch: list[_Queued]) -> Sequence[_Attempt | None]:
-        """Returns `None` for each operation that its caller must send alone."""
-        if len(batch) == 1:
-            return [self._send(batch[0].call, batch[0].until)]
-        call = _Call("POST", "/v1/holds:batch", {"operations": [p.operation for p in batch]})
-        node, until = self._current, min(p.until for p in batch)
-        whole = self._send(call, until)
-        if whole.kind != "ok":
-            # A body limit or a proxy's list of routes may let single calls pass.
-            return [None if whole.kind == "refused" else whole] * len(batch)
-        results = [
-            _classify(r["status"], r.get("problem") or r.get("hold"), r.get("replayed", False))
-            for r in whole.body.get("results", [])
-        ]
-        self._leave_if_failing(node, results)
-        # Only the answer to a single call has `Retry-After`.
-        return [None if it.slug == "too-many-requests" else it for it in results]
-
-    def _send(self, call: _Call, until: float) -> _Attempt:
-        left_ms = int((until - time.monotonic()) * 1000)
-        headers = self._headers | {"holdfast-deadline-ms": str(min(max(left_ms, 1), 30_000))}
-        if call.key is not None:
-            headers["idempotency-key"] = call.key
-        if call.if_match is not None:
-            headers["if-match"] = call.if_match
-        node = self._current
-        attempt = self._transmit(node, call, headers, until)
-        self._leave_if_failing(node, [attempt])
-        return attempt
-
-    def _leave_if_failing(self, node: int, attempts: Sequence[_Attempt]) -> None:
-        if any(attempt.kind in ("retry", "unanswered") for attempt in attempts):
-            with self._own_state().lock:
-                if self._current == node:
-                    self._current = (node + 1) % len(self._nodes)
-
-    def _transmit(
+    async def _transmit(
         self, node: int, call: _Call, headers: Mapping[str, str], until: float
     ) -> _Attempt:
         url, state = self._nodes[node], self._own_state()
-        data = None if call.body is None else json.dumps(call.body, separators=(",", ":")).encode()
         try:
             connection = state.reuse(node) or self._connect(url, until)
         except OSError as error:
             return _Attempt("retry", f"{url.netloc}: {error}")
+        self._last_socket = connection.sock
+        if self._interrupted:
+            connection.close()
+            raise _Interrupted
         try:
             connection.sock.settimeout(max(until - time.monotonic(), 0) + _GRACE_SECONDS)
-            connection.request(call.method, url.path + call.path, data, headers)
+            connection.request(call.method, url.path + call.path, call.data(), headers)
             response = connection.getresponse()
             text = response.read(_ANSWER_BYTES_MAX)
         except (OSError, http.client.HTTPException) as error:
@@ -1046,17 +1589,10 @@ class Client:
         else:
             with state.lock:
                 state.idle[node].append((time.monotonic(), connection))
-        try:
-            body = json.loads(text)
-        except ValueError:
-            body = None
-        replayed = response.getheader("idempotent-replayed") == "true"
-        wait, etag = response.getheader("retry-after", ""), response.getheader("etag")
-        body = body if isinstance(body, dict) else None
-        return _classify(response.status, body, replayed, wait, etag)
+        return _answer(response.status, text, response.getheader)
 
     def _connect(self, url: SplitResult, until: float) -> http.client.HTTPConnection:
-        timeout = min(max(until - time.monotonic(), 0.001), 1.0)
+        timeout = min(max(until - time.monotonic(), 0.001), _CONNECT_SECONDS_MAX)
         connection = (
             http.client.HTTPSConnection(url.netloc, timeout=timeout, context=self._tls)
             if self._tls
@@ -1064,3 +1600,174 @@ class Client:
         )
         connection.connect()
         return connection
+
+
+def _finish(work: Awaitable[_T]) -> _T:
+    """Runs a coroutine of `_SocketClient`, which ends in its first step."""
+    try:
+        next(work.__await__())
+    except StopIteration as end:
+        return cast(_T, end.value)
+    raise AssertionError("a blocking call was suspended")
+
+
+def _blocking(
+    call: Callable[Concatenate[_BaseClient, _P], Awaitable[_T]],
+) -> Callable[Concatenate[Client, _P], _T]:
+    """Returns the method of `Client` that has the parameters, result and text of `call`."""
+
+    @functools.wraps(call)
+    def method(self: Client, /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        return _finish(call(self._sockets, *args, **kwargs))
+
+    return method
+
+
+def _iterating(
+    call: Callable[Concatenate[_BaseClient, _P], AsyncIterator[_T]],
+) -> Callable[Concatenate[Client, _P], Iterator[_T]]:
+    """Like `_blocking`, for a list."""
+
+    def each_of(source: AsyncIterator[_T]) -> Iterator[_T]:
+        with suppress(StopAsyncIteration):
+            while True:
+                yield _finish(anext(source))
+
+    @functools.wraps(call)
+    def method(self: Client, /, *args: _P.args, **kwargs: _P.kwargs) -> Iterator[_T]:
+        return each_of(call(self._sockets, *args, **kwargs))
+
+    shown = inspect.signature(call)
+    result = shown.return_annotation.removeprefix("Async")
+    vars(method)["__signature__"] = shown.replace(return_annotation=result)
+    return method
+
+
+class Events(_BaseEvents):
+    """The iterator that `Client.events` returns. It has a connection of its own."""
+
+    def __init__(self, sockets: _SocketClient, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._sockets = copy.copy(sockets)
+        self._sockets._reset()
+
+    def __iter__(self) -> Events:
+        return self
+
+    def __next__(self) -> Event:
+        if event := _finish(self._next_event()):
+            return event
+        raise StopIteration
+
+    def pages(self) -> Iterator[EventPage]:
+        """Yields whole pages, also empty ones, so that a quiet reader can store its cursor."""
+        while page := _finish(self._next_page()):
+            yield page
+
+    def close(self) -> None:
+        """Ends the iteration at once. Another thread or a signal handler may call it."""
+        self._closed = True
+        self._sockets.interrupt()
+        self._sockets.close()
+
+    def __enter__(self) -> Events:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def _read(self, query: Json) -> EventPage | None:
+        page = None
+        try:
+            with suppress(_Interrupted):
+                page = await self._sockets._read_events(query, self._follow)
+            return page
+        finally:
+            if self._closed or not (page and (self._follow or page.more)):
+                self._sockets.close()
+
+
+class Client:
+    """A connection to one cluster. Threads may share it, and it may be used after a fork.
+
+    `timeout` bounds a whole call and `attempt_timeout` one attempt, both in seconds.
+    `ca_file` names the PEM file of a private certificate authority.
+    Methods raise `TypeError` or `ValueError`, before any request, for a value that cannot be sent
+    as it is meant. A key is 1 to 128 printable ASCII characters.
+    """
+
+    def __init__(
+        self,
+        nodes: str | Sequence[str],
+        *,
+        token: str | None = None,
+        tenant: str | None = None,
+        ca_file: str | None = None,
+        timeout: float = 10.0,
+        attempt_timeout: float = 2.0,
+    ) -> None:
+        self._sockets = _SocketClient(
+            nodes,
+            token=token,
+            tenant=tenant,
+            ca_file=ca_file,
+            timeout=timeout,
+            attempt_timeout=attempt_timeout,
+        )
+
+    place = _blocking(_BaseClient.place)
+    place_or_wait = _blocking(_BaseClient.place_or_wait)
+    confirm = _blocking(_BaseClient.confirm)
+    extend = _blocking(_BaseClient.extend)
+    release = _blocking(_BaseClient.release)
+    return_units = _blocking(_BaseClient.return_units)
+    ship = _blocking(_BaseClient.ship)
+    stock = _blocking(_BaseClient.stock)
+    count = _blocking(_BaseClient.count)
+    set_allowance = _blocking(_BaseClient.set_allowance)
+    adjust = _blocking(_BaseClient.adjust)
+    set_total = _blocking(_BaseClient.set_total)
+    get_hold = _blocking(_BaseClient.get_hold)
+    get_item = _blocking(_BaseClient.get_item)
+    put_item = _blocking(_BaseClient.put_item)
+    pause_item = _blocking(_BaseClient.pause_item)
+    resume_item = _blocking(_BaseClient.resume_item)
+    close_item = _blocking(_BaseClient.close_item)
+    delete_item = _blocking(_BaseClient.delete_item)
+    put_section = _blocking(_BaseClient.put_section)
+    sections = _blocking(_BaseClient.sections)
+    units = _blocking(_BaseClient.units)
+    availability = _blocking(_BaseClient.availability)
+    request = _blocking(_BaseClient.request)
+    exchange = _blocking(_BaseClient.exchange)
+    list_items = _iterating(_BaseClient.list_items)
+    list_stock = _iterating(_BaseClient.list_stock)
+    list_holds = _iterating(_BaseClient.list_holds)
+    holds_of = _iterating(_BaseClient.holds_of)
+    list_adjustments = _iterating(_BaseClient.list_adjustments)
+    walk = _iterating(_BaseClient.walk)
+
+    def events(
+        self,
+        *,
+        after: str | None = None,
+        item: str | None = None,
+        types: Sequence[str] | None = None,
+        follow: bool = True,
+    ) -> Events:
+        """Iterates over the events after a cursor, after `"now"`, or from the oldest one kept.
+
+        With `follow`, it waits for new events and outlasts any outage. Without, it ends at the
+        newest. A refusal, such as `cursor-expired`, raises `HoldfastError`.
+        """
+        return Events(self._sockets, after, item, types, follow)
+
+    def close(self) -> None:
+        """Closes the idle connections."""
+        self._sockets.close()
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -1,32 +1,84 @@
-"""Makes the calls of a job (JSON on stdin) at once with the Python client; prints the results."""
+"""Makes the calls of a job (JSON on stdin) at once with a Python client; prints the results.
+
+With the argument `asyncio`, the calls are tasks of `AsyncClient`; otherwise threads of `Client`.
+"""
 
 import json
 import sys
 import threading
+from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict
+from dataclasses import asdict, is_dataclass
+from itertools import islice
 
-from holdfast import Client, Stock
+from holdfast import Client, Hold, HoldfastError, Item, Section, Stock
 
 job = json.load(sys.stdin)
 timeout = job["timeout_ms"] / 1000
-client = Client(job["nodes"], tenant=job["tenant"], timeout=timeout, attempt_timeout=timeout / 3)
-start = threading.Barrier(len(job["calls"]))
+settings = {"tenant": job["tenant"], "timeout": timeout, "attempt_timeout": timeout / 3}
 
 
-def run(call):
+def begin(client, call):
+    options = {name: it for name, it in call["options"].items() if name != "take"}
     if call["call"] == "get":
         return client.request("GET", call["target"])
-    if call["call"] == "stock":
-        return {name: asdict(row) for name, row in client.stock(call["target"]).items()}
-    if call["call"] == "holds_of":
-        return [asdict(hold) for hold in client.holds_of(call["target"], **call["options"])]
-    given = [Stock(**call["target"]), call["units"]] if "units" in call else [call["target"]]
-    method = getattr(client, call["call"].replace("return", "return_units"))
-    start.wait()
-    result = method(*given, **call["options"])
-    return asdict(result) | {"outcome": type(result).__name__.lower()}
+    given = [call[name] for name in ("target", "value") if call.get(name) is not None]
+    if "units" in call:
+        given = [Stock(**call["target"]), call["units"]]
+    return getattr(client, call["call"].replace("return", "return_units"))(*given, **options)
 
 
-with ThreadPoolExecutor(len(job["calls"])) as pool:
-    print(json.dumps(list(pool.map(run, job["calls"]))))
+def shown(result, source=None):
+    if isinstance(result, HoldfastError):
+        return {"outcome": "error", "reason": result.reason}
+    if hasattr(source, "cursor"):
+        return {"events": result, "cursor": source.cursor}
+    if is_dataclass(result) and not isinstance(result, Hold | Item | Section):
+        return asdict(result) | {"outcome": type(result).__name__.lower()}
+    return result
+
+
+def run_threads():
+    start = threading.Barrier(len(job["calls"]))
+
+    def run(call):
+        start.wait()
+        try:
+            result = begin(client, call)
+            if isinstance(result, Iterator):
+                return shown(list(islice(result, call["options"].get("take"))), result)
+            return shown(result)
+        except HoldfastError as error:
+            return shown(error)
+
+    with Client(job["nodes"], **settings) as client, ThreadPoolExecutor(start.parties) as pool:
+        return list(pool.map(run, job["calls"]))
+
+
+async def run_tasks():
+    async def run(call):
+        try:
+            result, taken = begin(client, call), []
+            if not isinstance(result, AsyncIterator):
+                return shown(await result)
+            async for each in result:
+                taken.append(each)
+                if len(taken) == call["options"].get("take"):
+                    break
+            return shown(taken, result)
+        except HoldfastError as error:
+            return shown(error)
+
+    async with AsyncClient(job["nodes"], **settings) as client:
+        return await asyncio.gather(*map(run, job["calls"]))
+
+
+if sys.argv[1:] == ["asyncio"]:
+    import asyncio
+
+    from holdfast.aio import AsyncClient
+
+    results = asyncio.run(run_tasks())
+else:
+    results = run_threads()
+print(json.dumps(results, default=asdict))

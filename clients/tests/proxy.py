@@ -1,6 +1,6 @@
 """A proxy in front of a real node that plays a script of faults, one step for each request.
 
-The last step repeats. Reads pass unless `reads_pass` is false. Steps:
+The last step repeats. Reads have their own `read_script`, and pass by default. Steps:
 
     pass          forwards the request and its answer
     lose-answer   forwards the request, then closes the connection
@@ -8,8 +8,10 @@ The last step repeats. Reads pass unless `reads_pass` is false. Steps:
     late          like break, and keeps the request for delivery after the call
     silence       neither forwards nor answers
     503 SLUG      answers with this problem without forwarding; without a slug, with HTML
+    307           a redirection to the node
     429 SLUG S R  the same, with `Retry-After: S` and the reason R
     stall         like pass, after `resume` is set
+    cut           forwards the request, and sends half of its answer
     as-released   like pass, but a returned cart is `hold-released` and does not show its lines
 """
 
@@ -20,32 +22,33 @@ from collections import namedtuple
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-Request = namedtuple("Request", "path headers body")
-PASSED = ("idempotent-replayed", "retry-after")
+Request = namedtuple("Request", "method path headers body")
+PASSED = ("idempotent-replayed", "retry-after", "etag")
 
 
 class Proxy(ThreadingHTTPServer):
     request_queue_size = 512
 
-    def __init__(self, node, script, voids_pass=False):
+    def __init__(self, node, script, voids_pass=False, read_script=("pass",)):
         super().__init__(("127.0.0.1", 0), Handler)
         self.node, self.script, self.voids_pass = node, script, voids_pass
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests, self.reads, self.late, self.lock = [], [], [], threading.Lock()
-        self.stalled, self.resume, self.reads_pass = threading.Semaphore(0), threading.Event(), True
+        self.stalled, self.resume = threading.Semaphore(0), threading.Event()
+        self.read_script = read_script
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
     def __exit__(self, *_):
         self.shutdown()
         self.server_close()
 
-    def forward(self, request, method="POST"):
+    def forward(self, request):
         """Repeats until the node decides, so that only the script's faults reach the client."""
         headers = request.headers | {"holdfast-deadline-ms": "10000"}
         headers.pop("holdfast-deadline-at", None)
         for _ in range(200):
-            with closing(http.client.HTTPConnection(self.node, timeout=30)) as connection:
-                connection.request(method, request.path, request.body, headers)
+            with closing(http.client.HTTPConnection(self.node, timeout=60)) as connection:
+                connection.request(request.method, request.path, request.body, headers)
                 response = connection.getresponse()
                 body = response.read()
             if response.status < 500 or json.loads(body).get("reason") == "operator":
@@ -80,23 +83,24 @@ class Handler(BaseHTTPRequestHandler):
             super().handle()
 
     def do_GET(self):
-        headers = {name.lower(): value for name, value in self.headers.items()}
-        self.server.reads.append(self.path)
-        if self.server.reads_pass:
-            self.answer(*self.server.forward(Request(self.path, headers, None), "GET"))
-        else:
-            self.answer(403, b"<p>forbidden", {})
+        self.play(self.server.read_script, self.server.reads)
 
     def do_POST(self):
+        self.play(self.server.script, self.server.requests)
+
+    do_PUT = do_DELETE = do_POST
+
+    def play(self, script, seen):
         proxy = self.server
         headers = {name.lower(): value for name, value in self.headers.items()}
-        request = Request(self.path, headers, self.rfile.read(int(headers["content-length"])))
-        if not request.body:
+        length = int(headers.get("content-length", 0))
+        request = Request(self.command, self.path, headers, self.rfile.read(length))
+        if len(request.body) < length:
             self.close_connection = True
             return
         with proxy.lock:
-            step = proxy.script[min(len(proxy.requests), len(proxy.script) - 1)]
-            proxy.requests.append(request)
+            step = script[min(len(seen), len(script) - 1)]
+            seen.append(self.path if self.command == "GET" else request)
         if step == "pass" or (proxy.voids_pass and self.path.endswith("/void")):
             self.answer(*proxy.forward(request))
         elif step == "stall":
@@ -105,6 +109,12 @@ class Handler(BaseHTTPRequestHandler):
             self.answer(*proxy.forward(request))
         elif step == "as-released":
             self.answer(*as_released(*proxy.forward(request)))
+        elif step == "cut":
+            self.close_connection = True
+            status, body, headers = proxy.forward(request)
+            self.answer(status, body, headers, sent=len(body) // 2)
+        elif step == "307":
+            self.answer(307, b"", {"location": f"http://{proxy.node}{self.path}"})
         elif step[0].isdigit():
             status, slug, wait, reason = (step.split() + [None] * 3)[:4]
             problem = {"type": f"/problems/{slug}", "status": int(status), "detail": "scripted"}
@@ -119,10 +129,10 @@ class Handler(BaseHTTPRequestHandler):
                 "break": lambda _: None,
             }[step](request)
 
-    def answer(self, status, body, headers):
+    def answer(self, status, body, headers, sent=None):
         self.send_response(status)
         self.send_header("content-length", str(len(body)))
         for name, value in headers.items():
             self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(body)
+        self.wfile.write(body[:sent])

@@ -1,4 +1,4 @@
-"""Runs cases.json with the Python, TypeScript and Rust clients against three real nodes.
+"""Runs cases.json with the Python, asyncio, TypeScript and Rust clients on three real nodes.
 
 A case names a call, the state `before` it, a `script` of faults (see proxy.py), and the expected
 result, requests and final figures. With `gives_back`, the placement names the hold from `before`.
@@ -28,7 +28,9 @@ BUILD = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug"
 CASES = json.loads((HERE / "cases.json").read_text())
 OPENAPI = json.loads((ROOT / "docs/openapi.json").read_text())
 DRIVERS = {
-    "python": [sys.executable, HERE / "driver.py"],
+    # `-S` hides the installed packages.
+    "python": [sys.executable, "-S", HERE / "driver.py"],
+    "asyncio": [sys.executable, HERE / "driver.py", "asyncio"],
     "typescript": ["node", HERE / "driver.mjs"],
     "rust": [BUILD / "examples/client_driver"],
 }
@@ -74,9 +76,11 @@ class Shop:
 
     def run(self, language, urls, calls, timeout_ms=60_000):
         job = {"nodes": urls, "tenant": self.tenant, "timeout_ms": timeout_ms, "calls": calls}
-        env = os.environ | {"PYTHONPATH": str(ROOT / "clients/python")}
+        source = "clients/python/package" if language == "asyncio" else "clients/python"
+        env = os.environ | {"PYTHONPATH": str(ROOT / source)}
         job = json.dumps(job).encode()
-        return json.loads(subprocess.check_output(DRIVERS[language], input=job, env=env))
+        output = subprocess.check_output(DRIVERS[language], input=job, env=env, timeout=300)
+        return json.loads(output)
 
     def place_all(self, language, proxy, buyers):
         options = [{"key": f"k{n}", "buyer": buyer} for n, buyer in enumerate(buyers)]
@@ -184,7 +188,7 @@ def test_wait_for_events_may_outlast_both_timeouts(nodes, language):
     assert time.monotonic() - started >= 1.6
 
 
-@pytest.mark.parametrize("language", CHECKOUTS)
+@pytest.mark.parametrize("language", ["python", "asyncio", "typescript"])
 def test_bad_value_refuses_only_its_own_caller(nodes, language):
     shop, buyers = Shop(nodes, 100), ["ann"] * 10 + ["b" * 1_100_000, "", "\ud800"] + ["bob"] * 10
     with Proxy(shop.node, ["pass"]) as proxy:

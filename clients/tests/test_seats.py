@@ -23,8 +23,7 @@ def call(verb, target, key, **options):
 
 
 def run(shop, language, *calls, script=("pass",), reads_pass=True):
-    with Proxy(shop.node, script) as proxy:
-        proxy.reads_pass = reads_pass
+    with Proxy(shop.node, script, read_script=["pass" if reads_pass else "403"]) as proxy:
         results = shop.run(language, [proxy.url], calls)
     for request in proxy.requests:
         assert_documented(request)

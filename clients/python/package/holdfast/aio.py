@@ -1,0 +1,240 @@
+"""The client for asyncio. Needs aiohttp: install `holdfast-client[async]`.
+
+The calls and their rules are those of `holdfast.Client`. This module only waits differently.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import AsyncIterator, Mapping, Sequence
+from itertools import islice
+from typing import Any
+
+from . import (
+    _ANSWER_BYTES_MAX,
+    _BATCH_MAX,
+    _BATCHES_IN_FLIGHT,
+    _CONNECT_SECONDS_MAX,
+    _GRACE_SECONDS,
+    _IDLE_SECONDS,
+    Event,
+    EventPage,
+    Json,
+    _answer,
+    _Attempt,
+    _BaseClient,
+    _BaseEvents,
+    _Call,
+    _Queued,
+)
+
+try:
+    import aiohttp
+    import yarl
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError(
+        "holdfast.aio needs aiohttp: install holdfast-client with its extra, as "
+        '"holdfast-client[async]", or run: pip install "aiohttp>=3.12"',
+        name=error.name,
+    ) from error
+
+__all__ = ["AsyncClient", "AsyncEvents"]
+
+# Further calls wait for a connection, so that a burst of tasks cannot use up the file descriptors.
+_CONNECTIONS_PER_NODE = 256
+
+
+class _Broken(Exception):
+    """A connection failed after a request may have left."""
+
+
+async def _send_once(
+    request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """Hides a broken connection from aiohttp, which would repeat a GET, PUT or DELETE.
+
+    The answer to that copy, such as a 404, would pass for the answer to the first.
+    """
+    try:
+        return await send(request)
+    except aiohttp.ClientConnectorError:
+        raise
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        raise _Broken(error) from error
+
+
+class AsyncClient(_BaseClient):
+    """A connection to one cluster, with the parameters and calls of `holdfast.Client`.
+
+    The tasks of one event loop may share it. Close it, or use `async with`.
+    A cancelled change has an unknown outcome: repeat it with the same key and `again=True`.
+    """
+
+    def _reset(self) -> None:
+        self._session: aiohttp.ClientSession | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._queue: dict[_Queued, asyncio.Future[None]] = {}
+        self._senders: set[asyncio.Task[None]] = set()
+
+    def events(
+        self,
+        *,
+        after: str | None = None,
+        item: str | None = None,
+        types: Sequence[str] | None = None,
+        follow: bool = True,
+    ) -> AsyncEvents:
+        """Iterates over the events after a cursor, after `"now"`, or from the oldest one kept.
+
+        With `follow`, it waits for new events and outlasts any outage. Without, it ends at the
+        newest. A refusal, such as `cursor-expired`, raises `HoldfastError`.
+        """
+        return AsyncEvents(self, after, item, types, follow)
+
+    async def close(self) -> None:
+        """Closes the connections. Call it after the last call; a later call opens new ones."""
+        # The batch of a cancelled call may still be on its way.
+        if self._senders:
+            await asyncio.wait(self._senders)
+        session, self._session = self._session, None
+        if session:
+            await session.close()
+
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def _own_session(self) -> aiohttp.ClientSession:
+        if self._session is None:
+            self._loop = asyncio.get_running_loop()
+            connector = aiohttp.TCPConnector(
+                ssl=self._tls or True,
+                limit=0,
+                limit_per_host=_CONNECTIONS_PER_NODE,
+                keepalive_timeout=_IDLE_SECONDS,
+            )
+            self._session = aiohttp.ClientSession(
+                connector=connector,
+                middlewares=[_send_once],
+                cookie_jar=aiohttp.DummyCookieJar(),
+                skip_auto_headers=["accept-encoding"],
+                auto_decompress=False,
+                trust_env=False,
+            )
+        if self._loop is not asyncio.get_running_loop():
+            raise RuntimeError(
+                "this AsyncClient has connections in another event loop: "
+                "close it before that loop ends, or create one client for each loop"
+            )
+        return self._session
+
+    async def _sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def _join_batch(self, own: _Queued) -> bool:
+        # In the wrong loop, this raises for the caller instead of for a sender.
+        self._own_session()
+        sent = self._queue[own] = asyncio.get_running_loop().create_future()
+        # A batch has a task of its own, which the cancellation of a caller cannot reach.
+        if len(self._senders) < _BATCHES_IN_FLIGHT:
+            sender = asyncio.create_task(self._send_queue())
+            self._senders.add(sender)
+            sender.add_done_callback(self._senders.discard)
+        try:
+            await asyncio.wait([sent], timeout=own.until - time.monotonic())
+        finally:
+            is_unsent = self._queue.pop(own, None) is not None
+        if not is_unsent:
+            await asyncio.shield(sent)
+        return not is_unsent
+
+    async def _send_queue(self) -> None:
+        try:
+            while batch := list(islice(self._queue, _BATCH_MAX)):
+                callers = [self._queue.pop(queued) for queued in batch]
+                try:
+                    await self._send_batch(batch)
+                finally:
+                    for sent in callers:
+                        sent.set_result(None)
+        finally:
+            # The callback runs too late for a caller that arrives in this turn of the loop.
+            self._senders -= {asyncio.current_task()}
+
+    async def _transmit(
+        self, node: int, call: _Call, headers: Mapping[str, str], until: float
+    ) -> _Attempt:
+        url, left = self._nodes[node], max(until - time.monotonic(), 0.001)
+        timeout = aiohttp.ClientTimeout(
+            total=left + _GRACE_SECONDS,
+            connect=left,
+            sock_connect=_CONNECT_SECONDS_MAX,
+            ceil_threshold=math.inf,
+        )
+        # Without `encoded`, yarl would resolve the name `%2E%2E` like a directory.
+        target = yarl.URL(f"{yarl.URL(url.geturl())}{call.path}", encoded=True)
+        try:
+            async with self._own_session().request(
+                call.method,
+                target,
+                data=call.data(),
+                headers=headers,
+                timeout=timeout,
+                allow_redirects=False,
+            ) as response:
+                text = bytearray()
+                while chunk := await response.content.read(_ANSWER_BYTES_MAX - len(text)):
+                    text += chunk
+        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
+            return _Attempt("retry", f"{url.netloc}: {error}")
+        except (_Broken, aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
+            return _Attempt("unanswered", f"{url.netloc}: {str(error) or 'timed out'}")
+        return _answer(response.status, bytes(text), response.headers.get)
+
+
+class AsyncEvents(_BaseEvents):
+    """The iterator that `AsyncClient.events` returns. A cancelled step loses no event."""
+
+    def __init__(self, client: AsyncClient, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._client = client
+        self._reading: asyncio.Task[EventPage] | None = None
+
+    def __aiter__(self) -> AsyncEvents:
+        return self
+
+    async def __anext__(self) -> Event:
+        if event := await self._next_event():
+            return event
+        raise StopAsyncIteration
+
+    async def pages(self) -> AsyncIterator[EventPage]:
+        """Yields whole pages, also empty ones, so that a quiet reader can store its cursor."""
+        while page := await self._next_page():
+            yield page
+
+    async def close(self) -> None:
+        """Ends the iteration at once. Another task may call it."""
+        self._closed = True
+        if self._reading:
+            self._reading.cancel()
+            await asyncio.wait([self._reading])
+
+    async def __aenter__(self) -> AsyncEvents:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def _read(self, query: Json) -> EventPage | None:
+        reading = asyncio.create_task(self._client._read_events(query, self._follow))
+        self._reading = reading
+        try:
+            await asyncio.wait([reading])
+        finally:
+            reading.cancel()
+        return None if reading.cancelled() else reading.result()
