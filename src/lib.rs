@@ -2,8 +2,9 @@
 //!
 //! # Selling from Rust
 //!
-//! Services need only [`client`] and the wire types in [`api`]. This example runs inside a Tokio
-//! runtime, against `holdfast demo` after `holdfast item create gig --total 100`:
+//! Services need only [`client`] and the wire types in [`api`]. Both come from the much smaller
+//! crate `holdfast-client`. This example runs inside a Tokio runtime,
+//! against `holdfast demo` after `holdfast item create gig --total 100`:
 //!
 //! ```no_run
 //! use holdfast::client::{Changed, Client, ClientConfig, NewHold, Placing, Step};
@@ -45,9 +46,7 @@
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
-pub mod api;
 pub mod cli;
-pub mod client;
 mod compat;
 pub mod embed;
 #[doc(hidden)]
@@ -57,3 +56,5 @@ pub use compat::{
     access, clock, codec, config, duties, feed, http, ledger, membership, node, offline, peer,
     planted, printable, raft, routing, runtime, service, shard, steward, storage, transfer,
 };
+#[doc(inline)]
+pub use holdfast_client::{api, client};

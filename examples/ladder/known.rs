@@ -46,7 +46,7 @@ pub(crate) fn sample(tests: &[KnownTest], count: usize, seed: u64) -> Vec<Fault>
         .iter()
         .copied()
         .filter_map(|fault| tests.iter().find(|test| test.fault == fault))
-        .filter(|test| matches!(test.suite.build, Build::Units | Build::Test(_)))
+        .filter(|test| matches!(test.suite.build, Build::Units(_) | Build::Test(_)))
         .collect();
     first.shuffle(&mut StdRng::seed_from_u64(seed));
     let alike = first.iter().filter(|test| test.suite.build == first[0].suite.build);

@@ -5,8 +5,8 @@
 /// The way a suite is built and run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Build {
-    /// The library's unit tests.
-    Units,
+    /// The unit tests of the library of this name.
+    Units(&'static str),
     /// The integration test of this name.
     Test(&'static str),
     /// The simulator's tests.
@@ -43,7 +43,8 @@ const fn partition(name: &'static str, args: &'static str) -> Suite {
 /// Every test binary except `tidy`, which runs no product code.
 pub(crate) const SUITES: &[Suite] = &[
     Suite { args: "--skip escrow::", ..test(1, "ledger") },
-    Suite { build: Build::Units, ..test(1, "unit") },
+    Suite { build: Build::Units("holdfast"), ..test(1, "unit") },
+    Suite { build: Build::Units("holdfast_client"), ..test(1, "client") },
     Suite { name: "escrow", args: "escrow::", ..test(2, "ledger") },
     test(3, "storage"),
     test(3, "node"),

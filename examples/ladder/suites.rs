@@ -58,13 +58,15 @@ impl Runner {
         }
         let test = "test --no-run --package holdfast --features planted";
         let path = match build {
-            Build::Units => cargo(&format!("{test} --lib"), "lib"),
-            Build::Test(name) => cargo(&format!("{test} --test {name}"), "test"),
+            Build::Units(name) => cargo(&format!("{test} --package holdfast-client --lib"), name),
+            Build::Test(name) => cargo(&format!("{test} --test {name}"), name),
             Build::Simulated => {
                 let profile = "--config tests/simulation/profile.toml";
-                cargo(&format!("{test},sim --test simulation {profile}"), "test")
+                cargo(&format!("{test},sim --test simulation {profile}"), "simulation")
             }
-            Build::Partition | Build::Mixed => cargo("build --package holdfast-jepsen", "bin"),
+            Build::Partition | Build::Mixed => {
+                cargo("build --package holdfast-jepsen", "holdfast-jepsen")
+            }
         }?;
         self.latest = Some((build, path.clone()));
         Ok(path)
@@ -96,14 +98,15 @@ impl Runner {
         if suite.build == Build::Mixed {
             command.arg("--binary").args(&self.old_binary);
         }
-        let planted = cargo("build --package holdfast --features planted --bin holdfast", "bin")?;
+        let planted =
+            cargo("build --package holdfast --features planted --bin holdfast", "holdfast")?;
         command.arg("--binary").arg(planted);
         judge_partitions(command, within)
     }
 }
 
-/// Runs cargo and returns the executable that it built for a target of this kind.
-fn cargo(args: &str, kind: &str) -> Result<PathBuf, String> {
+/// Runs cargo and returns the executable that it built for the target of this name.
+fn cargo(args: &str, target: &str) -> Result<PathBuf, String> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in std::env::vars_os() {
         if SET_BY_CARGO_RUN.iter().any(|start| name.to_string_lossy().starts_with(start)) {
@@ -116,7 +119,7 @@ fn cargo(args: &str, kind: &str) -> Result<PathBuf, String> {
     String::from_utf8_lossy(&output.stdout)
         .lines()
         .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
-        .filter(|message| message["target"]["kind"][0] == kind)
+        .filter(|message| message["target"]["name"] == target)
         .find_map(|message| message["executable"].as_str().map(PathBuf::from))
         .filter(|_| output.status.success())
         .ok_or_else(|| format!("`cargo {args}` failed"))

@@ -199,7 +199,9 @@ impl HoldVerb {
             }
             HoldVerb::Ship { id, shipped } => ship(&client, console, &id, shipped).await?,
             HoldVerb::Return { quantity, units, no_restock, lines, hold } => {
-                let order = ReturnOrder { quantity, units, restock: !no_restock, lines };
+                let mut order = ReturnOrder::all();
+                (order.quantity, order.units) = (quantity, units);
+                (order.restock, order.lines) = (!no_restock, lines);
                 hold.return_units(&client, console, &order).await?;
             }
             HoldVerb::List(list) => list.run(&client, console).await?,

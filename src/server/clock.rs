@@ -1,9 +1,9 @@
-//! The only reader of wall time.
+//! A node's only reader of wall time.
 //!
 //! A node reads the [`WallClock`] that it was given, so tests and the simulator can skew it.
 //! `shard` derives ledger time from this clock; the ledger never reads it.
 
-#![expect(clippy::disallowed_methods, reason = "the only reader of the machine's wall clock")]
+#![expect(clippy::disallowed_methods, reason = "traces use the machine's wall clock")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -32,7 +32,7 @@ impl WallClock {
     /// Returns milliseconds since 1970, UTC; zero for a clock set before 1970.
     pub fn now(&self) -> UnixMs {
         let offset_ms = self.offset_ms.as_ref().map_or(0, |offset| offset.load(Ordering::Relaxed));
-        UnixMs(base_ms().saturating_add_signed(offset_ms))
+        UnixMs(holdfast_client::clock::unix_ms().saturating_add_signed(offset_ms))
     }
 }
 
@@ -40,20 +40,4 @@ impl WallClock {
 pub(crate) fn unix_ns() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
-}
-
-/// Returns Unix time in ms. The simulator counts virtual time from a fixed date.
-fn base_ms() -> u64 {
-    #[cfg(feature = "sim")]
-    {
-        /// 2026-01-01T00:00:00Z, the day on which every simulated run begins.
-        const SIM_EPOCH_MS: u64 = 1_767_225_600_000;
-        SIM_EPOCH_MS + crate::server::runtime::since_start_ms()
-    }
-    #[cfg(not(feature = "sim"))]
-    {
-        use std::time::{SystemTime, UNIX_EPOCH};
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-    }
 }

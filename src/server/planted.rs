@@ -12,10 +12,8 @@ mod table;
 
 use std::fmt;
 
+pub use holdfast_client::planted::VARIABLE;
 pub use table::Fault;
-
-/// The environment variable that names the fault.
-pub const VARIABLE: &str = "PLANTED_FAULT";
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -95,6 +93,11 @@ mod tests {
             assert!(fault.rule().starts_with(|c: char| c.is_ascii_digit()), "{fault}");
             assert!(fault.name().chars().all(|c| c.is_ascii_lowercase() || c == '-'), "{fault}");
         }
+    }
+
+    #[test]
+    fn client_knows_its_fault_by_the_name_in_the_table() {
+        assert_eq!(Fault::ClientForgetsDoubt.name(), holdfast_client::planted::FORGETS_DOUBT);
     }
 
     #[cfg(not(feature = "planted"))]

@@ -2,15 +2,16 @@
 //!
 //! Clippy checks the calls for time and tasks, which `clippy.toml` lists.
 
-use super::project::{ALL, read};
+use super::project::{ALL, CLIENT, PRODUCT, read};
 use super::{Source, enforce, finds};
 
 /// The files that may exempt code from the bans of `clippy.toml`.
-const REAL_TIME: [&str; 5] = [
+const REAL_TIME: [&str; 6] = [
+    "clients/rust/src/clock.rs",
+    "clients/rust/src/runtime",
     "src/cli/",
     "src/server/clock.rs",
     "src/server/http/server/",
-    "src/server/runtime",
     "src/server/storage/",
 ];
 
@@ -45,10 +46,10 @@ fn lifted_bans(file: &Source) -> Vec<String> {
 
 #[test]
 fn time_and_tasks_come_from_the_runtime_and_the_clock() {
-    for root in ["src/lib.rs", "src/main.rs"] {
+    for root in ["src/lib.rs", "src/main.rs", "clients/rust/src/lib.rs"] {
         assert!(read(root).lines().any(|line| line == DENIAL), "{root} needs {DENIAL}");
     }
-    enforce(lifted_bans, &["src/"]);
+    enforce(lifted_bans, PRODUCT);
 }
 
 #[test]
@@ -67,7 +68,7 @@ fn unwraps(file: &Source) -> Vec<String> {
 
 #[test]
 fn shipped_code_never_unwraps() {
-    enforce(unwraps, &["src/", "jepsen/"]);
+    enforce(unwraps, &["src/", CLIENT, "jepsen/"]);
 }
 
 #[test]
@@ -173,7 +174,7 @@ fn unbounded_channels(file: &Source) -> Vec<String> {
 
 #[test]
 fn every_channel_is_bounded() {
-    enforce(unbounded_channels, &["src/"]);
+    enforce(unbounded_channels, PRODUCT);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Source;
 use super::imports::room;
-use super::project::sources;
+use super::project::{PRODUCT, sources};
 
 /// Rooms whose files may not import each other in a cycle.
 const LAYERED_ROOMS: [&str; 7] =
@@ -62,7 +62,7 @@ fn find_cycle(mut imports: Imports) -> Option<String> {
 
 #[test]
 fn rooms_have_no_import_cycle() {
-    assert_eq!(find_cycle(imports_between_rooms(&sources(&["src/"]))), None);
+    assert_eq!(find_cycle(imports_between_rooms(&sources(PRODUCT))), None);
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Rules for imports: the floors of the rooms, and the places that may name a library.
 
-use super::project::{read, sources};
+use super::project::{PRODUCT, read, sources};
 use super::{Source, enforce, finds};
 
-/// The rooms of `src/` and `src/server/`, and their floors: a room imports only from lower ones.
+/// The rooms of `src/`, `src/server/` and the client's crate, and their floors: a room imports only
+/// from lower ones. `runtime`, `clock`, `tls` and `planted` have a part in each crate.
 const FLOORS: &[(&str, u8)] = &[
     // `lib.rs` and `main.rs`.
     ("crate", TOP_FLOOR),
@@ -54,12 +55,24 @@ const BESIDE: [(&str, &str, &str); 2] = [
     ("clock", "runtime", "in the simulator wall time is virtual time"),
 ];
 
-/// Crates that only these places of `src/` may name.
-const CRATES: [(&str, &[&str]); 6] = [
+/// Crates that only these places of the product may name.
+const CRATES: [(&str, &[&str]); 7] = [
+    // Other files use these re-exports, whose paths have floors.
+    (
+        "holdfast_client",
+        &[
+            "src/lib.rs",
+            "src/server/clock.rs",
+            "src/server/mod.rs",
+            "src/server/planted.rs",
+            "src/server/runtime.rs",
+            "src/server/tls/mod.rs",
+        ],
+    ),
     ("openraft", &["src/server/raft/"]),
-    ("openraft_rt", &["src/server/raft/", "src/server/runtime"]),
-    ("openraft_rt_tokio", &["src/server/raft/", "src/server/runtime"]),
-    ("openraft_rt_sim", &["src/server/raft/", "src/server/runtime"]),
+    ("openraft_rt", &["src/server/raft/", "clients/rust/src/runtime"]),
+    ("openraft_rt_tokio", &["src/server/raft/", "clients/rust/src/runtime"]),
+    ("openraft_rt_sim", &["src/server/raft/", "clients/rust/src/runtime"]),
     ("sled", &["src/server/storage/"]),
     ("axum", &["src/server/http/"]),
 ];
@@ -102,15 +115,15 @@ fn imports_that_climb(file: &Source) -> Vec<String> {
 
 #[test]
 fn rooms_import_only_from_lower_floors() {
-    enforce(imports_that_climb, &["src/"]);
+    enforce(imports_that_climb, PRODUCT);
 }
 
 #[test]
 fn every_room_of_the_table_exists() {
-    let files = sources(&["src/"]);
+    let files = sources(PRODUCT);
     for (name, _) in FLOORS {
         let exists = files.iter().any(|file| room(&file.module) == *name);
-        assert!(exists, "`{name}` is in FLOORS and not in src/; remove it");
+        assert!(exists, "`{name}` is in FLOORS and not in the product; remove it");
     }
 }
 
@@ -138,6 +151,7 @@ fn import_that_climbs_is_noticed() {
     ] {
         finds(imports_that_climb, &format!("src/server/{path}"), text, count);
     }
+    finds(imports_that_climb, "clients/rust/src/api/hold.rs", "use crate::client::Step;", 1);
     finds(imports_that_climb, "src/lib.rs", "use crate::server::node::Node;", 0);
     finds(imports_that_climb, "src/compat/shard.rs", "use crate::server::service::Service;", 0);
 }
@@ -153,7 +167,7 @@ fn crates_out_of_place(file: &Source) -> Vec<String> {
 
 #[test]
 fn each_library_is_named_only_in_its_room() {
-    enforce(crates_out_of_place, &["src/"]);
+    enforce(crates_out_of_place, PRODUCT);
 }
 
 #[test]
@@ -163,14 +177,16 @@ fn library_out_of_place_is_noticed() {
     finds(rule, "src/server/raft/mod.rs", "use sled::Db;", 1);
     finds(rule, "src/server/node.rs", "use axum as web;", 1);
     finds(rule, "src/server/node.rs", "fn f() { openraft_rt_sim::SimRuntime::new() }", 1);
-    finds(rule, "src/server/runtime.rs", "use openraft_rt::Instant;", 0);
+    finds(rule, "clients/rust/src/runtime.rs", "use openraft_rt::Instant;", 0);
+    finds(rule, "src/server/ledger/mod.rs", "use holdfast_client::Client;", 1);
     finds(rule, "src/server/runtime.rs", "use openraft::Raft;", 1);
     finds(rule, "src/server/raft/mod.rs", "use openraft::Raft; // sled, axum", 0);
 }
 
 fn uses_of_the_product(file: &Source) -> Vec<String> {
     let advice = "the partition suite talks HTTP only and never names `holdfast`; copy the code";
-    file.mentions("holdfast").map(|name| file.fault(name.at, advice)).collect()
+    let names = file.mentions("holdfast").chain(file.mentions("holdfast_client"));
+    names.map(|name| file.fault(name.at, advice)).collect()
 }
 
 #[test]

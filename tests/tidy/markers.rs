@@ -3,7 +3,7 @@
 //! Elsewhere a type says what it holds: a new meaning is a new variant or field.
 
 use super::boundary::FROZEN;
-use super::project::sources;
+use super::project::{PRODUCT, sources};
 use super::tokens::{Constant, Name};
 use super::{Source, enforce, finds};
 
@@ -42,7 +42,7 @@ fn disguises(file: &Source) -> Vec<String> {
 
 #[test]
 fn markers_flag_bits_and_packing_stay_in_the_old_formats() {
-    enforce(disguises, &["src/"]);
+    enforce(disguises, PRODUCT);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::boundary::FROZEN;
-use super::project::{ALL, sources};
+use super::project::{ALL, PRODUCT, sources};
 use super::{Source, assert_none, enforce, finds};
 
 /// Names that say nothing about what is inside.
@@ -11,7 +11,8 @@ const BANNED_NAMES: [&str; 9] =
     ["util", "utils", "common", "helpers", "misc", "base", "core", "types", "manager"];
 
 /// A type of these folders is promised to callers, and may share its name with one other type.
-const PROMISED: [&str; 4] = ["src/api/", "src/client/", "src/compat/", FROZEN];
+const PROMISED: [&str; 4] =
+    ["clients/rust/src/api/", "clients/rust/src/client/", "src/compat/", FROZEN];
 
 /// Released names that one more type may have, each with its reason.
 const SHARED_NAMES: [(&str, &str); 9] = [
@@ -70,7 +71,7 @@ fn doubled_names(files: &[&Source]) -> Vec<String> {
 
 #[test]
 fn no_two_types_share_a_name() {
-    assert_none(doubled_names(&sources(&["src/"])));
+    assert_none(doubled_names(&sources(PRODUCT)));
 }
 
 #[test]
@@ -88,8 +89,8 @@ fn doubled_name_is_noticed() {
 
 #[test]
 fn promised_type_shares_its_name_with_one_other_at_most() {
-    let files = ["server/a", "server/ledger/frozen/a", "api/a", "client/a", "compat/a"]
-        .map(|stem| Source::new(&format!("src/{stem}.rs"), "pub struct Slot;"));
+    let files = ["src/server/", FROZEN, PROMISED[0], PROMISED[1], "src/compat/"]
+        .map(|folder| Source::new(&format!("{folder}a.rs"), "pub struct Slot;"));
     let files = files.each_ref();
     assert!(files.windows(2).all(|pair| doubled_names(pair).is_empty()));
     assert!(files.windows(3).all(|three| doubled_names(three).len() == 1));

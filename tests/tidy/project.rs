@@ -7,7 +7,11 @@ use std::thread;
 use super::Source;
 
 /// The folders whose Rust files follow the rules.
-pub(super) const ALL: &[&str] = &["src/", "jepsen/", "tests/"];
+pub(super) const ALL: &[&str] = &["src/", CLIENT, "jepsen/", "tests/"];
+/// The client's crate. Its modules are rooms of the same house as the server's.
+pub(super) const CLIENT: &str = "clients/rust/src/";
+/// The folders of the product.
+pub(super) const PRODUCT: &[&str] = &["src/", CLIENT];
 /// Folders that builds and local clusters create.
 const NOT_SOURCE: [&str; 3] = ["target", "data", "node_modules"];
 

@@ -1,6 +1,6 @@
 //! Limits on the sizes of files, lines and functions.
 
-use super::project::ALL;
+use super::project::{ALL, CLIENT};
 use super::{Source, enforce, finds};
 
 /// Lines of a file without its tests.
@@ -34,7 +34,7 @@ fn functions_too_long(file: &Source) -> Vec<String> {
 
 #[test]
 fn no_file_outgrows_its_size() {
-    enforce(files_too_long, &["src/", "jepsen/"]);
+    enforce(files_too_long, &["src/", CLIENT, "jepsen/"]);
 }
 
 #[test]

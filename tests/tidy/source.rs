@@ -22,7 +22,7 @@ pub(super) struct Source {
     /// The path from the root, with `/`.
     pub(super) path: String,
     pub(super) text: String,
-    /// The module's path, which begins with `crate` in `src/`.
+    /// The module's path, which begins with `crate` in the product.
     pub(super) module: Vec<String>,
     pub(super) tokens: Tokens,
     /// The shipped types of the file's modules. Associated and local types are left out.
@@ -39,7 +39,7 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(path: &str, text: &str) -> Source {
-        let stem = path.trim_end_matches(".rs");
+        let stem = path.trim_start_matches("clients/rust/").trim_end_matches(".rs");
         let stem = ["/mod", "/lib", "/main"].iter().fold(stem, |it, end| it.trim_end_matches(end));
         let stem = stem.strip_prefix("src").map_or(stem.to_owned(), |rest| format!("crate{rest}"));
         let module: Vec<String> = stem.split('/').map(str::to_owned).collect();

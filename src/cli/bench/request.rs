@@ -84,7 +84,7 @@ impl RequestWriter {
 
     /// Adds the token, if there is one, to every request.
     pub(super) fn authorized(mut self, credentials: &Credentials) -> RequestWriter {
-        if let Some(Ok(value)) = credentials.authorization.as_ref().map(|value| value.to_str()) {
+        if let Some(Ok(value)) = credentials.authorization().map(|value| value.to_str()) {
             self.head.extend(["authorization: ", value, "\r\n"]);
         }
         self

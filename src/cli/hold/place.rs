@@ -79,7 +79,7 @@ fn units_of<'a>(text: &'a str, example: &str) -> Result<(&'a str, Selection), St
 
 fn line(text: &str) -> Result<OrderLine, String> {
     let (item, selection) = units_of(text, "parking=1 or late-show=104.12.8,104.12.9")?;
-    Ok(OrderLine { item: item.to_owned(), selection, region: None })
+    Ok(OrderLine::new(item, selection))
 }
 
 fn sold_units(text: &str) -> Result<SoldUnits, String> {
@@ -92,14 +92,17 @@ fn sold_units(text: &str) -> Result<SoldUnits, String> {
 
 impl PlaceArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
-        let PlaceArgs { units, category, section, row, adjacent, .. } = self;
-        let named = (!units.is_empty()).then_some(units.len() as u64);
+        let named = (!self.units.is_empty()).then_some(self.units.len() as u64);
         let returned = self.returns.as_ref().and_then(|sold| sold.quantity);
-        let quantity = self.quantity.or(named).or(returned).unwrap_or(1);
-        let selection = Selection { quantity, units, category, section, row, adjacent };
-        let PlaceArgs { buyer, region, ttl_ms, reference, lines, replaces, returns, .. } = self;
-        let order =
-            HoldOrder { selection, buyer, region, ttl_ms, reference, lines, replaces, returns };
+        let mut order = HoldOrder::default();
+        let selection = &mut order.selection;
+        selection.quantity = self.quantity.or(named).or(returned).unwrap_or(1);
+        (selection.units, selection.adjacent) = (self.units, self.adjacent);
+        (selection.category, selection.section) = (self.category, self.section);
+        selection.row = self.row;
+        (order.buyer, order.region, order.ttl_ms) = (self.buyer, self.region, self.ttl_ms);
+        (order.reference, order.lines) = (self.reference, self.lines);
+        (order.replaces, order.returns) = (self.replaces, self.returns);
         let mut body = json!(order);
         body["wait_ms"] = json!(self.wait);
         // An earlier run with this key may have had an unknown outcome.

@@ -24,12 +24,6 @@ pub(crate) const NODE_CERT: &str = "node.pem";
 /// A node's private key.
 pub(crate) const NODE_KEY: &str = "node.key";
 
-impl From<rcgen::Error> for TlsError {
-    fn from(error: rcgen::Error) -> TlsError {
-        TlsError(format!("cannot create a certificate: {error}"))
-    }
-}
-
 impl Validity {
     /// Returns a period that ends in `days` days. It begins a day ago, to allow for slow clocks.
     pub(crate) fn days_from(now_s: u64, days: u16) -> Validity {
@@ -52,7 +46,7 @@ pub(crate) fn create(dir: &Path, validity: Validity) -> Result<(), TlsError> {
     let mut params = ca_params(&key);
     validity.apply_to(&mut params);
     write(dir, CA_KEY, &key.serialize_pem(), 0o600)?;
-    write(dir, CA_CERT, &params.self_signed(&key)?.pem(), 0o644)
+    write(dir, CA_CERT, &params.self_signed(&key).map_err(not_created)?.pem(), 0o644)
 }
 
 /// Writes a new key and a certificate for `hosts` into `to`, for use on both ports. An existing
@@ -75,7 +69,8 @@ pub(crate) fn issue(
     }
     validity.until_s = validity.until_s.min(ca_validity.until_s);
 
-    let mut params = CertificateParams::new([hosts, &[NODE_NAME.to_owned()]].concat())?;
+    let names = [hosts, &[NODE_NAME.to_owned()]].concat();
+    let mut params = CertificateParams::new(names).map_err(not_created)?;
     params.distinguished_name.push(DnType::CommonName, NODE_NAME);
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -83,7 +78,8 @@ pub(crate) fn issue(
     params.use_authority_key_identifier_extension = true;
     validity.apply_to(&mut params);
     let key = new_key()?;
-    let cert = params.signed_by(&key, &Issuer::new(ca_params(&ca_key), ca_key))?.pem();
+    let issuer = Issuer::new(ca_params(&ca_key), ca_key);
+    let cert = params.signed_by(&key, &issuer).map_err(not_created)?.pem();
     let issued = PemFile::new(to.join(NODE_CERT), &cert);
     verifier_for(&issued, &ca).map_err(|_| foreign())?;
 
@@ -100,8 +96,12 @@ pub(crate) fn issue(
 }
 
 /// Elections wait for handshakes, and ring's P-256 is much faster than its P-384.
-fn new_key() -> Result<KeyPair, rcgen::Error> {
-    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+fn new_key() -> Result<KeyPair, TlsError> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(not_created)
+}
+
+fn not_created(error: rcgen::Error) -> TlsError {
+    TlsError(format!("cannot create a certificate: {error}"))
 }
 
 /// Derives the CA's name from its key, so that two CAs in one bundle have different names.

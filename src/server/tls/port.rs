@@ -18,11 +18,12 @@ use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 
+use super::algorithm::signature_algorithm;
 use super::causes::{NOT_V3, describe_key, describe_signature};
 use super::pem::PemFile;
 use super::stream::MaybeTls;
 use super::verifier::NodeVerifier;
-use super::x509::{self, Validity};
+use super::x509::Validity;
 use super::{DAY_S, NODE_NAME, TlsError, describe, provider};
 
 /// The clients that may connect without TLS.
@@ -239,7 +240,7 @@ fn warn_of_refusal(cert: &PemFile) {
 /// Returns why this crate's client would refuse `chain`, whichever CA it trusts.
 fn refusal_by_own_client(chain: &[CertificateDer<'_>]) -> Option<String> {
     let (leaf, supported) = (chain.first()?, provider().signature_verification_algorithms.all);
-    let signature = x509::signature_algorithm(leaf)?;
+    let signature = signature_algorithm(leaf)?;
     if supported.iter().all(|known| *known.signature_alg_id() != *signature) {
         return Some(describe_signature(&signature));
     }

@@ -36,17 +36,20 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let wanted = limit as usize + 1;
     let read = state.gateway.adjustments(&item, before, wanted);
     let mut views = read.ok_or_else(|| origin.not_found("item"))?;
-    let next_cursor =
+    let mut list = AdjustmentList::default();
+    list.next_cursor =
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
-    let adjustments = views.into_iter().map(adjustment).collect();
-    Ok(response::json(StatusCode::OK, &AdjustmentList { adjustments, next_cursor }, &origin))
+    list.adjustments = views.into_iter().map(adjustment).collect();
+    Ok(response::json(StatusCode::OK, &list, &origin))
 }
 
 fn adjustment(view: AdjustmentView) -> ItemAdjustment {
     let AdjustmentView { at, delta, set_total, region, report, reason, number: _ } = view;
-    let (on_hand, shipped) = report.counted.map(|it| (it.on_hand, it.shipped)).unzip();
-    let (at, allowance) = (response::time(at), report.allowance);
-    ItemAdjustment { at, delta, set_total, region, reason, on_hand, shipped, allowance }
+    let mut entry = ItemAdjustment::default();
+    (entry.at, entry.region, entry.reason) = (response::time(at), region, reason);
+    (entry.delta, entry.set_total, entry.allowance) = (delta, set_total, report.allowance);
+    (entry.on_hand, entry.shipped) = report.counted.map(|it| (it.on_hand, it.shipped)).unzip();
+    entry
 }
 
 /// The longest reason of an adjustment, in bytes.

@@ -1,0 +1,171 @@
+//! The configured nodes, and a bounded cache of leader hints.
+//!
+//! A hint only selects the first node to try. When a node fails, the client drops its hints and
+//! tries the next node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+
+use super::CallError;
+use crate::collect::CollectTree;
+
+/// The most routes (items) with a hint. One more clears the cache.
+const HINTS_MAX: usize = 4_096;
+
+#[derive(Default)]
+pub(super) struct NodeAddresses {
+    nodes: Vec<String>,
+    turn: AtomicUsize,
+    /// The `http` nodes that are known to accept plain requests.
+    plain: Mutex<BTreeSet<String>>,
+    hints: Mutex<BTreeMap<String, String>>,
+    by_id: Mutex<BTreeMap<u64, String>>,
+}
+
+impl NodeAddresses {
+    pub(super) fn new(nodes: &[String]) -> Result<NodeAddresses, CallError> {
+        if nodes.is_empty() {
+            return Err(CallError::Invalid("a client needs the URL of at least one node".into()));
+        }
+        let nodes = nodes.iter().map(|node| base_url(node)).collect::<Result<_, _>>()?;
+        Ok(NodeAddresses { nodes, ..NodeAddresses::default() })
+    }
+
+    /// Returns the route's last known leader, or else the current node of the rotation.
+    pub(super) fn first(&self, route: Option<&str>) -> String {
+        let hint = route.and_then(|route| self.hints.lock().get(route).cloned());
+        hint.unwrap_or_else(|| {
+            self.nodes[self.turn.load(Ordering::Relaxed) % self.nodes.len()].clone()
+        })
+    }
+
+    /// Drops the hints for a failed node and returns the next node to try.
+    pub(super) fn after_failure_of(&self, node: &str) -> String {
+        self.hints.lock().retain(|_, hinted| hinted != node);
+        let turn = self.turn.load(Ordering::Relaxed);
+        let mut next = turn % self.nodes.len();
+        if self.nodes[next] == node {
+            next = (next + 1) % self.nodes.len();
+            self.turn.store(next, Ordering::Relaxed);
+        }
+        self.nodes[next].clone()
+    }
+
+    /// Returns whether `nodes` contains every configured node.
+    pub(super) fn are_all_in(&self, nodes: &BTreeSet<String>) -> bool {
+        self.nodes.iter().all(|node| nodes.contains(node))
+    }
+
+    pub(super) fn mixes_schemes(&self) -> bool {
+        self.nodes.iter().any(|node| is_https(node) != is_https(&self.nodes[0]))
+    }
+
+    /// Returns the base URL for an address in a response. A response cannot downgrade `https`.
+    pub(super) fn learned_url(&self, address: &str) -> Option<String> {
+        let url = base_url(address).ok()?;
+        let keeps_tls = self.nodes.iter().any(|node| is_https(node));
+        Some(if keeps_tls { url.replacen("http://", "https://", 1) } else { url })
+    }
+
+    /// Returns whether a token would cross the network in clear text to a node that may refuse it.
+    pub(super) fn needs_plain_check(&self, node: &str) -> bool {
+        let Some(address) = node.strip_prefix("http://") else { return false };
+        let is_local = address.starts_with("localhost:")
+            || address.parse::<std::net::SocketAddr>().is_ok_and(|at| at.ip().is_loopback());
+        !is_local && !self.plain.lock().contains(node)
+    }
+
+    pub(super) fn record_plain(&self, node: &str) {
+        let mut plain = self.plain.lock();
+        if plain.len() < HINTS_MAX {
+            plain.insert(node.to_owned());
+        }
+    }
+
+    /// Records each node's address, so that a hint can be a node id.
+    pub(super) fn learn_nodes(&self, nodes: impl IntoIterator<Item = (u64, String)>) {
+        let known = nodes.into_iter().filter_map(|(id, at)| Some((id, self.learned_url(&at)?)));
+        *self.by_id.lock() = known.collect_tree();
+    }
+
+    /// Records a route's leader, given as an address or a node id. Ignores unknown ids.
+    pub(super) fn learn(&self, route: Option<&str>, leader: &str) {
+        let Some(route) = route else { return };
+        let leader = match leader.parse::<u64>() {
+            Ok(id) => self.by_id.lock().get(&id).cloned(),
+            Err(_) => self.learned_url(leader),
+        };
+        let Some(leader) = leader else { return };
+        let mut hints = self.hints.lock();
+        if hints.len() >= HINTS_MAX && !hints.contains_key(route) {
+            hints.clear();
+        }
+        hints.insert(route.to_owned(), leader);
+    }
+}
+
+#[doc(hidden)]
+pub fn is_https(url: &str) -> bool {
+    url.starts_with("https://")
+}
+
+/// Reduces an `http` or `https` URL to its scheme and authority. A bare `host:port` means `http`.
+///
+/// # Errors
+///
+/// [`CallError::Invalid`] for any other form.
+fn base_url(text: &str) -> Result<String, CallError> {
+    let invalid =
+        || CallError::Invalid(format!("{text:?} is not a URL like http://127.0.0.1:7101"));
+    let scheme = if is_https(text) { "https" } else { "http" };
+    let rest = match text.split_once("://") {
+        Some(("http" | "https", rest)) => rest,
+        Some(_) => return Err(invalid()),
+        None if text.contains(':') => text,
+        None => return Err(invalid()),
+    };
+    let authority = rest.split(['/', '?']).next().unwrap_or_default();
+    match authority.parse::<http::uri::Authority>() {
+        Ok(parsed) if !parsed.host().is_empty() => Ok(format!("{scheme}://{authority}")),
+        Ok(_) | Err(_) => Err(invalid()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_does_not_answer_loses_its_hints_and_its_turn() {
+        let nodes = ["http://a:1".to_owned(), "b:2".to_owned()];
+        let addresses = NodeAddresses::new(&nodes).expect("two nodes");
+        addresses.learn(Some("x"), "http://c:3");
+        assert_eq!(addresses.first(Some("x")), "http://c:3");
+        assert_eq!(addresses.first(Some("y")), "http://a:1");
+        assert_eq!(addresses.after_failure_of("http://c:3"), "http://a:1");
+        assert_eq!(addresses.first(Some("x")), "http://a:1");
+        assert_eq!(addresses.after_failure_of("http://a:1"), "http://b:2");
+        assert_eq!(addresses.first(Some("x")), "http://b:2");
+    }
+
+    #[test]
+    fn a_node_id_is_a_hint_once_its_address_is_known() {
+        let addresses = NodeAddresses::new(&["http://a:1".to_owned()]).expect("one node");
+        addresses.learn(Some("x"), "2");
+        assert_eq!(addresses.first(Some("x")), "http://a:1");
+        addresses.learn_nodes([(2, "b:2".to_owned())]);
+        addresses.learn(Some("x"), "2");
+        assert_eq!(addresses.first(Some("x")), "http://b:2");
+    }
+
+    #[test]
+    fn what_is_not_an_http_url_is_refused_by_name() {
+        for bad in ["", "a", "https://", "ftp://a:1", "http://", "http://a b:1"] {
+            let error = base_url(bad).expect_err(bad).to_string();
+            assert!(error.contains("is not a URL"), "{bad}: {error}");
+        }
+        assert_eq!(base_url("http://a:1/v1?x").expect("a URL"), "http://a:1");
+    }
+}

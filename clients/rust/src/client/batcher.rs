@@ -1,0 +1,247 @@
+//! Collects concurrent calls into one `holds:batch` request.
+//!
+//! Only a call's first attempt is batched. The caller receives the response that its own request
+//! would have had, so retries, voids and unknown outcomes work as they do without batching.
+//!
+//! A batch leaves as soon as no runnable task adds to it. It waits only if [`WINDOW`] requests are
+//! in flight, and then for at most [`LINGER_MAX`].
+
+mod operation;
+#[cfg(not(feature = "sim"))]
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+pub(super) use self::operation::BatchOperation;
+use super::request::ClientRequest;
+use super::retry::{AttemptDeadline, GRACE};
+use super::{Client, Failure, Incoming, Problem};
+use crate::api::BATCH_OPERATIONS_MAX;
+use crate::runtime::{Instant, now, spawn, timeout, timeout_at, yield_now};
+
+/// With this many requests in flight, a batch waits for one of them and grows meanwhile.
+const WINDOW: usize = 8;
+/// The longest such wait, so that a stalled node does not hold up other calls.
+const LINGER_MAX: Duration = Duration::from_millis(1);
+/// The most scheduler turns that a growing batch stays open.
+const TURNS_MAX: usize = 16;
+/// The size limit of a batch's operations: a quarter of a node's default body limit.
+const BYTES_MAX: usize = 256 << 10;
+/// An attempt with less time than this cannot afford to wait for others.
+const TIME_LEFT_MIN: Duration = Duration::from_millis(20);
+/// How long calls go alone after a node or a proxy rejected a whole batch.
+const SUSPENSION: Duration = Duration::from_secs(10);
+
+/// The batches that a client and its clones are collecting.
+pub(super) struct CallBatcher {
+    queue: Mutex<BatchQueue>,
+    window: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct BatchQueue {
+    open: Vec<OpenBatch>,
+    next_id: u64,
+    /// Whether the last batch had several calls. Their callers are likely to return together.
+    was_shared: bool,
+    suspended_until: Option<Instant>,
+}
+
+struct OpenBatch {
+    id: u64,
+    node: String,
+    is_urgent: bool,
+    /// The attempt deadlines that may join. The batch gets the earliest, so they must be close.
+    deadlines: std::ops::RangeInclusive<Instant>,
+    bytes: usize,
+    calls: Vec<QueuedCall>,
+}
+
+struct QueuedCall {
+    operation: BatchOperation,
+    route: Option<String>,
+    deadline: AttemptDeadline,
+    reply: oneshot::Sender<Batched>,
+}
+
+/// The result of offering an attempt to the batcher.
+pub(super) enum Batched {
+    /// The attempt went out in a batch, with this result.
+    Sent(Result<Incoming, Failure>),
+    /// The attempt has had no effect. The caller sends it, and keeps the permit meanwhile.
+    Alone(Option<OwnedSemaphorePermit>),
+}
+
+impl CallBatcher {
+    pub(super) fn new() -> CallBatcher {
+        CallBatcher { queue: Mutex::default(), window: Arc::new(Semaphore::new(WINDOW)) }
+    }
+
+    fn suspend(&self) {
+        self.queue.lock().suspended_until = Some(now() + SUSPENSION);
+    }
+}
+
+impl BatchQueue {
+    /// Adds a call to a suitable batch. Returns the batch's id if it is new.
+    fn add(&mut self, node: &str, call: QueuedCall, at: Instant) -> Option<u64> {
+        let (until, bytes) = (call.deadline.attempt, call.operation.json.len());
+        let is_urgent = call.operation.is_urgent;
+        let suitable = self.open.iter_mut().rev().find(|batch| {
+            batch.node == node
+                && batch.is_urgent == is_urgent
+                && batch.deadlines.contains(&until)
+                && batch.calls.len() < BATCH_OPERATIONS_MAX
+                && batch.bytes + bytes <= BYTES_MAX
+        });
+        if let Some(batch) = suitable {
+            batch.bytes += bytes;
+            batch.calls.push(call);
+            return None;
+        }
+        self.next_id += 1;
+        let (id, node, slack) = (self.next_id, node.to_owned(), (until - at) / 16);
+        let deadlines = until - slack..=until + slack;
+        self.open.push(OpenBatch { id, node, is_urgent, deadlines, bytes, calls: vec![call] });
+        Some(id)
+    }
+}
+
+impl Client {
+    /// Sends an attempt together with concurrent ones, if there are any.
+    pub(super) async fn offer(
+        &self,
+        request: &ClientRequest,
+        operation: BatchOperation,
+        node: &str,
+        deadline: AttemptDeadline,
+    ) -> Batched {
+        let (batcher, at) = (&self.shared.batcher, now());
+        if deadline.attempt < at + TIME_LEFT_MIN {
+            return Batched::Alone(None);
+        }
+        let (reply, result) = oneshot::channel();
+        let call = QueuedCall { operation, route: request.route.clone(), deadline, reply };
+        let opened = {
+            let mut queue = batcher.queue.lock();
+            let is_idle = queue.open.is_empty() && batcher.window.available_permits() == WINDOW;
+            if (is_idle && !queue.was_shared) || queue.suspended_until.is_some_and(|end| at < end) {
+                return Batched::Alone(Arc::clone(&batcher.window).try_acquire_owned().ok());
+            }
+            queue.add(node, call, at)
+        };
+        if let Some(id) = opened {
+            // The batch has its own task, so that it survives the cancellation of any caller.
+            drop(spawn(BatchTask { client: self.clone(), id }.run()));
+        }
+        // That task may belong to another runtime, which can stop.
+        let lost = match timeout_at(deadline.attempt + GRACE, result).await {
+            Ok(Ok(batched)) => return batched,
+            Ok(Err(_)) => "the runtime that carried the batch has stopped".to_owned(),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        Batched::Sent(Err(Failure::Unanswered(lost)))
+    }
+
+    /// Sends the calls in one request, and returns a result for each.
+    async fn send_batch(&self, node: &str, calls: &[QueuedCall]) -> Vec<Batched> {
+        let all_alone = || calls.iter().map(|_| Batched::Alone(None)).collect();
+        let body = operation::batch_body(calls.iter().map(|call| &call.operation));
+        let request = ClientRequest::new(Method::POST, "/v1/holds:batch", None, body);
+        let earliest = calls.iter().map(|call| call.deadline).reduce(AttemptDeadline::earliest);
+        let Some(deadline) = earliest else { return Vec::new() };
+        let Ok(sending) = self.transmit(&request, node, deadline) else { return all_alone() };
+        let shared_result = match sending.await {
+            Ok(answer) if answer.status.is_success() => match self.split(&answer, calls) {
+                Some(results) => return results,
+                None => {
+                    self.shared.batcher.suspend();
+                    Err(Failure::Unanswered("the response does not match the batch".into()))
+                }
+            },
+            // A body limit, a rate limit or a proxy's list of routes may let single calls pass.
+            Ok(answer)
+                if answer.status != StatusCode::SERVICE_UNAVAILABLE
+                    && !Problem::read(&answer).outcome_unknown() =>
+            {
+                self.shared.batcher.suspend();
+                return all_alone();
+            }
+            failed => failed,
+        };
+        calls.iter().map(|_| Batched::Sent(shared_result.clone())).collect()
+    }
+
+    /// Splits a batch's response and learns its leaders. Returns `None` if it is malformed.
+    fn split(&self, answer: &Incoming, calls: &[QueuedCall]) -> Option<Vec<Batched>> {
+        let results = operation::results(&answer.body).filter(|all| all.len() == calls.len())?;
+        let mut learned = None;
+        let each = results.iter().zip(calls).map(|(result, call)| {
+            let route = call.route.as_deref();
+            if route != learned
+                && let Some(leader) = result.leader()
+            {
+                self.shared.addresses.learn(route, leader);
+                learned = route;
+            }
+            result.to_batched(&answer.body)
+        });
+        each.collect()
+    }
+}
+
+/// Closes and sends one batch. If it is dropped early, the batch's callers retry.
+struct BatchTask {
+    client: Client,
+    id: u64,
+}
+
+impl BatchTask {
+    async fn run(self) {
+        let window = Arc::clone(&self.client.shared.batcher.window);
+        let permit = timeout(LINGER_MAX, window.acquire_owned()).await.ok().and_then(Result::ok);
+        for _ in 0..TURNS_MAX {
+            let before = self.call_count();
+            yield_now().await;
+            if self.call_count() == before {
+                break;
+            }
+        }
+        let Some(OpenBatch { node, mut calls, .. }) = self.close() else { return };
+        calls.retain(|call| !call.reply.is_closed());
+        let results = if calls.len() == 1 {
+            vec![Batched::Alone(permit)]
+        } else {
+            self.client.send_batch(&node, &calls).await
+        };
+        for (call, result) in calls.into_iter().zip(results) {
+            // The receiver is gone if the call was cancelled.
+            drop(call.reply.send(result));
+        }
+    }
+
+    fn call_count(&self) -> usize {
+        let queue = self.client.shared.batcher.queue.lock();
+        queue.open.iter().find(|batch| batch.id == self.id).map_or(0, |batch| batch.calls.len())
+    }
+
+    fn close(&self) -> Option<OpenBatch> {
+        let mut queue = self.client.shared.batcher.queue.lock();
+        let at = queue.open.iter().position(|batch| batch.id == self.id)?;
+        let batch = queue.open.remove(at);
+        queue.was_shared = batch.calls.len() > 1;
+        Some(batch)
+    }
+}
+
+impl Drop for BatchTask {
+    fn drop(&mut self) {
+        self.close();
+    }
+}

@@ -1,0 +1,209 @@
+//! Changing holds: extensions, sales, releases, returns and shipments.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use super::batcher::BatchOperation;
+use super::holds::RawHold;
+use super::orders::with_details;
+use super::request::ClientRequest;
+use super::returned::ReviewedRefusal;
+use super::{CallError, Changed, Client, HoldDetails, Problem, Step, path_segment, to_json};
+use crate::runtime::Instant;
+
+/// A return of sold units that have not shipped.
+///
+/// ```no_run
+/// use holdfast_client::{Client, ReturnOrder};
+///
+/// # async fn refund(client: &Client, hold: &str) {
+/// let broken = ReturnOrder::any(1).without_restock();
+/// let (changed, _) = client.return_units(hold, &broken, "refund-81", client.deadline()).await;
+/// # }
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReturnOrder {
+    /// The number of units. Without it and without `units`, all unshipped units come back.
+    pub quantity: Option<u64>,
+    /// The ids of the units on a distinct item. An empty list is refused.
+    pub units: Option<Vec<String>>,
+    /// Whether the units go on sale again. Otherwise they are written off.
+    pub restock: bool,
+    /// Whether a cart's lines come back too.
+    pub lines: bool,
+}
+
+impl ReturnOrder {
+    /// Returns all unshipped units to stock.
+    pub fn all() -> ReturnOrder {
+        ReturnOrder { quantity: None, units: None, restock: true, lines: false }
+    }
+
+    /// Returns `quantity` units to stock.
+    pub fn any(quantity: u64) -> ReturnOrder {
+        ReturnOrder { quantity: Some(quantity), ..ReturnOrder::all() }
+    }
+
+    /// Returns these units to stock.
+    pub fn named(units: impl IntoIterator<Item = impl Into<String>>) -> ReturnOrder {
+        ReturnOrder { units: Some(units.into_iter().map(Into::into).collect()), ..Self::all() }
+    }
+
+    /// Writes the units off instead. Needs schema version 6.
+    #[must_use]
+    pub fn without_restock(self) -> ReturnOrder {
+        ReturnOrder { restock: false, ..self }
+    }
+
+    /// Takes back a cart's lines too. Needs schema version 6.
+    #[must_use]
+    pub fn with_lines(self) -> ReturnOrder {
+        ReturnOrder { lines: true, ..self }
+    }
+}
+
+/// One change of a hold, as every attempt sends it.
+#[doc(hidden)]
+pub struct ChangeCall<'a> {
+    verb: &'static str,
+    /// The body has no default values, because an older node may not know their members.
+    body: Value,
+    /// A shipment has no key.
+    key: Option<&'a str>,
+    is_confirm: bool,
+}
+
+impl<'a> ChangeCall<'a> {
+    fn new(verb: &'static str, mut body: Value, key: Option<&'a str>) -> ChangeCall<'a> {
+        if let Some(members) = body.as_object_mut() {
+            members.retain(|_, value| !value.is_null());
+        }
+        ChangeCall { verb, body, key, is_confirm: false }
+    }
+
+    pub fn of_step(step: &Step, units: Option<&[String]>, key: &'a str) -> ChangeCall<'a> {
+        let (verb, mut body) = match step {
+            Step::Extend { ttl_ms } => ("extend", json!({ "ttl_ms": ttl_ms })),
+            Step::Confirm { quantity, reacquire, reference } => {
+                let reacquire = reacquire.then_some(true);
+                let body =
+                    json!({"quantity": quantity, "reacquire": reacquire, "reference": reference});
+                ("confirm", body)
+            }
+            Step::Release { reason } => ("release", json!({ "reason": reason })),
+            Step::Return { quantity } => ("return", json!({ "quantity": quantity })),
+        };
+        body["units"] = json!(units);
+        let is_confirm = matches!(step, Step::Confirm { .. });
+        ChangeCall { is_confirm, ..ChangeCall::new(verb, body, Some(key)) }
+    }
+
+    pub fn of_return(order: &ReturnOrder, key: &'a str) -> ChangeCall<'a> {
+        let body = json!({
+            "quantity": order.quantity,
+            "units": order.units,
+            "restock": (!order.restock).then_some(false),
+            "lines": order.lines.then_some(true),
+        });
+        ChangeCall::new("return", body, Some(key))
+    }
+
+    pub fn of_shipment(shipped: Option<u64>) -> ChangeCall<'a> {
+        ChangeCall::new("ship", json!({ "shipped": shipped }), None)
+    }
+
+    /// Returns whether the refusal of a retry also applies to earlier attempts. An expired hold can
+    /// still be sold, but only with `reacquire`.
+    fn is_settled_by(&self, problem: &Problem) -> bool {
+        problem.settles() || (problem.slug == "hold-expired" && self.body["reacquire"] != true)
+    }
+}
+
+impl Client {
+    /// Changes a hold under `key`, retrying with the same key until the deadline.
+    pub async fn change(&self, hold: &str, step: &Step, key: &str, deadline: Instant) -> Changed {
+        let changed = self.change_raw(hold, ChangeCall::of_step(step, None, key), deadline).await;
+        changed.map_or_else(|failed| *failed, RawHold::into_changed)
+    }
+
+    /// As [`Client::change`] with [`Step::Return`], and can write the units off or take back a
+    /// whole cart. Shipped units are refused with `hold-shipped`.
+    pub async fn return_units(
+        &self,
+        hold: &str,
+        order: &ReturnOrder,
+        key: &str,
+        deadline: Instant,
+    ) -> (Changed, HoldDetails) {
+        let changed = self.change_raw(hold, ChangeCall::of_return(order, key), deadline).await;
+        with_details(changed, RawHold::into_changed, Changed::Invalid)
+    }
+
+    /// Reports that sold units have left the shelf, for good. Needs schema version 6.
+    ///
+    /// `shipped` is the hold's running total, and `None` means all its sold units. The total never
+    /// falls, so the call needs no key and is safe to repeat.
+    pub async fn ship(
+        &self,
+        hold: &str,
+        shipped: Option<u64>,
+        deadline: Instant,
+    ) -> (Changed, HoldDetails) {
+        let changed = self.change_raw(hold, ChangeCall::of_shipment(shipped), deadline).await;
+        with_details(changed, RawHold::into_changed, Changed::Invalid)
+    }
+
+    /// Runs any change. Returns the hold, or any outcome but [`Changed::Done`].
+    #[doc(hidden)]
+    pub async fn change_raw(
+        &self,
+        hold: &str,
+        call: ChangeCall<'_>,
+        deadline: Instant,
+    ) -> Result<RawHold, Box<Changed>> {
+        if call.body["units"].as_array().is_some_and(Vec::is_empty) {
+            return Err(Box::new(Changed::Refused(no_units())));
+        }
+        let path = format!("/v1/holds/{}/{}", path_segment(hold), call.verb);
+        let body = to_json(&call.body).map_err(|e| Changed::Invalid(e.to_string()))?;
+        let operation = BatchOperation::new(call.verb, hold, call.key, &body);
+        let request = ClientRequest::new(Method::POST, &path, call.key, body);
+        let outcome = self.retry_batched(&request, Some(operation), deadline).await;
+        let key = call.key.unwrap_or_default();
+        let unresolved = |last: String| Changed::Unresolved { key: key.to_owned(), last };
+        let is_final = |problem: &Problem| !outcome.unanswered || call.is_settled_by(problem);
+        let failed = match outcome.result {
+            Ok(answer) => return Ok(RawHold::of(answer)),
+            Err(CallError::Refused(problem)) if is_final(&problem) => {
+                match self.review_refusal(problem, false, deadline).await {
+                    ReviewedRefusal::PaidCart { cart, .. } if call.is_confirm => {
+                        return Ok(RawHold::found(&cart));
+                    }
+                    ReviewedRefusal::PaidCart { problem, .. }
+                    | ReviewedRefusal::Stands(problem) => Changed::Refused(problem),
+                    ReviewedRefusal::Unreadable(_) => {
+                        unresolved("the hold was returned, but lines of it may be sold".into())
+                    }
+                }
+            }
+            Err(CallError::Refused(problem)) => unresolved(problem.to_string()),
+            Err(CallError::Unavailable(last)) => Changed::Unavailable(last),
+            Err(CallError::Unknown { last, .. }) => unresolved(last),
+            Err(CallError::Invalid(reason)) => Changed::Invalid(reason),
+        };
+        Err(Box::new(failed))
+    }
+}
+
+/// Returns the refusal that a node gives for an empty list of units.
+fn no_units() -> Problem {
+    let members = [
+        ("type", json!("/problems/validation")),
+        ("status", json!(422)),
+        ("detail", json!("`units` must list at least one unit.")),
+        ("errors", json!([{"field": "units", "rule": "must list at least one unit"}])),
+    ];
+    let members = members.into_iter().map(|(name, value)| (name.to_owned(), value));
+    Problem::from_members(422, members.collect(), None)
+}

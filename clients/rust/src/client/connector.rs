@@ -1,0 +1,138 @@
+//! Opens the pool's connections, with TLS for `https` URLs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http::Uri;
+use http_body_util::Full;
+use hyper_util::client::legacy;
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tower_service::Service;
+
+use super::Credentials;
+use crate::runtime::{now, timeout_at};
+use crate::tls::{self, stream::MaybeTls};
+
+/// The time allowed for opening a TCP connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// The same including the TLS handshake. It is below an attempt's default time, so that a timeout
+/// counts as not sent.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1_800);
+/// The most concurrent handshakes with one node. The pool dials for every request that finds no
+/// idle connection. Without a limit, a short stall starts more handshakes than can finish in time.
+const HANDSHAKES_MAX: usize = 4;
+/// Marks a [`TlsRejection`] in the text of a [`Failure`](super::Failure), which cannot grow.
+pub(super) const TLS_REJECTED: &str = "TLS failed: ";
+
+/// A failed handshake that a retry at the same server cannot cure.
+#[derive(Debug, thiserror::Error)]
+#[error("{TLS_REJECTED}{0}")]
+pub struct TlsRejection(String);
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// An HTTP/1.1 client that reuses its connections.
+pub type Pool = legacy::Client<Connector, Full<bytes::Bytes>>;
+
+#[derive(Debug, Clone)]
+pub struct Connector {
+    tcp: HttpConnector,
+    credentials: Credentials,
+    connect_timeout: Duration,
+    handshake_timeout: Duration,
+    /// The permits for handshakes, by node.
+    handshakes: Arc<Mutex<BTreeMap<String, Arc<Semaphore>>>>,
+}
+
+impl Connector {
+    pub(super) fn new(credentials: Credentials) -> Connector {
+        Connector::with_timeouts(credentials, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT)
+    }
+
+    /// `handshake_timeout` includes `connect_timeout`.
+    pub fn with_timeouts(
+        credentials: Credentials,
+        connect_timeout: Duration,
+        handshake_timeout: Duration,
+    ) -> Connector {
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(connect_timeout));
+        let handshakes = Arc::default();
+        Connector { tcp, credentials, connect_timeout, handshake_timeout, handshakes }
+    }
+
+    /// Creates an empty pool that keeps an unused connection for `idle_timeout`.
+    pub fn into_pool(self, idle_timeout: Duration) -> Pool {
+        let mut pool = legacy::Client::builder(TokioExecutor::new());
+        pool.pool_idle_timeout(idle_timeout).pool_timer(TokioTimer::new()).build(self)
+    }
+
+    async fn connect(mut self, uri: Uri) -> Result<TokioIo<MaybeTls>, BoxError> {
+        if uri.scheme_str() == Some("http") {
+            return Ok(TokioIo::new(MaybeTls::Plain(self.tcp.call(uri).await?.into_inner())));
+        }
+        let deadline = now() + self.handshake_timeout;
+        let new = || Arc::new(Semaphore::new(HANDSHAKES_MAX));
+        let permits = Arc::clone(self.handshakes.lock().entry(uri.to_string()).or_insert_with(new));
+        // Meanwhile the pool gives the request any connection that becomes idle.
+        let _permit = timeout_at(deadline - self.connect_timeout, permits.acquire())
+            .await
+            .map_err(|_| "earlier TLS handshakes with this node have not finished")??;
+        let stream = self.tcp.call(uri.clone()).await?.into_inner();
+        let host = uri.host().unwrap_or_default();
+        let handshake = MaybeTls::connect(stream, self.credentials.tls(), host);
+        timeout_at(deadline, handshake).await?.map(TokioIo::new).map_err(|error| {
+            match tls::rejection(&error) {
+                Some(cause) => TlsRejection(cause).into(),
+                None => error.into(),
+            }
+        })
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<MaybeTls>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        self.tcp.poll_ready(cx).map_err(Into::into)
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        Box::pin(self.clone().connect(uri))
+    }
+}
+
+impl Connection for MaybeTls {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}
+
+#[cfg(not(feature = "sim"))]
+#[cfg(test)]
+mod tests {
+    use futures_util::future::select_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn stalled_node_gets_a_bounded_number_of_handshakes() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let uri: Uri = format!("https://{}", silent.local_addr().unwrap()).parse().unwrap();
+        let mut connector = Connector::new(Credentials::default());
+        let (first, ..) = select_all((0..50).map(|_| connector.call(uri.clone()))).await;
+        assert!(first.is_err());
+        silent.set_nonblocking(true).unwrap();
+        assert_eq!(silent.incoming().take_while(Result::is_ok).count(), HANDSHAKES_MAX);
+    }
+}

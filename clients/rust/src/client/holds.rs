@@ -1,0 +1,388 @@
+//! Placing and voiding holds, and the outcomes of calls about a hold.
+//!
+//! A refusal is final only if no earlier attempt is unanswered. For example: attempt 1 times out,
+//! attempt 2 gets `sold-out`, a unit is released, and attempt 1 arrives and takes it. After an
+//! unanswered placement the client therefore voids the key. The void either returns the key's hold
+//! or guarantees that the key never creates one.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::batcher::BatchOperation;
+use super::request::ClientRequest;
+use super::retry::RetryOutcome;
+use super::returned::{is_cart, may_be_sold};
+use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
+use crate::planted::{FORGETS_DOUBT, planted};
+use crate::runtime::{Instant, now};
+
+/// The most time that a placement reserves for its void.
+const VOID_RESERVE_MAX: Duration = Duration::from_secs(1);
+
+/// The outcome of a placement.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Placing {
+    /// The hold exists. If it is `Sold`, or a cart that is `Returned`, it has been confirmed.
+    Placed {
+        /// The hold.
+        hold: Hold,
+        /// Whether an earlier attempt created the hold, and a retry or the void found it.
+        replayed: bool,
+    },
+    /// A definite refusal: no attempt of this call can still create a hold. `hold-confirmed`,
+    /// `hold-released` and `hold-expired` mean that the key's hold has ended. `too-many-requests`
+    /// means that a rate limit outlasts the deadline.
+    Refused(Problem),
+    /// Time ran out and no live hold exists: no attempt took effect, the key is void, or its hold
+    /// has ended.
+    GaveUp {
+        /// The key.
+        key: String,
+        /// The failure of the last attempt.
+        last: String,
+    },
+    /// Time ran out and the void failed too, so a hold may exist. Retry with this key, or void it.
+    Unresolved {
+        /// The key.
+        key: String,
+        /// Whether this call may have created the hold. If not, only an earlier call with the same
+        /// key can have.
+        by_this_call: bool,
+        /// The failure of the last attempt.
+        last: String,
+    },
+    /// The request cannot be encoded, or the response cannot be parsed.
+    Invalid(String),
+}
+
+/// The outcome of a void.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Voiding {
+    /// The key can no longer create a hold.
+    Voided,
+    /// The key had already created this hold. The void leaves it unchanged. A cart that is
+    /// `Returned` was paid, and its lines may still be sold.
+    Made(Hold),
+}
+
+/// A change to a hold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Extends the hold's deadline.
+    Extend {
+        /// The lifetime from now, in ms. Defaults to the hold's own.
+        ttl_ms: Option<u64>,
+    },
+    /// Sells the held units.
+    Confirm {
+        /// The units to sell, if fewer than are held. The rest are released.
+        quantity: Option<u64>,
+        /// Whether to take stock again if the hold has expired.
+        reacquire: bool,
+        /// The caller's reference.
+        reference: Option<String>,
+    },
+    /// Releases the held units.
+    Release {
+        /// The reason to record.
+        reason: Option<String>,
+    },
+    /// Returns sold units that have not shipped. [`Client::return_units`] has more options.
+    Return {
+        /// The number of units. Defaults to all.
+        quantity: Option<u64>,
+    },
+}
+
+/// The outcome of a change.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Changed {
+    /// The change succeeded. After a confirm, a cart is `Returned` if its own item came back.
+    Done {
+        /// The hold.
+        hold: Hold,
+        /// Whether the response replays an earlier one.
+        replayed: bool,
+    },
+    /// A definite refusal: no attempt will change the hold.
+    Refused(Problem),
+    /// No node could serve the request in time. The hold is unchanged.
+    Unavailable(String),
+    /// A copy may still take effect. Retry with this key until the change is done or refused. A
+    /// void does not stop it: after a confirm the hold may be sold, so refund nothing yet.
+    Unresolved {
+        /// The key; empty after [`Client::ship`], which needs none.
+        key: String,
+        /// The failure of the last attempt.
+        last: String,
+    },
+    /// The request cannot be encoded, or the response cannot be parsed.
+    Invalid(String),
+}
+
+/// The parts of a placement that its retries and its void depend on.
+#[derive(Clone, Copy)]
+#[doc(hidden)]
+pub struct PlaceCall<'a> {
+    pub item: &'a str,
+    pub buyer: Option<&'a str>,
+    pub region: Option<&'a str>,
+    pub key: &'a str,
+    /// Whether an earlier call may have left the key unresolved.
+    pub key_was_used: bool,
+    /// An older node refuses a cart in a batch.
+    pub is_cart: bool,
+}
+
+impl<'a> PlaceCall<'a> {
+    pub(super) fn new(item: &'a str, new: &'a NewHold, key: &'a str) -> PlaceCall<'a> {
+        let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
+        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart: false }
+    }
+}
+
+/// A hold as the node sent it, including the members and states that [`Hold`] lacks.
+#[derive(Clone)]
+#[doc(hidden)]
+pub struct RawHold {
+    json: Bytes,
+    pub replayed: bool,
+}
+
+impl RawHold {
+    pub(super) fn of(answer: Incoming) -> RawHold {
+        RawHold {
+            replayed: answer.header(crate::api::HEADER_REPLAYED) == Some("true"),
+            json: answer.body,
+        }
+    }
+
+    /// Wraps a hold that an earlier attempt or call created or changed.
+    pub(super) fn found(hold: &Value) -> RawHold {
+        RawHold { json: hold.to_string().into(), replayed: true }
+    }
+
+    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, String> {
+        serde_json::from_slice(&self.json).map_err(|e| format!("the answer is not a hold: {e}"))
+    }
+
+    fn hold(&self) -> Result<Hold, String> {
+        self.parse().map_err(|reason| match self.waiting().map(|hold| hold.id) {
+            Some(id) => {
+                format!("the key made {id}, which is waiting: release it to leave the list")
+            }
+            None => reason,
+        })
+    }
+
+    pub fn into_placing(self) -> Placing {
+        let replayed = self.replayed;
+        self.hold().map_or_else(Placing::Invalid, |hold| Placing::Placed { hold, replayed })
+    }
+
+    pub fn into_changed(self) -> Changed {
+        let replayed = self.replayed;
+        self.hold().map_or_else(Changed::Invalid, |hold| Changed::Done { hold, replayed })
+    }
+}
+
+#[derive(Serialize)]
+struct VoidBody<'a> {
+    item: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    buyer: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    region: Option<&'a str>,
+}
+
+impl Client {
+    /// Places a hold under `key`. Retries with the same key, and voids it before giving up on an
+    /// unanswered attempt. The whole call ends by `deadline`, plus the transit time of the last
+    /// response.
+    pub async fn place(&self, item: &str, new: &NewHold, key: &str, deadline: Instant) -> Placing {
+        let placed = self.place_raw(PlaceCall::new(item, new, key), new, deadline).await;
+        placed.map_or_else(|failed| *failed, RawHold::into_placing)
+    }
+
+    /// Places a hold under a key that an earlier call may have left unresolved.
+    ///
+    /// Voids the key before returning [`Placing::GaveUp`], even if no attempt of this call took
+    /// effect. A refusal covers only this call: an earlier call's attempt can still arrive until
+    /// the key is void.
+    pub async fn place_again(
+        &self,
+        item: &str,
+        new: &NewHold,
+        key: &str,
+        deadline: Instant,
+    ) -> Placing {
+        let call = PlaceCall { key_was_used: true, ..PlaceCall::new(item, new, key) };
+        let placed = self.place_raw(call, new, deadline).await;
+        placed.map_or_else(|failed| *failed, RawHold::into_placing)
+    }
+
+    /// Runs any placement. Returns the key's live hold, or any outcome but [`Placing::Placed`].
+    #[doc(hidden)]
+    pub async fn place_raw(
+        &self,
+        call: PlaceCall<'_>,
+        body: &impl Serialize,
+        deadline: Instant,
+    ) -> Result<RawHold, Box<Placing>> {
+        let PlaceCall { item, key, key_was_used, .. } = call;
+        let path = format!("/v1/items/{}/holds", path_segment(item));
+        let body = to_json(body).map_err(|e| Placing::Invalid(e.to_string()))?;
+        let started = now();
+        let left = if deadline > started { deadline - started } else { Duration::ZERO };
+        let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
+        let request = ClientRequest::new(Method::POST, &path, Some(key), body);
+        let operation =
+            (!call.is_cart).then(|| BatchOperation::new("place", item, Some(key), &request.body));
+        let RetryOutcome { result, unanswered, problem } =
+            self.retry_batched(&request, operation, until).await;
+        let limit = problem.filter(|problem| problem.status == 429);
+        // A limit says nothing about the key, so an earlier call may have a hold.
+        let is_in_doubt = unanswered || (key_was_used && limit.is_some());
+        let result = limit.map_or(result, |problem| Err(CallError::Refused(*problem)));
+        let gave_up = |last| Placing::GaveUp { key: key.to_owned(), last };
+        let (last, voided) = match result {
+            Ok(answer) => {
+                let is_old = answer.status == http::StatusCode::OK;
+                let raw = RawHold::of(answer);
+                return Ok(RawHold { replayed: raw.replayed || is_old, ..raw });
+            }
+            Err(CallError::Refused(problem)) => {
+                let problem = match call.is_cart {
+                    true => self.review_refusal(problem, true, deadline).await.into_problem(),
+                    false => problem,
+                };
+                if !is_in_doubt || settles_placement(&problem) || planted(FORGETS_DOUBT) {
+                    return Err(Box::new(Placing::Refused(problem)));
+                }
+                (problem.to_string(), Placing::Refused(problem))
+            }
+            Err(CallError::Unavailable(last)) if !key_was_used => return Err(gave_up(last).into()),
+            Err(CallError::Unavailable(last) | CallError::Unknown { last, .. }) => {
+                (last.clone(), gave_up(last))
+            }
+            Err(CallError::Invalid(reason)) => return Err(Box::new(Placing::Invalid(reason))),
+        };
+        self.resolve(call, deadline, unanswered, last, voided).await
+    }
+
+    /// Voids the key after an unanswered attempt, made by this call or an earlier one. `last` is
+    /// the failure of the last attempt. Returns `voided` if the key created no hold.
+    async fn resolve(
+        &self,
+        call: PlaceCall<'_>,
+        deadline: Instant,
+        by_this_call: bool,
+        last: String,
+        voided: Placing,
+    ) -> Result<RawHold, Box<Placing>> {
+        let PlaceCall { item, buyer, region, key, .. } = call;
+        let failed = match self.void_raw(item, buyer, region, key, deadline).await {
+            Ok(None) => with_key_voided(voided),
+            Ok(Some(hold)) => {
+                let id = hold["id"].as_str().unwrap_or_default();
+                let has_lines = call.is_cart || is_cart(&hold);
+                if !matches!(hold["state"].as_str(), Some("released" | "expired")) {
+                    let whole =
+                        if has_lines { self.read_whole(&hold, deadline).await } else { None };
+                    let whole = whole.as_ref().unwrap_or(&hold);
+                    if hold["state"] != "returned" || (has_lines && may_be_sold(whole)) {
+                        return Ok(RawHold::found(whole));
+                    }
+                }
+                // The refusal of a line is the reason that its cart has ended.
+                if matches!(&voided, Placing::Refused(why) if why.members.contains_key("line")) {
+                    return Err(Box::new(voided));
+                }
+                let last = format!("{last}; the key had made {id}, which has ended");
+                Placing::GaveUp { key: key.to_owned(), last }
+            }
+            // The caller also used the key for another operation. As a placing key it is void now.
+            Err(CallError::Refused(problem)) if problem.slug == "idempotency-key-reused" => {
+                with_key_voided(voided)
+            }
+            Err(CallError::Refused(problem)) if settles_placement(&problem) => {
+                Placing::Refused(problem)
+            }
+            Err(e) => {
+                // After an earlier call's attempt, placement and void fail alike: report it once.
+                let last =
+                    if by_this_call { format!("{last}; and the void failed: {e}") } else { last };
+                Placing::Unresolved { key: key.to_owned(), by_this_call, last }
+            }
+        };
+        Err(Box::new(failed))
+    }
+
+    /// Voids a placement key permanently, retrying until the deadline. A void neither stops nor
+    /// undoes a [`Client::change`].
+    ///
+    /// # Errors
+    ///
+    /// After `Unavailable` or `Unknown`, the key may still create a hold. The error is `Refused`
+    /// with the reason `not-a-placing-key` if another operation used the key, and `Invalid` with
+    /// the hold's id if the key made a hold that is still waiting.
+    pub async fn void(
+        &self,
+        item: &str,
+        buyer: Option<&str>,
+        region: Option<&str>,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Voiding, CallError> {
+        let Some(hold) = self.void_raw(item, buyer, region, key, deadline).await? else {
+            return Ok(Voiding::Voided);
+        };
+        RawHold::found(&hold).hold().map(Voiding::Made).map_err(CallError::Invalid)
+    }
+
+    /// As [`Client::void`], and returns the key's hold as the node sent it.
+    #[doc(hidden)]
+    pub async fn void_raw(
+        &self,
+        item: &str,
+        buyer: Option<&str>,
+        region: Option<&str>,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Option<Value>, CallError> {
+        let path = format!("/v1/receipts/{}/void", path_segment(key));
+        let body = VoidBody { item, buyer, region };
+        let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
+        // A void is idempotent, so the first response is final.
+        match self.retry(&request, deadline).await.result {
+            Err(CallError::Refused(problem)) if problem.slug == "key-voided" => Ok(None),
+            Err(CallError::Unavailable(last)) => Err(CallError::Unknown { key: request.key, last }),
+            result => read_void(&result?),
+        }
+    }
+}
+
+/// Returns whether a refusal applies to every attempt with this placement key: the key is void,
+/// belongs to another request, or its hold has ended.
+fn settles_placement(problem: &Problem) -> bool {
+    problem.settles() || problem.slug == "hold-expired"
+}
+
+fn with_key_voided(outcome: Placing) -> Placing {
+    let Placing::Refused(problem) = outcome else { return outcome };
+    Placing::Refused(problem.with_key_voided())
+}
+
+fn read_void(answer: &Incoming) -> Result<Option<Value>, CallError> {
+    let invalid = || CallError::Invalid("the answer to a void is neither a hold nor void".into());
+    let body: Value = serde_json::from_slice(&answer.body).map_err(|_| invalid())?;
+    if let Some(hold) = body.get("hold").filter(|hold| hold["id"].is_string()) {
+        return Ok(Some(hold.clone()));
+    }
+    if body["state"] == "voided" { Ok(None) } else { Err(invalid()) }
+}

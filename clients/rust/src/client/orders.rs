@@ -1,0 +1,292 @@
+//! Seats, carts and replacements: placements that choose units, have lines or give units back.
+
+use serde::{Deserialize, Serialize};
+
+use super::holds::{PlaceCall, RawHold};
+use super::{ChangeCall, Changed, Client, Hold, Placing, Step};
+use crate::runtime::Instant;
+
+/// The units to take from one item.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Selection {
+    /// The number of units.
+    pub quantity: u64,
+    /// The ids of the units, at most 64. If empty, the node chooses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub units: Vec<String>,
+    /// Restricts the node's choice to a category.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub category: Option<String>,
+    /// Restricts the node's choice to a section.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub section: Option<String>,
+    /// Restricts the node's choice to a row.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub row: Option<String>,
+    /// Whether the chosen units must be side by side.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub adjacent: bool,
+}
+
+impl Selection {
+    /// Asks for any `quantity` units. A distinct item gives its best.
+    pub fn any(quantity: u64) -> Selection {
+        Selection { quantity, ..Selection::default() }
+    }
+
+    /// Asks for these units, all or none.
+    pub fn named(units: impl IntoIterator<Item = impl Into<String>>) -> Selection {
+        let units: Vec<String> = units.into_iter().map(Into::into).collect();
+        Selection { quantity: units.len() as u64, units, ..Selection::default() }
+    }
+
+    /// Asks for the best `quantity` units that are side by side.
+    pub fn adjacent(quantity: u64) -> Selection {
+        Selection { adjacent: true, ..Selection::any(quantity) }
+    }
+
+    /// Restricts the choice to a category.
+    #[must_use]
+    pub fn in_category(self, category: impl Into<String>) -> Selection {
+        Selection { category: Some(category.into()), ..self }
+    }
+}
+
+/// A placement with a choice of units, further items, or both. Needs schema version 5.
+///
+/// ```no_run
+/// use holdfast_client::{Client, HoldOrder, Placing, Selection};
+///
+/// # async fn checkout(client: &Client) {
+/// let order = HoldOrder::new(Selection::adjacent(2).in_category("gold"), "ann")
+///     .with_line("parking", Selection::any(1));
+/// let result = client.place_order("concert", &order, "order-81", client.deadline()).await;
+/// if let (Placing::Placed { hold, .. }, details) = result {
+///     println!("{} has the seats {:?}", hold.id, details.units);
+/// }
+/// # }
+/// ```
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct HoldOrder {
+    /// The units of the first item.
+    #[serde(flatten)]
+    pub selection: Selection,
+    /// The buyer. A cart needs one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub buyer: Option<String>,
+    /// The buyer's region on the first item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// The lifetime in ms; the first item's default when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
+    /// The caller's own reference, at most 128 bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
+    /// The further items, at most 32. They make the hold a cart.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lines: Vec<OrderLine>,
+    /// The id of an unsold hold on the same item, which is released in the same step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
+    /// Sold units of the same item, which come back in the same step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub returns: Option<SoldUnits>,
+}
+
+/// Sold units that a [`HoldOrder`] takes back, by number or by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SoldUnits {
+    /// The id of the sold hold.
+    pub hold: String,
+    /// The number of units.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quantity: Option<u64>,
+    /// The ids of the units on a distinct item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub units: Option<Vec<String>>,
+}
+
+impl SoldUnits {
+    /// Names `quantity` units of a sold hold.
+    pub fn any(hold: impl Into<String>, quantity: u64) -> SoldUnits {
+        SoldUnits { hold: hold.into(), quantity: Some(quantity), units: None }
+    }
+
+    /// Names these units of a sold hold.
+    pub fn named(
+        hold: impl Into<String>,
+        units: impl IntoIterator<Item = impl Into<String>>,
+    ) -> SoldUnits {
+        let units = Some(units.into_iter().map(Into::into).collect());
+        SoldUnits { hold: hold.into(), quantity: None, units }
+    }
+}
+
+/// A further item of a [`HoldOrder`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct OrderLine {
+    /// The item.
+    pub item: String,
+    /// Its units.
+    #[serde(flatten)]
+    pub selection: Selection,
+    /// The buyer's region on this item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+}
+
+impl OrderLine {
+    /// Asks for units of an item, in its default region.
+    pub fn new(item: impl Into<String>, selection: Selection) -> OrderLine {
+        OrderLine { item: item.into(), selection, region: None }
+    }
+}
+
+impl HoldOrder {
+    /// Asks for units for a buyer.
+    pub fn new(selection: Selection, buyer: impl Into<String>) -> HoldOrder {
+        HoldOrder { selection, buyer: Some(buyer.into()), ..HoldOrder::default() }
+    }
+
+    /// Adds an item that is held, sold and released together with the first.
+    #[must_use]
+    pub fn with_line(mut self, item: impl Into<String>, selection: Selection) -> HoldOrder {
+        self.lines.push(OrderLine::new(item, selection));
+        self
+    }
+
+    /// Releases an unsold hold in the same step, unless the placement is refused. Its units count
+    /// as free for this placement alone. Needs schema version 6 and a new key.
+    #[must_use]
+    pub fn replacing(self, hold: impl Into<String>) -> HoldOrder {
+        HoldOrder { replaces: Some(hold.into()), ..self }
+    }
+
+    /// As [`HoldOrder::replacing`], for sold units: an exchange, or a ticket that is passed on.
+    #[must_use]
+    pub fn returning(self, units: SoldUnits) -> HoldOrder {
+        HoldOrder { returns: Some(units), ..self }
+    }
+
+    /// Returns the call that places this order under a fresh key.
+    #[doc(hidden)]
+    pub fn call<'a>(&'a self, item: &'a str, key: &'a str) -> PlaceCall<'a> {
+        let (buyer, region) = (self.buyer.as_deref(), self.region.as_deref());
+        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart: !self.lines.is_empty() }
+    }
+}
+
+/// The members of a hold that [`super::Hold`] lacks. Empty if the call returned no hold.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct HoldDetails {
+    /// The hold's units on a distinct item. A sold hold lists those that it still has.
+    pub units: Vec<String>,
+    /// Whether the units are side by side.
+    pub adjacent: bool,
+    /// The lines, if the hold is a cart. Empty if the node could not read them in time.
+    pub lines: Vec<LineDetails>,
+    /// The number of lines, which is 0 unless the hold is a cart. A cart in the state `returned`
+    /// was paid, and only its own item came back.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub line_count: usize,
+    /// The cart's id, if the hold is a line.
+    pub cart: Option<String>,
+    /// The sold units that have left the shelf.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub shipped: u64,
+    /// The id of the hold whose units this hold's placement gave back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
+    /// Whether the hold is a part of a bundle. It then comes back only with its bundle.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub included: bool,
+    /// Whether a return is still on its way to the lines.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub returning: bool,
+    /// The indexes of the lines that have kept units after a return, such as shipped ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stayed_sold: Vec<usize>,
+}
+
+fn is_zero<T: Default + PartialEq>(count: &T) -> bool {
+    *count == T::default()
+}
+
+/// A line as its cart shows it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LineDetails {
+    /// The line's own hold. A return or a shipment takes its id.
+    #[serde(flatten)]
+    pub hold: Hold,
+    /// The line's units on a distinct item.
+    #[serde(default)]
+    pub units: Vec<String>,
+    /// The line's sold units that have left the shelf.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub shipped: u64,
+    /// Whether the line is a part of a bundle. It then comes back only with its bundle.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub included: bool,
+}
+
+impl Client {
+    /// As [`Client::place`], for seats and carts. A cart is held whole or not at all; pass its id
+    /// to [`Client::change`] to extend, confirm or release all of it.
+    pub async fn place_order(
+        &self,
+        item: &str,
+        order: &HoldOrder,
+        key: &str,
+        deadline: Instant,
+    ) -> (Placing, HoldDetails) {
+        let placed = self.place_raw(order.call(item, key), order, deadline).await;
+        with_details(placed, RawHold::into_placing, Placing::Invalid)
+    }
+
+    /// As [`Client::place_again`], for seats and carts.
+    pub async fn place_order_again(
+        &self,
+        item: &str,
+        order: &HoldOrder,
+        key: &str,
+        deadline: Instant,
+    ) -> (Placing, HoldDetails) {
+        let call = PlaceCall { key_was_used: true, ..order.call(item, key) };
+        let placed = self.place_raw(call, order, deadline).await;
+        with_details(placed, RawHold::into_placing, Placing::Invalid)
+    }
+
+    /// As [`Client::change`], and confirms or returns only `units`. `None` means the whole hold,
+    /// and an empty list is refused.
+    pub async fn change_units(
+        &self,
+        hold: &str,
+        step: &Step,
+        units: Option<&[String]>,
+        key: &str,
+        deadline: Instant,
+    ) -> (Changed, HoldDetails) {
+        let changed = self.change_raw(hold, ChangeCall::of_step(step, units, key), deadline).await;
+        with_details(changed, RawHold::into_changed, Changed::Invalid)
+    }
+}
+
+pub(super) fn with_details<T>(
+    result: Result<RawHold, Box<T>>,
+    succeeded: fn(RawHold) -> T,
+    invalid: fn(String) -> T,
+) -> (T, HoldDetails) {
+    match result.map(|raw| (raw.parse(), raw)) {
+        Ok((Ok(details), raw)) => (succeeded(raw), details),
+        Ok((Err(reason), _)) => (invalid(reason), HoldDetails::default()),
+        Err(failed) => (*failed, HoldDetails::default()),
+    }
+}

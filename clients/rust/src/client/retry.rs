@@ -1,0 +1,369 @@
+//! The retry loop: repeats a request until it succeeds, is refused or reaches its deadline.
+//!
+//! Every attempt has the same body and key. The loop records whether any attempt went unanswered
+//! ([`RetryOutcome::unanswered`]) and leaves its caller to judge a refusal that follows one. It
+//! does not wait for a rate limit that outlasts the call.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, IF_MATCH, LOCATION};
+use http::{HeaderMap, HeaderValue, Method};
+
+use super::batcher::{BatchOperation, Batched};
+use super::connector::TLS_REJECTED;
+use super::request::ClientRequest;
+use super::transport::header;
+use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
+use crate::api;
+use crate::clock::unix_ms;
+use crate::runtime::{Instant, now, sleep};
+
+/// The most consecutive redirects that are followed without a backoff.
+const REDIRECTS_MAX: u32 = 3;
+/// The least remaining time that justifies another attempt.
+const ATTEMPT_FLOOR: Duration = Duration::from_millis(2);
+
+/// The ends of one attempt and of all attempts.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct AttemptDeadline {
+    pub(super) attempt: Instant,
+    overall: Instant,
+}
+
+impl AttemptDeadline {
+    pub(super) fn earliest(self, other: AttemptDeadline) -> AttemptDeadline {
+        let (attempt, overall) = (self.attempt.min(other.attempt), self.overall.min(other.overall));
+        AttemptDeadline { attempt, overall }
+    }
+}
+
+/// The final result, and whether an earlier attempt may still take effect.
+#[derive(Debug)]
+pub(super) struct RetryOutcome {
+    /// A 2xx response, or the failure. `Refused` covers only the last attempt. When the attempts
+    /// run out, a write with an unanswered attempt is `Unknown`, and all else is `Unavailable`.
+    pub(super) result: Result<Incoming, CallError>,
+    pub(super) unanswered: bool,
+    /// The temporary problem on which the attempts ran out. It says nothing about the key.
+    pub(super) problem: Option<Box<Problem>>,
+}
+
+/// The history of a request's failed attempts.
+#[derive(Default)]
+struct RetryState {
+    /// The failure of the last attempt.
+    last: String,
+    problem: Option<Box<Problem>>,
+    unanswered: bool,
+    /// Whether any node has accepted a connection.
+    reached: bool,
+    /// The nodes that cannot serve the request before its deadline.
+    ruled_out: BTreeSet<String>,
+}
+
+impl RetryState {
+    fn into_outcome(self, request: &ClientRequest) -> RetryOutcome {
+        let RetryState { last, problem, unanswered, .. } = self;
+        let error = if unanswered && request.method != Method::GET {
+            CallError::Unknown { key: request.key.clone(), last }
+        } else {
+            CallError::Unavailable(last)
+        };
+        RetryOutcome { result: Err(error), unanswered, problem }
+    }
+}
+
+/// The result of one attempt.
+enum Attempt {
+    Done(Result<Incoming, CallError>),
+    Redirect(String),
+    Failed(AttemptFailure),
+}
+
+/// A failure after which another attempt may succeed.
+enum AttemptFailure {
+    Retry {
+        last: String,
+        unanswered: bool,
+    },
+    /// The node reported a temporary problem or an unknown outcome.
+    Temporary(Box<Problem>),
+    /// A rate limit refused the attempt.
+    Limited(Box<Problem>),
+    /// The connection could not be opened.
+    Unreachable(String),
+    /// The address belongs to a removed node or a peer port, or its TLS settings do not match.
+    WrongEndpoint(String),
+}
+
+impl Client {
+    /// Repeats `request` until it succeeds, is refused or `until` passes.
+    pub(super) async fn retry(&self, request: &ClientRequest, until: Instant) -> RetryOutcome {
+        self.retry_batched(request, None, until).await
+    }
+
+    /// As [`Client::retry`]. The first attempt may travel in a batch, as `operation`.
+    pub(super) async fn retry_batched(
+        &self,
+        request: &ClientRequest,
+        mut operation: Option<BatchOperation>,
+        until: Instant,
+    ) -> RetryOutcome {
+        if let Err(invalid) = request.check() {
+            return RetryOutcome { result: Err(invalid), unanswered: false, problem: None };
+        }
+        let config = &self.shared.config;
+        let (started, mut redirects, mut failures) = (now(), 0, 0_u32);
+        let mut node = self.shared.addresses.first(request.route.as_deref());
+        let last = "the deadline left no time for an attempt".to_owned();
+        let mut state = RetryState { last, ..RetryState::default() };
+        loop {
+            let at = now();
+            if at + ATTEMPT_FLOOR > until {
+                break;
+            }
+            let request = request.after(if failures == 0 { Duration::ZERO } else { at - started });
+            let attempt = until.min(at + config.attempt_within + request.wait());
+            let deadline = AttemptDeadline { attempt, overall: until };
+            state.problem = None;
+            let failure = match self.attempt(&request, operation.take(), &node, deadline).await {
+                Attempt::Done(result) => {
+                    return RetryOutcome { result, unanswered: state.unanswered, problem: None };
+                }
+                Attempt::Redirect(leader) if redirects < REDIRECTS_MAX => {
+                    state.reached = true;
+                    redirects += 1;
+                    state.last = format!("redirected to {leader}");
+                    self.shared.addresses.learn(request.route.as_deref(), &leader);
+                    node = leader;
+                    continue;
+                }
+                Attempt::Redirect(leader) => {
+                    let last = format!("redirected in circles, last to {leader}");
+                    AttemptFailure::Retry { last, unanswered: false }
+                }
+                Attempt::Failed(failure) => failure,
+            };
+            let Some(pause) = self.record(&mut state, failure, &node, until) else { break };
+            let is_unreachable = !state.reached && now() - started >= config.unreachable_within;
+            if is_unreachable || (state.unanswered && request.at_most_once) {
+                break;
+            }
+            node = self.shared.addresses.after_failure_of(&node);
+            redirects = 0;
+            if !pause.is_zero() {
+                self.wait(pause, until).await;
+            }
+            let jitter = self.shared.rng.pause(failures, config.backoff_first, config.backoff_max);
+            self.wait(jitter, until).await;
+            failures += 1;
+        }
+        state.into_outcome(request)
+    }
+
+    /// Records a failure of `node`. Returns the least pause before the next attempt, or `None` if
+    /// no attempt can succeed before `until`.
+    fn record(
+        &self,
+        state: &mut RetryState,
+        failure: AttemptFailure,
+        node: &str,
+        until: Instant,
+    ) -> Option<Duration> {
+        let pause_max = self.shared.config.backoff_max;
+        state.reached |= !matches!(failure, AttemptFailure::Unreachable(_));
+        match failure {
+            AttemptFailure::Unreachable(reason) => {
+                state.last = reason;
+                return Some(Duration::ZERO);
+            }
+            AttemptFailure::Retry { last, unanswered } => {
+                state.last = last;
+                state.unanswered |= unanswered;
+                return Some(Duration::ZERO);
+            }
+            AttemptFailure::Temporary(problem) => {
+                // An election usually takes less than the one-second minimum of `Retry-After`, so a
+                // paused item uses the backoff instead.
+                let wait_s = problem.retry_after_s.filter(|_| problem.slug != "item-paused");
+                state.last = format!("{node}: {}", problem.reason());
+                state.unanswered |= problem.outcome_unknown();
+                state.problem = Some(problem);
+                return Some(Duration::from_secs(wait_s.unwrap_or(0)).min(pause_max));
+            }
+            AttemptFailure::WrongEndpoint(reason) => state.last = reason,
+            AttemptFailure::Limited(problem) => {
+                let wait = Duration::from_secs(problem.retry_after_s.unwrap_or(0));
+                let is_everywhere = problem.limits_every_node();
+                state.last = format!("{node}: {}", problem.reason());
+                state.problem = Some(problem);
+                let at = now();
+                if at < until && wait < until - at {
+                    return Some(if is_everywhere { wait } else { wait.min(pause_max) });
+                }
+                if is_everywhere {
+                    return None;
+                }
+            }
+        }
+        state.ruled_out.insert(node.to_owned());
+        (!self.shared.addresses.are_all_in(&state.ruled_out)).then_some(Duration::ZERO)
+    }
+
+    async fn wait(&self, pause: Duration, until: Instant) {
+        let at = now();
+        if at < until {
+            sleep(pause.min(until - at)).await;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        request: &ClientRequest,
+        operation: Option<BatchOperation>,
+        node: &str,
+        deadline: AttemptDeadline,
+    ) -> Attempt {
+        if self.shared.credentials.authorization.is_some()
+            && self.shared.addresses.needs_plain_check(node)
+            && let Some(failed) = self.check_plain(node, deadline.attempt).await
+        {
+            return Attempt::Failed(failed);
+        }
+        let batched = match operation.filter(|_| self.is_batching) {
+            Some(operation) => self.offer(request, operation, node, deadline).await,
+            None => Batched::Alone(None),
+        };
+        let result = match batched {
+            Batched::Sent(result) => result,
+            Batched::Alone(_permit) => match self.transmit(request, node, deadline) {
+                Ok(sending) => sending.await,
+                Err(invalid) => return Attempt::Done(Err(invalid)),
+            },
+        };
+        Attempt::Failed(match result {
+            Ok(answer) => return self.classify(request, node, answer),
+            Err(Failure::NotSent(reason)) if reason.contains(TLS_REJECTED) => {
+                AttemptFailure::WrongEndpoint(format!("{node}: {reason}"))
+            }
+            Err(Failure::NotSent(reason)) => {
+                AttemptFailure::Unreachable(format!("{node}: {reason}"))
+            }
+            Err(Failure::Unanswered(reason)) => {
+                let last = format!("{node}: {reason}");
+                AttemptFailure::Retry { last, unanswered: true }
+            }
+        })
+    }
+
+    /// Hands a request to the transport. Fails if a header cannot be encoded.
+    pub(super) fn transmit(
+        &self,
+        request: &ClientRequest,
+        node: &str,
+        deadline: AttemptDeadline,
+    ) -> Result<BoxFuture<'static, Result<Incoming, Failure>>, CallError> {
+        let outgoing = Outgoing {
+            method: request.method.clone(),
+            node: node.to_owned(),
+            path: request.path.clone(),
+            headers: self.headers(request, deadline)?,
+            body: request.body.clone(),
+        };
+        // The server may respond right at the deadline, so allow time for transit.
+        Ok(self.shared.transport.send(outgoing, deadline.attempt + GRACE))
+    }
+
+    /// Asks without the token whether a node accepts plain HTTP, so that a wrong scheme does not
+    /// expose the token. Returns the failure, if any.
+    async fn check_plain(&self, node: &str, until: Instant) -> Option<AttemptFailure> {
+        let answer = self.shared.transport.send(Outgoing::get(node, "/livez"), until).await;
+        match answer.map(|answer| Problem::read(&answer)) {
+            Err(failure) => Some(AttemptFailure::Unreachable(format!("{node}: {failure}"))),
+            Ok(problem) if problem.slug == "tls-required" => {
+                Some(AttemptFailure::WrongEndpoint(format!("{node}: {problem}")))
+            }
+            // A node at its connection limit responds before it applies `http.plain`.
+            Ok(problem) if problem.slug == "overloaded" => {
+                Some(AttemptFailure::Unreachable(format!("{node}: {problem}")))
+            }
+            Ok(_) => {
+                self.shared.addresses.record_plain(node);
+                None
+            }
+        }
+    }
+
+    fn classify(&self, request: &ClientRequest, node: &str, answer: Incoming) -> Attempt {
+        if answer.status.is_redirection() {
+            let leader = answer.headers.get(LOCATION).and_then(|value| value.to_str().ok());
+            return match leader.and_then(|url| self.shared.addresses.learned_url(url)) {
+                Some(leader) => Attempt::Redirect(leader),
+                None => Attempt::Failed(AttemptFailure::Retry {
+                    last: format!("{node}: a redirect without an address"),
+                    unanswered: false,
+                }),
+            };
+        }
+        if let Some(leader) = answer.header(api::HEADER_LEADER) {
+            self.shared.addresses.learn(request.route.as_deref(), leader);
+        }
+        if answer.status.is_success() {
+            return Attempt::Done(Ok(answer));
+        }
+        let problem = Problem::read(&answer);
+        if problem.comes_from_the_wrong_place() {
+            return Attempt::Failed(AttemptFailure::WrongEndpoint(format!("{node}: {problem}")));
+        }
+        if problem.status == 429 && problem.nothing_taken_yet() {
+            return Attempt::Failed(AttemptFailure::Limited(Box::new(problem)));
+        }
+        if problem.outcome_unknown() || problem.nothing_taken_yet() {
+            return Attempt::Failed(AttemptFailure::Temporary(Box::new(problem)));
+        }
+        Attempt::Done(Err(CallError::Refused(problem)))
+    }
+
+    fn headers(
+        &self,
+        request: &ClientRequest,
+        deadline: AttemptDeadline,
+    ) -> Result<HeaderMap, CallError> {
+        let mut headers = HeaderMap::new();
+        let at = now();
+        let left_ms = |moment: Instant| {
+            let left = if moment > at { moment - at } else { Duration::ZERO };
+            u64::try_from(left.as_millis()).unwrap_or(u64::MAX).clamp(1, api::DEADLINE_MS_MAX)
+        };
+        headers.insert(DEADLINE_MS, HeaderValue::from(left_ms(deadline.attempt)));
+        // The absolute deadline is the same in every attempt. A server that supports this header
+        // proposes no copy after it. The client's safety does not depend on that.
+        let at_ms = unix_ms().saturating_add(left_ms(deadline.overall));
+        headers.insert(DEADLINE_AT, HeaderValue::from(at_ms));
+        if !request.body.is_empty() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        if let Some(key) = &request.key {
+            headers.insert(KEY, header(key)?);
+        }
+        if let Some(revision) = request.if_match {
+            headers.insert(IF_MATCH, header(&format!("\"{revision}\""))?);
+        }
+        if let Some(tenant) = &self.shared.config.tenant {
+            headers.insert(TENANT, header(tenant)?);
+        }
+        if let Some(authorization) = &self.shared.credentials.authorization {
+            headers.insert(AUTHORIZATION, authorization.clone());
+        }
+        Ok(headers)
+    }
+}
+
+/// How much longer than the server the client waits for an answer.
+pub(super) const GRACE: Duration = Duration::from_millis(50);
+const DEADLINE_MS: HeaderName = HeaderName::from_static(api::HEADER_DEADLINE);
+const DEADLINE_AT: HeaderName = HeaderName::from_static("holdfast-deadline-at");
+const KEY: HeaderName = HeaderName::from_static(api::HEADER_KEY);
+const TENANT: HeaderName = HeaderName::from_static(api::HEADER_TENANT);

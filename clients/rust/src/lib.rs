@@ -1,0 +1,28 @@
+//! The client of Holdfast, a replicated inventory store that sells the last unit exactly once.
+//!
+//! [`Client`] places, confirms and releases holds, manages items and reads events. It runs on
+//! Tokio. [`client`] explains its keys, retries and deadlines, and [`api`] has the types of the
+//! HTTP API. The package's README has a whole checkout.
+//!
+//! The hidden modules and items are shared with the server. They promise nothing.
+
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
+pub mod api;
+pub mod client;
+#[doc(hidden)]
+pub mod clock;
+#[doc(hidden)]
+pub mod collect;
+#[doc(hidden)]
+pub mod planted;
+#[doc(hidden)]
+pub mod printable;
+#[doc(hidden)]
+pub mod runtime;
+#[doc(hidden)]
+pub mod tls;
+
+pub use client::*;
+#[doc(inline)]
+pub use runtime::{Instant, now};
