@@ -13,10 +13,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+from merge import merged
 from rustdoc import Crate
 from uses import Use, all_uses
 
 FEATURES = ("planted", "sim")
+# The libraries that define the public items, each with a file that only its releases have.
+LIBRARIES = {"holdfast": "Cargo.toml", "holdfast_client": "clients/rust/Cargo.toml"}
 HERE = Path(__file__).resolve().parent
 
 
@@ -24,16 +27,23 @@ def cargo(source: Path, feature: str, verb: str, *rest: str) -> subprocess.Compl
     command = [os.environ.get("CARGO", "cargo"), verb, "--quiet", "--features", feature, *rest]
     # rustdoc's JSON is unstable.
     variables = {"RUSTC_BOOTSTRAP": "1", "CARGO_TARGET_DIR": str(source.parent / "build")}
+    variables["RUSTDOCFLAGS"] = "-Zunstable-options -wjson --document-hidden-items"
     return subprocess.run(
         command, cwd=source, env=os.environ | variables, capture_output=True, text=True
     )
 
 
 def describe(source: Path, feature: str) -> Crate:
-    done = cargo(source, feature, "rustdoc", "--lib", "--", "-Zunstable-options", "-wjson")
+    """Describes `holdfast`, with the items that it re-exports from the other libraries."""
+    names = [name for name, manifest in LIBRARIES.items() if (source / manifest).exists()]
+    # One run for all, so that each library has the features that `holdfast` gives it.
+    packages = [f"--package={name.replace('_', '-')}" for name in names]
+    done = cargo(source, feature, "doc", "--lib", "--no-deps", *packages)
     if done.returncode:
         raise SystemExit(done.stderr)
-    return Crate(json.loads((source.parent / "build/doc/holdfast.json").read_text()))
+    folder = source.parent / "build/doc"
+    documents = {name: json.loads((folder / f"{name}.json").read_text()) for name in names}
+    return Crate(merged(documents))
 
 
 def line(use: Use) -> str:
