@@ -278,7 +278,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
     let CommandLine { global, verb } = line;
     let console = global.console();
     let done = match verb {
-        CliVerb::Serve(serve) => serve.run(global.credentials.ca),
+        CliVerb::Serve(serve) => serve.run(global),
         CliVerb::Demo(demo) => block_on(demo.run(global)),
         CliVerb::Cluster(cluster) => block_on(cluster.run(global)),
         CliVerb::Item(item) if item.shows_progress() => block_on(item.run(global)),

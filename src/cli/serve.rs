@@ -1,6 +1,7 @@
 //! `holdfast serve`: runs one node until a signal stops it.
 
 mod allocator;
+mod dev;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,10 +13,10 @@ use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use super::CliError;
 use super::credentials::CredentialArgs;
 use super::output::is_interactive;
 use super::parse::pair;
+use super::{CliError, GlobalArgs};
 use crate::client::Credentials;
 use crate::server::config::{LogFormat, LogLevel, NodeConfig};
 use crate::server::node::Node;
@@ -31,13 +32,19 @@ const SIGTERM: &str = "SIGTERM";
   HOLDFAST_NODE__DATA_DIR=/var/lib/holdfast holdfast serve --set http.listen=0.0.0.0:7101
 
   holdfast serve --config n4.toml --join http://127.0.0.1:7101 --token hfj-...
+  holdfast serve --dev
 
-A new node is empty until `holdfast cluster init` creates a cluster with it, or --join adds it to a
-running cluster (`holdfast node add` prints the token).
+Without --dev, a new node is empty until `holdfast cluster init` creates a cluster with it, or
+--join adds it to a running cluster (`holdfast node add` prints the token).
 On SIGTERM or Ctrl-C the node transfers leadership, finishes pending requests and stops.
 A second signal stops it immediately, with exit code 130.
 A node whose log or replica fails exits with code 3: run it under a supervisor that restarts it.")]
 pub(super) struct Serve {
+    /// For tests: start one ready node on a temporary directory and a free port, and print its URL.
+    /// Ctrl-C, SIGTERM or SIGHUP stops it and deletes its data. Only --set configures it: HOLDFAST_
+    /// variables are ignored.
+    #[arg(long, conflicts_with = "join")]
+    dev: bool,
     /// The TOML configuration file. Without it, only defaults and the environment apply.
     #[arg(long, value_name = "FILE", env = "HOLDFAST_CONFIG")]
     config: Option<PathBuf>,
@@ -68,13 +75,21 @@ pub(super) struct Serve {
 }
 
 impl Serve {
-    pub(super) fn run(self, ca: Option<PathBuf>) -> Result<(), CliError> {
+    pub(super) fn run(self, global: GlobalArgs) -> Result<(), CliError> {
+        if self.dev {
+            let inherited = std::env::var_os("HOLDFAST_CONFIG").map(PathBuf::from);
+            if self.config.is_some() && self.config != inherited {
+                let message = "--dev reads no configuration file: pass each key with --set";
+                return Err(CliError::Usage(message.to_owned()));
+            }
+            return dev::run(self.set, self.stop_with_stdin, global);
+        }
         let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)
             .map_err(|e| CliError::Usage(e.to_string()))?;
         allocator::configure(&config);
         init_logging(&config)?;
         crate::server::node::install_panic_hook();
-        let ca = ca.or_else(|| config.peer.tls_ca.clone());
+        let ca = global.credentials.ca.or_else(|| config.peer.tls_ca.clone());
         let mut join = None;
         if let Some(token) = self.token.filter(|_| !self.join.is_empty()) {
             let credentials = CredentialArgs::new(None, ca).load(&self.join)?;

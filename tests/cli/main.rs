@@ -2,6 +2,7 @@
 
 mod client;
 mod count_sheet;
+mod dev;
 mod hall;
 mod import;
 mod manual;

@@ -1,0 +1,155 @@
+//! `holdfast serve --dev`: one ready node for a shop's tests.
+//!
+//! The node's data is in a new temporary directory, which ends with the process. Only `--set`
+//! configures the node, so no file or variable can point it at real data or at a fixed port.
+
+use std::fs::{self, DirBuilder};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::json;
+use socket2::Socket;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{StopSignals, init_logging};
+use crate::cli::credentials::CredentialArgs;
+use crate::cli::{CliError, GlobalArgs, block_on, cluster};
+use crate::server::config::NodeConfig;
+use crate::server::node::{Node, install_panic_hook};
+use crate::server::{http, planted, runtime};
+
+/// The keys whose defaults differ from those of a real node. A small log starts quickly.
+const DEFAULTS: [(&str, &str); 9] = [
+    ("http.listen", "127.0.0.1:0"),
+    ("http.hosts", "localhost"),
+    ("http.threads", "1"),
+    ("http.drain_ms", "100"),
+    ("peer.listen", "127.0.0.1:0"),
+    ("node.shard_threads", "1"),
+    ("log.segment_bytes", "4194304"),
+    ("log.ballast_bytes", "0"),
+    ("log_output.level", "warn"),
+];
+/// How long a signal waits for the start to end, so that no thread writes to a removed directory.
+const START_GRACE: Duration = Duration::from_secs(2);
+
+/// Runs the node until a signal stops it. `set` has the arguments of `--set`.
+pub(super) fn run(
+    set: Vec<(String, String)>,
+    stop_with_stdin: bool,
+    global: GlobalArgs,
+) -> Result<(), CliError> {
+    if set.iter().any(|(key, _)| key == "node.data_dir") {
+        return Err(CliError::Usage(
+            "--dev deletes its data when it stops, so it takes no node.data_dir: set TMPDIR to \
+             choose the disk, or omit --dev to keep the data"
+                .to_owned(),
+        ));
+    }
+    let defaults = DEFAULTS.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let config = NodeConfig::from_parts(None, [], defaults.into_iter().chain(set))
+        .map_err(|e| CliError::Usage(e.to_string()))?;
+    init_logging(&config)?;
+    install_panic_hook();
+    block_on(serve(config, stop_with_stdin, global))
+}
+
+async fn serve(
+    mut config: NodeConfig,
+    stop_with_stdin: bool,
+    global: GlobalArgs,
+) -> Result<(), CliError> {
+    let console = global.console();
+    if let Some(confession) = planted::confession() {
+        console.message(&confession);
+    }
+    // The handlers come first, so that no signal leaves the directory behind.
+    let (mut signals, mut hangup) = (StopSignals::listen()?, signal(SignalKind::hangup())?);
+    let stop = async {
+        tokio::select! {
+            _ = signals.next(stop_with_stdin) => {}
+            _ = hangup.recv() => {}
+        }
+    };
+    let mut stop = Box::pin(stop);
+    let data = TemporaryData::create()?;
+    config.node.data_dir.clone_from(&data.0);
+    let _ports = [reserve(&mut config.http.listen)?, reserve(&mut config.peer.listen)?];
+    let url = local_url(config.http.listen);
+    let starting = Box::pin(Node::start_with(config.clone()));
+    let node = starting.await.map_err(|e| CliError::Unavailable(e.to_string()))?;
+
+    let serving = async {
+        let mut founding = Box::pin(found(config, &url, global));
+        tokio::select! {
+            founded = &mut founding => founded?,
+            () = &mut stop => {
+                runtime::timeout(START_GRACE, founding).await.ok();
+                return Ok(());
+            }
+        }
+        console.message(&format!("the data in {} is deleted when this stops", data.0.display()));
+        console.report(&json!({"url": url, "data_dir": data.0.to_string_lossy()}), || url.clone());
+        tokio::select! {
+            () = stop => Ok(()),
+            end = node.failed() => Err(CliError::Unavailable(end.why)),
+        }
+    };
+    let served = serving.await;
+    node.shutdown().await;
+    served
+}
+
+/// Makes the node a cluster of one. The caller's URLs, tenant and token are not for this node.
+async fn found(config: NodeConfig, url: &str, global: GlobalArgs) -> Result<(), CliError> {
+    let dir = config.node.data_dir;
+    let token = config.access.operator_token_file.unwrap_or_else(|| dir.join("operator-token"));
+    let credentials = CredentialArgs::new(token.exists().then_some(token), None);
+    let own = GlobalArgs { url: vec![url.to_owned()], tenant: None, credentials, ..global };
+    let plan = dir.join("init.json");
+    cluster::initialise(&own, &own.url, None, config.cluster, &plan).await.map(drop)
+}
+
+/// Replaces port 0 by a free port. While the socket lives, the system gives that port to no other
+/// process, but the node can bind it, because the socket does not listen.
+fn reserve(address: &mut SocketAddr) -> Result<Option<Socket>, CliError> {
+    if address.port() != 0 {
+        return Ok(None);
+    }
+    let failed = |e| CliError::Unavailable(format!("no free port on {}: {e}", address.ip()));
+    let socket = http::bind(*address).map_err(failed)?;
+    *address = socket.local_addr()?.as_socket().unwrap_or(*address);
+    Ok(Some(socket))
+}
+
+/// Returns the URL at which this machine reaches a listening address.
+fn local_url(mut address: SocketAddr) -> String {
+    if address.ip().is_unspecified() {
+        let is_v4 = address.is_ipv4();
+        address.set_ip(if is_v4 { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    format!("http://{address}")
+}
+
+/// A new directory that only its owner can read. Dropping it removes it.
+struct TemporaryData(PathBuf);
+
+impl TemporaryData {
+    fn create() -> Result<TemporaryData, CliError> {
+        let name = format!("holdfast-dev-{:016x}", rand::random::<u64>());
+        let dir = std::path::absolute(std::env::temp_dir().join(name))?;
+        let failed = |e| CliError::file(&dir, format!("{e}: set TMPDIR to a writable directory"));
+        DirBuilder::new().mode(0o700).create(&dir).map_err(failed)?;
+        Ok(TemporaryData(dir))
+    }
+}
+
+impl Drop for TemporaryData {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(&self.0) {
+            tracing::warn!(%error, "{} was not removed", self.0.display());
+        }
+    }
+}

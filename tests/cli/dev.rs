@@ -1,0 +1,152 @@
+//! `serve --dev` as a shop's tests use it: real processes, ports and signals.
+
+use std::io::{BufRead, BufReader, Read};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+use holdfast::client::{CallError, Client, ClientConfig, Credentials, NewHold, Placing};
+use http::Method;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+/// A running `serve --dev`. Dropping it kills it.
+struct DevNode {
+    child: Child,
+    stdout: BufReader<ChildStdout>,
+}
+
+/// Returns the command, with `tmp` as its working and its temporary directory.
+fn dev(tmp: &Path) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
+    command.args(["serve", "--dev"]).env("TMPDIR", tmp).current_dir(tmp);
+    command
+}
+
+fn entries(dir: &Path) -> usize {
+    dir.read_dir().expect("a directory").count()
+}
+
+impl DevNode {
+    fn start(command: &mut Command) -> DevNode {
+        let mut child = command.stdout(Stdio::piped()).spawn().expect("the binary runs");
+        let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
+        DevNode { child, stdout }
+    }
+
+    fn line(&mut self) -> String {
+        let mut line = String::new();
+        self.stdout.read_line(&mut line).expect("text");
+        line.strip_suffix('\n').expect("the node prints a line").to_owned()
+    }
+
+    /// Stops the node, checks that it succeeds, and returns the rest of its stdout.
+    fn stop(mut self, signal: Signal) -> String {
+        kill_process(Pid::from_child(&self.child), signal).expect("the node runs");
+        let mut rest = String::new();
+        self.stdout.read_to_string(&mut rest).expect("text");
+        assert_eq!(self.child.wait().expect("an exit").code(), Some(0), "{signal:?}");
+        rest
+    }
+}
+
+impl Drop for DevNode {
+    fn drop(&mut self) {
+        self.child.kill().ok();
+        self.child.wait().ok();
+    }
+}
+
+fn client(url: &str) -> Client {
+    Client::new(ClientConfig::new([url])).expect("a URL")
+}
+
+async fn sell_the_only_mug(client: &Client) {
+    let (path, body) = ("/v1/items/mug", json!({"total": 1}));
+    let made = client.send(Method::PUT, path, Some(&body), None, client.deadline()).await;
+    assert_eq!(made.expect("an item").status, 201);
+    let placed = client.place("mug", &NewHold::new(1, "ann"), "k", client.deadline()).await;
+    assert!(matches!(placed, Placing::Placed { replayed: false, .. }), "{placed:?}");
+}
+
+#[tokio::test]
+async fn dev_nodes_sell_side_by_side_and_each_signal_leaves_nothing_behind() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let signals = [Signal::INT, Signal::TERM, Signal::HUP];
+    let mut nodes = signals.map(|_| DevNode::start(&mut dev(tmp.path())));
+    for node in &mut nodes {
+        let client = client(&node.line());
+        let schema = client.get("/admin/v1/cluster").await.expect("a view").body["schema"].take();
+        assert_eq!(schema["active"], schema["reads"]["newest"]);
+        sell_the_only_mug(&client).await;
+    }
+    assert_eq!(entries(tmp.path()), 3);
+    for (node, signal) in nodes.into_iter().zip(signals) {
+        assert_eq!(node.stop(signal), "");
+    }
+    assert_eq!(entries(tmp.path()), 0);
+}
+
+#[test]
+fn signal_during_the_start_leaves_nothing_behind() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let mut command = dev(tmp.path());
+    command.arg("--set=log_output.level=info").stderr(Stdio::piped());
+    let mut node = DevNode::start(&mut command);
+    let mut log = BufReader::new(node.child.stderr.take().expect("a pipe")).lines();
+    assert!(log.any(|line| line.expect("text").contains("peers on")));
+    node.stop(Signal::TERM);
+    assert_eq!(entries(tmp.path()), 0);
+}
+
+#[tokio::test]
+async fn dev_node_ignores_the_variables_of_a_real_node() {
+    let [tmp, real] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let taken = taken.local_addr().expect("an address").to_string();
+    let mut command = dev(tmp.path());
+    command.env("HOLDFAST_NODE__DATA_DIR", real.path()).env("HOLDFAST_HTTP__LISTEN", &taken);
+    command.env("HOLDFAST_URL", &taken).env("HOLDFAST_ACCESS__MODE", "required");
+    for name in ["HOLDFAST_CONFIG", "HOLDFAST_TOKEN_FILE", "HOLDFAST_CA"] {
+        command.env(name, real.path().join("missing"));
+    }
+    let mut node = DevNode::start(&mut command);
+    let url = node.line();
+    assert_ne!(url, format!("http://{taken}"));
+    sell_the_only_mug(&client(&url)).await;
+    node.stop(Signal::TERM);
+    assert_eq!((entries(tmp.path()), entries(real.path())), (0, 0));
+}
+
+#[tokio::test]
+async fn set_configures_a_dev_node_and_json_names_its_directory() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let flags = ["--json", "--set=cluster.shards=2", "--set=access.mode=required"];
+    let mut node = DevNode::start(dev(tmp.path()).args(flags));
+    let printed: Value = serde_json::from_str(&node.line()).expect("JSON");
+    let [url, dir] = ["url", "data_dir"].map(|name| printed[name].as_str().expect("text"));
+    let refused = client(url).get("/v1/items").await;
+    assert!(matches!(&refused, Err(CallError::Refused(no)) if no.status == 401), "{refused:?}");
+    let token = Credentials::default().token_file(Path::new(dir).join("operator-token"));
+    let operator = Client::with_credentials(ClientConfig::new([url]), token.expect("a token"));
+    let cluster = operator.expect("a client").get("/admin/v1/cluster").await.expect("a view");
+    assert_eq!(cluster.body["shards"].as_array().map(Vec::len), Some(2));
+    node.stop(Signal::TERM);
+}
+
+#[test]
+fn dev_node_that_cannot_start_names_the_cause_and_leaves_nothing_behind() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let listen = format!("--set=http.listen={}", taken.local_addr().expect("an address"));
+    for (flag, code, cause) in [
+        ("--set=node.data_dir=data", 2, "takes no node.data_dir"),
+        ("--config=node.toml", 2, "reads no configuration file"),
+        ("--set=http.lisen=1", 2, "http.listen"),
+        (listen.as_str(), 3, "cannot listen on"),
+    ] {
+        let output = dev(tmp.path()).arg(flag).output().expect("the binary runs");
+        assert_eq!((output.status.code(), output.stdout.len()), (Some(code), 0), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
+        assert_eq!(entries(tmp.path()), 0);
+    }
+}
