@@ -9,7 +9,7 @@ from dataclasses import replace
 from math import inf, nan
 
 import pytest
-from holdfast import Client, HoldfastError, Stock
+from holdfast import HoldfastError, Stock
 from test_clients import HERE, Shop
 
 ROW = Stock("x", "on-sale", available=1, held=0, sold=0, shipped=0, total=1, revision=1)
@@ -83,6 +83,28 @@ WRONG = [
         for name in ["restock", "lines"]
         for value in ["false", 0, None, []]
     ),
+    *(
+        row
+        for value in [*NOT_INTEGERS, None]
+        for row in [
+            ("adjust", ["x", value], {"key": "k", "reason": "r"}, "delta"),
+            ("set_total", ["x", value], {"key": "k", "revision": 1}, "total"),
+            ("set_total", ["x", 1], {"key": "k", "revision": value}, "revision"),
+        ]
+    ),
+    ("adjust", ["x", 1], {"key": "k", "reason": None}, "reason"),
+    *(
+        (method, [value], {}, "item")
+        for method in ["get_item", "pause_item", "delete_item", "units", "list_adjustments"]
+        for value in [None, ""]
+    ),
+    ("get_hold", [""], {}, "hold_id"),
+    ("list_holds", [None], {"buyer": "ann"}, "item"),
+    *(("put_item", ["x", value], {}, "definition") for value in [None, 5, [("total", 5)]]),
+    *(("put_section", ["x", value], {}, "section") for value in ["a", {"rows": []}]),
+    *(("events", [], {"types": value}, "types") for value in ["hold", [], [None]]),
+    ("events", [], {"after": 7}, "after"),
+    ("events", [], {"follow": "no"}, "follow"),
     ("availability", [""], {}, "item"),
     ("walk", ["holds"], {"item": "x", "buyer": None}, "buyer"),
     ("walk", ["holds"], {"item": ["x"]}, "item"),
@@ -107,16 +129,16 @@ def uncalled():
         pytest.raises(BlockingIOError, listener.accept)
 
 
-def test_python_raises_before_any_request(uncalled):
-    client = Client(uncalled, timeout=0.1)
+def test_python_raises_before_any_request(connect, uncalled):
+    client = connect(uncalled, timeout=0.1)
     for method, arguments, options, word in WRONG:
         with pytest.raises((TypeError, ValueError), match=word):
             result = getattr(client, method)(*arguments, **options)
             pytest.fail(f"{method} {options}: {list(result) if method == 'walk' else result}")
 
 
-def test_python_refuses_a_buyers_empty_choice_or_broken_text_without_a_request(uncalled):
-    client = Client(uncalled, timeout=0.1)
+def test_python_refuses_a_buyers_empty_choice_or_broken_text_without_a_request(connect, uncalled):
+    client = connect(uncalled, timeout=0.1)
     results = [
         client.return_units("x", key="k", units=[]),
         client.place("x", key="k", buyer="\ud800"),
@@ -129,17 +151,17 @@ def test_python_refuses_a_buyers_empty_choice_or_broken_text_without_a_request(u
     assert fields == ["units", "buyer", "lines.0.units", "returns.units", "reason"]
 
 
-def test_python_refuses_malformed_settings(uncalled):
+def test_python_refuses_malformed_settings(connect, uncalled):
     for url in ["", "http://", "http://a:port", "http://a:1?b", "http://ann:secret@a:1"]:
-        pytest.raises(ValueError, Client, url)
+        pytest.raises(ValueError, connect, url)
     for value in [nan, 0, -1, "5", None]:
         for name in ["timeout", "attempt_timeout"]:
-            pytest.raises((TypeError, ValueError), Client, uncalled, **{name: value})
+            pytest.raises((TypeError, ValueError), connect, uncalled, **{name: value})
 
 
-def test_python_sends_unusual_values_as_they_are_meant(nodes):
+def test_python_sends_unusual_values_as_they_are_meant(connect, nodes):
     shop = Shop(nodes, 9, "é x")
-    client = Client(nodes, tenant=shop.tenant, timeout=inf, attempt_timeout=inf)
+    client = connect(nodes, tenant=shop.tenant, timeout=inf, attempt_timeout=inf)
     hold = client.place("é x", 3.0, key="..", buyer=None, lines=()).hold
     assert client.confirm(hold.id, key="pay", quantity=None).hold.sold == 3
     assert client.place("é x", 0, key="none").reason == "validation"
@@ -148,13 +170,14 @@ def test_python_sends_unusual_values_as_they_are_meant(nodes):
     assert [each["id"] for each in client.walk("holds", item="é x", limit=1)] == [hold.id]
 
 
-def test_python_sets_a_total_only_at_the_revision_that_it_read(nodes):
+def test_python_sets_a_total_only_at_the_revision_that_it_read(connect, nodes):
     shop = Shop(nodes, 1)
-    read = shop.client.exchange("GET", f"{shop.path}?consistency=leader")
+    client = connect(nodes, tenant=shop.tenant, timeout=60)
+    read = client.exchange("GET", f"{shop.path}?consistency=leader")
 
     def set_total(total, if_match):
         path, body = f"{shop.path}/adjustments", {"set_total": total}
-        return shop.client.request("POST", path, body, key=f"to-{total}", if_match=if_match)
+        return client.request("POST", path, body, key=f"to-{total}", if_match=if_match)
 
     changed = set_total(5, read.etag)
     with pytest.raises(HoldfastError, match="revision-mismatch"):
