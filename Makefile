@@ -107,22 +107,28 @@ $(PYTHON_BIN)/pytest: .ci/requirements.txt
 	$(PYTHON_BIN)/pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
-node_modules/.package-lock.json: package-lock.json
-	npm ci --no-audit --no-fund
+NODE_TOOLS = .ci/node_modules/.package-lock.json
+TSC = .ci/node_modules/.bin/tsc --typeRoots .ci/node_modules/@types
 
-scripts: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## lint and type-check Python, TypeScript and JavaScript
+$(NODE_TOOLS): .ci/package-lock.json
+	npm ci --prefix .ci --no-audit --no-fund
+
+.PHONY: typescript
+typescript: $(NODE_TOOLS) ## build the TypeScript client and its checkout
+	$(TSC) --project clients/typescript
+	$(TSC) --project .ci/tsconfig.json
+
+scripts: $(PYTHON_BIN)/pytest typescript ## lint and type-check Python, TypeScript and JavaScript
 	$(PYTHON_BIN)/ruff format --config .ci/ruff.toml --check
 	$(PYTHON_BIN)/ruff check --config .ci/ruff.toml
 	$(PYTHON_BIN)/mypy --config-file .ci/mypy.ini
-	npx eslint .
-	npx tsc --project examples/draw
-	npx tsc --project examples/load
-	npx tsc --project clients/typescript --noEmit
-	npx tsc --project src/server/http/dashboard
+	.ci/node_modules/.bin/eslint --config .ci/eslint.config.js .
+	$(TSC) --project examples/draw
+	$(TSC) --project examples/load
+	$(TSC) --project src/server/http/dashboard
 
-clients: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the clients' shared cases and examples/draw on a real cluster, and certificates by openssl
+clients: $(PYTHON_BIN)/pytest typescript ## run the clients' shared cases and examples/draw on a real cluster, and certificates by openssl
 	$(CARGO) build --workspace --bins --example client_driver
-	npx tsc --project clients/typescript
 	$(PYTHON_BIN)/pytest --quiet clients/tests
 	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py
 
@@ -157,7 +163,7 @@ example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; 
 	$(if $(BINARY),,$(CARGO) build)
 	$(EXAMPLE_ENV) $(PYTHON_BIN)/python examples/orders/run_orders.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
 
-test-consumers: $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run those two briefly, the basket, docs/stock.md, webhook receivers and stream readers; needs PostgreSQL and jq
+test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run those two briefly, the basket, docs/stock.md, webhook receivers and stream readers; needs PostgreSQL and jq
 	$(if $(BINARY),,$(CARGO) build)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
@@ -175,12 +181,12 @@ target/released/holdfast: | released-source
 	cp target/released/debug/holdfast $@
 
 # The released cases use today's .ci/clusters.py, which starts the nodes and with CI=true fails a skip.
-test-released: released-source $(PYTHON_BIN)/pytest node_modules/.package-lock.json ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
+test-released: released-source $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
 	@[ -x target/released/holdfast ] || $(MAKE) target/released/holdfast
 	$(RELEASED_TEST) --list | grep ': test$$'
 	$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") \
 		HOLDFAST_RELEASED_BINARY="$(abspath target/released/holdfast)" $(RELEASED_TEST)
-	npx tsc --project target/released/source/clients/typescript
+	$(TSC) --project target/released/source/clients/typescript
 	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" PYTHONPATH="$(CURDIR)/.ci" \
 		$(PYTHON_BIN)/pytest --quiet --noconftest -p clusters target/released/source/clients/tests
 

@@ -1,27 +1,36 @@
 // Makes the calls of a job (JSON on stdin) at once with the TypeScript client; prints the results.
 import { json } from "node:stream/consumers";
-import { Client } from "../../target/typescript/holdfast.js";
+import { Client, HoldfastError } from "holdfast-client";
 
 const { nodes, tenant, timeout_ms: timeoutMs, calls } = await json(process.stdin);
 const client = new Client(nodes, { tenant, timeoutMs, attemptTimeoutMs: timeoutMs / 3 });
 // Node.js loads `fetch` at its first use, which must not count against a short timeout.
 await fetch("data:,");
-const names = {
-  return: "returnUnits",
-  place_or_wait: "placeOrWait",
-  set_allowance: "setAllowance",
-};
+const camelCase = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
 
-async function run({ call, target, units, options }) {
-  if (call === "get") return client.request("GET", target);
-  if (call === "stock") return Object.fromEntries(await client.stock(target));
-  if (call === "holds_of") {
-    const holds = [];
-    for await (const hold of client.holdsOf(target, options)) holds.push(hold);
-    return holds;
-  }
-  const given = units === undefined ? [target] : [target, units];
-  return client[names[call] ?? call](...given, options);
+async function collect(iterable, take) {
+  const all = [];
+  for await (const each of iterable) if (all.push(each) === take) break;
+  return all;
 }
 
-console.log(JSON.stringify(await Promise.all(calls.map(run))));
+async function run({ call, target, units, value = units, options = {} }) {
+  if (call === "get") return client.request("GET", target);
+  const { take, if_match: ifMatch, ...rest } = options;
+  const given = [target, value].filter((each) => each != null);
+  const method = call === "return" ? "returnUnits" : camelCase(call);
+  if (ifMatch != null) rest.ifMatch = ifMatch;
+  const result = await client[method](...given, rest);
+  if (call === "events") {
+    return { events: await collect(result, take), cursor: result.cursor ?? null };
+  }
+  if (result instanceof Map) return Object.fromEntries(result);
+  return result?.[Symbol.asyncIterator] ? collect(result) : (result ?? null);
+}
+
+function report(error) {
+  if (error instanceof HoldfastError) return { outcome: "error", reason: error.reason };
+  throw error;
+}
+
+console.log(JSON.stringify(await Promise.all(calls.map((call) => run(call).catch(report)))));

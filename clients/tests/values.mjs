@@ -1,8 +1,10 @@
 // Wrong and unusual values with the TypeScript client. Usage: values.mjs URL
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { getEventListeners, once } from "node:events";
+import { createServer } from "node:http";
 import { test } from "node:test";
-import { Client } from "../../target/typescript/holdfast.js";
+import { Client } from "holdfast-client";
 
 const url = process.argv[2];
 const key = "k";
@@ -79,6 +81,25 @@ const WRONG = [
     ["lines", "returnUnits", "x", { key, lines: value }],
   ]),
   ["restock", "confirm", "x", { key, restock: false }],
+  ...[...NOT_INTEGERS, null, undefined].flatMap((value) => [
+    ["delta", "adjust", "x", value, { key, reason: "found" }],
+    ["total", "setTotal", "x", value, { key, revision: 1 }],
+    ["revision", "setTotal", "x", 1, { key, revision: value }],
+  ]),
+  ["key", "adjust", "x", 1, { reason: "found" }],
+  ["revision", "adjust", "x", 1, { key, reason: "found", revision: 1 }],
+  ["region", "setTotal", "x", 1, { key, revision: 1, region: "eu" }],
+  ...["getHold", "getItem", "pauseItem", "resumeItem", "closeItem", "deleteItem", "units"].flatMap(
+    (method) => [undefined, "", ".."].map((id) => ["item|holdId", method, id]),
+  ),
+  ...[undefined, 5, [], new Map()].map((value) => ["definition", "putItem", "x", value]),
+  ["limit_per_buyer", "putItem", "x", { limit_per_buyer: NaN }],
+  ...["a", { rows: [] }, { section: ".." }].map((it) => ["section", "putSection", "x", it]),
+  ...[{ ifMatch: undefined }, { if_match: 1 }, { revision: 1 }, 1].flatMap((options) => [
+    ["ifMatch|options", "putItem", "x", {}, options],
+    ["ifMatch|options", "putSection", "x", { section: "a", rows: [] }, options],
+    ["ifMatch|options", "deleteItem", "x", options],
+  ]),
   ["item", "availability", undefined],
   ["linearisable", "availability", "x", { linearisable: true }],
   ...["v1/items/x", "/v1/items/x#2", "/v1/items//pause", "/v1/items/x/..", "/v1/items/%2E/x"]
@@ -110,6 +131,14 @@ test("a wrong value rejects before any request", async (t) => {
   }
   await assert.rejects(client.walk("holds", { buyer: undefined }).next(), /buyer/);
   await assert.rejects(client.holdsOf(undefined).next(), /buyer/);
+  await assert.rejects(client.listHolds(undefined).next(), /item/);
+  await assert.rejects(client.listHolds("x", { status: "sold" }).next(), /status/);
+  await assert.rejects(client.listStock({ prefix: "\ud800" }).next(), /prefix/);
+  await assert.rejects(client.listStock("mug").next(), /options/);
+  const feeds = { types: ["hold", [], [1]], type: ["hold"], after: [7], follow: [0], signal: [{}] };
+  for (const [name, values] of Object.entries(feeds)) {
+    for (const value of values) assert.throws(() => client.events({ [name]: value }), RegExp(name));
+  }
   const refused = await Promise.all([
     client.returnUnits("x", { key, units: [] }),
     client.place("x", { key, buyer: "\ud800" }),
@@ -169,4 +198,58 @@ test("a total is set only at the revision that was read", async () => {
   const changed = await setTotal(5, read.etag);
   await assert.rejects(setTotal(6, read.body.revision), { reason: "revision-mismatch" });
   assert.equal((await setTotal(7, changed.revision)).total, 7);
+});
+
+/** Gives `answers` (status, body, headers) in turn, then none. `null` cuts the connection. */
+async function scripted(t, ...answers) {
+  const paths = [];
+  const server = createServer((request, response) => {
+    const answer = answers[paths.push(request.url) - 1];
+    if (answer === null) request.destroy();
+    else if (answer) response.writeHead(answer[0], answer[2]).end(JSON.stringify(answer[1]));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  return { paths, url: `http://127.0.0.1:${server.address().port}` };
+}
+
+test("an abort ends a feed that waits for an answer or for a limit", { timeout: 30_000 }, async (t) => {
+  const limit = [429, { type: "/problems/too-many-requests" }, { "retry-after": "600" }];
+  const delays = t.mock.method(globalThis, "setTimeout").mock;
+  for (const [answers, isWaiting] of [
+    [[], (paths) => paths.length > 0],
+    [[limit], () => delays.calls.some((call) => call.arguments[1] >= 600_000)],
+  ]) {
+    const { paths, url } = await scripted(t, ...answers);
+    const stop = new AbortController();
+    const client = new Client(url, { timeoutMs: Infinity, attemptTimeoutMs: Infinity });
+    const page = client.events({ signal: stop.signal }).pages().next();
+    while (!isWaiting(paths) && !t.signal.aborted) await new Promise(setImmediate);
+    stop.abort();
+    assert.equal((await page).done, true);
+    assert.equal(paths.length, 1);
+    assert.deepEqual(getEventListeners(stop.signal, "abort"), []);
+  }
+});
+
+test("a feed outlasts its timeout, and its cursor follows empty pages", async (t) => {
+  const page = (next) => [200, { events: [], next, more: false }];
+  const { paths, url } = await scripted(t, page("a"), null, null, page("b"), [410, {}]);
+  // Every attempt finds the call's time used up.
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, "now", () => now() + paths.length * 60_000);
+  const feed = new Client(url).events();
+  await assert.rejects(feed[Symbol.asyncIterator]().next(), { reason: "http-410" });
+  assert.equal(feed.cursor, "b");
+  const cursors = paths.map((path) => new URL(path, url).searchParams.get("after"));
+  assert.deepEqual(cursors, [null, "a", "a", "a", "b"]);
+});
+
+test("an unanswered deletion is repeated only with a revision", async (t) => {
+  const { paths, url } = await scripted(t, null, null, [200, {}]);
+  const client = new Client(url);
+  await assert.rejects(client.deleteItem("x"), { reason: "outcome-unknown" });
+  assert.equal(paths.length, 1);
+  await client.deleteItem("x", { ifMatch: 1 });
+  assert.equal(paths.length, 3);
 });

@@ -1,5 +1,5 @@
 // A checkout: hold, pay, confirm. Usage: checkout.ts URLS ITEM BUYER ORDER
-import { Client } from "./holdfast.js";
+import { Client } from "holdfast-client"; // or "./holdfast.js", if you copied the file
 
 const [urls = "", item = "", buyer = "", order = ""] = process.argv.slice(2);
 const client = new Client(urls);
@@ -26,4 +26,4 @@ async function checkout(again: boolean): Promise<string> {
   return "pending";
 }
 
-console.log(await checkout(false));
+void checkout(false).then(console.log);

@@ -78,6 +78,136 @@ export interface Counted extends StockRow {
   replayed: boolean;
 }
 
+/** An item's total was changed. `replayed` is true if an earlier attempt changed it. */
+export interface Adjusted {
+  outcome: "adjusted";
+  item: string;
+  total: number;
+  revision: number;
+  replayed: boolean;
+}
+
+/** A past change of an item's total. A count has `on_hand` and `shipped`. */
+export interface Adjustment {
+  at: string;
+  reason: string;
+  delta?: number;
+  set_total?: number;
+  region?: string;
+  on_hand?: number;
+  shipped?: number;
+  allowance?: number;
+}
+
+/** An item's rules. `Client.putItem` replaces all of them: an absent rule is switched off. */
+export interface ItemDefinition {
+  /** Required for a new item. Afterwards it must be unchanged or absent: see `Client.adjust`. */
+  total?: number;
+  buckets?: number;
+  regions?: Record<string, { quota: number; floor?: number; buckets?: number }>;
+  limit_per_buyer?: number;
+  buyer_required?: boolean;
+  hold?: { ttl_ms?: number; max_ttl_ms?: number; max_lifetime_ms?: number; max_extends?: number };
+  sale?: { opens_at?: string | Date; closes_at?: string | Date };
+  metadata?: Record<string, string>;
+  /** Makes the item a bundle of these parts. */
+  includes?: readonly { item: string; quantity?: number }[];
+  /** Gives the item a waiting list; `{}` takes the defaults. */
+  waiting?: { max?: number; longest_ms?: number };
+  draw?: { source: string };
+}
+
+/** An item's definition and state. `Client.stock` reads its figures. */
+export interface Item extends Omit<ItemDefinition, "buckets"> {
+  item: string;
+  /** An item that is deleted and created again has a new number. */
+  number: number;
+  state: "open" | "paused" | "closed";
+  paused_reason?: string;
+  total: number;
+  revision: number;
+  created_at: string;
+  default_region: string;
+  regions: NonNullable<ItemDefinition["regions"]>;
+  hold: NonNullable<ItemDefinition["hold"]>;
+  sale?: { opens_at?: string; closes_at?: string };
+  metadata: Record<string, string>;
+}
+
+/** A row of a section. It has either `numbers`, the first and the last, or `names`. */
+export interface Row {
+  row?: string;
+  numbers?: readonly number[];
+  step?: number;
+  names?: readonly string[];
+  category?: string;
+  rank?: number;
+  focus?: number | string;
+  label?: string;
+  on_request?: boolean;
+}
+
+/** Named units of an item. The units and their order cannot change later. */
+export interface SectionDefinition {
+  section: string;
+  rows: readonly Row[];
+  category?: string;
+  /** Units that are off sale, without the section's name: `B.1`. */
+  blocked?: readonly string[];
+  resale?: boolean;
+  on_request?: boolean;
+}
+
+/** A stored section. `units` is the number of its units. */
+export interface Section extends SectionDefinition {
+  revision: number;
+  units: number;
+}
+
+export type UnitState = (typeof UNIT_STATES)[number];
+
+/** A change. Apply it only if (`revision`, `step`) is greater than the pair that you have. */
+export interface HoldfastEvent {
+  id: string;
+  /** Such as `hold.confirmed`. Ignore the types that you do not know. */
+  type: string;
+  /** The item. */
+  subject: string;
+  time: string;
+  data: Json;
+  revision: number;
+  step: number;
+  /** For the types `hold.*`: the hold after the change. */
+  hold?: Hold;
+}
+
+/** Handle `events`, then store `next`, even if there were none. */
+export interface EventPage {
+  events: HoldfastEvent[];
+  next: string;
+  more: boolean;
+}
+
+export interface EventOptions {
+  /** A stored cursor, or `now`. Defaults to the oldest event kept. */
+  after?: string | null | undefined;
+  item?: string;
+  /** Types or groups, such as `hold.confirmed` and `item`. */
+  types?: readonly string[];
+  /** `false` ends at the newest event. By default the feed waits for more, through any outage. */
+  follow?: boolean;
+  /** Ends the iteration at once, without an error. */
+  signal?: AbortSignal;
+}
+
+/** Events in order. Every iteration begins at `cursor`. */
+export interface EventFeed extends AsyncIterable<HoldfastEvent> {
+  /** Store this after handling an event. As `after` it skips nothing, but may repeat a page. */
+  readonly cursor: string | undefined;
+  /** Yields whole pages. Empty ones keep the stored cursor of a quiet filter from expiring. */
+  pages(): AsyncGenerator<EventPage>;
+}
+
 /**
  * The key has a hold. `replayed` is true if an earlier attempt made it.
  * A replayed hold that is `sold`, or a cart that is `returned`, has been confirmed.
@@ -184,10 +314,13 @@ export interface ClientOptions {
   attemptTimeoutMs?: number;
 }
 
-export interface RequestOptions {
-  key?: string;
+export interface Conditional {
   /** A revision or an ETag: the change applies only if the resource still has it. */
   ifMatch?: number | string;
+}
+
+export interface RequestOptions extends Conditional {
+  key?: string;
 }
 
 /** A successful answer. Pass its `etag` as `ifMatch` to change only what was read. */
@@ -198,7 +331,7 @@ export interface HoldfastResponse {
   replayed: boolean;
 }
 
-/** `Client.request` failed. `reason` is a slug, `unavailable` or `outcome-unknown`. */
+/** A call without an `outcome` failed. `reason` is a slug, `unavailable` or `outcome-unknown`. */
 export class HoldfastError extends Error {
   readonly reason: string;
   readonly problem: Json;
@@ -223,6 +356,10 @@ const QUERY_CHARS_MAX = 7_000;
 const DEADLINE_MS_MAX = 30_000;
 /** The node answers by the deadline; the answer then needs time to arrive. */
 const GRACE_MS = 50;
+/** A follower of events leaves a node that stays silent for longer than this and an attempt. */
+const EVENT_WAIT_MS = 10_000;
+/** In the order of their codes in a seat map. */
+const UNIT_STATES = ["free", "held", "sold", "blocked"] as const;
 /** These refusals hold for every copy of a request, including one that is still in transit. */
 const FINAL = [
   "key-voided",
@@ -262,8 +399,8 @@ interface Attempt {
   replayed: boolean;
   backOff: boolean;
   status: number;
-  etag?: string;
-  retryAfterS?: number;
+  etag?: string | undefined;
+  retryAfterS?: number | undefined;
 }
 
 /** The last attempt of a call, and whether any attempt went unanswered. */
@@ -275,9 +412,12 @@ interface Attempts {
 interface Call {
   method: string;
   path: string;
-  body?: Json;
-  key?: string;
-  ifMatch?: string;
+  body?: Json | undefined;
+  key?: string | undefined;
+  ifMatch?: string | undefined;
+  /** The change may be repeated although it has no key. */
+  repeatable?: boolean;
+  signal?: AbortSignal | undefined;
   /** The time for which the node may hold its answer back. */
   waitMs?: number;
 }
@@ -331,6 +471,17 @@ function classify(status: number, json: unknown, replayed: boolean, headers?: He
 function refusal({ slug, detail, body, retryAfterS }: Attempt): Refused {
   const wait = retryAfterS === undefined ? {} : { retry_after_s: retryAfterS };
   return { outcome: "refused", reason: slug || "unavailable", detail, problem: body, ...wait };
+}
+
+function adjusted(last: Attempt | Refused | Unknown): Adjusted | Refused | Unknown {
+  if ("outcome" in last) return last;
+  const { item, total, revision } = last.body as unknown as Item;
+  return { outcome: "adjusted", item, total, revision, replayed: last.replayed };
+}
+
+function failure(method: string, { last, doubt }: Attempts): HoldfastError {
+  const reason = doubt && method !== "GET" ? "outcome-unknown" : refusal(last).reason;
+  return new HoldfastError(reason, last.detail, last.body, last.retryAfterS);
 }
 
 /** Returns whether a refusal also holds for a copy that is still in transit. */
@@ -518,6 +669,49 @@ function segment(name: string, value: unknown): string {
   return encodeURIComponent(text);
 }
 
+function itemPath(item: string, rest = ""): string {
+  return `/v1/items/${segment("item", item)}${rest}`;
+}
+
+function queryOf(parameters: Json): string {
+  const pairs = Object.entries(parameters).map(([name, value]) => {
+    const text = checkId(name, value);
+    if (LONE_SURROGATE.test(text)) throw new RangeError(`${name} has a lone surrogate`);
+    return [name, text].map(encodeURIComponent).join("=");
+  });
+  return pairs.join("&");
+}
+
+/** Returns checked copies of the options of a list, which are all texts. */
+function filters(options: unknown, names: readonly string[]): Json {
+  return members(rejectUnknown("options", options, names), names);
+}
+
+function eventFilter({ item, types }: Json): Json {
+  const filter = item == null ? {} : { item: checkId("item", item) };
+  if (types == null) return filter;
+  if (!Array.isArray(types)) throw new TypeError(wrong("types", "an array", types));
+  if (types.length === 0) throw new RangeError("types must not be empty: leave it out for all");
+  const names = Array.from(types, (type: unknown, at) => checkText(`types[${at}]`, type));
+  return { ...filter, type: names.join() };
+}
+
+function typedEvent({ id, type, subject, time, data }: HoldfastEvent): HoldfastEvent {
+  const { revision, step } = data as { revision: number; step: number };
+  const hold = type.startsWith("hold.") ? { hold: data as unknown as Hold } : {};
+  return { id, type, subject, time, data, revision, step, ...hold };
+}
+
+/** Returns the ids of a section's units, in the order of its seat map. */
+function unitIds({ section, rows }: Section): string[] {
+  return rows.flatMap(({ row, names, numbers: [first = 0, last = 0] = [], step = 1 }) => {
+    const length = Math.floor(Math.abs(last - first) / step) + 1;
+    const stride = last < first ? -step : step;
+    const places = names ?? Array.from({ length }, (_, at) => first + at * stride);
+    return places.map((place) => (row ? `${section}.${row}.${place}` : `${section}.${place}`));
+  });
+}
+
 /** Returns the queries that together name each item once. */
 function stockQueries(items: unknown): string[] {
   if (!Array.isArray(items)) throw new TypeError(wrong("items", "an array", items));
@@ -561,6 +755,30 @@ function entityTag(value: unknown): string {
     throw new TypeError(wrong("ifMatch", "an ETag or a revision", value));
   }
   return `"${checkInteger("ifMatch", value)}"`;
+}
+
+function condition(options: Json): string | undefined {
+  // An undefined revision must not make the change unconditional.
+  return "ifMatch" in options ? entityTag(options.ifMatch) : undefined;
+}
+
+/** Runs `task` after `ms`, or as soon as `signal` aborts. Returns a function that cancels it. */
+function schedule(task: () => void, ms: number, signal?: AbortSignal): () => void {
+  const timer = setTimeout(run, signal?.aborted ? 0 : ms);
+  signal?.addEventListener("abort", run);
+  function cancel(): void {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", run);
+  }
+  function run(): void {
+    cancel();
+    task();
+  }
+  return cancel;
+}
+
+function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve) => schedule(resolve, ms, signal));
 }
 
 /** Runs `task` after the requests that have already arrived, without a timer where possible. */
@@ -630,7 +848,7 @@ export class Client {
     if (!isCart) delete body.lines;
     if (waitMs !== undefined) body.wait_ms = waitMs;
     const { key, again } = options;
-    const call = { method: "POST", path: `/v1/items/${segment("item", item)}/holds`, body, key };
+    const call = { method: "POST", path: itemPath(item, "/holds"), body, key };
     const scope = { item: checkId("item", item), buyer: body.buyer, region: body.region };
     const voidPath = `/v1/receipts/${segment("key", checkHeader("key", key))}/void`;
     const operation = { op: "place", key, item: scope.item, ...body };
@@ -738,7 +956,7 @@ export class Client {
   ): Promise<Counted | Refused | Unknown> {
     const shipped = checkInteger("row.shipped", checkObject("row", row).shipped);
     const figures = { on_hand: checkInteger("onHand", onHand), shipped };
-    return this.#adjust(row, figures, options, ["allowance", "reason"]);
+    return this.#count(row, figures, options, ["allowance", "reason"]);
   }
 
   /** Sells this many units beyond the shelf. A negative allowance is safety stock. */
@@ -748,10 +966,10 @@ export class Client {
     options: Keyed & { reason?: string },
   ): Promise<Counted | Refused | Unknown> {
     const figures = { allowance: checkInteger("allowance", allowance) };
-    return this.#adjust(row, figures, options, ["reason"]);
+    return this.#count(row, figures, options, ["reason"]);
   }
 
-  async #adjust(
+  async #count(
     row: StockRow,
     figures: Json,
     options: Keyed,
@@ -759,30 +977,239 @@ export class Client {
   ): Promise<Counted | Refused | Unknown> {
     const given = rejectUnknown("options", options, [...names, "key", "again"]);
     const body = { ...figures, ...members(given, names) };
-    const path = `/v1/items/${segment("row.item", checkObject("row", row).item)}/adjustments`;
-    const ifMatch = entityTag(checkInteger("row.revision", row.revision));
-    const key = checkHeader("key", given.key);
+    const name = segment("row.item", checkObject("row", row).item);
+    const last = await this.#adjust(name, body, given, checkInteger("row.revision", row.revision));
+    if ("outcome" in last) return last;
+    const { item, revision, on_hand, allowance, shipped, short } = last.body as unknown as Counted;
+    const { replayed } = last;
+    return { outcome: "counted", item, revision, on_hand, allowance, shipped, short, replayed };
+  }
+
+  /** Adds units, or removes them if `delta` is negative. */
+  async adjust(
+    item: string,
+    delta: number,
+    options: Keyed & { reason: string; region?: string },
+  ): Promise<Adjusted | Refused | Unknown> {
+    const given = rejectUnknown("options", options, ["key", "again", "reason", "region"]);
+    const body = { delta: checkInteger("delta", delta), ...members(given, ["reason", "region"]) };
+    return adjusted(await this.#adjust(segment("item", item), body, given));
+  }
+
+  /** Sets the total, which includes all sold units, if the item still has `revision`. */
+  async setTotal(
+    item: string,
+    total: number,
+    options: Keyed & { revision: number; reason?: string },
+  ): Promise<Adjusted | Refused | Unknown> {
+    const given = rejectUnknown("options", options, ["key", "again", "revision", "reason"]);
+    const body = { set_total: checkInteger("total", total), ...members(given, ["reason"]) };
+    const revision = checkInteger("revision", given.revision);
+    return adjusted(await this.#adjust(segment("item", item), body, given, revision));
+  }
+
+  async #adjust(
+    encodedItem: string,
+    body: Json,
+    options: Json,
+    revision?: number,
+  ): Promise<Attempt | Refused | Unknown> {
+    const path = `/v1/items/${encodedItem}/adjustments`;
+    const ifMatch = revision === undefined ? undefined : entityTag(revision);
+    const key = checkHeader("key", options.key);
     const early = earlyRefusal(body);
     const { last, doubt } = early
       ? { last: early, doubt: false }
       : await this.#call({ method: "POST", path, body, key, ifMatch });
-    if (last.kind === "ok") {
-      const answer = last.body as unknown as Counted;
-      const { item, revision, on_hand, allowance, shipped, short } = answer;
-      const { replayed } = last;
-      return { outcome: "counted", item, revision, on_hand, allowance, shipped, short, replayed };
-    }
+    if (last.status === 202) return { outcome: "unknown", key, detail: "202: not finished yet" };
+    if (last.kind === "ok") return last;
     // A revision never comes back.
     const final = isFinal(last) || last.slug === "revision-mismatch";
-    if ((doubt || given.again) && !final) return { outcome: "unknown", key, detail: last.detail };
+    if ((doubt || options.again) && !final) return { outcome: "unknown", key, detail: last.detail };
     return refusal(last);
   }
 
-  /** Lists a buyer's holds on all items, page after page. Rejects with a `HoldfastError`. */
+  /** Reads a hold, if there is one. Rejects with a `HoldfastError`, as all calls below do. */
+  async getHold(holdId: string): Promise<Hold | undefined> {
+    return this.#find(`/v1/holds/${segment("holdId", holdId)}`);
+  }
+
+  /** Reads an item's definition, if there is one. */
+  async getItem(item: string): Promise<Item | undefined> {
+    return this.#find(itemPath(item));
+  }
+
+  async #find<T>(path: string): Promise<T | undefined> {
+    const attempts = await this.#call({ method: "GET", path });
+    if (attempts.last.kind === "ok") return attempts.last.body as T;
+    if (attempts.last.slug === "not-found") return undefined;
+    throw failure("GET", attempts);
+  }
+
+  /** Creates an item, or replaces all its rules. */
+  async putItem(item: string, definition: ItemDefinition, options?: Conditional): Promise<Item> {
+    const body = checkBody(checkObject("definition", definition));
+    return this.#configure("PUT", itemPath(item), body, options);
+  }
+
+  /** Stops new holds until `resumeItem`. */
+  async pauseItem(item: string): Promise<Item> {
+    return this.#configure("POST", itemPath(item, "/pause"));
+  }
+
+  /** Ends a pause. */
+  async resumeItem(item: string): Promise<Item> {
+    return this.#configure("POST", itemPath(item, "/resume"));
+  }
+
+  /** Stops new holds for good, and keeps the sales. */
+  async closeItem(item: string): Promise<Item> {
+    return this.#configure("POST", itemPath(item, "/close"));
+  }
+
+  /** Deletes an item that has no open holds, and erases its sales. */
+  async deleteItem(item: string, options?: Conditional): Promise<void> {
+    await this.#configure("DELETE", itemPath(item), undefined, options);
+  }
+
+  /** Adds a section to an item whose total was 0. To change one, pass its revision as `ifMatch`. */
+  async putSection(
+    item: string,
+    section: SectionDefinition,
+    options?: Conditional,
+  ): Promise<Section> {
+    const name = segment("section.section", checkObject("section", section).section);
+    return this.#configure("PUT", itemPath(item, `/sections/${name}`), checkBody(section), options);
+  }
+
+  async #configure<T>(method: string, path: string, body?: Json, options = {}): Promise<T> {
+    const ifMatch = condition(rejectUnknown("options", options, ["ifMatch"]));
+    // Without a revision, a second deletion could hit a new item of the same name.
+    const repeatable = method !== "DELETE" || (ifMatch ?? "*") !== "*";
+    const attempts = await this.#call({ method, path, body, ifMatch, repeatable });
+    if (attempts.last.kind === "ok") return attempts.last.body as T;
+    throw failure(method, attempts);
+  }
+
+  /** Reads an item's seating plan. */
+  async sections(item: string): Promise<Section[]> {
+    return (await this.request("GET", itemPath(item, "/sections"))).sections as Section[];
+  }
+
+  /** Reads the state of each named unit from the leader, in the order of the plan. */
+  async units(item: string): Promise<Map<string, UnitState>> {
+    // Sections are only ever added, so the later read has all those of the map.
+    const map = await this.request("GET", itemPath(item, "/units?consistency=leader"));
+    const packed = new Map(Object.entries(map.sections as Record<string, string>));
+    const units = new Map<string, UnitState>();
+    for (const section of await this.sections(item)) {
+      const text = packed.get(section.section);
+      if (text === undefined) continue;
+      const bytes = atob(text.replaceAll("-", "+").replaceAll("_", "/"));
+      for (const [at, id] of unitIds(section).entries()) {
+        const code = (bytes.charCodeAt(at >> 2) >> (6 - 2 * (at & 3))) & 3;
+        units.set(id, UNIT_STATES[code as 0 | 1 | 2 | 3]);
+      }
+    }
+    return units;
+  }
+
+  /** Lists all items by name. Like the other lists, it fetches each page when that is needed. */
+  async *listItems(): AsyncGenerator<Item> {
+    yield* this.#list<Item>("/v1/items", "items");
+  }
+
+  /** Lists the figures of all items, or of those whose names begin with `prefix`. */
+  async *listStock(options: { prefix?: string } = {}): AsyncGenerator<Stock> {
+    const filter = filters(options, ["prefix"]);
+    yield* this.#list<Stock>("/v1/stock", "items", filter.prefix ? filter : {});
+  }
+
+  /** Lists an item's holds. */
+  async *listHolds(
+    item: string,
+    options: { state?: Hold["state"]; buyer?: string } = {},
+  ): AsyncGenerator<Hold> {
+    const filter = filters(options, ["state", "buyer"]);
+    yield* this.#list<Hold>("/v1/holds", "holds", { item, ...filter });
+  }
+
+  /** Lists the changes of an item's total, newest first. */
+  async *listAdjustments(item: string): AsyncGenerator<Adjustment> {
+    yield* this.#list<Adjustment>(itemPath(item, "/adjustments"), "adjustments");
+  }
+
+  /** Lists a buyer's holds on all items. */
   async *holdsOf(buyer: string, options: { state?: Hold["state"] } = {}): AsyncGenerator<Hold> {
-    const filter = members(rejectUnknown("options", options, ["state"]), ["state"]);
-    for await (const hold of this.walk("holds", { buyer: checkText("buyer", buyer), ...filter })) {
-      yield hold as unknown as Hold;
+    const filter = filters(options, ["state"]);
+    yield* this.#list<Hold>("/v1/holds", "holds", { buyer: checkText("buyer", buyer), ...filter });
+  }
+
+  async *#list<T>(path: string, name: string, parameters: Json = {}): AsyncGenerator<T> {
+    const query: Json = { limit: 1_000, ...parameters };
+    do {
+      const page = await this.request("GET", `${path}?${queryOf(query)}`);
+      yield* page[name] as T[];
+      query.cursor = page.next_cursor;
+    } while (query.cursor);
+  }
+
+  /** Reads events from a cursor on. A refusal, such as `cursor-expired`, rejects the iteration. */
+  events(options: EventOptions = {}): EventFeed {
+    const given = rejectUnknown("options", options, ["after", "item", "types", "follow", "signal"]);
+    const filter = eventFilter(given);
+    const follow = checkFlag("follow", given.follow ?? true);
+    const { signal } = options;
+    if (signal != null && typeof signal.aborted !== "boolean") {
+      throw new TypeError(wrong("signal", "an AbortSignal", signal));
+    }
+    let cursor = given.after == null ? undefined : checkText("after", given.after);
+    const read = (): AsyncGenerator<EventPage> => this.#pages(cursor, filter, follow, signal);
+    return {
+      get cursor() {
+        return cursor;
+      },
+      async *pages() {
+        for await (const page of read()) {
+          cursor = page.next;
+          yield page;
+        }
+      },
+      async *[Symbol.asyncIterator]() {
+        for await (const { events, next } of read()) {
+          for (const event of events) {
+            if (signal?.aborted) return;
+            if (event === events.at(-1)) cursor = next;
+            yield event;
+          }
+          cursor = next;
+        }
+      },
+    };
+  }
+
+  async *#pages(
+    after: string | undefined,
+    filter: Json,
+    follow: boolean,
+    signal?: AbortSignal,
+  ): AsyncGenerator<EventPage> {
+    while (!signal?.aborted) {
+      const start = after === undefined ? {} : { after };
+      const query = queryOf({ ...start, ...filter, wait_ms: follow ? EVENT_WAIT_MS : 0 });
+      const attempts = await this.#call({ method: "GET", path: `/v1/events?${query}`, signal });
+      const { kind, body, retryAfterS = 0.5 } = attempts.last;
+      if (signal?.aborted) return;
+      if (kind === "ok") {
+        const { events, next, more } = body as unknown as EventPage;
+        after = next;
+        yield { events: events.map(typedEvent), next, more };
+        if (!follow && !more) return;
+      } else if (follow && kind !== "refused") {
+        await sleep(Math.min(retryAfterS, 60) * 1_000, signal);
+      } else {
+        throw failure("GET", attempts);
+      }
     }
   }
 
@@ -790,7 +1217,7 @@ export class Client {
   async availability(item: string, options: { linearizable?: boolean } = {}): Promise<Json> {
     const { linearizable } = rejectMisspelt(options, ["linearizable"]);
     const query = linearizable ? "?consistency=linearizable" : "";
-    return this.request("GET", `/v1/items/${segment("item", item)}/availability${query}`);
+    return this.request("GET", itemPath(item, `/availability${query}`));
   }
 
   /** Lists items or holds, fetching page after page. Rejects with a `HoldfastError`. */
@@ -798,15 +1225,7 @@ export class Client {
     kind: "items" | "holds",
     parameters: Record<string, string | number> = {},
   ): AsyncGenerator<Json> {
-    const query: Json = { limit: 1_000, ...checkObject("parameters", parameters) };
-    do {
-      const pairs = Object.entries(query).map(([name, value]) => {
-        return [name, checkId(name, value)].map(encodeURIComponent).join("=");
-      });
-      const page = await this.request("GET", `/v1/${kind}?${pairs.join("&")}`);
-      yield* page[kind] as Json[];
-      query.cursor = page.next_cursor;
-    } while (query.cursor);
+    yield* this.#list<Json>(`/v1/${kind}`, kind, checkObject("parameters", parameters));
   }
 
   /**
@@ -831,14 +1250,13 @@ export class Client {
     options: string | RequestOptions = {},
   ): Promise<HoldfastResponse> {
     const given = asObject(options) ? options : { key: options };
-    const { key, ...condition } = rejectUnknown("options", given, ["key", "ifMatch"]);
+    const { key, ...rest } = rejectUnknown("options", given, ["key", "ifMatch"]);
     const call = {
       method: checkText("method", method).toUpperCase(),
       path: checkPath(path),
       body: body == null ? undefined : checkBody(body),
       key: key === undefined ? undefined : checkHeader("key", key),
-      // An undefined revision must not make the change unconditional.
-      ifMatch: "ifMatch" in condition ? entityTag(condition.ifMatch) : undefined,
+      ifMatch: condition(rest),
     };
     if (!/^[A-Z]+$/.test(call.method)) throw new RangeError(wrong("method", "like POST", method));
     if (call.method === "GET" && call.body) throw new TypeError("a GET cannot have a body");
@@ -846,8 +1264,7 @@ export class Client {
     if (last.kind === "ok") {
       return { status: last.status, body: last.body, etag: last.etag, replayed: last.replayed };
     }
-    const reason = doubt && call.method !== "GET" ? "outcome-unknown" : refusal(last).reason;
-    throw new HoldfastError(reason, last.detail, last.body, last.retryAfterS);
+    throw failure(call.method, { last, doubt });
   }
 
   async #change(holdId: string, verb: keyof typeof CHANGES, options: Keyed): Promise<Changed> {
@@ -910,7 +1327,7 @@ export class Client {
   #call(call: Call, deadline = performance.now() + this.#timeoutMs): Promise<Attempts> {
     const [, head, wait, tail] = LONG_POLL.exec(call.path) ?? [];
     if (wait === undefined) {
-      const idempotent = call.method === "GET" || call.key !== undefined;
+      const idempotent = call.repeatable ?? (call.method === "GET" || call.key !== undefined);
       return this.#retry((until) => this.#send(call, until), deadline, idempotent);
     }
     const waitEnds = performance.now() + Number(wait);
@@ -919,13 +1336,14 @@ export class Client {
       const waitMs = Math.max(Math.round(waitEnds - performance.now()), 0);
       return this.#send({ ...call, path: `${head}${waitMs}${tail}`, waitMs }, until);
     };
-    return this.#retry(send, deadline + Number(wait));
+    return this.#retry(send, deadline + Number(wait), true, call.signal);
   }
 
   async #retry(
     send: (until: number) => Promise<Attempt>,
     deadline: number,
     idempotent = true,
+    signal?: AbortSignal,
   ): Promise<Attempts> {
     let last = attempt("retry", "no time was left for an attempt");
     let doubt = false;
@@ -943,7 +1361,8 @@ export class Client {
         wait = limitMs;
       }
       wait += Math.random() * pause;
-      await new Promise((resolve) => setTimeout(resolve, Math.min(wait, left)));
+      await sleep(Math.min(wait, left), signal);
+      if (signal?.aborted) break;
     }
     return { last, doubt };
   }
@@ -993,9 +1412,12 @@ export class Client {
     const headers = new Headers({ ...this.#headers, "holdfast-deadline-ms": String(left) });
     if (key !== undefined) headers.set("idempotency-key", key);
     if (ifMatch !== undefined) headers.set("if-match", ifMatch);
-    const request = { method, headers, body: body && JSON.stringify(body) };
+    const request = { method, headers, body: body ? JSON.stringify(body) : null };
+    const controller = new AbortController();
+    const giveUp = (): void => controller.abort(new Error("no answer in time"));
+    const cancel = schedule(giveUp, left + waitMs + GRACE_MS, call.signal);
     try {
-      const signal = AbortSignal.timeout(left + waitMs + GRACE_MS);
+      const { signal } = controller;
       const response = await fetch(url + path, { ...request, signal, redirect: "manual" });
       const json: unknown = await response.json().catch(() => undefined);
       const replayed = response.headers.get("idempotent-replayed") === "true";
@@ -1007,6 +1429,8 @@ export class Client {
       const unsent = NOT_SENT.includes(code) || TLS_REFUSED.test(code);
       const detail = `${url}: ${asText(cause.message) || code}`;
       return this.#leaveIfFailing(node, attempt(unsent ? "retry" : "unanswered", detail));
+    } finally {
+      cancel();
     }
   }
 

@@ -15,7 +15,10 @@ BUYERS = [f"b_{n}" for n in range(60)]
 
 # Sends one request for each cookie through the worker, and prints the statuses.
 EDGE = """
-import worker from "./examples/draw/worker.js";
+import { readFileSync } from "node:fs";
+// By its path, Node.js would take the worker for CommonJS.
+const source = readFileSync("examples/draw/worker.js", "base64");
+const { default: worker } = await import(`data:text/javascript;base64,${source}`);
 const { shop, env, cookies } = JSON.parse(process.argv[1]);
 // The real timeout would make the test depend on the machine's speed.
 AbortSignal.timeout = () => new AbortController().signal;

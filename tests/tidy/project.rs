@@ -13,7 +13,7 @@ pub(super) const CLIENT: &str = "clients/rust/src/";
 /// The folders of the product.
 pub(super) const PRODUCT: &[&str] = &["src/", CLIENT];
 /// Folders that builds and local clusters create.
-const NOT_SOURCE: [&str; 3] = ["target", "data", "node_modules"];
+const NOT_SOURCE: [&str; 3] = ["target", "data", "clients/typescript/dist"];
 
 static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(|| {
     let mut paths = paths_under("");
@@ -51,7 +51,8 @@ fn paths_under(folder: &str) -> Vec<String> {
         let path = format!("{folder}{name}");
         let hidden = name.starts_with('.') && name != ".ci" && name != ".gitignore";
         let kind = entry.file_type().expect("the project can be listed");
-        if kind.is_dir() && !hidden && !NOT_SOURCE.contains(&path.as_str()) {
+        let is_generated = name == "node_modules" || NOT_SOURCE.contains(&path.as_str());
+        if kind.is_dir() && !hidden && !is_generated {
             found.extend(paths_under(&format!("{path}/")));
         } else if kind.is_file() && !hidden {
             found.push(path);

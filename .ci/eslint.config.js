@@ -1,11 +1,11 @@
-// Settings of the linter for JavaScript and TypeScript; `make scripts` runs it.
+// Settings of the linter for JavaScript and TypeScript; `make scripts` runs it from the root.
 import js from "@eslint/js";
 import { defineConfig } from "eslint/config";
 import globals from "globals";
 import typescript from "typescript-eslint";
 
 export default defineConfig(
-  { ignores: ["target/"] },
+  { ignores: ["target/", "clients/typescript/dist/", "clients/vendure/"] },
   js.configs.recommended,
   {
     files: ["examples/load/*.js"],
@@ -15,8 +15,13 @@ export default defineConfig(
   { files: ["**/*.mjs"], languageOptions: { globals: globals.node } },
   { files: ["src/**/*.js", "tests/**/*.js"], languageOptions: { globals: globals.browser } },
   {
-    files: ["clients/**/*.ts"],
+    files: ["clients/typescript/*.{ts,mts}"],
     extends: [typescript.configs.recommendedTypeChecked],
-    languageOptions: { parserOptions: { projectService: true } },
+    languageOptions: {
+      parserOptions: {
+        project: ["tsconfig.json", "../clients/typescript/tsconfig.json"],
+        tsconfigRootDir: import.meta.dirname,
+      },
+    },
   },
 );

@@ -1,0 +1,95 @@
+"""Installs the TypeScript client into empty projects, and runs the checkout of its README there.
+
+The git URL installs the last commit, not the working tree.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import uuid
+
+import pytest
+from test_clients import ROOT, Shop
+
+CLIENT = ROOT / "clients/typescript"
+TOOLS = ROOT / ".ci/node_modules"
+CHECKOUT = re.search(r"```ts\n(.*?)```", (CLIENT / "README.md").read_text(), re.DOTALL)[1]
+# Compiles only if the package's types are found, and both kinds of modules have the same ones.
+BOTH_KINDS = {
+    "required.cts": """
+import * as holdfast from "holdfast-client";
+export const names = Object.keys(holdfast).sort();
+export const connect = (urls: string) => new holdfast.Client(urls);
+""",
+    "imported.mts": """
+import assert from "node:assert/strict";
+import * as holdfast from "holdfast-client";
+import { connect, names } from "./required.cjs";
+
+const client: holdfast.Client = connect(process.argv[2]);
+// @ts-expect-error A hold is not an item.
+const missing: holdfast.Item | undefined = await client.getHold("hld_0").catch(() => undefined);
+assert.equal(missing, undefined);
+await assert.rejects(client.pauseItem("missing"), holdfast.HoldfastError);
+assert.deepEqual(Object.keys(holdfast), names);
+""",
+}
+
+
+def run(folder, *command, **options):
+    return subprocess.check_output(command, cwd=folder, text=True, **options).strip()
+
+
+def install(project, source):
+    run(project, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline", source)
+    modules = project / "node_modules"
+    assert [each.name for each in modules.glob("[!.]*")] == ["holdfast-client"]
+    package = modules / "holdfast-client"
+    files = {str(each.relative_to(package)) for each in package.rglob("*") if each.is_file()}
+    # npm packs the root's README whatever `files` says.
+    texts = {"LICENSE", "LICENSE-APACHE", "LICENSE-MIT", "README.md", "package.json"}
+    others = {name for name in files if not name.startswith("clients/typescript/dist/")}
+    assert others == texts | {"clients/typescript/README.md"}
+
+
+@pytest.mark.parametrize("source", ["tarball", "git", "copy"])
+def test_checkout_sells_in_a_new_project_of_either_kind(nodes, tmp_path, source):
+    project, modules = tmp_path / "shop", tmp_path / "shop/modules"
+    modules.mkdir(parents=True)
+    run(project, "npm", "init", "--yes")
+    (modules / "package.json").write_text('{"type": "module"}')
+    if source == "tarball":
+        env = os.environ | {"PATH": f"{TOOLS / '.bin'}:{os.environ['PATH']}"}
+        run(ROOT, "npm", "pack", "--pack-destination", tmp_path, env=env)
+        install(project, *tmp_path.glob("holdfast-client-*.tgz"))
+    elif source == "git":
+        install(project, f"git+file://{ROOT}")
+
+    files = dict.fromkeys(["checkout.ts", "modules/checkout.ts"], CHECKOUT)
+    if source == "copy":
+        shutil.copy(CLIENT / "holdfast.ts", project)
+        shutil.copy(CLIENT / "holdfast.ts", modules)
+        files = dict.fromkeys(files, CHECKOUT.replace('"holdfast-client"', '"./holdfast.js"'))
+    else:
+        files |= BOTH_KINDS
+    for name, text in files.items():
+        (project / name).write_text(text)
+    options = ["--strict", "--module", "node16", "--target", "es2022", "--lib", "es2022"]
+    types = ["--types", "node", "--typeRoots", TOOLS / "@types", "--skipLibCheck"]
+    subprocess.run([TOOLS / ".bin/tsc", *options, *types, *files], cwd=project, check=True)
+
+    urls = ",".join(nodes)
+    shop = Shop(nodes, 2, item=uuid.uuid4().hex, tenant="default")
+    orders = [(project, "o1"), (modules, "o2"), (project, "o3")]
+    said = [run(at, "node", "checkout.js", urls, shop.item, "ann", order) for at, order in orders]
+    assert said == ["sold", "sold", "not sold: sold-out"]
+    assert shop.figures() == {"held": 0, "sold": 2}
+    if source != "copy":
+        run(project, "node", "imported.mjs", urls)
+
+
+def test_package_has_the_version_of_the_node():
+    version = json.loads((ROOT / "package.json").read_text())["version"]
+    assert f'\nversion = "{version}"\n' in (ROOT / "Cargo.toml").read_text()
