@@ -37,11 +37,11 @@ async def mistakes(client: Client, waiting: AsyncClient) -> None:
 """
 
 
-def run(folder, *command, check=True):
+def run(folder, *command, succeeds=True):
     env = {name: it for name, it in os.environ.items() if name not in ("PYTHONPATH", "MYPYPATH")}
     done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True)
-    assert (done.returncode == 0) == check, done.stdout + done.stderr
-    return (done.stdout if check else done.stderr).strip()
+    assert (done.returncode == 0) == succeeds, done.stdout + done.stderr
+    return (done.stdout if succeeds else done.stderr).strip()
 
 
 @pytest.fixture(scope="module")
@@ -62,15 +62,12 @@ def test_checkout_sells_in_a_new_project(nodes, built, tmp_path, source):
     if source == "copy":
         shutil.copy(CLIENT / "holdfast.py", tmp_path)
     else:
-        run(
-            tmp_path,
-            *install,
-            {"wheel": wheel, "sdist": sdist, "git": f"git+file://{ROOT}"}[source],
-        )
+        sources = {"wheel": wheel, "sdist": sdist, "git": f"git+file://{ROOT}"}
+        run(tmp_path, *install, sources[source])
         package, metadata = sorted(packages.iterdir())
         assert {it.name for it in package.iterdir()} == {"__init__.py", "aio.py", "py.typed"}
         assert {it.name for it in (metadata / "licenses").iterdir()} == LICENCES
-        lacking = run(tmp_path, python, "-c", "import holdfast.aio", check=False)
+        lacking = run(tmp_path, python, "-c", "import holdfast.aio", succeeds=False)
         assert "holdfast-client[async]" in lacking.splitlines()[-1]
 
     shop = Shop(nodes, 1, item=uuid.uuid4().hex, tenant="default")
