@@ -213,7 +213,7 @@ async function scripted(t, ...answers) {
   return { paths, url: `http://127.0.0.1:${server.address().port}` };
 }
 
-test("an abort ends a feed that waits for an answer or for a limit", { timeout: 30_000 }, async (t) => {
+test("an abort ends a wait for events or for a rate limit", { timeout: 30_000 }, async (t) => {
   const limit = [429, { type: "/problems/too-many-requests" }, { "retry-after": "600" }];
   const delays = t.mock.method(globalThis, "setTimeout").mock;
   for (const [answers, isWaiting] of [
