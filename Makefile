@@ -167,6 +167,31 @@ test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run those two briefly, the
 	$(if $(BINARY),,$(CARGO) build)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
+.PHONY: vendure lint-vendure package-vendure example-vendure test-vendure
+VENDURE = clients/vendure
+VENDURE_NODE = BINARY="$(abspath $(DEBUG_BINARY))" VENDURE_DISABLE_TELEMETRY=true node
+
+$(VENDURE)/node_modules/.package-lock.json: $(VENDURE)/package-lock.json
+	cd $(VENDURE) && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
+
+vendure: $(VENDURE)/node_modules/.package-lock.json
+	cd $(VENDURE) && npm run --silent build
+
+lint-vendure: vendure ## lint and type-check the Vendure plugin
+	cd $(VENDURE) && npm run --silent lint
+
+package-vendure: vendure ## pack the Vendure plugin and its client into target/vendure
+	mkdir -p target/vendure
+	cd $(VENDURE) && npm run --silent tarballs
+
+example-vendure: vendure ## race 20 buyers for 3 units in Vendure, without and with the plugin; needs PostgreSQL
+	$(if $(BINARY),,$(CARGO) build)
+	$(VENDURE_NODE) $(VENDURE)/dist/example/race.js
+
+test-vendure: lint-vendure ## test the plugin in two Vendure servers, with kills; needs PostgreSQL
+	$(if $(BINARY),,$(CARGO) build)
+	$(VENDURE_NODE) --test-reporter=spec $(VENDURE)/dist/tests/shop.test.js
+
 .PHONY: test-released
 RELEASED_TEST = $(CARGO) test --workspace --test cluster -- --ignored released::
 

@@ -1,0 +1,89 @@
+/**
+ * Gives back the units that a transaction took without committing.
+ *
+ * A transaction takes the order's lock, records an attempt outside itself, and only then calls
+ * Holdfast. It deletes the attempt together with its own changes. So an attempt that exists while
+ * the lock is free belongs to no order: its transaction rolled back, or its server died.
+ */
+
+import { Injectable } from "@nestjs/common";
+import { ID } from "@vendure/core";
+import { Hold, HoldfastError } from "holdfast-client";
+import { EntityManager, In } from "typeorm";
+
+import { Database } from "./database";
+import { Holdfast, isRefused, must } from "./holdfast";
+import { enqueue } from "./outbox";
+import { Cart, HoldfastClaim, HoldfastOutbox } from "./tables";
+
+export const ENDED = ["hold-expired", "hold-released", "not-found"];
+
+@Injectable()
+export class Attempts {
+  constructor(
+    private readonly database: Database,
+    private readonly holdfast: Holdfast,
+  ) {}
+
+  record(orderId: string, cart: Cart, variantIds: ID[]): Promise<void> {
+    return enqueue(this.database.outside, { kind: "attempt", cart }, variantIds, orderId);
+  }
+
+  /** Deletes the attempts of these carts, if `db` commits. */
+  async forget(db: EntityManager, orderId: string, keys: (string | undefined)[]): Promise<void> {
+    const rows = await db.findBy(HoldfastOutbox, { orderId, kind: "attempt" });
+    const own = rows.filter(({ work }) => work.kind === "attempt" && keys.includes(work.cart.key));
+    if (own.length > 0) await db.delete(HoldfastOutbox, { id: In(own.map(({ id }) => id)) });
+  }
+
+  /** Turns an order's held claims into attempts, which `undo` then ends. */
+  async abandon(db: EntityManager, orderId: string): Promise<void> {
+    const held = { orderId, state: "held" } as const;
+    for (const { cart, variantId } of await db.findBy(HoldfastClaim, held)) {
+      if (cart) await enqueue(db, { kind: "attempt", cart }, [variantId], orderId);
+    }
+    await db.delete(HoldfastClaim, held);
+  }
+
+  /** Ends the cart of each of an order's attempts. The caller has the order's lock. */
+  async undo(db: EntityManager, orderId: string): Promise<void> {
+    const rows = await db.findBy(HoldfastOutbox, { orderId, kind: "attempt" });
+    if (rows.length === 0) return;
+    const carts = new Map<string, Cart>();
+    for (const { work } of rows) {
+      if (work.kind === "attempt" && !carts.get(work.cart.key)?.id) {
+        carts.set(work.cart.key, work.cart);
+      }
+    }
+    for (const cart of carts.values()) {
+      const id = cart.id ?? (await this.void(cart));
+      if (id) await endHold(this.holdfast, id);
+    }
+    const held = await db.findBy(HoldfastClaim, { orderId, state: "held" });
+    await db.remove(held.filter(({ cart }) => cart && carts.has(cart.key)));
+    await this.forget(db, orderId, [...carts.keys()]);
+    const variantIds = rows.flatMap(({ variantId }) => variantId ?? []);
+    await enqueue(db, { kind: "moved" }, variantIds);
+  }
+
+  /** Stops a placement that may still be in transit. Returns its hold, if it made one. */
+  private async void({ key, item, buyer }: Cart): Promise<string | undefined> {
+    try {
+      const path = `/v1/receipts/${key}/void`;
+      const receipt = await this.holdfast.client.request("POST", path, { item, buyer }, key);
+      return (receipt.hold as Hold | undefined)?.id;
+    } catch (error) {
+      if (error instanceof HoldfastError && error.reason === "not-found") return undefined;
+      throw error;
+    }
+  }
+}
+
+/** Frees the units of a hold or cart. The release comes first, because it stops a late confirm. */
+export async function endHold({ client }: Holdfast, id: string): Promise<void> {
+  let result = await client.release(id, { key: `release-${id}` });
+  if (isRefused(result, "hold-confirmed")) {
+    result = await client.returnUnits(id, { key: `undo-${id}`, lines: true });
+  }
+  if (!isRefused(result, ...ENDED)) must(result);
+}

@@ -1,0 +1,31 @@
+/**
+ * Corrects `stockOnHand` in the transaction in which Vendure miscounts it. The next refresh would
+ * do that too, but an adjustment before it would send Holdfast a wrong difference.
+ */
+
+import { RequestContext, StockLevel } from "@vendure/core";
+import { EntityManager } from "typeorm";
+
+import { HoldfastClaim, HoldfastItem } from "./tables";
+
+/** The units that Vendure has put on the shelf in a request, by the id of their claim. */
+const counted = new WeakMap<RequestContext, Map<number, number>>();
+
+export function noteCounted(ctx: RequestContext, { id }: HoldfastClaim, units: number): void {
+  const notes = counted.get(ctx) ?? new Map<number, number>();
+  counted.set(ctx, notes.set(id, (notes.get(id) ?? 0) + units));
+}
+
+/** Makes the level show that `units` of the claim have come back, or have left if negative. */
+export async function correctShelf(
+  ctx: RequestContext,
+  db: EntityManager,
+  { id, variantId, locationId }: HoldfastClaim,
+  units: number,
+): Promise<void> {
+  const error = units - (counted.get(ctx)?.get(id) ?? 0);
+  counted.get(ctx)?.delete(id);
+  if (error === 0 || !(await db.existsBy(HoldfastItem, { variantId, locationId }))) return;
+  const level = { productVariantId: variantId, stockLocationId: locationId };
+  await db.increment(StockLevel, level, "stockOnHand", error);
+}
