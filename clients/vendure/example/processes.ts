@@ -76,10 +76,14 @@ export function stopAll(): Promise<void> {
   })());
 }
 
-export const isStopping = (): boolean => stopping !== undefined;
+let interrupted = false;
+export const isInterrupted = (): boolean => interrupted;
 
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
-  process.on(signal, () => void stopAll().finally(() => process.exit(130)));
+  process.on(signal, () => {
+    interrupted = true;
+    void stopAll().finally(() => process.exit(130));
+  });
 }
 
 /** Returns a command's output, and rejects unless the command succeeds. */

@@ -2,7 +2,7 @@
 
 import { VENDURE_VERSION } from "@vendure/core/dist/version";
 
-import { isStopping, stopAll } from "./processes";
+import { isInterrupted, stopAll } from "./processes";
 import { Shop } from "./shop";
 
 const BUYERS = 20;
@@ -33,8 +33,10 @@ async function main(): Promise<void> {
 }
 
 void main()
-  .catch((error: Error) => {
-    if (!isStopping()) console.error(`error: ${error.message}`);
+  .catch(async (error: Error) => {
+    // Ctrl-C can end a server before this process hears of it.
+    await stopAll();
+    if (!isInterrupted()) console.error(`error: ${error.message}`);
     process.exitCode = 1;
   })
   .finally(stopAll);
