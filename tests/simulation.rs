@@ -228,6 +228,11 @@ fn restarted_replicas_forget_as_running_ones_do_after_26_hours() {
 }
 
 #[test]
+fn shorter_retention_forgets_alike_on_restarted_and_running_replicas() {
+    play_seeds("shorter-retention", 4);
+}
+
+#[test]
 fn every_node_resumes_after_a_fault_of_10_to_60_seconds() {
     play_seeds("long-faults", 8);
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdfast::api::BatchResults;
 use holdfast::server::runtime;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::call::Ask;
 use super::finale::{self, decided};
@@ -35,6 +35,8 @@ const SALES: usize = 5;
 const SAMPLE_EVERY: usize = 100;
 const TTL_MS: u64 = 1_000;
 const CHECKPOINT_MS: u64 = 500;
+/// Long enough for an idle leader to finish a clean-up, also after an election.
+const CLEAN_UP: Duration = Duration::from_secs(20);
 
 pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
     let mut plan = Plan::bare(seed, 1, vec![ticket(1_000, 1)]);
@@ -61,6 +63,45 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
             }
         }
         place_all(&world, DAYS, &mut ids).await.map(drop)
+    })
+}
+
+/// Shortens the retention of 2,400 sales to a day. With an even seed, buyers go on and replicas
+/// restart between their entries. With an odd one, the idle leader must do the forgetting alone.
+pub(super) fn shortened(seed: u64, trace: Trace) -> Verdict {
+    let mut plan = Plan::bare(seed, 1, vec![ticket(1_000, 1)]);
+    plan.checkpoint_interval_ms = CHECKPOINT_MS;
+    play_plan(plan, trace, async |world: Arc<World>| {
+        let hold = json!({"ttl_ms": 60_000, "max_lifetime_ms": 60_000});
+        let create = Ask::put("/v1/items/daily", json!({"total": 10_000, "hold": hold}));
+        decided(&world, &create, &[201]).await?;
+        let sales = place_all(&world, 0, &mut BTreeSet::new()).await?;
+        for ids in sales.chunks(BATCH) {
+            let confirm = |id| json!({"op": "confirm", "hold": id, "key": "pay"});
+            let body = Some(json!({"operations": Vec::from_iter(ids.iter().map(confirm))}));
+            decided(&world, &Ask { body, ..Ask::new("POST", "/v1/holds:batch") }, &[200]).await?;
+        }
+        idle(&world).await;
+        decided(&world, &place("morning", "morning", 2_000), &[200, 201]).await?;
+        runtime::sleep(CLEAN_UP).await;
+        let sample: Vec<_> = sales.into_iter().step_by(SAMPLE_EVERY).collect();
+        let limits = |query| {
+            Ask::put(format!("/admin/v1/limits{query}"), json!({"sold_retention_ms": 86_400_000}))
+        };
+        let plan: Value = parsed(&decided(&world, &limits("?dry_run=true"), &[200]).await?)?;
+        if plan["sales_to_forget"] != HOLDS || count_known(&world, &sample).await? != sample.len() {
+            return Err(format!("a dry run is wrong, or has forgotten sales: {plan}"));
+        }
+        decided(&world, &limits(""), &[200]).await?;
+        restart_one(&world).await?;
+        if seed.is_multiple_of(2) {
+            return forget(&world, 0, &sample).await;
+        }
+        runtime::sleep(CLEAN_UP).await;
+        match count_known(&world, &sample).await? {
+            0 => Ok(()),
+            _ => Err("an idle shard keeps sales beyond their retention".to_owned()),
+        }
     })
 }
 

@@ -41,6 +41,7 @@ pub(crate) const SCENES: [(&str, Scene); 36] = [
     ("event-lag", super::events::lagging),
     ("freshness", super::freshness::scene),
     ("beyond-retention", super::retention::scene),
+    ("shorter-retention", super::retention::shortened),
     ("long-faults", super::long_faults::scene),
     ("revocation", super::revocation::scene),
     ("seats", super::seats::scene),

@@ -17,6 +17,9 @@ use crate::server::shard::{FirstLeadership, Outcome, ShardHandle, backlog};
 
 /// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Only entries free the records of a deleted item or of a shorter retention. If the callers'
+/// entries have not done so in this time, the leader proposes its own.
+const CLEAN_UP_AFTER: Duration = Duration::from_secs(10);
 /// The timeout for committing an entry that advances time.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -29,6 +32,8 @@ pub struct Maintenance {
     tenure: Tenure,
     /// The last leadership for which this task advanced time.
     timed: Option<LeaderId>,
+    /// Since when records have been waiting to be forgotten.
+    leftovers_since: Option<Instant>,
 }
 
 /// Tracks the time since the last leadership change or handover attempt.
@@ -57,7 +62,7 @@ impl Maintenance {
         stop: watch::Receiver<bool>,
     ) -> Maintenance {
         let tenure = Tenure { led: None, since: runtime::now() };
-        Maintenance { shard, router, config, stop, tenure, timed: None }
+        Maintenance { shard, router, config, stop, tenure, timed: None, leftovers_since: None }
     }
 
     /// Maintains the shard until the node stops.
@@ -88,15 +93,20 @@ impl Maintenance {
         }
     }
 
-    /// Advances ledger time when a hold is due, or a sale opens or closes. Returns whether more
-    /// holds may be due.
+    /// Advances ledger time when a hold is due, a sale opens or closes, or a clean-up is
+    /// unfinished. Returns whether more holds may be due.
     async fn advance_time(&mut self) -> bool {
         if !self.shard.leads() {
             return false;
         }
         let due = {
             let state = self.shard.replica().read();
-            [state.ledger.next_due(), state.ledger.next_turn()].into_iter().flatten().min()
+            let (ledger, now) = (&state.ledger, runtime::now());
+            let has_leftovers = ledger.has_v6_rules() && ledger.has_records_to_forget();
+            self.leftovers_since = has_leftovers.then(|| self.leftovers_since.unwrap_or(now));
+            let is_overdue = self.leftovers_since.is_some_and(|at| now - at >= CLEAN_UP_AFTER);
+            let clean_up = is_overdue.then(|| ledger.now());
+            [ledger.next_due(), ledger.next_turn(), clean_up].into_iter().flatten().min()
         };
         let leader = self.shard.group().leadership().map(|leadership| leadership.id);
         let wanted = match (due, self.shard.ledger_time()) {

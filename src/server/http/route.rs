@@ -161,6 +161,10 @@ routes! {
     ReadBackup GET "/admin/v1/backup" read_backup => backup::read;
     NoteBackup POST "/admin/v1/backup/stored" note_backup => backup::note_stored;
     ShipHold POST "/v1/holds/{id}/ship" ship_hold => holds::transition, HoldAction::Ship;
+    ReadLimits GET "/admin/v1/limits" read_limits => admin::limits::read;
+    PutLimits PUT "/admin/v1/limits" put_limits => admin::limits::put;
+    ListLinks GET "/v1/items/{item}/links" list_links => items::links::list;
+    PutLink PUT "/v1/items/{item}/links/{peer}" put_link => items::links::put;
 }
 
 impl Route {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::link::ItemLinks;
 use super::{
     AccessReply, Command, CopyState, DrawReply, HoldId, HoldState, HoldView, ItemNumber, ItemView,
     PlaceRef, Refusal, SectionReply, UnixMs, WebhookReply,
@@ -86,6 +87,8 @@ pub enum Answer {
     /// One of the last four, as another node sends it. It does not name its type, so the sender of
     /// the command decodes it with `Command::reply_decoder`.
     Undecoded(String),
+    /// The item's links after a `SetLink`.
+    Links(Box<ItemLinks>),
 }
 
 /// The details of a new hold that are not already in the command.

@@ -17,6 +17,7 @@
 //! | `seats/` | distinct items: sections, named and best units, the map |
 //! | `draw/` | draws: buyers' numbers and the mark |
 //! | `cart/` | holds on several items that end together |
+//! | `link/` | stock that clusters in several regions trade |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
 //! | `events/` | the changes that an entry makes, for consumers |
@@ -33,6 +34,7 @@
 pub(crate) mod access;
 mod answer;
 mod bucket;
+pub(crate) mod capacity;
 pub(crate) mod cart;
 mod command;
 mod compact;
@@ -45,6 +47,7 @@ mod hold;
 mod ids;
 mod item;
 mod key;
+pub mod link;
 mod page;
 mod query;
 mod record;
@@ -62,6 +65,7 @@ mod waiting;
 pub(crate) mod webhooks;
 
 pub use answer::*;
+pub use capacity::LimitChange;
 pub use command::*;
 pub use entry::prefetch::{KeyHasher, PREFETCH_MAX, Prefetched};
 pub use entry::rules::EntryBudget;
@@ -97,13 +101,16 @@ use serde::{Deserialize, Serialize};
 
 use self::access::AccessPages;
 use self::bucket::map::BucketMap;
+use self::capacity::StoredLimits;
 use self::context::LedgerContext;
 use self::draw::DrawPages;
 use self::item::StoredItem;
 use self::item::map::ItemMap;
 use self::item::names::ItemNames;
 use self::item::revisions::DeletedRevisions;
+use self::link::LinkPages;
 use self::page::singleton::Singleton;
+use self::page::tagged::Tagged;
 use self::page::{PageId, PageKind};
 use self::validate::Checked;
 use self::webhooks::WebhookPages;
@@ -122,7 +129,7 @@ pub struct Settings {
     pub sweep_max: u32,
     /// How long a receipt outlives the greatest lifetime that its hold could have had, in ms.
     pub receipt_retention_ms: u64,
-    /// How long a sold hold keeps its record, in ms.
+    /// How long a sold hold keeps its record, in ms, until an operator changes that.
     pub sold_retention_ms: u64,
 }
 
@@ -138,6 +145,7 @@ pub struct Ledger {
     /// The number of the next item that is created here; never reused.
     next_item: u64,
     draws: DrawPages,
+    links: LinkPages,
     context: LedgerContext,
     meta_digest_share: u128,
     roster: Singleton<Roster>,
@@ -150,6 +158,7 @@ pub struct Ledger {
     rules_version: Singleton<SchemaVersion>,
     /// Has a page from schema version 6 on.
     last_change: Singleton<LogIndex>,
+    limits: Singleton<Tagged<StoredLimits>>,
     access: AccessPages,
     webhooks: WebhookPages,
 }
@@ -224,6 +233,7 @@ impl Ledger {
             buckets: BucketMap::default(),
             next_item: 1,
             draws: DrawPages::default(),
+            links: LinkPages::default(),
             context: LedgerContext::new(shard, settings),
             meta_digest_share: 0,
             roster: Singleton::new(PageKind::Roster),
@@ -232,6 +242,7 @@ impl Ledger {
             revisions: Singleton::new(PageKind::Revisions),
             rules_version: Singleton::new(PageKind::RulesVersion),
             last_change: Singleton::new(PageKind::LastChange),
+            limits: Singleton::new(PageKind::Limits),
             access: AccessPages::new(),
             webhooks: WebhookPages::new(PageKind::Webhooks),
         };

@@ -158,6 +158,8 @@ pub enum Refusal {
     Unexpanded { includes: Vec<BundlePart> },
     /// The hold is a part of a bundle, and comes back only with that bundle.
     PartOfBundle { cart: HoldId },
+    /// The `stock_id` of a link's call is not that of the item, which may have been created again.
+    OtherStock,
 }
 
 impl Refusal {

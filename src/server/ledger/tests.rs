@@ -10,6 +10,8 @@ mod batch_placement;
 #[cfg(test)]
 mod bundles;
 #[cfg(test)]
+mod capacity;
+#[cfg(test)]
 mod cart_model;
 #[cfg(test)]
 mod cart_recovery;
@@ -31,6 +33,10 @@ mod duties;
 mod events;
 #[cfg(test)]
 mod gate;
+#[cfg(test)]
+mod link_model;
+#[cfg(test)]
+mod links;
 #[cfg(test)]
 mod recoveries;
 #[cfg(test)]

@@ -225,6 +225,12 @@ faults! {
     ShortfallForgotten "shortfall-forgotten" "2: a short item sells the units that come back",
     WriteOffRestocks "write-off-restocks" "2: a return without restock puts its units on sale",
 
+    // Limits and links.
+    RetentionKeepsTimers "retention-keeps-timers" "1: a new retention leaves the old timers",
+    LinkTrustsRequest "link-trusts-request" "2: a link delivers a send that was not answered",
+    StockIdOutlivesItem "stock-id-outlives-item" "2: a recreated item accepts its units again",
+    RestoreChangesStockId "restore-changes-stock-id" "2: a restored donor's debt is not found",
+
     // The partition suite.
     SmallWaitFirst "small-wait-first" "13: a small wait passes an older one that the units cover",
     OfferEntryLate "offer-entry-late" "13: released or returned units idle until the next entry",

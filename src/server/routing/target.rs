@@ -16,6 +16,7 @@ fn named(statement: &Statement) -> Destination<'_> {
             Query::Item(name)
             | Query::Availability(name)
             | Query::Stock(name)
+            | Query::Links(name)
             | Query::Audit(name)
             | Query::Sums(name)
             | Query::Recount { name, .. }

@@ -457,6 +457,8 @@ fn shows_receipt(answer: &Answer) -> bool {
         // These commands have no key, but recognise their own effect. A token's secret would be
         // lost with the answer.
         Answer::Access(_) | Answer::Webhook(_) | Answer::Section(_) | Answer::Draw(_) => true,
+        // The counter has the value that the command asks for.
+        Answer::Links(_) => true,
         Answer::Item { replayed, .. } | Answer::Moved { replayed, .. } => *replayed,
         Answer::Refused(refusal) => {
             matches!(refusal, Refusal::KeyReused { .. } | Refusal::KeyVoided)

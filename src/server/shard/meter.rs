@@ -45,7 +45,8 @@ refusal_labels! {
     NotSold => "not-sold",
     ExtendBudgetSpent => "extend-budget-spent",
     Invalid | Infeasible | UnitsAreNamed | Gathering | PartOfCart | Waiting | OpenWaits | Throttled
-        | PartOfBundle => "validation",
+        | PartOfBundle
+        | OtherStock => "validation",
     ItemNotFound => "item-not-found",
     RegionNotFound => "region-not-found",
     HoldNotFound => "hold-not-found",

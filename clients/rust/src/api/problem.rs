@@ -210,8 +210,9 @@ kinds! {
     SoldOut "sold-out" 409 "Nothing is left." false true
         "No stock was left for this attempt. An earlier, unanswered attempt may still succeed: \
          resolve it by retrying or voiding its key. This attempt did not consume its key. \
-         `may_return` is true if held units may come back. An item with a waiting list adds \
-         `waiting`, the units waited for; send `wait_ms` to join the list.";
+         `may_return` is true if held units may come back, or if another cluster may send units. \
+         An item with a waiting list adds `waiting`, the units waited for; send `wait_ms` to join \
+         the list.";
     KeyVoided "key-voided" 409 "The key was voided." false false
         "The key was voided with `POST /v1/receipts/{key}/void` before it made a hold. No request \
          with this key will ever make one.";

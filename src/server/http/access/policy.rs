@@ -42,20 +42,21 @@ impl Route {
             ListItems | ReadItem | Availability | Audit | ReadLayout | ReadItemOperation
             | ListTransfers | SoldOut | ListHolds | ReadHold | ReadReceipt | ListAdjustments
             | ListStock | ListEvents | ReadSelf | ReadSection | ListSections | ReadUnits
-            | ReadDraw | ListWebhooks | ReadWebhook => Permission::Tenant(Scopes::READ),
+            | ReadDraw | ListWebhooks | ReadWebhook | ListLinks => Permission::Tenant(Scopes::READ),
             PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
             | VoidKey | ShipHold => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
             | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
-            | RemoveWebhook => Permission::Tenant(Scopes::CONFIGURE),
+            | RemoveWebhook | PutLink => Permission::Tenant(Scopes::CONFIGURE),
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
-            | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions => {
-                Permission::Cluster(Scopes::READ)
-            }
+            | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions
+            | ReadLimits => Permission::Cluster(Scopes::READ),
             Adopt | Begin | AcceptInvitation | AcceptAdmission | AddNode | RemoveNode
             | PromoteNode | DemoteNode | DrainNode | UndrainNode | ReplaceNode | Upgrade
             | MoveLeader | CheckpointShard | CancelOperation | CreateToken | RevokeToken
-            | ResumeToken | PutTenant | PutAccess => Permission::Cluster(Scopes::OPERATE),
+            | ResumeToken | PutTenant | PutAccess | PutLimits => {
+                Permission::Cluster(Scopes::OPERATE)
+            }
             ReadBackup | NoteBackup => Permission::Cluster(Scopes::BACKUP),
         }
     }
@@ -70,12 +71,12 @@ impl Route {
         self.is_change() || self == Route::ReadBackup
     }
 
-    /// Returns whether the route belongs in the audit log. A following backup notes a file every
-    /// few seconds, which would displace all other actions.
+    /// Returns whether the route belongs in the audit log. The calls of a following backup and of a
+    /// link would displace all other actions.
     pub(super) fn is_administrative(self) -> bool {
         self.needs_current_tokens()
             && self.permission() != Permission::Tenant(Scopes::SELL)
-            && self != Route::NoteBackup
+            && !matches!(self, Route::NoteBackup | Route::PutLink)
     }
 
     pub(super) fn priority(self) -> Priority {

@@ -3,6 +3,7 @@
 pub(super) mod backup;
 pub(super) mod bodies;
 pub(super) mod bootstrap;
+pub(super) mod limits;
 pub(super) mod nodes;
 
 use self::bodies::ClusterBody;

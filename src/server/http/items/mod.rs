@@ -7,6 +7,7 @@ pub(super) mod bundles;
 pub(super) mod conditions;
 pub(super) mod draw;
 pub(super) mod layout;
+pub(super) mod links;
 mod multi_step;
 pub(super) mod operation;
 pub(super) mod overview;

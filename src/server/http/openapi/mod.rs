@@ -7,6 +7,7 @@ mod access;
 mod backup;
 mod draws;
 mod events;
+mod growth;
 mod parameter;
 pub(super) mod route_doc;
 pub(super) mod routes;
@@ -210,6 +211,7 @@ fn path_parameter(name: &str, is_v1: bool) -> Parameter {
         "key" => (key(), "The idempotency key of a placement."),
         "slug" => (text(), "The last segment of a problem's `type`."),
         "token" => (id(), "The token's id: the ten characters after `hft_`."),
+        "peer" => (id(), "The `stock_id` of the item in the other cluster."),
         "tenant" => (id(), "The tenant's name."),
         "shard" => (id(), "The shard's number."),
         "operation" => (id(), "The operation's id, from the `Location` of a 202."),

@@ -12,6 +12,7 @@ use crate::server::http::access::problems::{
 use crate::server::http::admin::backup::BACKUP_GAP;
 use crate::server::http::events::CURSOR_EXPIRED;
 use crate::server::http::holds::replacements::NOT_REPLACEABLE;
+use crate::server::http::items::links::OTHER_STOCK;
 use crate::server::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
 /// The problem types that have no variant in [`ProblemKind`].
@@ -34,6 +35,7 @@ const EXTENSIONS: &[ProblemType] = &[
     holds::HOLD_GATHERING,
     holds::PART_OF_CART,
     holds::HOLD_SHIPPED,
+    OTHER_STOCK,
 ];
 
 /// A plain request from a client that `http.plain` does not admit.

@@ -6,6 +6,7 @@ use super::body::ProblemBody;
 use super::{HttpError, draws, holds, not_found, validation, waiting};
 use crate::api::{self, ProblemKind as K};
 use crate::server::http::holds::replacements::not_replaceable;
+use crate::server::http::items::links::OTHER_STOCK;
 use crate::server::http::seats::problems as seats;
 use crate::server::http::{access, response};
 use crate::server::ledger::{HoldState, HoldView, Refusal, UnixMs};
@@ -48,6 +49,10 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
         Refusal::HoldShipped { hold } => return holds::shipped(*hold),
         Refusal::PartOfBundle { cart } => return holds::part_of_bundle(cart),
+        Refusal::OtherStock => ProblemBody::new(
+            OTHER_STOCK,
+            "`stock_id` is not this item's; it may have been created again. Read its links.",
+        ),
         Refusal::Unexpanded { .. } => {
             let detail = format!("{INCLUDES_CHANGED} Nothing was taken: retry with the same key.");
             ProblemBody { detail: detail.into(), ..paused("moving") }

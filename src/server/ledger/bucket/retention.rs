@@ -3,6 +3,8 @@
 //! Each entry does a bounded amount, oldest first, determined only by the state and the entry.
 //! Reads do not depend on the progress, except that forgotten keys become unknown.
 
+use std::collections::BTreeSet;
+
 use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use super::{Bucket, HOUR_MS};
 use crate::server::ledger::compact::SmallMap;
@@ -10,7 +12,7 @@ use crate::server::ledger::context::{LedgerContext, reschedule};
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::page::{PageId, PageKind};
 use crate::server::ledger::record::RecordStatus;
-use crate::server::ledger::{BucketRef, Ledger};
+use crate::server::ledger::{BucketRef, Ledger, UnixMs};
 use crate::server::planted::{Fault, planted};
 
 /// How long an item's records are kept after the hour of their placement, in ms.
@@ -69,14 +71,38 @@ impl Ledger {
         }
     }
 
+    /// Returns whether the last entry has left records that are past their retention.
+    pub(crate) fn has_records_to_forget(&self) -> bool {
+        self.context.forget.first().is_some_and(|first| first.0 <= self.context.now.0)
+    }
+
+    /// Counts the sales that are past a retention of `sold_ms` at `now`. Visits every bucket that
+    /// has records.
+    pub(crate) fn sales_older_than(&self, sold_ms: u64, now: UnixMs) -> u64 {
+        let of_bucket = |(_, key): &(u64, BucketRef)| {
+            let retention = self.retention_of((key.home, key.item), sold_ms);
+            let bucket = self.buckets.get(key).filter(|_| !retention.retired)?;
+            let is_over = |(hour, _): &(&u64, &u64)| {
+                retention.over(**hour, true) <= now.0 && !bucket.keeps(**hour, true, &self.context)
+            };
+            let hours = bucket.holds.sales.iter().take_while(is_over);
+            Some(hours.map(|(_, sales)| *sales).fold(0, u64::saturating_add))
+        };
+        self.context.forget.iter().filter_map(of_bucket).fold(0, u64::saturating_add)
+    }
+
     fn retention(&self, item: ItemKey) -> Retention {
+        self.retention_of(item, self.sold_retention_ms())
+    }
+
+    fn retention_of(&self, item: ItemKey, sold_ms: u64) -> Retention {
         let settings = &self.context.settings;
         let record = self.items.get(&item).map(|item| &item.record);
         let (lifetime_ms, retired, erase_after) =
             record.map_or((0, true, 0), |it| (it.lifetime_ms_ever, it.retired, it.erase_after.0));
         // Only its hold says that a named unit is sold, so such a sale is never forgotten.
         let keeps_sales = self.hall(item).is_some() && !planted(Fault::SoldSeatsForgotten);
-        let sold_ms = if keeps_sales { u64::MAX } else { settings.sold_retention_ms };
+        let sold_ms = if keeps_sales { u64::MAX } else { sold_ms };
         let longer = settings.receipt_retention_ms.max(sold_ms);
         let kept_ms =
             if planted(Fault::ReceiptsForgotten) { 0 } else { settings.receipt_retention_ms };
@@ -96,22 +122,40 @@ impl Ledger {
     /// this whenever the oldest receipts, the oldest sales or the item's lifetimes change. Adding a
     /// younger generation needs no call.
     pub(in crate::server::ledger) fn schedule_forgetting(&mut self, key: BucketRef) {
-        let retention = self.retention((key.home, key.item));
+        let at = self.time_to_forget(key);
         let Some(bucket) = self.buckets.get_mut(&key) else { return };
+        if bucket.holds.forget_at != at {
+            reschedule(&mut self.context.forget, key, bucket.holds.forget_at, at);
+            bucket.holds.forget_at = at;
+        }
+    }
+
+    /// Sets every timer anew, after the retention of sales has changed. A bucket without a timer
+    /// has no record to forget under any retention.
+    pub(in crate::server::ledger) fn reschedule_all_forgetting(&mut self) {
+        if planted(Fault::RetentionKeepsTimers) {
+            return;
+        }
+        let timers = std::mem::take(&mut self.context.forget).into_iter().filter_map(|(_, key)| {
+            let at = self.time_to_forget(key);
+            self.buckets.get_mut(&key)?.holds.forget_at = at;
+            Some((at?, key))
+        });
+        self.context.forget = BTreeSet::from_iter(timers);
+    }
+
+    fn time_to_forget(&self, key: BucketRef) -> Option<u64> {
+        let (retention, bucket) = (self.retention((key.home, key.item)), self.buckets.get(&key)?);
         let first = |generations: &SmallMap<u64, u64>, compacted| {
             let hour = *generations.first_key()?;
             (!bucket.keeps(hour, compacted, &self.context)).then(|| retention.over(hour, compacted))
         };
         let receipts = first(&bucket.holds.generations, false);
         let sales = first(&bucket.holds.sales, true);
-        let at = match retention.retired {
+        match retention.retired {
             true if bucket.is_forgotten() => Some(retention.erase_after),
             true => Some(0),
             false => receipts.into_iter().chain(sales).min(),
-        };
-        if bucket.holds.forget_at != at {
-            reschedule(&mut self.context.forget, key, bucket.holds.forget_at, at);
-            bucket.holds.forget_at = at;
         }
     }
 

@@ -144,7 +144,22 @@ impl Ledger {
         if let Some(bucket) = self.tracked(key) {
             return shelf_change(adjust.change, (key, item), bucket).map(AdjustPlan::Shelf);
         }
-        let TotalDelta { raise, lower, region } = total_delta(adjust.change, item, home)?;
+        if let Change::Set { .. } = adjust.change {
+            // An old total would replace the units that were sent.
+            self.check_not_linked(key, "set_total")?;
+        }
+        let (delta, demand) = self.check_total_change((key, item), home, adjust.change)?;
+        Ok(AdjustPlan::Total(key, delta, demand))
+    }
+
+    /// Checks a change of the total of an item that is not tracked.
+    pub(super) fn check_total_change(
+        &self,
+        (key, item): (ItemKey, &StoredItem),
+        home: &HomeRecord,
+        change: Change,
+    ) -> Checked<(TotalDelta, Demand)> {
+        let TotalDelta { raise, lower, region } = total_delta(change, item, home)?;
         if lower > 0 && item.record.layout.len() > 1 {
             return refuse(Refusal::LowerInSteps);
         }
@@ -173,7 +188,7 @@ impl Ledger {
         }
         let demand = Demand { bucket: Some(bucket.key), quantity: lower, free, buyer: None };
         let demand = if lower > 0 { demand } else { Demand::default() };
-        Ok(AdjustPlan::Total(key, TotalDelta { raise, lower, region }, demand))
+        Ok((TotalDelta { raise, lower, region }, demand))
     }
 
     fn adjust_shelf(&mut self, adjust: &Adjust, change: ShelfChange) -> Answer {

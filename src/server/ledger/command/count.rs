@@ -60,6 +60,7 @@ impl Handler for Count {
         let is_sole = item.record.layout.len() == 1 && bucket.pairs.is_empty();
         require(is_sole, field, "needs an item of one bucket: use `delta` or `set_total`")?;
         require(bucket.hall.is_none(), field, "needs an item without sections: block units")?;
+        ledger.check_not_linked(key, field)?;
         ledger.check_idle(home)?;
         check_revision(if_revision, item.record.revision)?;
         let change = report.change_of(key, bucket)?;

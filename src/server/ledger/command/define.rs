@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::prelude::*;
-use crate::server::ledger::item::definition::{DEFAULT_REGION, ITEMS_MAX, StoredDefinition};
+use crate::server::ledger::item::definition::{DEFAULT_REGION, StoredDefinition};
 use crate::server::ledger::item::layout::{NewRegion, check_floor, extended, require_in};
 use crate::server::ledger::item::lookup::first_bucket;
 
@@ -92,13 +92,7 @@ impl Ledger {
             let Some(total) = define.total else {
                 return invalid("total", "is needed to create an item");
             };
-            if self.items.len() >= ITEMS_MAX {
-                let rule = format!(
-                    "cannot be created: its shard has {ITEMS_MAX} items. Close and delete finished \
-                     items; a deleted item frees its place once its records are erased"
-                );
-                return invalid("item", &rule);
-            }
+            self.check_room_for_item()?;
             let regions = regions(total)?;
             let buckets = regions.iter().map(|region| region.shards.len()).sum();
             self.check_settings(define, None, buckets)?;

@@ -28,7 +28,7 @@ impl Handler for EraseCopy {
     }
 
     fn apply(_: &Self, key: Self::Plan, ledger: &mut Ledger) -> Answer {
-        let erase_after = ledger.now().0.saturating_add(ledger.context.settings.sold_retention_ms);
+        let erase_after = ledger.now().0.saturating_add(ledger.sold_retention_ms());
         ledger.retire_item(key, UnixMs(erase_after));
         Answer::Copy(CopyState::Erased)
     }

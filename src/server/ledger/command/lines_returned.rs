@@ -34,7 +34,7 @@ impl Handler for LinesReturned {
         };
         // A forgotten sale stays sold. A line that is absent earlier has nothing left to return.
         let age_ms = ledger.now().0.saturating_sub(hold.record.placed_at);
-        let is_old = age_ms >= ledger.context.settings.sold_retention_ms;
+        let is_old = age_ms >= ledger.shortest_retention_ms();
         let stayed_sold = returned.stayed_sold | if is_old { returned.absent } else { 0 };
         let debt = ReturnDebt { is_delivered: true, stayed_sold, ..debt };
         Ok((hold.address(), hold.record.parts.with(&debt)))

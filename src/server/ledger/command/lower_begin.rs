@@ -44,6 +44,7 @@ impl Handler for LowerBegin {
         ledger.check_idle(home)?;
         ledger.check_counted(key)?;
         require(ledger.tracked(key).is_none(), "item", "is tracked, and is lowered in one step")?;
+        require(!ledger.is_linked(key), "item", "is linked, and is lowered in one step")?;
         let TotalDelta { lower, region, .. } = total_delta(begin.change, item, home)?;
         let lowers = (1..=home.total).contains(&lower);
         require(lowers, "delta", "must lower the total, and not below zero")?;

@@ -53,6 +53,8 @@ mod scope;
 mod send_stock;
 mod set_access;
 mod set_layout;
+mod set_limits;
+mod set_link;
 mod set_mark;
 mod set_mode;
 mod set_roster;
@@ -77,7 +79,7 @@ pub use self::{
     webhook_reached::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
-pub use self::{lines_returned::*, return_line::*};
+pub use self::{lines_returned::*, return_line::*, set_limits::*, set_link::*};
 
 use serde::{Deserialize, Serialize};
 
@@ -283,6 +285,10 @@ commands! {
     6 ReturnLine(ReturnLine),
     /// Records that a hold's lines have acknowledged its returns.
     6 LinesReturned(LinesReturned),
+    /// Changes a shard's limits on items and on the retention of sales.
+    6 SetLimits(SetLimits),
+    /// Sends or accepts units of an item that another cluster sells too (home shard).
+    6 SetLink(SetLink),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

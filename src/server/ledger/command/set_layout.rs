@@ -73,6 +73,9 @@ impl Handler for SetLayout {
         if !added.is_empty() && ledger.tracked(key).is_some() {
             return invalid("regions", "cannot be added to an item with `on_hand` or `allowance`");
         }
+        if !added.is_empty() {
+            ledger.check_not_linked(key, "regions")?;
+        }
         check_layout_size(&added, &regions, &item.record.layout)?;
         let (regions, layout) = extended(&added, &regions, &item.record.layout);
         plans.extend(added.into_iter().map(|new| (new.name, new.plan)));

@@ -66,6 +66,7 @@ impl Handler for SetSection {
         } else if hall.is_some() {
             check_room_for_section(sections).or_else(refuse)?;
         } else {
+            ledger.check_not_linked(key, "sections")?;
             check_first_section(item, bucket, ledger.context.settings.slots)?;
         }
         check_item_rows(rows.saturating_add(section.rows().len())).or_else(refuse)?;

@@ -13,9 +13,6 @@ use crate::server::ledger::{BucketRef, ItemNumber, ItemSettings, Ledger, SchemaV
 
 /// The region of an item that names none.
 pub(crate) const DEFAULT_REGION: &str = "default";
-/// The maximum number of items per shard, including copies and deleted items not yet erased. Part
-/// of the log format: every build must refuse the same definitions.
-pub(crate) const ITEMS_MAX: usize = 65_536;
 
 /// Rules that a hold gets at its placement and keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

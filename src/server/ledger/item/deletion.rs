@@ -46,6 +46,7 @@ impl Ledger {
     pub(in crate::server::ledger) fn retire_item(&mut self, key: ItemKey, erase_after: UnixMs) {
         self.record_last_revision(key);
         self.erase_draw(key);
+        self.erase_links(key);
         self.touch_item(key);
         let Some(item) = self.items.get_mut(&key) else { return };
         item.record.retired = true;

@@ -90,6 +90,7 @@ impl PageLoader {
             revisions,
             rules_version,
             last_change,
+            limits,
             access,
             context,
             ..
@@ -121,6 +122,8 @@ impl PageLoader {
                 rules_version.load(page, body, context, |read| *read > SchemaVersion::FIRST)
             }
             PageKind::LastChange => last_change.load(page, body, context, |_| true),
+            PageKind::Limits => limits.load(page, body, context, |_| true),
+            PageKind::Links => self.ledger.load_links(page, body),
             PageKind::Access => access.header.load(page, body, context, |_| true),
             PageKind::Tokens => access.tokens.load(page, body, context),
             PageKind::Tenants => access.tenants.load(page, body, context),

@@ -63,6 +63,10 @@ pub(super) enum PageKind {
     RulesVersion = 18,
     /// The index of the last entry that changed an item.
     LastChange = 19,
+    /// The limits that an operator has set.
+    Limits = 20,
+    /// An item's links to other clusters. The page's number is the item's.
+    Links = 21,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -146,6 +150,8 @@ impl PageId {
             PageKind::Webhooks,
             PageKind::RulesVersion,
             PageKind::LastChange,
+            PageKind::Limits,
+            PageKind::Links,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

@@ -4,8 +4,28 @@
 //! new format. Such a field must be omitted while it has its default: the digest covers the bytes
 //! that a loaded value encodes to.
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use bytes::Bytes;
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// A value that keeps this encoding within another, such as that of a `Singleton`.
+#[derive(Debug, Default)]
+pub(crate) struct Tagged<T>(pub(crate) T);
+
+impl<T: Serialize> Serialize for Tagged<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut bytes = Vec::new();
+        encode(&self.0, &mut bytes);
+        serializer.serialize_bytes(&bytes)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Tagged<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = decode(&Bytes::deserialize(deserializer)?);
+        value.map(Tagged).ok_or_else(|| Error::custom("the tagged value is not valid"))
+    }
+}
 
 /// Appends a value.
 pub(crate) fn encode<T: Serialize>(value: &T, out: &mut Vec<u8>) {

@@ -40,6 +40,8 @@ impl Ledger {
         }
         let units = match self.hall(key) {
             Some(hall) => hall.attainable(UnitWish { choice, quantity: place.quantity }),
+            // Only the other clusters know their stock.
+            None if self.is_linked(key) => place.quantity,
             None => {
                 let buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
                 buckets.map(Bucket::unsold).fold(0, u64::saturating_add)

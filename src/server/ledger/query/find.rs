@@ -48,6 +48,7 @@ impl Ledger {
                 let item = named(name)?;
                 Found::Stock(Box::new(self.availability(item)), self.stock_facts(item))
             }
+            Query::Links(name) => Found::Links(Box::new(self.links_of(named(name)?.0)?)),
             Query::Audit(name) => self.find_audit(named(name)?, AuditSource::Records),
             Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
             Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
@@ -201,7 +202,8 @@ impl Ledger {
                 item: item.record.name.item.clone(),
                 number: key.1,
                 paused,
-                may_return: !closed && self.buckets_of(key).any(|bucket| bucket.may_return(now)),
+                may_return: !closed
+                    && (self.is_linked(key) || self.buckets_of(key).any(|it| it.may_return(now))),
             })
         });
         Found::SoldOut(sold_out.take(bounded(limit)).collect())

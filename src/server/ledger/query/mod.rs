@@ -9,6 +9,7 @@ pub(super) mod find;
 use serde::{Deserialize, Serialize};
 
 pub use self::audit::{Audit, BucketAudit, CountMismatch, Recount};
+use super::link::ItemLinks;
 use super::{
     AcceptStock, BucketId, BucketRef, Configure, EraseCopy, HoldId, HoldState, HoldView, ItemName,
     ItemNumber, ItemRef, ItemView, KeyScope, LowerBegin, Mode, PauseReason, RegionOrdinal, Roster,
@@ -94,6 +95,8 @@ pub enum Query {
     Roster,
     /// `Availability`, and the figures that schema version 6 adds.
     Stock(ItemName),
+    /// An item's links to other clusters (home shard).
+    Links(ItemName),
 }
 
 /// The answer to a [`Query`].
@@ -139,6 +142,7 @@ pub enum Found {
         now: UnixMs,
     },
     Stock(Box<Availability>, StockFacts),
+    Links(Box<ItemLinks>),
 }
 
 /// Work that a shard's leader repeats until its completion is logged.

@@ -119,29 +119,3 @@ fn recount_resumes_where_it_stopped_and_reports_the_bucket_that_differs() {
     let mismatches = count(&shard.ledger, first.next).astray;
     assert_eq!(mismatches, [CountMismatch { bucket: BucketId(0), held: 0, sold: -7, shipped: 0 }]);
 }
-
-#[test]
-fn a_shard_takes_no_more_items_than_it_has_room_for() {
-    let mut shard = Shard::new(Settings { slots: 1, ..settings() });
-    let named = |number: usize| {
-        let name = ItemName { tenant: "t".into(), item: format!("i{number}") };
-        let (total, definition) = (Some(1), definition());
-        Command::Define(Define {
-            name,
-            total,
-            regions: BTreeMap::new(),
-            definition,
-            if_revision: None,
-        })
-    };
-    for first in (0..item::definition::ITEMS_MAX).step_by(4_096) {
-        let answers = shard.apply(1_000, (first..first + 4_096).map(named).collect());
-        assert!(answers.iter().all(|answer| matches!(answer, Answer::Item { created: true, .. })));
-    }
-    let refused = shard.one(1_001, named(item::definition::ITEMS_MAX));
-    let Answer::Refused(Refusal::Invalid { field, rule }) = refused else { panic!("{refused:?}") };
-    assert_eq!(field, "item");
-    assert!(rule.contains("65536 items"), "{rule}");
-    // An existing item can still be redefined.
-    assert!(matches!(shard.one(1_002, named(7)), Answer::Item { replayed: true, .. }));
-}

@@ -8,6 +8,7 @@
 //! | `twins/history.rs` | random buyers and operators |
 //! | `twins/warehouse.rs` | shipments, counts and write-offs |
 //! | `twins/bundles.rs` | the buyers of a bundle |
+//! | `twins/growth.rs` | new limits, and a link to another cluster |
 //! | `twins/leaders.rs` | the leaders' duties, done late and in any order |
 //! | `twins/reads.rs` | every read of a ledger; `tests/tidy/reads.rs` keeps the list complete |
 //! | `twins/fields.rs` | every field of a ledger, and the states that a load must have met |
@@ -16,6 +17,8 @@
 mod bundles;
 #[cfg(test)]
 mod fields;
+#[cfg(test)]
+mod growth;
 #[cfg(test)]
 mod history;
 #[cfg(test)]

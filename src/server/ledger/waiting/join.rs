@@ -17,7 +17,8 @@ impl Ledger {
         wait_ms: u64,
         (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
     ) -> Checked<PlacePlan> {
-        let WaitingRules { max, .. } = check_wait(place, wait_ms, item)?;
+        let is_linked = self.is_linked((bucket.key.home, bucket.key.item));
+        let WaitingRules { max, .. } = check_wait(place, wait_ms, item, is_linked)?;
         let now = self.context.now.0;
         let mut wait = HoldWait { wait_ms, offered_at: None, ticket: 0 };
         let mut plan = PlacePlan::new(location, Demand::default());
@@ -57,7 +58,8 @@ impl Ledger {
         item: &StoredItem,
         bucket: &Bucket,
     ) -> Refusal {
-        let may_return = bucket.may_return(self.context.now.0);
+        let may_return = bucket.may_return(self.context.now.0)
+            || self.is_linked((bucket.key.home, bucket.key.item));
         if item.waiting_rules().is_none() && !self.context.waiting.has(bucket.key) {
             return Refusal::SoldOut { may_return };
         }
@@ -68,7 +70,12 @@ impl Ledger {
 
 /// Checks the conditions of a wait. They apply whatever the stock, so that a shop finds its mistake
 /// before the item sells out.
-fn check_wait(place: PlaceRef<'_>, wait_ms: u64, item: &StoredItem) -> Checked<WaitingRules> {
+fn check_wait(
+    place: PlaceRef<'_>,
+    wait_ms: u64,
+    item: &StoredItem,
+    is_linked: bool,
+) -> Checked<WaitingRules> {
     let Some(rules) = item.waiting_rules() else {
         return invalid("wait_ms", "must be left out: the item has no waiting list (`waiting`)");
     };
@@ -76,8 +83,9 @@ fn check_wait(place: PlaceRef<'_>, wait_ms: u64, item: &StoredItem) -> Checked<W
         return invalid("wait_ms", &format!("must be from 1 to {}", rules.longest_ms));
     }
     require(place.buyer.is_some(), "buyer", "is required with `wait_ms`")?;
-    // A total of zero means that the stock is still to come.
-    let total = item.record.home.as_ref().map(|home| home.total).filter(|total| *total > 0);
+    // A total of zero means that the stock is still to come. A linked item's total is a share.
+    let total =
+        item.record.home.as_ref().map(|home| home.total).filter(|total| *total > 0 && !is_linked);
     let most = total.unwrap_or(u64::MAX).min(WAITING_UNITS_MAX.into());
     if place.quantity > most {
         let rule = format!(

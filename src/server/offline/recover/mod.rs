@@ -16,6 +16,7 @@
 mod access;
 mod addresses;
 mod directory;
+mod links;
 mod majority;
 mod pause;
 mod plan;

@@ -17,7 +17,7 @@
 use std::collections::BTreeSet;
 
 use super::sales::{self, PaidSale, SalesReport};
-use super::{ItemWarning, pause, roster, shelves, transfers};
+use super::{ItemWarning, links, pause, roster, shelves, transfers};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::{
@@ -86,6 +86,8 @@ pub(super) fn reconcile_shards(
     doubts.extend(lost_returns.iter().map(return_warning));
     if options.closes {
         pause::close_all(ledgers);
+    } else {
+        doubts.extend(links::warnings(ledgers));
     }
     let (paused, has_own_ids) = (paused.into_iter().collect_tree(), options.sales.is_some());
     Ok(Reconciliation { paused, doubts, broken_carts, sales, has_own_ids })

@@ -132,6 +132,9 @@ impl Market {
         if self.is_sixth && self.chance(10) {
             self.replace_hold();
         }
+        if self.is_sixth && self.chance(25) {
+            self.grow();
+        }
         match roll {
             0..24 => self.place(goods, &item),
             24..40 => self.change_hold(),

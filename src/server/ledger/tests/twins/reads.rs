@@ -49,6 +49,7 @@ impl Twins {
             Query::Items { .. } | Query::SoldOut { .. } => "compare_tenant",
             Query::Item(_)
             | Query::Stock(_)
+            | Query::Links(_)
             | Query::Availability(_)
             | Query::Audit(_)
             | Query::Sums(_)
@@ -68,6 +69,8 @@ impl Twins {
         self.agree("versions", |it| {
             (it.schema(), it.has_v4_rules(), it.has_v6_rules(), it.roster())
         });
+        self.agree("limits", |it| (it.capacity(), it.sales_older_than(0, it.now())));
+        self.agree("links and leftovers", |it| (it.linked_items(), it.has_records_to_forget()));
         self.agree("last change", |it| it.last_change());
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
@@ -116,6 +119,7 @@ impl Twins {
         for query in [Query::Item, Query::Availability, Query::Stock, Query::Audit, Query::Sums] {
             self.compare_query(query(owned.clone()));
         }
+        self.compare_query(Query::Links(owned.clone()));
         self.compare_query(Query::Recount { name: owned.clone(), from: None });
         let holds = |buyer, limit| Query::Holds {
             name: owned.clone(),

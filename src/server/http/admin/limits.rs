@@ -1,0 +1,149 @@
+//! The limits of every shard: its items, and the retention of its sales.
+
+use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::server::http::access::audit::AuditDetail;
+use crate::server::http::problem::{HttpError, Origin, map_answer};
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
+use crate::server::ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX, ShardCapacity};
+use crate::server::ledger::{Command, LimitChange, SchemaVersion, SetLimits, ShardId};
+use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request};
+
+/// The limits of the cluster.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ClusterLimits {
+    /// The lowest limit of any shard.
+    items_per_shard: u64,
+    /// The shortest retention of any shard.
+    sold_retention_ms: u64,
+    /// After a change of the retention: the sales that are older, and are forgotten for good.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sales_to_forget: Option<u64>,
+    /// The shards that did not confirm a change. Repeat the request.
+    missing: Vec<u16>,
+    /// Each shard, from this node's replica.
+    shards: Vec<ShardUsage>,
+}
+
+/// A shard's limits and its use of them.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ShardUsage {
+    /// The shard.
+    shard: u16,
+    /// Its items, with copies of spread items and deleted items that are not yet erased.
+    items: u64,
+    /// It creates no item while it has so many.
+    items_per_shard: u64,
+    /// The sold holds that it remembers.
+    sales: u64,
+    /// How long it remembers a sale.
+    sold_retention_ms: u64,
+}
+
+/// New limits for every shard. An omitted one stays as it is.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PutLimits {
+    /// The most items of a shard. A limit below the present number deletes none.
+    #[schema(minimum = 1, maximum = 16_000_000)]
+    items_per_shard: Option<u64>,
+    /// How long a sale is remembered; at least `cluster.receipt_retention_ms`. A forgotten sale
+    /// cannot be returned, and no longer counts against `limit_per_buyer`.
+    #[schema(minimum = 1, maximum = 316_224_000_000_u64)]
+    sold_retention_ms: Option<u64>,
+}
+
+/// `GET /admin/v1/limits`
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    response::ok(&ClusterLimits::of(&capacities(state)?, LimitChange::default(), &[]))
+}
+
+/// `PUT /admin/v1/limits`
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    let is_dry_run = call.query(&["dry_run"])?.flag("dry_run")?;
+    let (mut fields, shards) = (call.fields()?, capacities(state)?);
+    if !fields.has("items_per_shard") && !fields.has("sold_retention_ms") {
+        fields.reject("items_per_shard", "or `sold_retention_ms` is needed");
+    }
+    let least_ms = shards.first().map_or(1, |(_, shard)| shard.sold_retention_ms_min);
+    let request = PutLimits {
+        items_per_shard: fields.integer("items_per_shard", 1, ITEMS_PER_SHARD_MAX),
+        sold_retention_ms: fields.integer("sold_retention_ms", least_ms, SOLD_RETENTION_MS_MAX),
+    };
+    fields.finish()?;
+    state.require_schema("a change of the limits", SchemaVersion::SIXTH, call.deadline()?).await?;
+    let PutLimits { items_per_shard: items_max, sold_retention_ms } = request;
+    let change = LimitChange { items_max, sold_retention_ms };
+    let sales_to_forget =
+        sold_retention_ms.map(|ms| state.gateway.sales_older_than(ms, state.access.now()));
+    let missing = if is_dry_run { Vec::new() } else { propose(state, call, change).await? };
+    let body = ClusterLimits { sales_to_forget, ..ClusterLimits::of(&shards, change, &missing) };
+    let status = if missing.is_empty() { StatusCode::OK } else { StatusCode::ACCEPTED };
+    let mut response = response::json(status, &body, &Origin::default());
+    if !is_dry_run {
+        let detail = serde_json::to_string(&request).unwrap_or_default();
+        response.extensions_mut().insert(AuditDetail(detail));
+    }
+    Ok(response)
+}
+
+/// Proposes the change on every shard, and returns those that did not confirm it. Fails if none
+/// did.
+async fn propose(
+    state: &HttpState,
+    call: &HttpCall,
+    change: LimitChange,
+) -> Result<Vec<ShardId>, HttpError> {
+    let (shards, deadline) = (state.all_shards()?, call.deadline()?);
+    let requests = shards.iter().map(|&shard| {
+        let statement = Command::SetLimits(SetLimits { shard, change }).into();
+        Request { statement, deadline, consistency: Consistency::Leader, hop: Hop::Forward }
+    });
+    let replies = state.node.ask_many(requests.collect()).await;
+    let is_unknown =
+        replies.iter().any(|Reply { outcome, .. }| matches!(outcome, Outcome::Unknown));
+    let failures = shards.iter().zip(replies);
+    let failures = failures.filter_map(|(shard, reply)| Some((*shard, map_answer(reply).err()?)));
+    let (missing, mut failures): (Vec<_>, Vec<_>) = failures.unzip();
+    match failures.pop().filter(|_| missing.len() == shards.len()) {
+        Some(_) if is_unknown => Err(HttpError::unknown()),
+        Some(failure) => Err(failure),
+        None => Ok(missing),
+    }
+}
+
+fn capacities(state: &HttpState) -> Result<Vec<(ShardId, ShardCapacity)>, HttpError> {
+    let read = |shard| Some((shard, state.gateway.capacity(shard)?));
+    let shards: Option<_> = state.all_shards()?.into_iter().map(read).collect();
+    shards.ok_or_else(|| state.not_serving())
+}
+
+impl ClusterLimits {
+    /// Describes the shards after a change that the `missing` ones may lack.
+    fn of(shards: &[(ShardId, ShardCapacity)], change: LimitChange, missing: &[ShardId]) -> Self {
+        let describe = |(shard, now): &(ShardId, ShardCapacity)| {
+            let new = if missing.contains(shard) { LimitChange::default() } else { change };
+            ShardUsage {
+                shard: shard.0,
+                items: now.items,
+                items_per_shard: new.items_max.unwrap_or(now.items_max),
+                sales: now.sales,
+                sold_retention_ms: new.sold_retention_ms.unwrap_or(now.sold_retention_ms),
+            }
+        };
+        let shards: Vec<_> = shards.iter().map(describe).collect();
+        let least = |limit: fn(&ShardUsage) -> u64| shards.iter().map(limit).min().unwrap_or(0);
+        ClusterLimits {
+            items_per_shard: least(|shard| shard.items_per_shard),
+            sold_retention_ms: least(|shard| shard.sold_retention_ms),
+            sales_to_forget: None,
+            missing: missing.iter().map(|shard| shard.0).collect(),
+            shards,
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! An item's links to other clusters. `holdfast link` calls these routes.
+
+use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::server::http::problem::catalog::ProblemType;
+use crate::server::http::problem::{HttpError, Origin};
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
+use crate::server::ledger::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
+use crate::server::ledger::{Answer, Command, Found, QUANTITY_MAX, Query, SchemaVersion, SetLink};
+
+pub(crate) const OTHER_STOCK: ProblemType = ProblemType {
+    uri: "/problems/other-stock",
+    status: 409,
+    title: "The item has another stock id.",
+    retryable: false,
+    retry_same_key: false,
+    explanation: "`stock_id` names an item of another cluster, or one that was deleted and created \
+                  again. Its running totals do not apply to this item. Nothing was changed. Read \
+                  the links of both items again.",
+};
+
+/// An item's stock in this cluster, and its running totals with other clusters.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Links)]
+pub(crate) struct LinksBody {
+    /// Identifies this item of this cluster. A restore keeps it, and a recreated item has another.
+    stock_id: String,
+    /// `open`, `over` (the sale window has ended), `paused` or `closed`.
+    #[schema(value_type = String)]
+    state: LinkState,
+    /// This cluster's share of the stock.
+    total: u64,
+    /// The units that could be sent now.
+    free: u64,
+    /// The units in holds.
+    held: u64,
+    /// The units sold.
+    sold: u64,
+    /// Empty until the item is linked.
+    links: Vec<LinkBody>,
+}
+
+/// The running totals with one other cluster.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Link)]
+pub(crate) struct LinkBody {
+    /// The `stock_id` of the other cluster's item.
+    peer: String,
+    /// All units that were sent to it.
+    sent: u64,
+    /// All units that were accepted from it.
+    accepted: u64,
+}
+
+/// Raises one running total to at least the given value: either `sent` or `accepted`.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = PutLink)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LinkRequest {
+    /// This item's own `stock_id`.
+    #[schema(pattern = "^[0-9a-f]{16}$")]
+    stock_id: String,
+    /// The increase is taken from this item's total.
+    #[schema(maximum = 9007199254740991_u64)]
+    sent: Option<u64>,
+    /// A `sent` that was read from the peer. The increase is added to this item's total.
+    #[schema(maximum = 9007199254740991_u64)]
+    accepted: Option<u64>,
+}
+
+/// `GET /v1/items/{item}/links`
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    let (consistency, name) = (call.consistency()?, call.item()?);
+    state.require_schema("a link", SchemaVersion::SIXTH, call.deadline()?).await?;
+    let (found, origin) = state.find(call, Query::Links(name.clone()), consistency).await?;
+    let Found::Links(links) = found else { return Err(origin.not_found("item")) };
+    // One shard knows only a part of a spread item's stock.
+    if links.links.is_empty()
+        && state.find_item(call, &name, consistency).await?.0.buckets.len() > 1
+    {
+        return Err(HttpError::invalid("item", "must have one region and one bucket to be linked"));
+    }
+    respond(*links, &origin)
+}
+
+/// `PUT /v1/items/{item}/links/{peer}`
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (name, peer, mut fields) = (call.item()?, call.id_in_path(4, "peer")?, call.fields()?);
+    let peer = peer.parse().map_err(|rule| HttpError::invalid("peer", rule))?;
+    let stock_id = fields.required().id("stock_id").map(|text| text.parse::<StockId>());
+    let stock_id = stock_id.and_then(|id| id.map_err(|rule| fields.reject("stock_id", rule)).ok());
+    if fields.has("sent") == fields.has("accepted") {
+        fields.reject("sent", "or `accepted` is needed, but not both");
+    }
+    let sent = fields.integer("sent", 0, QUANTITY_MAX).map(LinkCounter::Sent);
+    let accepted = fields.integer("accepted", 0, QUANTITY_MAX).map(LinkCounter::Accepted);
+    let (stock_id, counter) = fields.finish_with(stock_id.zip(sent.or(accepted)))?;
+    let set = SetLink { name, stock_id, peer, counter };
+    let (answer, origin) = state.change(call, Command::SetLink(set)).await?;
+    let Answer::Links(links) = answer else {
+        return Err(HttpError::unexpected(&answer).with_origin(origin));
+    };
+    respond(*links, &origin)
+}
+
+fn respond(links: ItemLinks, origin: &Origin) -> HandlerResult {
+    let ItemLinks { stock_id, state, total, free, held, sold, links } = links;
+    let link = |PeerLink { peer, sent, accepted }| LinkBody { peer: peer.into(), sent, accepted };
+    let links = links.into_iter().map(link).collect();
+    let body = LinksBody { stock_id: stock_id.into(), state, total, free, held, sold, links };
+    let mut response = response::json(StatusCode::OK, &body, origin);
+    // A cached `sent` could be from before a restore.
+    response::set_caching(&mut response, "no-store");
+    Ok(response)
+}
