@@ -1,10 +1,12 @@
-//! `holdfast cluster`: creates a cluster from running, empty nodes, or upgrades its schema.
+//! `holdfast cluster`: creates a cluster from running, empty nodes, upgrades its schema, or changes
+//! its limits.
 //!
 //! `init` has two steps, so that no node votes before all members are known. Each node first
 //! *adopts* an identity and creates its log, then *begins* with the full list of members and their
 //! logs. The plan is on disk before the first step, so an interrupted run can be repeated. An
 //! existing cluster is never changed: `init` reports it and how it differs from the request.
 
+mod limits;
 mod plan;
 mod wiped;
 
@@ -53,6 +55,12 @@ Safe to repeat: the plan file keeps the cluster's identity between runs.")]
         #[arg(long)]
         dry_run: bool,
     },
+    /// Show or change the items of each shard and the retention of sales, while the cluster sells.
+    #[command(after_help = "Examples:
+  holdfast cluster limits
+  holdfast cluster limits --items-per-shard 1000000
+  holdfast cluster limits --sold-retention 14d --dry-run")]
+    Limits(limits::LimitsArgs),
 }
 
 #[derive(Debug, Args)]
@@ -76,6 +84,7 @@ impl ClusterVerb {
         let console = global.console();
         let init = match self {
             ClusterVerb::Init(init) => init,
+            ClusterVerb::Limits(limits) => return limits.run(&global).await,
             ClusterVerb::Upgrade { dry_run } => {
                 let path = format!("{UPGRADE}{}", if dry_run { "?dry_run=true" } else { "" });
                 console.object(&send(&global.client()?, Method::POST, &path, None).await?);

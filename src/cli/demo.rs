@@ -2,6 +2,7 @@
 
 mod crowd;
 mod live;
+mod regions;
 mod report;
 mod sale;
 mod seats;
@@ -24,6 +25,7 @@ use seats::HallSale;
   holdfast demo --crowd            # 100,000 buyers, a draw and a waiting list
   holdfast demo --http-port 8101   # on ports 8101 to 8103
   holdfast demo --seats            # sells a hall, and draws it while it fills
+  holdfast demo --regions          # two linked clusters, a cut, and the last units crossing
   holdfast demo --once --json      # for scripts: sells, audits, exits 0
 
 The leader is killed (kill -9) in the middle of the sale unless --no-kill is given.")]
@@ -62,6 +64,10 @@ pub(super) struct Demo {
     /// Sell a hall of 508 seats, some in carts with parking, and draw it while it fills.
     #[arg(long, conflicts_with_all = ["units", "crowd"])]
     seats: bool,
+    /// Start a cluster for each of two regions. Each sells its half while they are cut apart, and
+    /// the last units cross afterwards.
+    #[arg(long, conflicts_with_all = ["buyers", "crowd", "live", "seats"])]
+    regions: bool,
     /// Do not kill the leader.
     #[arg(long)]
     no_kill: bool,
@@ -114,6 +120,9 @@ impl Demo {
     }
 
     async fn show(self, global: &GlobalArgs) -> Result<(), CliError> {
+        if self.regions {
+            return Box::pin(regions::run(self, global)).await;
+        }
         let console = global.console();
         let wanted = LocalSpec {
             nodes: self.nodes,

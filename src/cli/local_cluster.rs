@@ -24,7 +24,7 @@ use crate::server::runtime::{now, sleep};
 use process::{NodeProcess, free_addresses, read_log};
 
 /// The default HTTP port of node 1. Further nodes count up.
-const HTTP_PORT_FIRST: u16 = 7101;
+pub(super) const HTTP_PORT_FIRST: u16 = 7101;
 /// A node's peer port is this far above its HTTP port.
 const PEER_PORT_OFFSET: u16 = 100;
 /// How long a node may take to start.
@@ -81,6 +81,15 @@ impl LocalCluster {
         wanted: LocalSpec,
         global: &GlobalArgs,
     ) -> Result<LocalCluster, CliError> {
+        LocalCluster::start_at(wanted, HTTP_PORT_FIRST, global).await
+    }
+
+    /// As [`LocalCluster::start`], with another default for the first HTTP port.
+    pub(super) async fn start_at(
+        wanted: LocalSpec,
+        default_port: u16,
+        global: &GlobalArgs,
+    ) -> Result<LocalCluster, CliError> {
         let console = global.console();
         let temporary = wanted.data.is_none();
         let data = wanted.data.unwrap_or_else(|| {
@@ -93,8 +102,12 @@ impl LocalCluster {
                 layout
             }
             None => {
-                let layout =
-                    LocalLayout::choose(wanted.nodes, wanted.shards, wanted.http_port, console)?;
+                let layout = LocalLayout::choose(
+                    wanted.nodes,
+                    wanted.shards,
+                    (wanted.http_port, default_port),
+                    console,
+                )?;
                 fs::create_dir_all(&data).map_err(|e| CliError::file(&data, e))?;
                 layout.write(&data)?;
                 layout
@@ -283,7 +296,7 @@ impl LocalLayout {
     fn choose(
         nodes: u16,
         shards: u16,
-        http_port: Option<u16>,
+        (http_port, default_port): (Option<u16>, u16),
         console: Console,
     ) -> Result<LocalLayout, CliError> {
         // The listeners stay open until the end, so that all ports are distinct.
@@ -308,7 +321,7 @@ impl LocalLayout {
             Ok(address)
         };
         let mut layout = LocalLayout { shards, nodes: Vec::new() };
-        for port in (0..nodes).map(|n| http_port.unwrap_or(HTTP_PORT_FIRST) + n) {
+        for port in (0..nodes).map(|n| http_port.unwrap_or(default_port) + n) {
             let http = choose(port, http_port.is_some())?;
             layout.nodes.push(NodePorts { http, peer: choose(port + PEER_PORT_OFFSET, false)? });
         }
@@ -334,7 +347,8 @@ mod tests {
     fn a_taken_port_is_replaced_by_a_free_one_and_no_two_are_the_same() {
         // If the bind fails, another process has the port. Either way it is busy.
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, HTTP_PORT_FIRST));
-        let layout = LocalLayout::choose(5, 4, None, Console::new(true)).expect("free ports");
+        let layout = LocalLayout::choose(5, 4, (None, HTTP_PORT_FIRST), Console::new(true))
+            .expect("free ports");
         assert_ne!(layout.nodes[0].http.port(), HTTP_PORT_FIRST);
         let mut ports: Vec<_> =
             layout.nodes.iter().flat_map(|ports| [ports.http.port(), ports.peer.port()]).collect();
@@ -360,7 +374,8 @@ mod tests {
     fn a_directory_remembers_its_cluster() {
         let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(LocalLayout::read(dir.path()).expect("empty"), None);
-        let layout = LocalLayout::choose(3, 4, None, Console::new(true)).expect("free ports");
+        let layout = LocalLayout::choose(3, 4, (None, HTTP_PORT_FIRST), Console::new(true))
+            .expect("free ports");
         layout.write(dir.path()).expect("written");
         assert_eq!(LocalLayout::read(dir.path()).expect("read"), Some(layout));
     }

@@ -19,6 +19,7 @@ mod hold;
 mod item;
 mod json;
 mod latency;
+mod link;
 mod local_cluster;
 mod manual;
 mod node;
@@ -60,7 +61,8 @@ Exit codes:
   1  refused (sold out, not found, ...), or a check fails (audit, backup verify, bench)
   2  the command line or a file is invalid
   3  no node could act, or the outcome is unknown (stderr shows the key to retry with)
-  4  done, but something needs attention (backup, doctor, recover, restore, status)";
+  4  done, but something needs attention (backup, cluster limits, doctor, link, recover, restore,
+     status)";
 
 /// How long a normally quick command waits before it prints a notice.
 const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
@@ -160,7 +162,7 @@ enum CliVerb {
     Serve(serve::Serve),
     /// Start a local cluster and run a small sale.
     Demo(demo::Demo),
-    /// Create a cluster from running, empty nodes.
+    /// Create a cluster, upgrade its schema, or change its limits.
     #[command(
         subcommand,
         after_help = "Example:
@@ -193,6 +195,9 @@ enum CliVerb {
     /// List, block and unblock seats and other named units.
     #[command(subcommand)]
     Unit(unit::UnitVerb),
+    /// Trade an item's stock between the clusters of several regions.
+    #[command(subcommand)]
+    Link(link::LinkVerb),
     /// Add, drain, replace and remove the nodes of a running cluster.
     #[command(
         subcommand,
@@ -288,6 +293,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Events(events) => block_on(events.run(global)),
         CliVerb::Sales(sales) => block_on(sales.run(global)),
         CliVerb::Unit(unit) => block_on(with_wait_notice(console, unit.run(global))),
+        CliVerb::Link(link) => block_on(link.run(global)),
         CliVerb::Node(node) => block_on(node.run(global)),
         CliVerb::Shard(shard) => block_on(with_wait_notice(console, shard.run(global))),
         CliVerb::Webhook(hook) => block_on(hook.confirm(&global))

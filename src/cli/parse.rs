@@ -38,12 +38,16 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 
 /// Parses a time span with a unit, such as `90s` or `1h30m`, into ms.
 pub(super) fn span_ms(text: &str) -> Result<u64, String> {
-    let span = text.parse::<jiff::Span>().ok();
-    let time = span.and_then(|it| it.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok());
-    let ms = time.and_then(|time| u64::try_from(time.as_millis()).ok());
-    ms.filter(|ms| (1..=crate::api::TTL_MS_MAX).contains(ms)).ok_or_else(|| {
+    any_span_ms(text).filter(|ms| (1..=crate::api::TTL_MS_MAX).contains(ms)).ok_or_else(|| {
         "must be from 1ms to 366d, with its unit, like 90s, 15m, 1h or 2d".to_owned()
     })
+}
+
+/// As [`span_ms`], without bounds.
+pub(super) fn any_span_ms(text: &str) -> Option<u64> {
+    let span = text.parse::<jiff::Span>().ok()?;
+    let time = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
+    u64::try_from(time.as_millis()).ok()
 }
 
 #[cfg(test)]

@@ -187,7 +187,7 @@ async fn make(name: &str) {
     let version = version_of(name);
     let mut fleet = start_sample(plan, 1, version).await;
     fleet.put_item("ticket", &json!({"total": 100, "limit_per_buyer": 90})).await;
-    let (mut sold, mut tokens) = (Vec::new(), Vec::new());
+    let (mut sold, mut tokens, mut reads) = (Vec::new(), Vec::new(), serde_json::Map::new());
     for round in 0..2 {
         let mut holds = Vec::new();
         for n in 0..10 {
@@ -221,6 +221,7 @@ async fn make(name: &str) {
         }
         if version >= 6 {
             Box::pin(shop::add_records(&fleet, round)).await;
+            shop::add_growth(&fleet, round, &mut reads).await;
         }
         if round == 0 {
             wait_for("a purged log", SOON, async || {
@@ -237,14 +238,17 @@ async fn make(name: &str) {
         ask(&fleet, "/admin/v1/nodes", "k", &invited).await;
     }
     let sales = if version >= 5 { sales::read_back(&fleet).await } else { Value::Null };
-    let reads = if version >= 6 { shop::note_reads(&fleet, 2, true).await } else { Value::Null };
+    if version >= 6 {
+        let noted = shop::note_reads(&fleet, 2, true).await;
+        reads.extend(noted.as_object().cloned().unwrap_or_default());
+    }
     fleet.terminate(1);
     fleet.wait_exit(1, Duration::from_secs(10)).await;
     let data = fleet.data_dir(1);
     let mut report = contents(&data);
     report["sold"] = json!(sold);
     report["sales"] = sales;
-    report["reads"] = reads;
+    report["reads"] = reads.into();
     report["tokens"] = json!(tokens);
     fs::remove_file(data.join("operator-token")).expect("removed");
     fs::create_dir_all(formats()).expect("a directory");
@@ -309,7 +313,7 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
     if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
         make(&name.into_string().expect("a name")).await;
     }
-    for name in ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6"] {
+    for name in ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth"] {
         goes_on(name, version_of(name)).await;
     }
 }

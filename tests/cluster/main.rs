@@ -18,6 +18,8 @@ mod harness;
 mod identity;
 mod layout;
 mod leadership;
+mod limits;
+mod links;
 mod machine;
 mod many_items;
 mod monitoring;

@@ -48,7 +48,7 @@ fn needed(columns: &[&TextColumn]) -> usize {
 
 /// Renders a table. Columns that do not fit the terminal continue in another table below, which
 /// repeats the first column.
-pub(super) fn fit(mut whole: Table, terminal: Option<usize>) -> String {
+pub(in crate::cli) fn fit(mut whole: Table, terminal: Option<usize>) -> String {
     let count = whole.column_count();
     let columns: Vec<TextColumn> = (0..count).map(|index| TextColumn::of(&whole, index)).collect();
     let Some((key, rest)) = columns.split_first() else { return whole.to_string() };

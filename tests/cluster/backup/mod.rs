@@ -119,7 +119,7 @@ impl Job {
         Job { child: child.expect("the binary starts"), output }
     }
 
-    fn so_far(&mut self) -> Finished {
+    pub(crate) fn so_far(&mut self) -> Finished {
         let code = self.child.try_wait().expect("a child of ours").and_then(|it| it.code());
         let [stdout, stderr] =
             self.output.each_ref().map(|it| fs::read_to_string(it).expect("text"));

@@ -21,6 +21,7 @@ mod features;
 mod handover;
 mod leadership;
 mod lifecycle;
+mod links;
 mod loading;
 mod membership;
 mod quorum;

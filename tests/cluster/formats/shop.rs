@@ -89,13 +89,38 @@ pub(crate) async fn note_reads(fleet: &Fleet, rounds: u32, has_events: bool) -> 
             paths.push((format!("/v1/events?item={item}"), members));
         }
         for (path, members) in paths {
-            let (body, mut values) = (fleet.read(fleet.running()[0], &path).await.body, Map::new());
-            collect(&body, "", &Vec::from_iter(members.split(' ')), &mut values);
-            assert!(!values.is_empty(), "{path}: {body}");
-            reads.insert(path, values.into());
+            reads.insert(path.clone(), note(fleet, &path, &members).await);
         }
     }
     reads.into()
+}
+
+/// Reads a path, and returns the members with these names.
+async fn note(fleet: &Fleet, path: &str, members: &str) -> Value {
+    let (body, mut values) = (fleet.read(fleet.running()[0], path).await.body, Map::new());
+    collect(&body, "", &Vec::from_iter(members.split(' ')), &mut values);
+    assert!(!values.is_empty(), "{path}: {body}");
+    values.into()
+}
+
+/// Changes the limits and links an item, and adds their reads to `reads`.
+pub(super) async fn add_growth(fleet: &Fleet, round: u32, reads: &mut Map<String, Value>) {
+    let limits =
+        json!({"items_per_shard": 70_000 + round, "sold_retention_ms": 99_000_000_000_u64});
+    call("", "PUT /admin/v1/limits").json(limits).gets(200, fleet, 1).await;
+    fleet.put_units(&format!("linked-{round}"), 50).await;
+    let links = format!("/v1/items/linked-{round}/links");
+    let own = fleet.read(1, &links).await.body["stock_id"].clone();
+    for (peer, counter, units) in [(1, "sent", 20), (1, "accepted", 3), (2, "accepted", 0)] {
+        let put = call("", &format!("PUT {links}/{peer:016x}"));
+        put.json(json!({"stock_id": own, counter: units})).gets(200, fleet, 1).await;
+    }
+    for (path, members) in [
+        (links, "stock_id total peer sent accepted"),
+        ("/admin/v1/limits".to_owned(), "items_per_shard sold_retention_ms"),
+    ] {
+        reads.insert(path.clone(), note(fleet, &path, members).await);
+    }
 }
 
 /// Adds the members with these names to `values`, each under its JSON pointer.

@@ -1,0 +1,154 @@
+//! `holdfast link status`: one item's stock in every region, the units in transit, and the debts.
+
+use serde_json::{Value, json};
+
+use super::regions::LinkedRegions;
+use super::run::RoundReport;
+use crate::cli::CliError;
+use crate::cli::json::JsonFields;
+use crate::cli::output::format::{bar, counted};
+use crate::cli::output::{Console, advice, cell, escape_controls, table, width};
+use crate::client::CallError;
+use crate::server::ledger::link::ItemLinks;
+
+const FIGURES: [&str; 6] = ["free", "held", "sold", "total", "in_transit", "debt"];
+/// The width of the bar that shows a region's share of the free units.
+const BAR_COLUMNS: usize = 16;
+
+pub(in crate::cli) struct LinkSurvey<'a> {
+    regions: &'a LinkedRegions,
+    item: &'a str,
+    answers: Vec<Result<ItemLinks, CallError>>,
+    /// An earlier read. A peer's `accepted` proves a debt only if it was read before the donor.
+    earlier: Vec<ItemLinks>,
+}
+
+impl<'a> LinkSurvey<'a> {
+    pub(in crate::cli) async fn read(regions: &'a LinkedRegions, item: &'a str) -> LinkSurvey<'a> {
+        let mut answers = regions.read(item).await;
+        let earlier: Vec<_> = answers.iter().flatten().cloned().collect();
+        if earlier.iter().any(|own| earlier.iter().any(|peer| own.owed_to(peer) > 0)) {
+            answers = regions.read(item).await;
+        }
+        LinkSurvey { regions, item, answers, earlier }
+    }
+
+    /// Describes a round in which a region failed, without waiting for that region again.
+    pub(super) fn after_failure(
+        regions: &'a LinkedRegions,
+        item: &'a str,
+        report: RoundReport,
+    ) -> LinkSurvey<'a> {
+        let changed = || CallError::Unavailable("its stock kept changing".to_owned());
+        let answers = report.round.regions().iter().cloned().zip(report.failures);
+        let answers = answers.map(|(links, failure)| links.ok_or(failure.unwrap_or_else(changed)));
+        LinkSurvey { regions, item, answers: answers.collect(), earlier: Vec::new() }
+    }
+
+    fn known(&self) -> impl Iterator<Item = (&str, &ItemLinks)> {
+        let answers = self.answers.iter().enumerate();
+        answers.filter_map(|(at, links)| Some((self.regions.name(at), links.as_ref().ok()?)))
+    }
+
+    fn debt_of(&self, own: &ItemLinks) -> u64 {
+        self.earlier.iter().map(|peer| own.owed_to(peer)).sum()
+    }
+
+    /// Describes each region's debt, and how to pay it.
+    pub(super) fn debts(&self) -> Vec<String> {
+        let describe = |(region, own): (&str, &ItemLinks)| {
+            let units = Some(self.debt_of(own)).filter(|units| *units > 0)?;
+            Some(escape_controls(&format!(
+                "{} in {region} owes {}: other regions have accepted more than it remembers \
+                 sending. Keep it paused. `holdfast link run --once` pays from its free units, and \
+                 `holdfast link move` can bring it more",
+                self.item,
+                counted(units as usize, "unit")
+            )))
+        };
+        self.known().filter_map(describe).collect()
+    }
+
+    /// Describes the links to items that no region of the file has, if every region has answered.
+    fn unknown_peers(&self) -> Vec<String> {
+        let is_complete = self.answers.iter().all(Result::is_ok);
+        let links = self.known().flat_map(|(name, own)| own.links.iter().map(move |it| (name, it)));
+        let unknown = links.filter(|(_, link)| self.known().all(|it| it.1.stock_id != link.peer));
+        let describe = unknown.filter(|_| is_complete).map(|(region, link)| {
+            escape_controls(&format!(
+                "{} in {region} has sent {} and accepted {} on a link to {}: a deleted item, or a \
+                 region that the file lacks",
+                self.item, link.sent, link.accepted, link.peer
+            ))
+        });
+        describe.collect()
+    }
+
+    /// Returns each region's figures, and their sums over the regions that have answered.
+    pub(in crate::cli) fn to_json(&self) -> Value {
+        let region = |(at, answer): (usize, &Result<ItemLinks, CallError>)| {
+            let mut row = match answer {
+                Ok(own) => {
+                    let mut row = json!(own);
+                    let sent = self.known().map(|(_, peer)| own.in_transit_to(peer));
+                    row["in_transit"] = sent.sum::<u64>().into();
+                    row["debt"] = self.debt_of(own).into();
+                    row
+                }
+                Err(failure) => json!({"state": "unknown", "error": failure.to_string()}),
+            };
+            row["region"] = self.regions.name(at).into();
+            row
+        };
+        let regions: Vec<_> = self.answers.iter().enumerate().map(region).collect();
+        let mut all = json!({"item": self.item, "regions": regions});
+        for figure in FIGURES {
+            all[figure] = regions.iter().map(|row| row.count(figure)).sum::<u64>().into();
+        }
+        all
+    }
+}
+
+/// Draws the JSON of a survey.
+pub(in crate::cli) fn draw(survey: &Value) -> String {
+    let item = cell(&survey["item"]);
+    let mut table = table(&[&[&item, "state"], &FIGURES[..], &["share of free"]].concat());
+    for row in survey.list("regions") {
+        let cells = ["region", "state"].iter().chain(&FIGURES).map(|name| cell(&row[name]));
+        let share = row["free"].as_u64().map(|it| bar(it, survey.count("free"), BAR_COLUMNS));
+        table.add_row(cells.chain(share));
+    }
+    let sums = FIGURES.iter().map(|name| cell(&survey[name]));
+    table.add_row(["in all".to_owned(), String::new()].into_iter().chain(sums));
+    width::fit(table, width::of_terminal())
+}
+
+/// Prints the surveys. Fails with the first region that failed, or else with the debts.
+pub(super) fn report(console: Console, surveys: &[LinkSurvey<'_>]) -> Result<(), CliError> {
+    let items: Vec<_> = surveys.iter().map(LinkSurvey::to_json).collect();
+    let text = || items.iter().map(draw).collect::<Vec<_>>().join("\n");
+    console.report(&json!({ "items": items }), text);
+    surveys.iter().flat_map(LinkSurvey::unknown_peers).for_each(|note| console.message(&note));
+    let debts = surveys.iter().flat_map(LinkSurvey::debts).map(CliError::Attention);
+    let failures = surveys.iter().flat_map(|LinkSurvey { regions, item, answers, .. }| {
+        let failures =
+            answers.iter().enumerate().filter_map(|(at, it)| Some((at, it.as_ref().err()?)));
+        failures.map(|(at, failure)| failure_in(item, regions.name(at), failure))
+    });
+    let mut findings = failures.chain(debts);
+    let first = findings.next();
+    findings.for_each(|finding| console.message(&finding.to_string()));
+    first.map_or(Ok(()), Err)
+}
+
+/// Names the item and the region of a failed call, and keeps its exit code.
+pub(super) fn failure_in(item: &str, region: &str, failure: &CallError) -> CliError {
+    let message = |why: &str| escape_controls(&format!("{item} in {region}: {why}"));
+    match failure {
+        CallError::Refused(problem) => CliError::Broken(message(&advice::describe(problem))),
+        CallError::Invalid(why) => CliError::Usage(message(why)),
+        CallError::Unavailable(_) | CallError::Unknown { .. } => {
+            CliError::Unavailable(message(&failure.to_string()))
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! `holdfast link move`: one transfer, which a repetition with `--sent` cannot double.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::regions::LinkedRegions;
+use super::run::RoundReport;
+use super::survey::{self, LinkSurvey, failure_in};
+use crate::cli::output::format::listed;
+use crate::cli::parse::quantity;
+use crate::cli::{CliError, GlobalArgs};
+use crate::client::CallError;
+use crate::server::ledger::link::round::{LinkCall, LinkPurpose};
+use crate::server::ledger::link::{LinkCounter, LinkState};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct MoveArgs {
+    /// The TOML file of the regions.
+    #[arg(value_name = "FILE")]
+    regions: PathBuf,
+    /// The item.
+    item: String,
+    /// The region that gives the units.
+    #[arg(long, value_name = "REGION")]
+    from: String,
+    /// The region that gets them.
+    #[arg(long, value_name = "REGION")]
+    to: String,
+    /// The units to move.
+    #[arg(long, value_name = "UNITS", value_parser = quantity, required_unless_present = "sent")]
+    quantity: Option<u64>,
+    /// Move until so many units have been sent in all. Safe to repeat.
+    #[arg(long, value_name = "UNITS", value_parser = quantity, conflicts_with = "quantity")]
+    sent: Option<u64>,
+}
+
+impl MoveArgs {
+    pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
+        let (console, item) = (global.console(), &self.item);
+        let pair = &self.pair(global)?;
+        let mut report = RoundReport::of(pair, item, None).await;
+        let call = self.call(pair, &report)?;
+        let (LinkCounter::Sent(sent) | LinkCounter::Accepted(sent)) = call.counter;
+        let again = format!("repeat it with --sent {sent} instead of a quantity");
+        console.message(&format!("moving {}; if this command fails, {again}", call.units));
+        let unfinished = |region: &str, failure| {
+            let why = failure_in(item, region, failure);
+            CliError::Unavailable(format!("{why}\nThe units may be on their way: {again}"))
+        };
+        match pair.call(item, call).await {
+            Ok(donor) => report.round.answered(call, Some(donor)),
+            Err(failure @ CallError::Unknown { .. }) => {
+                return Err(unfinished(&self.from, &failure));
+            }
+            Err(failure) => return Err(failure_in(item, &self.from, &failure)),
+        }
+        report.finish(pair, item).await;
+        let delivered = report.round.regions()[call.peer].as_ref();
+        if delivered.is_none_or(|receiver| receiver.with_peer(call.stock_id).accepted < sent) {
+            let changed = CallError::Unavailable("the item was created again".to_owned());
+            return Err(unfinished(
+                &self.to,
+                &report.failures.swap_remove(call.peer).unwrap_or(changed),
+            ));
+        }
+        let moved = LinkSurvey::read(pair, item).await.to_json();
+        console.report(&moved, || survey::draw(&moved));
+        Ok(())
+    }
+
+    /// Returns the donor and the receiver, in that order.
+    fn pair(&self, global: &GlobalArgs) -> Result<LinkedRegions, CliError> {
+        if self.from == self.to {
+            return Err(CliError::Usage("--from and --to must be different regions".to_owned()));
+        }
+        let LinkedRegions(all) = LinkedRegions::from_file(&self.regions, global)?;
+        let find = |name: &String| {
+            all.iter().find(|region| region.0 == *name).cloned().ok_or_else(|| {
+                let known = listed(all.iter().map(|(name, _)| name.escape_debug()));
+                CliError::file(&self.regions, format!("has no region {name:?}, only {known}"))
+            })
+        };
+        Ok(LinkedRegions(vec![find(&self.from)?, find(&self.to)?]))
+    }
+
+    /// Returns the call to the donor, once the pair has settled its earlier transfers.
+    fn call(&self, pair: &LinkedRegions, settled: &RoundReport) -> Result<LinkCall, CliError> {
+        let mut failures = settled.failures.iter().enumerate();
+        if let Some((at, failure)) = failures.find_map(|(at, it)| Some((at, it.as_ref()?))) {
+            return Err(failure_in(&self.item, pair.name(at), failure));
+        }
+        let [Some(donor), Some(receiver)] = settled.round.regions() else {
+            return Err(CliError::Unavailable("the stock changed meanwhile: try again".to_owned()));
+        };
+        let before = donor.with_peer(receiver.stock_id).sent;
+        let sent = self.sent.unwrap_or(before.saturating_add(self.quantity.unwrap_or(0)));
+        if receiver.state == LinkState::Closed && sent > before {
+            let MoveArgs { item, to, .. } = self;
+            return Err(CliError::Broken(format!(
+                "{item:?} is closed in {to:?}: nothing was moved"
+            )));
+        }
+        Ok(LinkCall {
+            purpose: LinkPurpose::Level,
+            region: 0,
+            stock_id: donor.stock_id,
+            peer: 1,
+            peer_id: receiver.stock_id,
+            counter: LinkCounter::Sent(sent),
+            units: sent.saturating_sub(before),
+        })
+    }
+}
