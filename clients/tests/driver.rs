@@ -1,5 +1,7 @@
 //! Makes the calls of a job (JSON on stdin) at once with the Rust client; prints the results.
 
+mod catalogue;
+
 use std::error::Error;
 use std::time::Duration;
 
@@ -24,7 +26,11 @@ struct Job {
 struct Call {
     call: String,
     /// A name, an id or a path; a list of names for `stock`; a row for a count or an allowance.
+    #[serde(default)]
     target: Value,
+    /// The second argument of a call of the catalogue.
+    #[serde(default)]
+    value: Value,
     /// The units on hand, or the allowance.
     #[serde(default)]
     units: i64,
@@ -57,7 +63,17 @@ struct Options {
     shipped: Option<u64>,
     allowance: Option<i64>,
     reason: Option<String>,
-    state: Option<HoldState>,
+    state: Value,
+    if_match: Option<u64>,
+    revision: u64,
+    region: Option<String>,
+    prefix: Option<String>,
+    after: Option<String>,
+    item: Option<String>,
+    types: Vec<String>,
+    follow: Option<bool>,
+    /// The number of events after which the driver stops.
+    take: Option<usize>,
 }
 
 #[derive(Deserialize)]
@@ -123,10 +139,11 @@ async fn run(client: &Client, call: &Call) -> Value {
             let items = Vec::<String>::deserialize(&call.target).expect("the target lists items");
             client.stock(items).await.map_or_else(failed, |rows| json!(rows))
         }
-        "holds_of" => match client.holds_of(call.name(), call.options.state).await {
-            Ok(holds) => holds.iter().map(listed).collect(),
-            Err(error) => failed(error),
-        },
+        "holds_of" => {
+            let state = Option::<HoldState>::deserialize(&call.options.state).expect("a state");
+            let holds = client.holds_of(call.name(), state).await;
+            holds.map_or_else(failed, |holds| holds.iter().map(listed).collect())
+        }
         "count" => count(client, call, StockReport::on_hand(call.units)).await,
         "set_allowance" => count(client, call, StockReport::allowance(call.units)).await,
         "ship" => changed(client.ship(call.name(), call.options.shipped, client.deadline()).await),
@@ -141,7 +158,9 @@ async fn run(client: &Client, call: &Call) -> Value {
             let step = Step::Confirm { quantity: None, reacquire, reference: None };
             change(client, call, step).await
         }
-        other => json!({"outcome": "invalid", "detail": format!("unknown call `{other}`")}),
+        other => Box::pin(catalogue::run(client, call)).await.unwrap_or_else(
+            || json!({"outcome": "invalid", "detail": format!("unknown call `{other}`")}),
+        ),
     }
 }
 

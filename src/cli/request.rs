@@ -70,10 +70,7 @@ pub(super) async fn edit(
 
 /// Reads a resource. Returns `None` if it does not exist.
 pub(super) async fn find(client: &Client, path: &str) -> Result<Option<Value>, CallError> {
-    match client.get(path).await {
-        Err(CallError::Refused(problem)) if problem.slug == "not-found" => Ok(None),
-        found => Ok(Some(found?.body)),
-    }
+    client.find(path).await
 }
 
 pub(super) fn item_path(item: &str, tail: &str) -> String {

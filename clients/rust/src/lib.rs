@@ -26,3 +26,8 @@ pub mod tls;
 pub use client::*;
 #[doc(inline)]
 pub use runtime::{Instant, now};
+
+/// Compiles the examples of the README.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,4 +1,4 @@
-//! Builds request paths and bodies.
+//! Builds request paths and bodies, and the error for an answer that cannot be read.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -24,6 +24,26 @@ pub fn path_segment(text: &str) -> String {
     }
     // URL normalisation would treat `.` and `..` as relative path steps.
     if encoded == "." || encoded == ".." { encoded.replace('.', "%2E") } else { encoded }
+}
+
+/// Returns the path of one of the `items` or `holds`.
+pub(super) fn resource(collection: &str, name: &str) -> Result<String, CallError> {
+    if name.is_empty() {
+        let message = format!("the name or id after /v1/{collection}/ must not be empty");
+        return Err(CallError::Invalid(message));
+    }
+    Ok(format!("/v1/{collection}/{}", path_segment(name)))
+}
+
+/// Returns `&name=value` for each parameter that has a value.
+pub(super) fn query_of(parameters: &[(&str, Option<&str>)]) -> String {
+    let given = parameters.iter().filter_map(|(name, value)| Some((name, path_segment((*value)?))));
+    given.flat_map(|(name, value)| [format!("&{name}="), value]).collect()
+}
+
+/// Returns the error for an answer that is not `expected`, such as `a hold`.
+pub(super) fn not_a(expected: &str, cause: impl std::fmt::Display) -> CallError {
+    CallError::Invalid(format!("the answer is not {expected}: {cause}"))
 }
 
 pub(super) fn to_json<T: Serialize + ?Sized>(body: &T) -> Result<Bytes, CallError> {

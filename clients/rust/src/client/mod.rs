@@ -15,22 +15,27 @@
 //! Requests go through a [`Transport`]: [`Tcp`], or a substitute in tests.
 
 mod addresses;
+mod adjustments;
 mod backoff;
 mod batcher;
-mod buyer;
 mod changes;
 #[doc(hidden)]
 pub mod connector;
 mod credentials;
 mod download;
 mod encoding;
+mod events;
 mod finite;
 mod holds;
+mod items;
+mod listing;
+mod lookup;
 mod orders;
 mod problem;
 mod request;
 mod retry;
 mod returned;
+mod sections;
 mod stock;
 mod transport;
 mod waiting;
@@ -45,7 +50,7 @@ use serde_json::Value;
 
 #[doc(hidden)]
 pub use addresses::is_https;
-pub use buyer::ListedHold;
+pub use adjustments::{AdjustOptions, Adjusted};
 #[doc(hidden)]
 pub use changes::ChangeCall;
 pub use changes::ReturnOrder;
@@ -53,18 +58,23 @@ pub use credentials::Credentials;
 #[doc(hidden)]
 pub use download::Download;
 pub use encoding::path_segment;
+pub use events::{Event, EventPage, EventQuery, Events};
 pub use holds::{Changed, Placing, Step, Voiding};
 #[doc(hidden)]
 pub use holds::{PlaceCall, RawHold};
+pub use items::{BundlePart, DrawSource, ItemDefinition, ItemInfo, WaitingList};
+pub use listing::Listing;
+pub use lookup::{HoldFilter, ListedHold};
 pub use orders::{HoldDetails, HoldOrder, LineDetails, OrderLine, Selection, SoldUnits};
 pub use problem::{Problem, WAS_REMOVED};
 #[doc(hidden)]
 pub use returned::is_cart;
+pub use sections::{RowPlace, Section, SectionRow, UnitState};
 pub use stock::{Counted, StockReport};
 pub use transport::{Failure, Incoming, Outgoing, Tcp, Transport};
 pub use waiting::{Joining, WaitingHold};
 
-pub use crate::api::{Hold, HoldState, PlaceHold as NewHold, StockRow};
+pub use crate::api::{Hold, HoldState, ItemAdjustment, PlaceHold as NewHold, StockRow};
 
 use crate::runtime::{Instant, now};
 use addresses::NodeAddresses;
@@ -287,6 +297,16 @@ impl Client {
         let request = ClientRequest::new(Method::GET, path, None, Bytes::new());
         let deadline = self.deadline() + request.wait();
         self.execute(request, deadline).await
+    }
+
+    /// As [`Client::get`], and returns `None` if a node says that the resource does not exist. A
+    /// proxy's own 404 is an error.
+    #[doc(hidden)]
+    pub async fn find(&self, path: &str) -> Result<Option<Value>, CallError> {
+        match self.get(path).await {
+            Err(CallError::Refused(problem)) if problem.slug == "not-found" => Ok(None),
+            found => Ok(Some(found?.body)),
+        }
     }
 
     /// As [`Client::get`], and also returns the temporary problem on which the attempts ran out.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::holds::{PlaceCall, RawHold};
 use super::{ChangeCall, Changed, Client, Hold, Placing, Step};
+use crate::api::Timestamp;
 use crate::runtime::Instant;
 
 /// The units to take from one item.
@@ -213,6 +214,18 @@ pub struct HoldDetails {
     /// The indexes of the lines that have kept units after a return, such as shipped ones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stayed_sold: Vec<usize>,
+    /// Whether the hold is a cart that does not have all its lines yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub gathering: bool,
+    /// The time at which a hold that waited got its units.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offered_at: Option<Timestamp>,
+    /// The reference of the confirm that sold the hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirm_reference: Option<String>,
+    /// The reason of the release that ended the hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release_reason: Option<String>,
 }
 
 fn is_zero<T: Default + PartialEq>(count: &T) -> bool {

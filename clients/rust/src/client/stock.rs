@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use http::Method;
 use serde::{Deserialize, Serialize};
 
-use super::request::ClientRequest;
-use super::{CallError, Client, Problem, StockRow, judge, path_segment, to_json};
+use super::adjustments::adjustment;
+use super::encoding::not_a;
+use super::{CallError, Client, Listing, StockRow, path_segment};
 use crate::runtime::Instant;
 
 /// The most items that one read of `/v1/stock` may name.
@@ -105,11 +105,17 @@ impl Client {
         let mut rows = BTreeMap::new();
         for query in queries(items)? {
             let body = self.get(&format!("/v1/stock?{query}")).await?.body;
-            let page: StockRows = serde_json::from_value(body)
-                .map_err(|e| CallError::Invalid(format!("the answer is not a stock list: {e}")))?;
+            let page: StockRows =
+                serde_json::from_value(body).map_err(|e| not_a("a stock list", e))?;
             rows.extend(page.items.into_iter().map(|row| (row.item.clone(), row)));
         }
         Ok(rows)
+    }
+
+    /// Lists the figures of the items whose names begin with `prefix`, or of all, by name.
+    pub fn list_stock(&self, prefix: Option<&str>) -> Listing<StockRow> {
+        let filters = [("prefix", prefix.filter(|prefix| !prefix.is_empty()))];
+        self.listing("/v1/stock", &filters, "items", serde_json::from_value)
     }
 
     /// Records a count or an allowance under `key`. Needs schema version 6.
@@ -123,8 +129,10 @@ impl Client {
     /// # async fn stock_take(client: &Client) -> Result<(), CallError> {
     /// for (item, row) in client.stock(["mug", "cup"]).await? {
     ///     let report = StockReport::on_hand(ask_the_warehouse(&item).await);
-    ///     let counted = client.count(&row, &report, &client.fresh_key(),
-    ///     client.deadline()).await?; println!("{item} is {} short", counted.short); }
+    ///     let key = client.fresh_key();
+    ///     let counted = client.count(&row, &report, &key, client.deadline()).await?;
+    ///     println!("{item} is {} short", counted.short);
+    /// }
     /// # Ok(())
     /// # }
     /// ```
@@ -139,16 +147,11 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Counted, CallError> {
-        let path = format!("/v1/items/{}/adjustments", path_segment(&row.item));
-        let body = to_json(&ReportBody { report, shipped: report.on_hand.and(Some(row.shipped)) })?;
-        let request = ClientRequest::new(Method::POST, &path, Some(key), body);
-        let request = ClientRequest { if_match: Some(row.revision), ..request };
-        let outcome = self.retry(&request, deadline).await;
-        // A revision never comes back.
-        let settles = |problem: &Problem| problem.settles() || problem.slug == "revision-mismatch";
-        let answer = judge(request, outcome, settles)?;
-        let counted: Counted = serde_json::from_value(answer.body)
-            .map_err(|e| CallError::Invalid(format!("the answer is not a counted item: {e}")))?;
+        let body = ReportBody { report, shipped: report.on_hand.and(Some(row.shipped)) };
+        let request = adjustment(&row.item, &body, key, Some(row.revision))?;
+        let answer = self.send_adjustment(request, false, deadline).await?;
+        let counted: Counted =
+            serde_json::from_value(answer.body).map_err(|e| not_a("a counted item", e))?;
         Ok(Counted { replayed: answer.replayed, ..counted })
     }
 }

@@ -1,0 +1,152 @@
+//! Changes an item's total, and lists those changes.
+
+use http::Method;
+use serde::{Deserialize, Serialize};
+
+use super::encoding::{not_a, resource};
+use super::request::ClientRequest;
+use super::{Answered, CallError, Client, Listing, Problem, judge, path_segment, to_json};
+use crate::api::{AdjustItem, ItemAdjustment};
+use crate::runtime::Instant;
+
+/// The reason and the other options of a change of a total.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AdjustOptions {
+    /// The reason to record, at most 256 bytes. [`Client::adjust`] requires one.
+    pub reason: Option<String>,
+    /// The region whose quota changes with the total; only for [`Client::adjust`].
+    pub region: Option<String>,
+    /// Whether an earlier call with this key had an unknown outcome. A failure is then `Unknown`
+    /// too, unless it rules out that call as well.
+    pub again: bool,
+}
+
+impl AdjustOptions {
+    /// Gives the reason that the item's list of adjustments shows.
+    pub fn because(reason: impl Into<String>) -> AdjustOptions {
+        AdjustOptions { reason: Some(reason.into()), ..AdjustOptions::default() }
+    }
+
+    /// Changes this region's quota with the total.
+    #[must_use]
+    pub fn in_region(self, region: impl Into<String>) -> AdjustOptions {
+        AdjustOptions { region: Some(region.into()), ..self }
+    }
+
+    /// Marks the call as the repetition of one whose outcome is unknown.
+    #[must_use]
+    pub fn again(self) -> AdjustOptions {
+        AdjustOptions { again: true, ..self }
+    }
+
+    fn body(&self) -> AdjustItem {
+        let (region, reason) = (self.region.clone(), self.reason.clone());
+        AdjustItem { delta: None, set_total: None, region, reason }
+    }
+}
+
+/// An item after a change of its total.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Adjusted {
+    /// The item.
+    pub item: String,
+    /// The item's total now.
+    pub total: u64,
+    /// The item's revision now.
+    pub revision: u64,
+    /// Whether the response replays an earlier one.
+    #[serde(default)]
+    pub replayed: bool,
+}
+
+impl Client {
+    /// Adds `delta` units to an item's total, or removes them, once for each `key`.
+    ///
+    /// ```no_run
+    /// use holdfast_client::{AdjustOptions, CallError, Client};
+    ///
+    /// # async fn receive(client: &Client) -> Result<(), CallError> {
+    /// let why = AdjustOptions::because("delivery 4711");
+    /// let mug = client.adjust("mug", 24, &why, "delivery-4711", client.deadline()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::send`]. After `Unknown`, repeat the call with [`AdjustOptions::again`].
+    pub async fn adjust(
+        &self,
+        item: &str,
+        delta: i64,
+        options: &AdjustOptions,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Adjusted, CallError> {
+        let body = AdjustItem { delta: Some(delta), ..options.body() };
+        let request = adjustment(item, &body, key, None)?;
+        adjusted(self.send_adjustment(request, options.again, deadline).await?)
+    }
+
+    /// Sets an item's total, which includes its sold units, if the item still has `revision`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::adjust`]. After `revision-mismatch`, read the item again.
+    pub async fn set_total(
+        &self,
+        item: &str,
+        total: u64,
+        revision: u64,
+        options: &AdjustOptions,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Adjusted, CallError> {
+        let body = AdjustItem { set_total: Some(total), ..options.body() };
+        let request = adjustment(item, &body, key, Some(revision))?;
+        adjusted(self.send_adjustment(request, options.again, deadline).await?)
+    }
+
+    /// Lists an item's adjustments and counts, newest first.
+    pub fn list_adjustments(&self, item: &str) -> Listing<ItemAdjustment> {
+        let route = format!("/v1/items/{}/adjustments", path_segment(item));
+        self.listing(&route, &[], "adjustments", serde_json::from_value)
+    }
+
+    /// Sends an adjustment or a count. `again` is true if an earlier call may still take effect.
+    pub(super) async fn send_adjustment(
+        &self,
+        request: ClientRequest,
+        again: bool,
+        deadline: Instant,
+    ) -> Result<Answered, CallError> {
+        let mut outcome = self.retry(&request, deadline).await;
+        outcome.unanswered |= again;
+        let key = request.key.clone();
+        // A revision never comes back.
+        let settles = |problem: &Problem| problem.settles() || problem.slug == "revision-mismatch";
+        match judge(request, outcome, settles) {
+            Err(CallError::Unavailable(last)) if again => Err(CallError::Unknown { key, last }),
+            result => result,
+        }
+    }
+}
+
+/// Builds the request of an adjustment or a count.
+pub(super) fn adjustment(
+    item: &str,
+    body: &impl Serialize,
+    key: &str,
+    if_match: Option<u64>,
+) -> Result<ClientRequest, CallError> {
+    let path = format!("{}/adjustments", resource("items", item)?);
+    let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(body)?);
+    Ok(ClientRequest { if_match, ..request })
+}
+
+fn adjusted(answer: Answered) -> Result<Adjusted, CallError> {
+    let item: Adjusted = serde_json::from_value(answer.body).map_err(|e| not_a("an item", e))?;
+    Ok(Adjusted { replayed: answer.replayed, ..item })
+}

@@ -1,0 +1,95 @@
+//! The driver's calls about items, sections, lists and events.
+
+use holdfast::client::{
+    AdjustOptions, Adjusted, CallError, Client, EventQuery, HoldFilter, HoldState, ItemDefinition,
+    Section,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{Call, Options, failed};
+
+/// Makes the call. Returns `None` if it is none of these.
+pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
+    let (name, options, until) = (call.name(), &call.options, client.deadline());
+    Some(match call.call.as_str() {
+        "get_hold" => typed(client.get_hold(name).await),
+        "get_item" => typed(client.get_item(name).await),
+        "put_item" => {
+            let definition = ItemDefinition::deserialize(&call.value).expect("a definition");
+            typed(client.put_item(name, &definition, options.if_match, until).await)
+        }
+        "pause_item" => typed(client.pause_item(name, until).await),
+        "resume_item" => typed(client.resume_item(name, until).await),
+        "close_item" => typed(client.close_item(name, until).await),
+        "delete_item" => typed(client.delete_item(name, until).await),
+        "adjust" | "set_total" => adjust(client, call).await.map_or_else(failed, |adjusted| {
+            let mut result = json!(adjusted);
+            result["outcome"] = json!("adjusted");
+            result
+        }),
+        "put_section" => {
+            let section = Section::deserialize(&call.value).expect("a section");
+            typed(client.put_section(name, &section, options.if_match, until).await)
+        }
+        "sections" => typed(client.sections(name).await),
+        "units" => typed(client.units(name).await),
+        "list_items" => typed(client.list_items().collect().await),
+        "list_stock" => typed(client.list_stock(options.prefix.as_deref()).collect().await),
+        "list_holds" => typed(client.list_holds(name, &filter(options)).collect().await),
+        "list_adjustments" => {
+            let stream = client.list_adjustments(name).into_stream();
+            typed(futures_util::TryStreamExt::try_collect::<Vec<_>>(stream).await)
+        }
+        "events" => typed(events(client, options).await),
+        _ => return None,
+    })
+}
+
+fn typed(result: Result<impl Serialize, CallError>) -> Value {
+    let reason = match result {
+        Ok(value) => return json!(value),
+        Err(CallError::Refused(problem)) => problem.slug,
+        Err(CallError::Unavailable(_)) => "unavailable".to_owned(),
+        Err(CallError::Unknown { .. }) => "outcome-unknown".to_owned(),
+        Err(CallError::Invalid(detail)) => detail,
+    };
+    json!({"outcome": "error", "reason": reason})
+}
+
+fn filter(options: &Options) -> HoldFilter {
+    let filter = if options.state == "waiting" {
+        HoldFilter::default().waiting()
+    } else {
+        let state = Option::<HoldState>::deserialize(&options.state).expect("a state");
+        state.into_iter().fold(HoldFilter::default(), HoldFilter::in_state)
+    };
+    if options.buyer.is_empty() { filter } else { filter.of_buyer(&options.buyer) }
+}
+
+async fn adjust(client: &Client, call: &Call) -> Result<Adjusted, CallError> {
+    let (item, given, until) = (call.name(), &call.options, client.deadline());
+    let options = given.reason.as_ref().map(AdjustOptions::because).unwrap_or_default();
+    let options = given.region.iter().fold(options, AdjustOptions::in_region);
+    let options = if given.again { options.again() } else { options };
+    if call.call == "adjust" {
+        let delta = call.value.as_i64().expect("a delta");
+        return client.adjust(item, delta, &options, &given.key, until).await;
+    }
+    let total = call.value.as_u64().expect("a total");
+    client.set_total(item, total, given.revision, &options, &given.key, until).await
+}
+
+async fn events(client: &Client, options: &Options) -> Result<Value, CallError> {
+    let query = EventQuery::default().of_types(&options.types);
+    let query = options.after.iter().fold(query, EventQuery::after);
+    let query = options.item.iter().fold(query, EventQuery::of_item);
+    let query = if options.follow == Some(false) { query.without_following() } else { query };
+    let (mut reader, mut events) = (client.events(query), Vec::new());
+    while options.take != Some(events.len())
+        && let Some(event) = reader.next().await?
+    {
+        events.push(event);
+    }
+    Ok(json!({"events": events, "cursor": reader.cursor()}))
+}
