@@ -294,7 +294,8 @@ keys! {
         log_bytes: u64 = 128 * MIB, integer(64 * KIB, 64 * GIB);
         /// Commands since the last checkpoint.
         commands: u64 = 1_000_000, integer(100, 1_000_000_000);
-        /// Time since the last checkpoint, if anything has changed.
+        /// Time since the last checkpoint, if anything has changed. A shard with over 16 MiB of
+        /// pages also waits 50 times as long as its last checkpoint took.
         interval_ms: u64 = 30_000, integer(100, DAY_MS);
         /// The number of pages encoded between two log entries. Keep it within a millisecond of
         /// work.

@@ -6,6 +6,11 @@
 //! All shards of a node share one log, and a segment is deleted only when no shard needs it. A
 //! quiet shard therefore makes checkpoints too, until both cover its whole log. Entries that only
 //! advance ledger time cause no further checkpoint until they pin a segment.
+//!
+//! A checkpoint writes only the changed pages, but it hashes its whole database twice: before sled
+//! may open it, and for the new seal (`storage/pages/seal.rs`). A timed checkpoint of a large shard
+//! therefore waits in proportion to the duration of the last one. Volume, which bounds the replay,
+//! never waits, nor does a shard that keeps old segments.
 
 use std::time::Duration;
 
@@ -20,6 +25,14 @@ use crate::server::runtime::{self, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The delay after a failed checkpoint.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// A timed checkpoint waits this many times as long as the last one took: 2 % of a shard's time.
+const REST_FACTOR: u32 = 50;
+/// The size of a shard's pages from which it rests, in bytes. Below it a checkpoint is cheap, and
+/// its duration shows only how busy the machine was.
+const LARGE_PAGE_BYTES: u64 = 16 << 20;
+/// The most log segments that a resting shard may keep: the active one and the one before it.
+const SEGMENTS_KEPT_MAX: usize = 2;
 
 /// The number of parts into which the first period is divided.
 const PARTS: u32 = 1_000;
@@ -42,8 +55,12 @@ pub(crate) struct CheckpointSchedule {
     stop: watch::Receiver<bool>,
     /// The volume applied, in commands and bytes, at which the next checkpoint is due.
     due: (u64, u64),
-    /// The latest time for the next checkpoint.
+    /// The end of the configured interval.
     due_at: Instant,
+    /// The end of the rest after the last checkpoint.
+    rested_at: Instant,
+    /// [`LARGE_PAGE_BYTES`], except in tests.
+    large_page_bytes: u64,
     retry_at: Instant,
 }
 
@@ -61,7 +78,16 @@ impl CheckpointSchedule {
         };
         let due = (of(config.checkpoint_commands), of(config.checkpoint_log_bytes));
         let due_at = now + config.checkpoint_every / PARTS * part;
-        CheckpointSchedule { group, config, stop, due, due_at, retry_at: now }
+        CheckpointSchedule {
+            group,
+            config,
+            stop,
+            due,
+            due_at,
+            rested_at: now,
+            large_page_bytes: LARGE_PAGE_BYTES,
+            retry_at: now,
+        }
     }
 
     /// Makes checkpoints until the node stops. A running checkpoint is completed first.
@@ -72,7 +98,7 @@ impl CheckpointSchedule {
         }
     }
 
-    /// Makes a checkpoint if one is due: by volume, or by time unless the shard is idle.
+    /// Makes a checkpoint if one is due: by volume, or by time unless the shard is idle or rests.
     async fn poll(&mut self, now: Instant) {
         if now < self.retry_at {
             return;
@@ -82,14 +108,18 @@ impl CheckpointSchedule {
         if !has_grown && now < self.due_at {
             return;
         }
-        if has_grown || self.group.gains_from_checkpoint() {
-            self.checkpoint((commands, bytes)).await;
-        } else {
+        if !has_grown && !self.group.gains_from_checkpoint() {
             self.purge().await;
+        } else if has_grown
+            || now >= self.rested_at
+            || self.group.segments_kept() > SEGMENTS_KEPT_MAX
+        {
+            self.checkpoint((commands, bytes)).await;
         }
     }
 
     async fn checkpoint(&mut self, volume: (u64, u64)) {
+        let began = runtime::now();
         match self.group.regular_checkpoint().await {
             Ok(position) => {
                 let (commands, bytes) = volume;
@@ -97,8 +127,11 @@ impl CheckpointSchedule {
                     commands.saturating_add(self.config.checkpoint_commands),
                     bytes.saturating_add(self.config.checkpoint_log_bytes),
                 );
-                self.due_at = runtime::now() + self.config.checkpoint_every;
-                tracing::debug!(shard = %self.group.shard(), index = %position.index, "checkpoint");
+                let now = runtime::now();
+                let (took, shard) = (now - began, self.group.shard());
+                self.due_at = now + self.config.checkpoint_every;
+                self.rested_at = if self.is_large() { now + took * REST_FACTOR } else { now };
+                tracing::debug!(%shard, index = %position.index, ?took, "checkpoint");
             }
             Err(_) if *self.stop.borrow() => {}
             Err(error) => {
@@ -106,6 +139,11 @@ impl CheckpointSchedule {
                 tracing::warn!(shard = %self.group.shard(), %error, "checkpoint failed");
             }
         }
+    }
+
+    fn is_large(&self) -> bool {
+        let current = self.group.checkpoints().current();
+        current.is_some_and(|(_, header)| header.page_bytes >= self.large_page_bytes)
     }
 
     /// Completes a purge that stopped early because a member was receiving a checkpoint, or because
@@ -220,6 +258,50 @@ mod tests {
             assert_eq!(busy.frames_of_node(), frames, "nothing more is written");
             group.shutdown().await;
             opened.close().await;
+        });
+    }
+
+    #[test]
+    fn large_shard_rests_unless_it_has_grown_or_keeps_old_segments() {
+        run(async {
+            let alone = Alone::start().await;
+            let config = MaintenanceConfig {
+                checkpoint_log_bytes: u64::MAX,
+                checkpoint_commands: u64::MAX,
+                checkpoint_every: Duration::ZERO,
+                compare_every: Duration::ZERO,
+                prefer_every: Duration::ZERO,
+                own: NodeId(1),
+            };
+            let (_stop, stopped) = watch::channel(false);
+            let mut schedule = CheckpointSchedule::new(alone.group.clone(), config, stopped);
+            let mut items = 0;
+            let mut checkpoints_at = async |schedule: &mut CheckpointSchedule, now| {
+                items += 1;
+                alone.apply(&[define(item(items), 10)]).await;
+                schedule.poll(now).await;
+                alone.group.checkpoints().current().map_or(0, |(_, header)| header.sequence)
+            };
+            for made in 1..=2 {
+                let due = schedule.due_at;
+                assert_eq!(checkpoints_at(&mut schedule, due).await, made, "it is small");
+            }
+
+            schedule.large_page_bytes = 0;
+            let due = schedule.due_at;
+            assert_eq!(checkpoints_at(&mut schedule, due).await, 3);
+            let (due, rested) = (schedule.due_at, schedule.rested_at);
+            assert_eq!(checkpoints_at(&mut schedule, due).await, 3, "it rests");
+            assert_eq!(checkpoints_at(&mut schedule, rested).await, 4, "it has rested");
+
+            schedule.due.0 = alone.group.replica().volume().0 + 2;
+            let due = schedule.due_at;
+            assert_eq!(checkpoints_at(&mut schedule, due).await, 4);
+            assert_eq!(checkpoints_at(&mut schedule, due).await, 5, "volume does not wait");
+
+            write_and_purge(&alone.log.shard(ShardId(1)), 8).await;
+            let due = schedule.due_at;
+            assert_eq!(checkpoints_at(&mut schedule, due).await, 6, "it keeps the log");
         });
     }
 

@@ -46,6 +46,11 @@ impl Group {
             || applied > covered.map(|at| at.saturating_add(IDLE_ENTRIES_MAX))
             || (applied > covered && self.context.log.segments_of_node() > 1)
     }
+
+    /// Returns the number of segments of the node's log that this shard keeps from deletion.
+    pub(crate) fn segments_kept(&self) -> usize {
+        self.context.log.segments_kept()
+    }
 }
 
 /// Allows one checkpoint writer at a time, and counts waiters so that the writer can skip its

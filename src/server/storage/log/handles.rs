@@ -143,6 +143,13 @@ impl ShardLog {
         self.shared.files.lock().len()
     }
 
+    /// Returns the number of segments that the node keeps for this shard: the one with its oldest
+    /// entry, and all later ones.
+    pub(crate) fn segments_kept(&self) -> usize {
+        let oldest = self.index.lock().oldest_segment();
+        oldest.map_or(0, |oldest| self.shared.files.lock().range(oldest..).count())
+    }
+
     /// Returns the latest vote, which may not yet be durable.
     pub fn vote(&self) -> Option<Bytes> {
         self.index.lock().state().vote

@@ -98,6 +98,11 @@ impl ShardIndex {
         self.first - self.live_from
     }
 
+    /// Returns the segment of the oldest entry that is not purged, once that entry is synced.
+    pub(super) fn oldest_segment(&self) -> Option<u64> {
+        Some(self.slots.front()?.location?.segment)
+    }
+
     fn next(&self) -> u64 {
         self.first + self.slots.len() as u64
     }
