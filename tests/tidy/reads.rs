@@ -6,7 +6,7 @@ use super::{Source, assert_none};
 /// The file that compares the reads.
 const COMPARED_IN: &str = "src/server/ledger/tests/twins/reads.rs";
 /// These read only the settings, count since the load, or serve only tests.
-const EXCUSED: [&str; 3] = ["key_names", "placed_in_runs", "mark_for_test"];
+const EXCUSED: [&str; 4] = ["key_names", "placed_in_runs", "spread_changes", "mark_for_test"];
 
 /// Other rooms, such as `compat`, can only wrap the ledger's own reads.
 fn uncompared(file: &Source, compared: &Source) -> Vec<String> {

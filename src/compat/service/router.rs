@@ -49,7 +49,10 @@ impl Service {
 
     /// Caches the layouts of up to `steps` items and returns the next cursor.
     pub fn learn_some(&self, shard: ShardId, from: ItemCursor, steps: usize) -> ItemCursor {
-        self.router.scan_layouts(shard, from, steps)
+        let Some(handle) = self.router.shard(shard) else { return from };
+        let (items, next) = handle.replica().read().ledger.spread_from(from, steps);
+        items.into_iter().for_each(|(item, _)| self.router.learn_locally(item));
+        next
     }
 
     /// Submits a command to a shard on this node, without forwarding.

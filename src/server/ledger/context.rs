@@ -14,6 +14,7 @@ use super::key::hashes::SlotHasher;
 use super::page::digest::DigestSum;
 use super::page::dirty::DirtyPages;
 use super::page::{NAME_BYTES, PageId};
+use super::spread_changes::SpreadChanges;
 use super::totals::RunningTotals;
 use super::waiting::WaitLists;
 use super::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
@@ -30,6 +31,7 @@ pub(super) struct LedgerContext {
     pub(super) pages: DirtyPages,
     pub(super) digest: DigestSum,
     pub(super) totals: RunningTotals,
+    pub(super) spread_changes: SpreadChanges,
     /// Buckets by the earliest deadline of a live hold.
     pub(super) due: BTreeSet<(u64, BucketRef)>,
     /// Buckets by the time at which their oldest records reach the end of their retention.
@@ -83,6 +85,7 @@ impl LedgerContext {
             pages: DirtyPages::new(),
             digest: DigestSum::default(),
             totals: RunningTotals::default(),
+            spread_changes: SpreadChanges::default(),
             due: BTreeSet::new(),
             forget: BTreeSet::new(),
             carts: CartIndex::default(),

@@ -57,6 +57,7 @@ mod schema;
 pub(crate) mod seats;
 mod shelf;
 mod slot;
+mod spread_changes;
 #[cfg(test)]
 pub(crate) mod tests;
 mod totals;
@@ -94,6 +95,7 @@ pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion};
 pub use shelf::ShelfFigures;
 pub(crate) use shelf::loans::ShelfLoan;
+pub(crate) use spread_changes::SpreadChanges;
 pub(crate) use waiting::rules::WaitingRules;
 pub(crate) use waiting::{HoldWait, WaitingFigures, WaitingTotals};
 

@@ -64,6 +64,14 @@ fn counted(bucket: &Bucket) -> [u64; 6] {
     all
 }
 
+impl Bucket {
+    /// Returns the held and sold units with which the bucket is currently counted.
+    pub(super) fn counted_given(&self) -> u64 {
+        let [held, sold, ..] = self.holds.totals_share.counters;
+        held.saturating_add(sold)
+    }
+}
+
 impl RunningTotals {
     /// Counts a bucket that was changed or loaded.
     pub(super) fn count_bucket(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
@@ -195,6 +203,7 @@ impl Ledger {
         if planted(Fault::SpreadListLost) {
             totals.spread.clear();
         }
+        self.context.spread_changes.note_loaded(&totals.spread);
     }
 
     /// Compares the sums with a recount. Skips large ledgers, to keep debug builds usable.

@@ -189,6 +189,10 @@ impl NodeApi for NodeHandle {
         self.0.running().map(|running| sync_seconds(&running))
     }
 
+    fn stock_visits(&self) -> u64 {
+        self.service().map_or(0, |service| service.exchange.visits())
+    }
+
     fn schema(&self) -> SchemaVersion {
         self.0.running().map(|own| own.service.coordinator.local_schema().0).unwrap_or_default()
     }

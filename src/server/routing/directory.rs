@@ -2,6 +2,8 @@
 //!
 //! An item with one bucket needs no entry: its name determines its home shard. A stale entry is
 //! safe, because the wrong shard answers `not-owner` and the router then fetches the layout again.
+//!
+//! The layout of a living item is never evicted, so the cache grows with the spread items.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,11 +12,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::RwLock;
 
 use crate::server::ledger::{
-    BucketId, BucketPlacement, BucketRef, ItemRef, ItemView, NameRef, RegionOrdinal, ScopeRef,
-    ShardId,
+    BucketId, BucketPlacement, BucketRef, ItemNumber, ItemRef, ItemView, NameRef, RegionOrdinal,
+    ScopeRef, ShardId,
 };
 
-/// The maximum number of cached layouts. The lowest item numbers are evicted first.
+/// Beyond this number of cached layouts, those of deleted items are evicted.
 const LAYOUTS_MAX: usize = 65_536;
 
 /// The layout of one item that is spread over several buckets.
@@ -24,11 +26,6 @@ pub(crate) struct SpreadLayout {
 }
 
 impl SpreadLayout {
-    /// Returns an item's layout, or `None` if it has only one bucket.
-    pub(crate) fn of(view: &ItemView) -> Option<SpreadLayout> {
-        (view.buckets.len() > 1).then(|| SpreadLayout { view: view.clone() })
-    }
-
     /// Returns the item's reference.
     pub(crate) fn item(&self) -> ItemRef {
         ItemRef { home: self.view.home, item: self.view.number }
@@ -87,6 +84,14 @@ impl Layouts {
     fn named(&self, name: NameRef<'_>) -> Option<ItemRef> {
         self.by_name.get(name.tenant)?.get(name.item).copied()
     }
+
+    fn remove_name(&mut self, name: NameRef<'_>) {
+        let Some(tenant) = self.by_name.get_mut(name.tenant) else { return };
+        tenant.remove(name.item);
+        if tenant.is_empty() {
+            self.by_name.remove(name.tenant);
+        }
+    }
 }
 
 /// One node's cache of layouts. Shared by all threads.
@@ -119,28 +124,23 @@ impl Directory {
         self.known.read().by_number.get(&item).cloned()
     }
 
-    /// Returns all cached layouts.
-    pub(crate) fn all(&self) -> Vec<Arc<SpreadLayout>> {
-        self.known.read().by_number.values().cloned().collect()
-    }
-
     /// Caches an item's layout unless the cached one is at least as new.
     pub(crate) fn learn(&self, view: &ItemView) {
         let name = view.name.borrowed();
-        let Some(layout) = SpreadLayout::of(view) else { return self.forget(name, view.number.0) };
-        let item = layout.item();
+        if view.buckets.len() <= 1 {
+            return self.forget(name, view.number.0);
+        }
+        let item = ItemRef { home: view.home, item: view.number };
         let is_newer = |known: &Layouts| {
             known.by_number.get(&item).is_none_or(|old| old.view.revision < view.revision)
         };
         if !is_newer(&self.known.read()) {
             return;
         }
+        let layout = SpreadLayout { view: view.clone() };
         let mut known = self.known.write();
         if !is_newer(&known) {
             return;
-        }
-        if known.by_number.len() >= LAYOUTS_MAX {
-            known.by_number.pop_first();
         }
         // A deleted item stays cached by number, because hold ids refer to it.
         known.by_number.insert(item, Arc::new(layout));
@@ -157,11 +157,35 @@ impl Directory {
             return;
         }
         let mut known = self.known.write();
-        if known.named(name).is_some_and(|item| item.item.0 <= number)
-            && let Some(tenant) = known.by_name.get_mut(name.tenant)
-        {
-            tenant.remove(name.item);
+        if known.named(name).is_some_and(|item| item.item.0 <= number) {
+            known.remove_name(name);
         }
+    }
+
+    /// Examines up to `steps` layouts of one home shard, and evicts those of deleted items. Does
+    /// nothing within [`LAYOUTS_MAX`]. Returns the item at which the next call continues.
+    pub(crate) fn evict_deleted(
+        &self,
+        from: ItemRef,
+        steps: usize,
+        is_deleted: impl Fn(ItemRef) -> bool,
+    ) -> ItemRef {
+        if self.count.load(Ordering::Acquire) <= LAYOUTS_MAX {
+            return from;
+        }
+        let range = from..=ItemRef { item: ItemNumber(u64::MAX), ..from };
+        let items: Vec<ItemRef> =
+            self.known.read().by_number.range(range).map(|it| *it.0).take(steps + 1).collect();
+        for item in items.iter().take(steps).filter(|item| is_deleted(**item)) {
+            let mut known = self.known.write();
+            let Some(layout) = known.by_number.remove(item) else { continue };
+            let name = layout.view.name.borrowed();
+            if known.named(name) == Some(*item) {
+                known.remove_name(name);
+            }
+            self.count.store(known.by_number.len(), Ordering::Release);
+        }
+        items.get(steps).copied().unwrap_or(ItemRef { item: ItemNumber(0), ..from })
     }
 
     /// Drops the mapping of a name that its home shard does not know.
@@ -181,4 +205,45 @@ impl Directory {
 /// Returns the item that a bucket belongs to.
 pub(crate) fn item_of(bucket: BucketRef) -> ItemRef {
     ItemRef { home: bucket.home, item: bucket.item }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::ledger::ItemName;
+
+    fn item(number: u64) -> ItemRef {
+        ItemRef { home: ShardId(0), item: ItemNumber(number) }
+    }
+
+    fn view(name: u64, number: u64) -> ItemView {
+        let region = RegionOrdinal(0);
+        let place = |n| BucketPlacement { bucket: BucketId(n), shard: ShardId(n), region };
+        ItemView {
+            name: ItemName { tenant: "t".into(), item: name.to_string() },
+            number: ItemNumber(number),
+            buckets: vec![place(0), place(1)],
+            ..ItemView::default()
+        }
+    }
+
+    #[test]
+    fn full_cache_evicts_only_the_layouts_of_deleted_items() {
+        let (directory, full) = (Directory::default(), LAYOUTS_MAX as u64);
+        let is_deleted = |it: ItemRef| [2, 3].contains(&it.item.0);
+        (1..=full).for_each(|number| directory.learn(&view(number, number)));
+        directory.evict_deleted(item(0), 10, is_deleted);
+        assert!(directory.numbered(item(2)).is_some(), "hold ids still refer to it");
+
+        // The first of these takes over the name of item 3.
+        for (name, number) in [(3, full + 1), (full + 2, full + 2), (full + 3, full + 3)] {
+            directory.learn(&view(name, number));
+        }
+        assert_eq!(directory.evict_deleted(item(0), 2, is_deleted), item(3));
+        assert_eq!(directory.evict_deleted(item(3), LAYOUTS_MAX * 2, is_deleted), item(0));
+        let gone = (1..=full + 3).filter(|number| directory.numbered(item(*number)).is_none());
+        assert_eq!(gone.collect::<Vec<_>>(), [2, 3]);
+        let named = |item| directory.known.read().named(NameRef { tenant: "t", item });
+        assert_eq!(["1", "2", "3"].map(named), [Some(item(1)), None, Some(item(full + 1))]);
+    }
 }

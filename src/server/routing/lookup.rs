@@ -14,8 +14,7 @@ use super::router::Router;
 use super::target::{LastRoute, item_of_key_lookup, item_routed_by_buyer, unlocated_bucket};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{
-    Answer, BucketRef, Found, ItemCursor, ItemName, NameRef, PauseReason, Query, Scope, ShardId,
-    home_shard,
+    Answer, BucketRef, Found, ItemName, ItemRef, NameRef, PauseReason, Query, Scope, home_shard,
 };
 use crate::server::runtime::Instant;
 use crate::server::shard::{
@@ -118,10 +117,7 @@ impl Router {
     async fn is_absent(&self, bucket: BucketRef, deadline: Instant) -> bool {
         let item = item_of(bucket);
         let Some(handle) = self.shard(item.home) else { return true };
-        let here = handle.replica.read().ledger.item_by_number(item.home, item.item);
-        if let Some(view) = here {
-            self.directory.learn(&view);
-        }
+        self.learn_locally(item);
         if self.directory.shard_of_bucket(bucket).is_some() {
             return false;
         }
@@ -218,29 +214,13 @@ impl Router {
         }
     }
 
-    /// Caches the layouts of up to `steps` items of a local replica and returns the next cursor.
-    pub(crate) fn scan_layouts(
-        &self,
-        shard: ShardId,
-        from: ItemCursor,
-        steps: usize,
-    ) -> ItemCursor {
-        let Some(handle) = self.shard(shard) else { return from };
-        let state = handle.replica.read();
-        let (items, next) = state.ledger.spread_from(from, steps);
-        let views: Vec<_> = items
-            .into_iter()
-            .filter(|(item, revision)| {
-                let known = self.directory.numbered(*item);
-                known.is_none_or(|layout| layout.view().revision < *revision)
-            })
-            .filter_map(|(item, _)| state.ledger.item_by_number(item.home, item.item))
-            .collect();
-        drop(state);
-        for view in views {
+    /// Caches the layout of an item from the local replica of its home shard, if that is newer.
+    pub(crate) fn learn_locally(&self, item: ItemRef) {
+        let Some(handle) = self.shard(item.home) else { return };
+        let view = handle.replica.read().ledger.item_by_number(item.home, item.item);
+        if let Some(view) = view {
             self.directory.learn(&view);
         }
-        next
     }
 
     /// Caches the layout of an item that an answer contains.

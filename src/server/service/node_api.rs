@@ -77,6 +77,11 @@ pub trait NodeApi: Send + Sync + 'static {
         None
     }
 
+    /// Returns how often this node's balancers have visited a bucket since the start.
+    fn stock_visits(&self) -> u64 {
+        0
+    }
+
     /// Returns the active schema version as this node has applied it.
     fn schema(&self) -> SchemaVersion {
         self.status().schema.active

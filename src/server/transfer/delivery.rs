@@ -13,10 +13,11 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use super::exchange::StockExchange;
+use super::layout_upkeep::LayoutUpkeep;
 use super::lowering::advance_lowering;
 use crate::server::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
-    ItemCursor, ItemRef, Refusal, SettleStock, ShardId,
+    ItemRef, Refusal, SettleStock, ShardId,
 };
 use crate::server::planted::Fault;
 use crate::server::runtime::{self, Instant};
@@ -30,11 +31,6 @@ const DELIVER_AFTER: Duration = Duration::from_millis(40);
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 /// The maximum number of buckets and items whose duties one poll reads.
 const DUTIES_PER_POLL: usize = 256;
-/// The maximum number of items that one poll scans for layouts, on every replica.
-const ITEMS_PER_POLL: usize = 512;
-/// After the first pass, the scan runs once in this many polls, and only if something was applied.
-/// Requests usually cache a new layout first.
-const RESCAN_POLLS: u32 = 8;
 
 /// Identifies a duty across retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,36 +66,7 @@ pub struct Delivery {
     attempts: Attempts,
     /// The position at which the next poll continues.
     at: DutyCursor,
-    scan: LayoutScan,
-}
-
-/// An incremental scan that caches the layouts of a shard's spread items.
-#[derive(Debug, Default)]
-struct LayoutScan {
-    at: ItemCursor,
-    polls: u32,
-    /// The number of applied commands at the start of this pass, and of the last complete one.
-    began: u64,
-    passed: Option<u64>,
-}
-
-impl LayoutScan {
-    /// Scans the next items.
-    fn advance(&mut self, shard: &ShardHandle, exchange: &StockExchange) {
-        self.polls = self.polls.wrapping_add(1);
-        let applied = shard.replica().volume().0;
-        let is_at_rest = self.at == ItemCursor::default() && self.passed == Some(applied);
-        if is_at_rest || (self.passed.is_some() && !self.polls.is_multiple_of(RESCAN_POLLS)) {
-            return;
-        }
-        if self.at == ItemCursor::default() {
-            self.began = applied;
-        }
-        self.at = exchange.router.scan_layouts(shard.shard(), self.at, ITEMS_PER_POLL);
-        if self.at == ItemCursor::default() {
-            self.passed = Some(self.began);
-        }
-    }
+    layouts: LayoutUpkeep,
 }
 
 impl Delivery {
@@ -109,15 +76,15 @@ impl Delivery {
         exchange: Arc<StockExchange>,
         stop: watch::Receiver<bool>,
     ) -> Delivery {
-        let (attempts, at, scan) = Default::default();
-        Delivery { shard, exchange, stop, attempts, at, scan }
+        let (attempts, at, layouts) = Default::default();
+        Delivery { shard, exchange, stop, attempts, at, layouts }
     }
 
     /// Delivers until the node stops.
     pub async fn run(mut self) {
         let mut first = FirstLeadership::under(Fault::DeliveryEnds);
         while !*self.stop.borrow() && !first.has_ended(&self.shard) {
-            self.scan.advance(&self.shard, &self.exchange);
+            self.layouts.advance(&self.shard, &self.exchange.router);
             if self.shard.leads() {
                 self.poll().await;
             } else {

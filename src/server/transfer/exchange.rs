@@ -44,6 +44,11 @@ impl StockExchange {
         }
     }
 
+    /// Returns how often this node's balancers have visited a bucket.
+    pub(crate) fn visits(&self) -> u64 {
+        self.meter.visits()
+    }
+
     /// Returns the maximum units in transit from one bucket, which is all that a partition can
     /// strand.
     pub(crate) fn bound(&self, total: u64, largest: u64) -> u64 {

@@ -1,6 +1,7 @@
 //! Transfer metrics and the sales rate of each bucket.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,8 +12,6 @@ use crate::server::runtime::Instant;
 
 /// The minimum period over which a rate is measured.
 const RATE_WINDOW: Duration = Duration::from_millis(100);
-/// A rate is dropped after this time without an update.
-const FORGET_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
 struct Rate {
@@ -25,7 +24,9 @@ struct Rate {
 #[derive(Debug, Default)]
 pub(crate) struct StockMeter {
     traffic: Mutex<StockTraffic>,
+    /// The rates of the buckets that are selling. An idle bucket has none.
     rates: Mutex<BTreeMap<BucketRef, Rate>>,
+    visits: AtomicU64,
 }
 
 impl StockMeter {
@@ -62,12 +63,34 @@ impl StockMeter {
         traffic.waited_in_vain += u64::from(in_vain);
     }
 
-    /// Updates a bucket's sales rate from its current sum of held and sold units.
-    pub(crate) fn record_sales(&self, bucket: BucketRef, given: u64, now: Instant) {
+    /// Counts a visit of the balancer.
+    pub(crate) fn visited(&self) {
+        self.visits.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the balancer's visits so far.
+    pub(crate) fn visits(&self) -> u64 {
+        self.visits.load(Ordering::Relaxed)
+    }
+
+    /// Begins to measure a bucket that had `given` held and sold units `at` that time, unless it is
+    /// being measured.
+    pub(crate) fn begin_rate(&self, bucket: BucketRef, given: u64, at: Instant) {
+        self.rates.lock().entry(bucket).or_insert(Rate { given, at, per_second: 0 });
+    }
+
+    /// Ends the measurement of a bucket.
+    pub(crate) fn end_rate(&self, bucket: BucketRef) {
+        self.rates.lock().remove(&bucket);
+    }
+
+    /// Updates a bucket's sales rate from its current sum of held and sold units. The measurement
+    /// ends when the rate is 0. Returns whether it continues.
+    pub(crate) fn record_sales(&self, bucket: BucketRef, given: u64, now: Instant) -> bool {
         let mut rates = self.rates.lock();
-        let rate = rates.entry(bucket).or_insert(Rate { given, at: now, per_second: 0 });
+        let Some(rate) = rates.get_mut(&bucket) else { return false };
         if now <= rate.at || now - rate.at < RATE_WINDOW {
-            return;
+            return true;
         }
         let micros = u64::try_from((now - rate.at).as_micros()).unwrap_or(u64::MAX).max(1);
         let gave = u128::from(given.saturating_sub(rate.given)) * 1_000_000;
@@ -75,7 +98,10 @@ impl StockMeter {
         // The rate rises at once and decays by halves.
         let per_second = fresh.max(fresh / 2 + rate.per_second / 2);
         *rate = Rate { given, at: now, per_second };
-        rates.retain(|_, rate| now <= rate.at || now - rate.at < FORGET_AFTER);
+        if per_second == 0 {
+            rates.remove(&bucket);
+        }
+        per_second > 0
     }
 
     /// Returns a bucket's recent sales rate, in units per second.
@@ -116,4 +142,30 @@ pub struct StockTraffic {
     pub in_transit: u64,
     /// The limit on one bucket's units in transit, in percent of the item's total.
     pub transit_percent_max: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::raft::fixtures::run;
+    use crate::server::runtime;
+
+    #[test]
+    fn first_sale_of_an_idle_bucket_gives_a_rate_that_decays_and_is_dropped() {
+        run(async {
+            let (meter, bucket, at) = (StockMeter::default(), BucketRef::default(), runtime::now());
+            assert!(!meter.record_sales(bucket, 7, at), "nothing has changed");
+            meter.begin_rate(bucket, 7, at);
+            assert!(meter.record_sales(bucket, 8, at + RATE_WINDOW / 2), "too early to tell");
+            let rates = (1..=5).map(|windows| {
+                (
+                    meter.record_sales(bucket, 8, at + RATE_WINDOW * windows),
+                    meter.per_second(bucket),
+                )
+            });
+            let expected = [(true, 10), (true, 5), (true, 2), (true, 1), (false, 0)];
+            assert_eq!(rates.collect::<Vec<_>>(), expected);
+            assert!(meter.rates.lock().is_empty());
+        });
+    }
 }

@@ -4,12 +4,14 @@
 //! another bucket (`donor`). If no bucket has any, the item's home shard proves that (`sold_out`).
 //! Background tasks move stock ahead of demand (`balancer`) and repeat lost messages (`delivery`).
 
+mod agenda;
 mod balancer;
 mod delivery;
 mod donor;
 mod double_collect;
 mod dry_bucket;
 mod exchange;
+mod layout_upkeep;
 mod levels;
 mod lowering;
 mod meter;

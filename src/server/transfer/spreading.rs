@@ -20,8 +20,10 @@ const SENDS_PER_TURN: usize = 32;
 /// The state after distributing stock from bucket 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Spreading {
-    /// Nothing more can be done now.
+    /// Bucket 0 has sent every bucket its share.
     Done,
+    /// More must be sent, but a step failed or too much is in transit.
+    Unfinished,
     /// Some buckets are below their quota, and bucket 0 has no surplus.
     Lacks,
 }
@@ -36,21 +38,6 @@ pub(crate) struct GatheredStock {
 }
 
 impl StockExchange {
-    /// Returns one page of the spread items' buckets on a shard, ordered by item.
-    pub(crate) fn spread_items(
-        &self,
-        shard: ShardId,
-        from: usize,
-        at_most: usize,
-    ) -> Vec<BucketRef> {
-        let layouts = self.router.directory.all();
-        let here = layouts.iter().flat_map(|layout| {
-            let here = layout.buckets().iter().filter(|place| place.shard == shard);
-            here.map(|place| layout.bucket(place.bucket))
-        });
-        here.skip(from).take(at_most).collect()
-    }
-
     fn layout_of(&self, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
         self.router.directory.numbered(item_of(bucket))
     }
@@ -61,9 +48,9 @@ impl StockExchange {
             return Spreading::Done;
         }
         for _ in 0..SENDS_PER_TURN {
-            let Some(layout) = self.fresh_layout(shard, bucket) else { return Spreading::Done };
+            let Some(layout) = self.fresh_layout(bucket) else { return Spreading::Unfinished };
             let Some(levels) = self.local_levels(shard, layout.item()) else {
-                return Spreading::Done;
+                return Spreading::Unfinished;
             };
             let Some(own) = level_in(&levels, bucket.bucket) else { return Spreading::Done };
             let total = levels.total.unwrap_or(layout.view().total);
@@ -72,20 +59,20 @@ impl StockExchange {
             let room = self.bound(total, 0).saturating_sub(own.in_transit);
             let quantity = room.min(spare).min(missing);
             if quantity == 0 {
-                return if spare == 0 { Spreading::Lacks } else { Spreading::Done };
+                return if spare == 0 { Spreading::Lacks } else { Spreading::Unfinished };
             }
             if !self.push(shard, &layout, own, to, quantity, total).await {
-                return Spreading::Done;
+                return Spreading::Unfinished;
             }
         }
-        Spreading::Done
+        Spreading::Unfinished
     }
 
     /// Pulls other buckets' surplus to bucket 0 after a quota change, and returns whether any
     /// arrived. Units move only from buckets above their share and for buckets below it, so they
     /// cannot circulate.
     pub(crate) async fn collect_surplus(&self, shard: ShardId, bucket: BucketRef) -> bool {
-        let Some(layout) = self.fresh_layout(shard, bucket) else { return false };
+        let Some(layout) = self.fresh_layout(bucket) else { return false };
         let Some(own) = &self.local_level(shard, bucket) else { return false };
         let deadline = self.step_deadline();
         let mut survey = self.survey(&layout, deadline).await;
@@ -115,16 +102,9 @@ impl StockExchange {
     }
 
     /// Returns the layout with current quotas, from the local replica of the home shard.
-    fn fresh_layout(&self, shard: ShardId, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
-        let known = self.layout_of(bucket)?;
-        let state = self.router.shard(shard)?.replica.read();
-        let view = state.ledger.item_by_number(bucket.home, bucket.item)?;
-        drop(state);
-        if view.revision > known.view().revision {
-            self.router.directory.learn(&view);
-            return self.layout_of(bucket);
-        }
-        Some(known)
+    fn fresh_layout(&self, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
+        self.router.learn_locally(item_of(bucket));
+        self.layout_of(bucket)
     }
 
     /// Transfers stock from a local bucket to another. Returns whether it was accepted.
@@ -165,21 +145,24 @@ impl StockExchange {
         true
     }
 
-    /// Refills a local bucket ahead of demand if the policy requests that.
-    pub(crate) async fn refill(&self, shard: ShardId, bucket: BucketRef) {
-        let Some(own) = &self.local_level(shard, bucket) else { return };
-        self.meter.record_sales(bucket, own.held.saturating_add(own.sold), runtime::now());
+    /// Refills a local bucket ahead of demand if the policy requests that. Returns whether the
+    /// bucket may need another refill even if it does not change.
+    pub(crate) async fn refill(&self, shard: ShardId, bucket: BucketRef) -> bool {
+        let Some(own) = &self.local_level(shard, bucket) else { return true };
+        let given = own.held.saturating_add(own.sold);
+        let is_selling = self.meter.record_sales(bucket, given, runtime::now());
         if self.waiters.queue(bucket, own.free).units > 0 {
-            return;
+            return is_selling;
         }
         let per_second = self.meter.per_second(bucket);
         let supply = Supply { free: own.free, waiting: 0, per_second };
         let wanted = self.policy.wants(&supply);
-        let Some(layout) = self.layout_of(bucket).filter(|_| wanted > 0) else { return };
+        let Some(layout) = self.layout_of(bucket).filter(|_| wanted > 0) else { return is_selling };
         let request = TransferRequest { wanted, waiting: 0, free: own.free, rank: None };
         let deadline = self.step_deadline();
         let survey = self.survey(&layout, deadline).await;
         self.pull_from(&layout, own, &survey, request, 0, deadline).await;
+        true
     }
 
     /// Pulls up to `missing` units to a local bucket, in order to lower the total.

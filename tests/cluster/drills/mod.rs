@@ -2,6 +2,7 @@
 
 mod access;
 mod backup;
+mod balancer;
 mod between;
 mod bundles;
 mod carts;

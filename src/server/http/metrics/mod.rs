@@ -47,6 +47,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         m.float("backup_age_seconds", help, age.as_secs_f64());
     });
     transfer_metrics(&mut scrape, &status.stock);
+    scrape.counter("stock_visits", "Buckets that the balancer visited", state.node.stock_visits());
     webhook_metrics(&mut scrape, state);
     let traces = state.tracer.get().map(|tracer| tracer.counters.clone());
     trace_metrics(&mut scrape, &traces.unwrap_or_default());

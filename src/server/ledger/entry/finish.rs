@@ -67,6 +67,7 @@ impl Ledger {
             context.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
             let item_key = (key.home, key.item);
             let Some(item) = items.get(&item_key) else { continue };
+            context.spread_changes.note_bucket(bucket, item);
             context.totals.count_bucket(bucket, &item.record.name.tenant, context.now);
             // `fault` is not stored, so clear it to match a replica that loads from pages.
             let holds = is_conserved(bucket, item);
@@ -83,6 +84,7 @@ impl Ledger {
             let Some(item) = items.get_mut(&key) else { continue };
             item.touched = false;
             context.totals.count_item(key, item);
+            context.spread_changes.note_item(key, item);
             let name = PageId::of_item(PageKind::Item, key, 0);
             let hash = context.hash(name, |out| item.record.encode(out));
             context.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);

@@ -10,6 +10,7 @@ pub(super) mod leader_contact;
 #[cfg(feature = "sim")]
 pub(super) mod observer;
 pub(super) mod rebuild;
+mod spread_changes;
 pub(super) mod state_machine;
 
 use std::collections::VecDeque;

@@ -68,6 +68,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         pages: _,
         expired: _,
         placed_in_runs: _,
+        spread_changes: _,
         // Of one entry only, or a switch.
         touched_buckets: _,
         touched_items: _,

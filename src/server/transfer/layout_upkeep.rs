@@ -1,0 +1,36 @@
+//! Keeps a node's cache of layouts in step with its replica of one home shard.
+
+use crate::server::ledger::{ItemNumber, ItemRef};
+use crate::server::routing::Router;
+use crate::server::shard::ShardHandle;
+
+/// The most layouts that one poll caches or examines: about a millisecond of work.
+const LAYOUTS_PER_POLL: usize = 512;
+/// A full cache is searched for deleted items once in this many polls, about once a second.
+const EVICTION_POLLS: u32 = 100;
+
+/// Caches the layouts that have changed, and evicts those of deleted items from a full cache.
+#[derive(Debug, Default)]
+pub(super) struct LayoutUpkeep {
+    polls: u32,
+    /// The item at which the search for deleted ones continues.
+    next: ItemNumber,
+}
+
+impl LayoutUpkeep {
+    /// Does one poll's share of the work.
+    pub(super) fn advance(&mut self, shard: &ShardHandle, router: &Router) {
+        let is_deleted = |item| shard.replica().read().ledger.is_deleted(item);
+        for item in shard.replica().take_changed_layouts(LAYOUTS_PER_POLL) {
+            // The name of a deleted item may belong to another one by now.
+            if !is_deleted(item) {
+                router.learn_locally(item);
+            }
+        }
+        self.polls = self.polls.wrapping_add(1);
+        if self.polls.is_multiple_of(EVICTION_POLLS) {
+            let from = ItemRef { home: shard.shard(), item: self.next };
+            self.next = router.directory.evict_deleted(from, LAYOUTS_PER_POLL, is_deleted).item;
+        }
+    }
+}
