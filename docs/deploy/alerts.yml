@@ -92,6 +92,15 @@ groups:
           summary: Node {{ $labels.instance }} refuses new holds because its disk is full.
           runbook_url: docs/operations.md#disk-full
 
+      # Every node holds all data in memory. A replica that is rebuilt needs a second copy of it.
+      - alert: HoldfastMemoryHigh
+        expr: holdfast_memory_resident_bytes / holdfast_memory_limit_bytes > 0.75
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory.
+          runbook_url: docs/operations.md#memory-high
+
       - alert: HoldfastClockWrong
         expr: holdfast_clock_wild == 1
         for: 2m

@@ -5,6 +5,7 @@
 //! because nodes exchange reports once per second and may still miss a node that just returned.
 
 pub(super) mod discovery;
+mod memory;
 mod poll;
 pub(super) mod unknown_nodes;
 
@@ -223,9 +224,10 @@ fn head(cluster: &Value, views: &[Value]) -> String {
         Some(ms) => format!("last backup {} ago", span(ms)),
         None => "no backup is known: see `holdfast backup --help`".to_owned(),
     };
+    let memory = memory::fullest(views).map(|line| format!("\n{line}")).unwrap_or_default();
     format!(
         "cluster {id}   schema version {active}\n{up} of {nodes} nodes answer, {shards} shards; \
-         {more} more may fail\n{backup}"
+         {more} more may fail\n{backup}{memory}"
     )
 }
 

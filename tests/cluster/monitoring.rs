@@ -62,6 +62,17 @@ async fn single_node_has_a_fresh_quorum_and_a_histogram_of_syncs() {
 }
 
 #[tokio::test]
+async fn metrics_and_status_show_resident_memory_and_its_limit() {
+    let fleet = Fleet::start(Plan::new(1, 1).calm()).await;
+    let metrics = fleet.metrics(1).await;
+    let resident = metrics.sum("holdfast_memory_resident_bytes", &[]);
+    let limit = metrics.sum("holdfast_memory_limit_bytes", &[]);
+    assert!(1e6 < resident && resident < limit, "{resident} of {limit}");
+    let shown = holdfast(&["status", "--url", &fleet.url(1)]).output();
+    assert!(shown.contains("%) on node 1, the fullest"), "{shown}");
+}
+
+#[tokio::test]
 async fn start_calls_a_checkpoint_damaged_only_when_it_was_finished() {
     let mut fleet = Fleet::start(Plan::new(1, 1).set("checkpoint.interval_ms", 3_600_000)).await;
     let shard = fleet.data_dir(1).join("shard-0");

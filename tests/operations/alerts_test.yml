@@ -208,6 +208,31 @@ tests:
               summary: Node b has less than 1 GiB or four hours of disk space.
               runbook_url: docs/operations.md#disk-filling
 
+  - name: lasting use of memory fires, and a peak or a larger machine does not
+    interval: 1m
+    input_series:
+      - series: holdfast_memory_resident_bytes{job="holdfast",instance="a"}
+        values: 800x20
+      - series: holdfast_memory_limit_bytes{job="holdfast",instance="a"}
+        values: 1000x20
+      - series: holdfast_memory_resident_bytes{job="holdfast",instance="b"}
+        values: 900x9 500 900x9
+      - series: holdfast_memory_limit_bytes{job="holdfast",instance="b"}
+        values: 1000x20
+      - series: holdfast_memory_resident_bytes{job="holdfast",instance="c"}
+        values: 800x20
+      - series: holdfast_memory_limit_bytes{job="holdfast",instance="c"}
+        values: 1100x20
+    alert_rule_test:
+      - {alertname: HoldfastMemoryHigh, eval_time: 14m, exp_alerts: []}
+      - alertname: HoldfastMemoryHigh
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a uses 80% of its memory.
+              runbook_url: docs/operations.md#memory-high
+
   - name: shedding and waiting for space both fire
     interval: 1m
     input_series:

@@ -58,6 +58,14 @@ pub(crate) struct ClusterBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub backup_age_ms: Option<u64>,
+    /// The answering node's resident memory, in bytes; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub memory_resident_bytes: Option<u64>,
+    /// The least of its machine's memory and its control group's limits, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub memory_limit_bytes: Option<u64>,
     /// The reason why the node has stopped serving.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

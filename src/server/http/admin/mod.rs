@@ -7,6 +7,7 @@ pub(super) mod limits;
 pub(super) mod nodes;
 
 use self::bodies::ClusterBody;
+use super::health::memory::MemoryUse;
 use super::health::{self, alerts};
 use super::problem::HttpError;
 use super::request::HttpCall;
@@ -41,6 +42,7 @@ pub(super) fn failures_tolerated(status: &NodeStatus) -> u64 {
 
 fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
     let backup_age = state.node.backups().and_then(|backups| backups.age());
+    let memory = MemoryUse::read();
     ClusterBody {
         cluster_id: status.cluster_id.clone(),
         node: status.node.0,
@@ -68,6 +70,8 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         wall_clock: response::time(status.wall_clock),
         uptime_ms: status.uptime_ms,
         backup_age_ms: backup_age.map(|age| age.as_millis() as u64),
+        memory_resident_bytes: memory.map(|memory| memory.resident_bytes),
+        memory_limit_bytes: memory.map(|memory| memory.limit_bytes),
         stopped: status.stopped.clone(),
         open_on_public_address: state.access.is_open_on_public_address(),
     }

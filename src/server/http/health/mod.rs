@@ -5,6 +5,7 @@
 pub(super) mod alerts;
 pub(super) mod certificates;
 pub(super) mod lifecycle;
+pub(super) mod memory;
 
 use std::fmt::Write;
 

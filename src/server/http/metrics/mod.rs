@@ -16,7 +16,7 @@ use prometheus_client::encoding::prometheus_text;
 use self::counters::{DURATION_BOUNDS_MICROS, HttpCounters, STATUSES};
 use self::families::Scrape;
 use super::admin::failures_tolerated;
-use super::health;
+use super::health::{self, memory::MemoryUse};
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
@@ -39,6 +39,11 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     access_metrics(&mut scrape, &state.access);
     http_metrics(&mut scrape, &state.counts);
     node_metrics(&mut scrape, &status);
+    scrape.each(MemoryUse::read().as_slice(), |m, memory| {
+        m.gauge("memory_resident_bytes", "Resident memory of the process", memory.resident_bytes);
+        let help = "The least of the machine's memory and the limits of the control group";
+        m.gauge("memory_limit_bytes", help, memory.limit_bytes);
+    });
     log_metrics(&mut scrape, &status.log, state.node.log_sync_seconds());
     events::event_metrics(&mut scrape, state.node.events().as_deref());
     let backup_age = state.node.backups().and_then(|backups| backups.age());
