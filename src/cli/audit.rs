@@ -15,6 +15,8 @@ use crate::client::Client;
 const PAGE_SIZE: usize = 500;
 /// The figures that tables show only if they are above zero.
 const SHELF: [&str; 2] = ["shipped", "excess"];
+/// The column of tables that says whether the units are accounted for.
+const ADDS_UP: &str = "adds up";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -22,7 +24,7 @@ const SHELF: [&str; 2] = ["shipped", "excess"];
   holdfast audit ticket-1
   holdfast audit --item ticket-1 --json
 
-Exits 1 when a law is broken.")]
+Exits 1 when an item's units do not add up.")]
 pub(super) struct AuditVerb {
     /// The item to audit. Default: all items of the tenant.
     item: Option<String>,
@@ -58,6 +60,8 @@ fn render(audit: &Value) -> String {
     if let Some(members) = summary.as_object_mut() {
         members.remove("buckets");
         members.remove("transfers");
+        members.remove("conserved");
+        members.insert(ADDS_UP.to_owned(), yes_or_no(is_conserved(audit)).into());
         members.retain(|name, value| !SHELF.contains(&name.as_str()) || *value != 0);
     }
     let mut text = members(&summary).to_string();
@@ -73,16 +77,26 @@ fn render(audit: &Value) -> String {
     }
     let columns = ["id", "region", "shard", "received", "accepted", "available", "held", "due"];
     let columns: Vec<&str> =
-        columns.into_iter().chain(["sold", "written_off", "sent", "holds"]).collect();
+        columns.into_iter().chain(["sold", "written_off", "sent", ADDS_UP]).collect();
+    let mut judged = buckets.to_vec();
+    for bucket in judged.iter_mut().filter_map(Value::as_object_mut) {
+        let adds_up = bucket.get("holds").and_then(Value::as_bool) == Some(true);
+        bucket.insert(ADDS_UP.to_owned(), yes_or_no(adds_up).into());
+    }
     text.push_str(&format!(
         "\n\nbuckets: received + accepted = available + held + sold + written off + sent\n{}",
-        rows(buckets, &columns)
+        rows(&judged, &columns)
     ));
     if !transfers.is_empty() {
         let table = rows(transfers, &["from", "to", "sent", "accepted"]);
         text.push_str(&format!("\n\ntransfers: sent - accepted = in transit\n{table}"));
     }
     text
+}
+
+/// Returns a cell of the column [`ADDS_UP`].
+pub(super) fn yes_or_no(adds_up: bool) -> &'static str {
+    if adds_up { "yes" } else { "NO" }
 }
 
 /// Returns each region's bucket count and sums, in order of first appearance.
@@ -148,7 +162,7 @@ pub(super) fn sum(audit: &Value, name: &str) -> u64 {
 pub(super) fn violations(audit: &Value, total: u64) -> Vec<String> {
     let mut faults = Vec::new();
     if !is_conserved(audit) {
-        faults.push("A LAW IS BROKEN: the audit's sums do not balance".into());
+        faults.push("UNITS DO NOT ADD UP in the audit".into());
     }
     let (held, sold) = (sum(audit, "held"), sum(audit, "sold"));
     if held + sold > total {
@@ -160,13 +174,13 @@ pub(super) fn violations(audit: &Value, total: u64) -> Vec<String> {
 fn audits_table(audits: &[(String, Value)]) -> Table {
     let is_used = |column: &&str| audits.iter().any(|(_, audit)| sum(audit, column) > 0);
     let shelf: Vec<&str> = SHELF.into_iter().filter(is_used).collect();
-    let header = ["item", "law", "total", "available", "held", "sold", "written off"];
+    let header = ["item", ADDS_UP, "total", "available", "held", "sold", "written off"];
     let mut table = table(&[&header[..], &shelf].concat());
     for (name, audit) in audits {
-        let law = if is_conserved(audit) { "holds" } else { "BROKEN" };
+        let adds_up = yes_or_no(is_conserved(audit));
         let columns = ["total", "available", "held", "sold", "written_off"];
         let sums = columns.iter().chain(&shelf).map(|column| sum(audit, column).to_string());
-        table.add_row([name.clone(), law.to_owned()].into_iter().chain(sums));
+        table.add_row([name.clone(), adds_up.to_owned()].into_iter().chain(sums));
     }
     table
 }
@@ -177,7 +191,7 @@ fn verdict(verdicts: &[(String, bool)]) -> Result<(), CliError> {
     if broken.is_empty() {
         return Ok(());
     }
-    Err(CliError::Broken(format!("A LAW IS BROKEN for {}", broken.join(", "))))
+    Err(CliError::Broken(format!("UNITS DO NOT ADD UP for {}", broken.join(", "))))
 }
 
 #[cfg(test)]

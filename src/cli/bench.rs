@@ -102,8 +102,8 @@ pub(super) enum Workload {
   holdfast bench carts --only single,race --cluster 3
   holdfast bench --url http://n1:7101,http://n2:7101,http://n3:7101 --json
 
-Exits 1, and reports no figures, when the audit afterwards finds a law broken or an acknowledged
-hold missing. Use a release build.")]
+Exits 1, and reports no figures, when the units do not add up afterwards or an acknowledged hold is
+missing. Use a release build.")]
 pub(super) struct Bench {
     /// The workload to run.
     #[arg(value_enum, default_value_t = Workload::Unary)]

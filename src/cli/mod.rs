@@ -241,7 +241,7 @@ enum CliVerb {
     Backup(backup::BackupArgs),
     /// Build a new cluster, with every item paused, from a backup.
     Restore(restore::RestoreArgs),
-    /// Check that every unit is accounted for; exits 1 when a law is broken.
+    /// Check that every unit is accounted for; exits 1 if one is not.
     Audit(audit::AuditVerb),
     /// Measure a cluster with a closed-loop load, then audit it.
     Bench(Box<bench::Bench>),

@@ -27,7 +27,7 @@ const FIRST: [&str; 30] = [
     "id",
     "item",
     "cluster_id",
-    "conserved",
+    "adds up",
     "broken",
     "state",
     "paused_reason",

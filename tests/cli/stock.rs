@@ -108,6 +108,19 @@ fn tables_show_the_shelf_only_where_there_is_one() {
 }
 
 #[test]
+fn audit_says_in_plain_words_that_the_units_add_up() {
+    let url = shop();
+    run(&url, "item create cap --total 9", 0);
+    let all = text(&url, "audit", 0);
+    assert!(row(&all, "item").starts_with(&["item", "adds", "up"]), "{all}");
+    assert!(row(&all, "cap").starts_with(&["cap", "yes"]), "{all}");
+    let one = text(&url, "audit cap", 0);
+    assert_eq!(row(&one, "adds"), ["adds", "up", "yes"]);
+    assert!(row(&one, "default").ends_with(&["yes"]) && !one.contains("holds"), "{one}");
+    assert_eq!(run(&url, "audit cap", 0)["buckets"][0]["holds"], true);
+}
+
+#[test]
 fn imported_total_does_not_undo_a_count_that_found_too_few() {
     let url = shop();
     let revision = run(&url, "item create mug --total 10", 0)["revision"].clone();

@@ -404,7 +404,7 @@ fn an_audit_exits_1_when_a_law_is_broken() {
     let first = stdout(&output).lines().next().expect("the audit").to_owned();
     let first: Value = serde_json::from_str(&first).expect("JSON");
     assert_eq!(first["conserved"], false);
-    assert!(stderr(&output).contains("LAW IS BROKEN for y"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("DO NOT ADD UP for y"), "{}", stderr(&output));
 
     let one = Scripted::start(vec![sums(false)]);
     assert_eq!(code(&holdfast(&one.url(), &["audit", "--item", "x"])), 1);

@@ -192,7 +192,7 @@ fn slots_text(seen: &KillWindow) -> String {
 }
 
 pub(super) fn verdict_text(looked_up: u64) -> String {
-    format!("the laws hold; {looked_up} acknowledged holds looked up, none missing")
+    format!("the units add up; {looked_up} acknowledged holds looked up, none missing")
 }
 
 /// Describes a run in one line.

@@ -33,6 +33,6 @@ pub(super) fn table_of(sale: &SaleReport, audited: &Value) -> Table {
     }
     let sums = ["total", "available", "held", "sold"];
     row("audit", listed(sums.map(|name| format!("{} {name}", audit::sum(audited, name)))));
-    row("the laws", if audit::is_conserved(audited) { "hold" } else { "ARE BROKEN" }.to_owned());
+    row("units add up", audit::yes_or_no(audit::is_conserved(audited)).to_owned());
     table
 }

@@ -281,6 +281,6 @@ mod tests {
         let oversold = json!({"conserved": true, "held": 1, "sold": 3});
         assert!(outcome(3, 0).faults(&oversold).iter().any(|fault| fault.starts_with("OVERSOLD")));
         let broken = json!({"conserved": false, "held": 0, "sold": 3});
-        assert!(outcome(3, 0).faults(&broken).iter().any(|fault| fault.contains("LAW")));
+        assert!(outcome(3, 0).faults(&broken).iter().any(|fault| fault.contains("ADD UP")));
     }
 }

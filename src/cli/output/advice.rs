@@ -67,11 +67,11 @@ fn cli_detail(problem: &Problem) -> Option<String> {
         "item-paused" if text("reason") == Some("operator") => "an operator paused the item; it \
              grants again after `holdfast item resume`."
             .to_owned(),
-        "item-paused" if text("reason") == Some("invariant") => "a law is broken, so the item \
-                                                                 stays paused until `holdfast \
-                                                                 item resume`. Check `holdfast \
-                                                                 audit` first."
-            .to_owned(),
+        "item-paused" if text("reason") == Some("invariant") => {
+            "the item's units do not add up, so it stays paused until `holdfast item resume`. \
+             Check `holdfast audit` first."
+                .to_owned()
+        }
         "validation" => {
             let rules = problem.broken_rules();
             if rules.len() < 2 {
