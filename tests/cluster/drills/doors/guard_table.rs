@@ -253,7 +253,7 @@ pub(super) async fn draws(shop: &mut Shop) -> Vec<Guard> {
 pub(super) fn schema_version_3() -> Vec<Guard> {
     let refusal = || because(409, "cluster-refused", "schema-version");
     let row = |name, forbidden| {
-        let why = "carts.md, waiting.md: carts and waits need version 5";
+        let why = "upgrade.md: carts and waits need version 5";
         Guard::new(name, refusal())
             .on(SPARE)
             .forbids(forbidden)
