@@ -1,6 +1,7 @@
 //! Rules for prose: doc comments, paths in any file, and the cases in tests.
 
 use std::collections::BTreeSet;
+use std::fs;
 
 use super::project::{ALL, root, texts};
 use super::{Source, assert_none, enforce, finds};
@@ -44,6 +45,33 @@ fn dead_paths(page: &str, text: &str) -> Vec<String> {
             && !folder.join(path).exists()
     });
     links.chain(quoted).map(|path| format!("{page}: `{path}` does not exist")).collect()
+}
+
+/// Returns the anchors that a page's headings get on GitHub.
+fn anchors(text: &str) -> Vec<String> {
+    let prose = text.split("```").step_by(2).flat_map(str::lines);
+    let anchor = |heading: &str| {
+        let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        words.chars().filter(|&c| c.is_alphanumeric() || "-_".contains(c)).collect::<String>()
+    };
+    prose.filter(|line| line.starts_with('#')).map(anchor).collect()
+}
+
+/// Returns the relative links of a page whose anchor is no heading of their target.
+fn dead_anchors(page: &str, text: &str) -> Vec<String> {
+    let file = root().join(page);
+    let is_dead = |link: &&str| {
+        link.split_once('#').is_some_and(|(path, anchor)| {
+            let target = match path {
+                "" => text.to_owned(),
+                _ => fs::read_to_string(file.with_file_name(path)).unwrap_or_default(),
+            };
+            !anchors(&target).iter().any(|each| each == anchor)
+        })
+    };
+    let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    let dead = links.filter(|link| !link.contains(':')).filter(is_dead);
+    dead.map(|link| format!("{page}: `{link}` leads to no heading")).collect()
 }
 
 fn paths_of_a_machine(path: &str, text: &str) -> Vec<String> {
@@ -108,6 +136,20 @@ fn manual_names_only_files_that_exist() {
 fn dead_path_is_noticed() {
     assert_eq!(dead_paths("docs/a.md", "[a](gone.md#top), `src/gone.rs`").len(), 2);
     assert_eq!(dead_paths("docs/a.md", "[a](../README.md#limits), `src/lib.rs`").len(), 0);
+}
+
+#[test]
+fn manual_links_only_to_headings_that_exist() {
+    let pages = texts(|path| path.ends_with(".md"));
+    assert_none(pages.iter().flat_map(|(page, text)| dead_anchors(page, text)));
+}
+
+#[test]
+fn dead_anchor_is_noticed() {
+    let page = "## A buyer's `holds`\n```sh\n# output\n```\n";
+    let dead = |links: &str| dead_anchors("docs/a.md", &format!("{page}{links}")).len();
+    assert_eq!(dead("[a](#output), [b](../README.md#gone)"), 2);
+    assert_eq!(dead("[a](#a-buyers-holds), [b](../README.md#limits), [c](../README.md)"), 0);
 }
 
 #[test]
