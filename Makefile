@@ -163,7 +163,7 @@ example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; 
 	$(if $(BINARY),,$(CARGO) build)
 	$(EXAMPLE_ENV) $(PYTHON_BIN)/python examples/orders/run_orders.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
 
-test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run those two briefly, the basket, docs/stock.md, webhook receivers and stream readers; needs PostgreSQL and jq
+test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run those two briefly, the basket, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
 	$(if $(BINARY),,$(CARGO) build)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
 

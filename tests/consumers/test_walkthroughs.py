@@ -1,0 +1,118 @@
+"""Runs the examples of the selling pages in order on one demo cluster, as a reader would.
+
+Each page gets a shell of its own. In a `sh` block, a comment on a line of its own is the end of the
+previous command's output, and `# refused: SLUG` means that the command must fail with that problem.
+"""
+
+import os
+import re
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from servers import free_ports
+
+ROOT = Path(__file__).parent.parent.parent
+TOPICS = (
+    "tour checkout holds changes items stock import seats carts bundles waiting crowds spread "
+    "events books"
+)
+PAGES = ["README.md", *(f"docs/{topic}.md" for topic in TOPICS.split())]
+CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]
+# A block with one of these texts is not run.
+NOT_RUN = {
+    "cargo run -- demo": "builds the project",
+    "holdfast serve --config": "starts another cluster",
+    "holdfast cluster init": "starts another cluster",
+    "api.drand.sh": "needs the internet and a later date",
+    "holdfast item export --count": "needs a stock-take between its commands",
+    "examples/draw/verify.py": "needs a finished draw; tests/operations/test_draw.py has one",
+    "def checkout(client": "is an excerpt of clients/python/checkout.py",
+}
+OUTPUT_ENDS = "<<output ends>>"
+
+
+def port_for_demo() -> int:
+    """Returns a free port. The port 100 above it, which the demo takes for peers, is free too."""
+    while True:
+        [port] = free_ports(1)
+        with socket.socket() as probe:
+            if port <= 65_000 and probe.connect_ex(("127.0.0.1", port + 100)) != 0:
+                return port
+
+
+@pytest.fixture
+def address(binary: Path, tmp_path: Path) -> Iterator[str]:
+    """A demo after its sale. It has one node, so that no local read lags behind a change."""
+    port = port_for_demo()
+    flags = f"--nodes 1 --buyers 10 --units 2 --data data --http-port {port}"
+    command = [str(binary), "demo", *flags.split()]
+    with subprocess.Popen(command, cwd=tmp_path, env={}, stderr=subprocess.PIPE, text=True) as demo:
+        try:
+            assert demo.stderr and any(line.startswith("Dashboard:") for line in demo.stderr)
+            yield f"127.0.0.1:{port}"
+        finally:
+            demo.terminate()
+
+
+def script_of(page: str) -> tuple[str, list[str]]:
+    """Returns a page's examples as one script, and the outputs that the page shows."""
+    script, outputs = "", []
+    blocks = re.findall(r"(?ms)^```(sh|python)\n(.*?)^```", (ROOT / page).read_text())
+    for language, code in blocks:
+        if any(text in code for text in NOT_RUN):
+            continue
+        if language == "python":
+            script += f"python3 - <<'END'\n{code}END\n"
+            continue
+        outputs += re.findall(r"(?m)^# (.*)$", code)
+        code = re.sub(r"(?m)^(.*)(?=\n# refused: )", r"\1 && exit 1", code)
+        # Exit code 4 is a warning about this machine, such as a slow disk.
+        code = code.replace("holdfast status\n", "holdfast status || [ $? = 4 ]\n")
+        script += re.sub(r"(?m)^# .*$", f"echo '{OUTPUT_ENDS}'", code)
+    return script, outputs
+
+
+def check_output(page: str, printed: str, outputs: list[str]) -> None:
+    *parts, rest = printed.split(OUTPUT_ENDS)
+    for part, shown in zip(parts, outputs, strict=True):
+        before, _, last = part.rstrip().rpartition("\n")
+        if shown.startswith("refused: "):
+            assert shown in part, page
+        else:
+            assert last.endswith(shown), page
+            rest += before + last.removesuffix(shown)
+    # curl exits 0 after a refusal.
+    assert "/problems/" not in rest, page
+
+
+def test_selling_pages_run_in_order_on_one_demo(binary: Path, address: str, tmp_path: Path) -> None:
+    for name, target in [("holdfast", binary), *((n, ROOT / n) for n in ("clients", "examples"))]:
+        (tmp_path / name).symlink_to(target)
+    path = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])
+    env = {"PATH": path, "HOLDFAST_URL": f"http://{address}", "PYTHONDONTWRITEBYTECODE": "1"}
+
+    def run(page: str, script: str) -> str:
+        script = re.sub(r"(localhost|127\.0\.0\.1):710[123]", address, script)
+        assert "://" not in script.replace(f"http://{address}", ""), f"{page} calls another host"
+        command = ["bash", "-eo", "pipefail", "-c", f"exec 2>&1\n{script}"]
+        done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
+        assert done.returncode == 0, f"{page}:\n{done.stdout[-2000:]}"
+        return done.stdout
+
+    for page in PAGES:
+        script, outputs = script_of(page)
+        assert script, page
+        check_output(page, run(page, script), outputs)
+    for page in CLIENTS:
+        [create] = re.findall(r"item create [^`\n]*", (ROOT / page).read_text())
+        run(page, f"holdfast {create}")
+
+
+def test_checkout_page_shows_the_clients_example() -> None:
+    page = (ROOT / "docs/checkout.md").read_text()
+    excerpt = re.findall(r"(?s)```python\n(.*?)```", page)[0]
+    assert excerpt in (ROOT / "clients/python/checkout.py").read_text()
