@@ -98,6 +98,7 @@ impl LinkVerb {
             LinkVerb::Run { target, low, keep, once: false } => {
                 let patient = global.with_timeout_ms(global.timeout_ms.min(run::CALL_MS_MAX));
                 let (regions, items) = target.open(&patient)?;
+                run::check_regions(&regions, &items[0]).await?;
                 let rounds =
                     run::for_ever(&regions, &items, Levelling { low, keep }, Some(console));
                 tokio::select! {

@@ -14,14 +14,16 @@ async fn full_shard_takes_items_again_after_its_limit_is_raised_and_keeps_it_thr
     exits(&fleet, "cluster limits --items-per-shard 1 --sold-retention 14d", 0);
     fleet.put_units("first", 1).await;
     let create = "item create second --total 1";
-    is_refused(&fleet, create, 1, &["has 1 items", "holdfast cluster limits"]);
+    is_refused(&fleet, create, 1, &["its limit of 1 items", "holdfast cluster limits"]);
     let plan =
         exits(&fleet, "cluster limits --items-per-shard 2 --sold-retention 36h --dry-run", 0);
     assert!(
         plan.stdout.contains("36h") && plan.stderr.contains("would be forgotten: 0"),
         "{plan:?}"
     );
-    is_refused(&fleet, create, 1, &["has 1 items"]);
+    is_refused(&fleet, create, 1, &["its limit of 1 items"]);
+    let unchanged = exits(&fleet, "cluster limits --items-per-shard 1", 0);
+    assert!(unchanged.stderr.contains("refuse new items: 0"), "{unchanged:?}");
     exits(&fleet, "cluster limits --items-per-shard 2", 0);
     fleet.kill(1);
     fleet.start_node(1);
@@ -32,7 +34,7 @@ async fn full_shard_takes_items_again_after_its_limit_is_raised_and_keeps_it_thr
     });
     assert_eq!(report_of(&fleet, "cluster limits", 0)["shards"], json!([shard]));
 
-    is_refused(&fleet, "cluster limits --sold-retention 1h", 1, &["sold_retention_ms", "86400000"]);
+    is_refused(&fleet, "cluster limits --sold-retention 1h", 1, &["86400000", "24 hours"]);
     is_refused(&fleet, "cluster limits --sold-retention 14", 2, &["with its unit"]);
     is_refused(&fleet, "cluster limits --items-per-shard 0", 2, &["16000000"]);
     is_refused(&fleet, "cluster limits --dry-run", 2, &["--items-per-shard"]);

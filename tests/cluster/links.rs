@@ -44,10 +44,12 @@ const MOVE: &str = "link move regions.toml ticket --from eu --to us";
 #[tokio::test]
 async fn move_changes_both_totals_once_and_leaves_the_histories_alone() {
     let [eu, us] = pair([100, 0]).await;
+    is_refused(&eu, &format!("{MOVE} --quantity 101"), 1, &["only 100 free units"]);
+    assert_eq!(each(&eu, "status", 0, "links"), json!([[], []]));
     assert!(exits(&eu, &format!("{MOVE} --quantity 30"), 0).stderr.contains("--sent 30"));
     exits(&eu, &format!("{MOVE} --sent 30"), 0);
     exits(&eu, &format!("{MOVE} --quantity 5"), 0);
-    is_refused(&eu, &format!("{MOVE} --quantity 66"), 1, &["ticket in eu", "stock-committed"]);
+    is_refused(&eu, &format!("{MOVE} --quantity 66"), 1, &["only 65 free units"]);
     assert_eq!(each(&eu, "status", 0, "total"), json!([65, 35]));
     for fleet in [&eu, &us] {
         exits(fleet, "audit", 0);
@@ -64,7 +66,13 @@ async fn move_changes_both_totals_once_and_leaves_the_histories_alone() {
     );
 
     std::fs::write(eu.dir().join("quota.csv"), "item,total\nticket,100\n").expect("written");
-    assert!(exits(&eu, "item import quota.csv --update", 1).output().contains("linked"));
+    for import in ["item import quota.csv --update --dry-run", "item import quota.csv --update"] {
+        assert!(exits(&eu, import, 1).output().contains("linked to another cluster, and"));
+    }
+    // The script that created the item runs again, and must not be told to add the moved units.
+    exits(&eu, "item create ticket --total 100", 0);
+    exits(&us, "item create ticket --total 0", 0);
+    is_refused(&eu, "item create ticket --total 101", 1, &["is linked", "--delta 1\n"]);
     exits(&eu, "item adjust ticket --delta 1", 0);
     exits(&us, "item close ticket", 0);
     is_refused(&eu, &format!("{MOVE} --quantity 1"), 1, &["closed"]);
@@ -99,6 +107,9 @@ async fn send_whose_link_died_is_in_transit_until_any_link_delivers_it() {
     us.put_units("ticket", 0).await;
     assert_eq!(each(&eu, "run --once --low 0", 0, "total"), json!([88, 0]));
     assert!(exits(&eu, "link status regions.toml ticket", 0).stderr.contains("has sent 12"));
+    // A restore pauses the item, and the deletion has erased the proof of any debt.
+    exits(&eu, "item pause ticket", 0);
+    assert!(exits(&eu, "link run regions.toml ticket --once", 4).stderr.contains("keep it paused"));
 }
 
 #[tokio::test]
@@ -121,7 +132,10 @@ async fn sold_out_invites_a_retry_at_every_door_and_arriving_units_serve_a_wait(
     let batch = json!({"operations": [one]});
     let results = us.insist(1, "/v1/holds:batch", "-", &batch).await.body;
     assert_eq!(results["results"][0]["problem"]["may_return"], true, "{results}");
-    assert_eq!(us.read(1, "/v1/sold-out").await.body["items"][0]["may_return"], true);
+    us.put_item("pass", &json!({"total": 5, "includes": [{"item": "ticket"}]})).await;
+    let listed = us.read(1, "/v1/sold-out").await.body;
+    let may_return = |item| json!({"item": item, "may_return": true});
+    assert_eq!(listed["items"], json!([may_return("pass"), may_return("ticket")]));
 
     let wait =
         place(&us, "ticket", json!({"quantity": 2, "buyer": "bob", "wait_ms": 60_000})).await;
@@ -152,7 +166,8 @@ async fn item_or_file_that_cannot_be_linked_is_refused_with_its_cause() {
         ("missing", "not-found"),
     ] {
         is_refused(&eu, &format!("link run regions.toml {item} --once"), 1, &[" in us: ", cause]);
-        assert_eq!(eu.read(1, &format!("/v1/items/{item}")).await.number_of("total"), 100);
+        is_refused(&eu, &format!("link status regions.toml {item}"), 1, &[cause]);
+        assert_eq!(eu.read(1, &format!("/v1/items/{item}/links")).await.body["links"], json!([]));
     }
     each(&eu, "run --once --low 0", 0, "total");
     call("", "PUT /v1/items/ticket/sections/A").json(section).gets(422, &us, 1).await;
@@ -172,7 +187,9 @@ async fn item_or_file_that_cannot_be_linked_is_refused_with_its_cause() {
         (own.clone(), "a table like [eu]"),
     ] {
         write(&eu, &file);
-        is_refused(&eu, "link status regions.toml ticket", 2, &[cause]);
+        for verb in ["status", "run"] {
+            is_refused(&eu, &format!("link {verb} regions.toml ticket"), 2, &[cause]);
+        }
     }
 }
 

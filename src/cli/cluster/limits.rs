@@ -20,7 +20,7 @@ const FORGOTTEN: &str =
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").multiple(true))]
 pub(in crate::cli) struct LimitsArgs {
-    /// The most items of each shard. An item takes every node about 2 KB.
+    /// The most items of each shard. An item takes every node about 1.4 KB.
     #[arg(long, value_name = "N", group = "change",
         value_parser = clap::value_parser!(u64).range(1..=ITEMS_PER_SHARD_MAX))]
     items_per_shard: Option<u64>,
@@ -37,7 +37,7 @@ pub(in crate::cli) struct LimitsArgs {
 
 fn retention_ms(text: &str) -> Result<u64, String> {
     let ms = any_span_ms(text).filter(|ms| (1..=SOLD_RETENTION_MS_MAX).contains(ms));
-    ms.ok_or_else(|| "must be at most 3660d, with its unit, like 36h or 14d".to_owned())
+    ms.ok_or_else(|| "must be a time with its unit, like 36h or 365d, up to 3660d".to_owned())
 }
 
 impl LimitsArgs {
@@ -66,6 +66,15 @@ impl LimitsArgs {
         if self.sold_retention.is_some() {
             let verb = if self.dry_run { "would be" } else { "are being" };
             console.message(&format!("sales that {verb} forgotten: {}", sales(&limits)));
+        }
+        let is_full = |it: &&Value| it.count("items") >= it.count("items_per_shard");
+        let full =
+            Vec::from_iter(limits.list("shards").iter().filter(is_full).map(|it| &it["shard"]));
+        if !full.is_empty() {
+            console.message(&format!(
+                "at this limit, these shards refuse new items: {}",
+                listed(full)
+            ));
         }
         if self.dry_run {
             console.message("nothing was changed");

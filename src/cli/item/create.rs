@@ -12,6 +12,7 @@ use super::rules::RuleArgs;
 use super::{find, layout};
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
+use crate::cli::link::regions::links_of;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, cell};
 use crate::cli::parse::total_units;
@@ -84,7 +85,19 @@ async fn create(
         Some(found) => {
             let is_distinct =
                 requested["total"] != found["total"] && has_sections(client, item).await?;
-            if let Some(message) = difference(item, &requested, &found, is_distinct) {
+            let mut compared = found.clone();
+            // Making up for a transfer would put its units on sale in two clusters.
+            if requested["total"] != found["total"]
+                && let Some(links) = links_of(client, item).await?
+            {
+                let (total, quota) =
+                    (links.total, i64::try_from(links.quota()).unwrap_or(i64::MAX));
+                console.message(&format!(
+                    "{item} is linked: its total is {total}, or {quota} without its transfers"
+                ));
+                compared["total"] = quota.into();
+            }
+            if let Some(message) = difference(item, &requested, &compared, is_distinct) {
                 return Err(CliError::Broken(message));
             }
             console.message(&format!("{item} exists already, as asked: nothing was changed"));

@@ -106,6 +106,19 @@ impl LinkedRegions {
     }
 }
 
+/// Returns an item's links in one cluster, if it has any.
+pub(in crate::cli) async fn links_of(
+    client: &Client,
+    item: &str,
+) -> Result<Option<ItemLinks>, CallError> {
+    match client.get(&item_path(item, "/links")).await {
+        Ok(answer) => Ok(Some(parse(answer.body)?).filter(|own| !own.links.is_empty())),
+        // The item cannot be linked, or the cluster is too old for links.
+        Err(CallError::Refused(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 fn parse(body: Value) -> Result<ItemLinks, CallError> {
     let invalid = |error| CallError::Invalid(format!("the answer is not a list of links: {error}"));
     serde_json::from_value(body).map_err(invalid)

@@ -10,6 +10,7 @@ use super::CONCURRENCY;
 use super::regions::LinkedRegions;
 use super::survey::{LinkSurvey, failure_in};
 use crate::api::ProblemKind;
+use crate::cli::CliError;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, escape_controls};
 use crate::client::CallError;
@@ -38,7 +39,14 @@ pub(super) struct RoundReport {
 
 impl RoundReport {
     /// Reads every region, and makes the round's calls.
-    pub(super) async fn of(
+    async fn of(regions: &LinkedRegions, item: &str, levelling: Levelling) -> RoundReport {
+        let mut report = RoundReport::begin(regions, item, Some(levelling)).await;
+        report.finish(regions, item).await;
+        report
+    }
+
+    /// Reads every region, and changes nothing.
+    pub(super) async fn begin(
         regions: &LinkedRegions,
         item: &str,
         levelling: Option<Levelling>,
@@ -46,9 +54,7 @@ impl RoundReport {
         let answers = regions.read(item).await;
         let failures = answers.iter().map(|answer| answer.clone().err()).collect();
         let round = LinkRound::new(answers.into_iter().map(Result::ok).collect(), levelling);
-        let mut report = RoundReport { round, calls: Vec::new(), failures, was_outdated: false };
-        report.finish(regions, item).await;
-        report
+        RoundReport { round, calls: Vec::new(), failures, was_outdated: false }
     }
 
     /// Makes the calls that the round has left.
@@ -79,16 +85,26 @@ pub(super) async fn once<'a>(
     item: &'a str,
     levelling: Levelling,
 ) -> LinkSurvey<'a> {
-    let mut report = RoundReport::of(regions, item, Some(levelling)).await;
+    let mut report = RoundReport::of(regions, item, levelling).await;
     for _ in 1..ROUNDS_MAX {
         if report.was_outdated {
-            report = RoundReport::of(regions, item, Some(levelling)).await;
+            report = RoundReport::of(regions, item, levelling).await;
         }
     }
     if report.failures.iter().all(Option::is_none) {
         return LinkSurvey::read(regions, item).await;
     }
     LinkSurvey::after_failure(regions, item, report)
+}
+
+/// Fails if the file names one cluster twice, or a server that is no cluster.
+pub(super) async fn check_regions(regions: &LinkedRegions, item: &str) -> Result<(), CliError> {
+    for (at, answer) in regions.read(item).await.iter().enumerate() {
+        if let Err(failure @ CallError::Invalid(_)) = answer {
+            return Err(failure_in(item, regions.name(at), failure));
+        }
+    }
+    Ok(())
 }
 
 /// Runs rounds until the future is dropped. Prints each transfer and each change of a region's
@@ -108,7 +124,7 @@ pub(in crate::cli) async fn for_ever(
         let (mut is_failing, mut debts) = (vec![false; regions.0.len()], Vec::new());
         loop {
             let turn = turns.acquire().await;
-            let report = RoundReport::of(regions, item, Some(levelling)).await;
+            let report = RoundReport::of(regions, item, levelling).await;
             if let Some(console) = console {
                 report.calls.iter().for_each(|call| print_call(console, regions, item, call));
                 print_health(console, regions, item, (&report.failures, &mut is_failing));

@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 use super::regions::LinkedRegions;
 use super::run::RoundReport;
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
+use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::output::format::{bar, counted};
 use crate::cli::output::{Console, advice, cell, escape_controls, table, width};
 use crate::client::CallError;
-use crate::server::ledger::link::ItemLinks;
+use crate::server::ledger::link::{ItemLinks, LinkState};
 
 const FIGURES: [&str; 6] = ["free", "held", "sold", "total", "in_transit", "debt"];
 /// The width of the bar that shows a region's share of the free units.
@@ -70,14 +70,23 @@ impl<'a> LinkSurvey<'a> {
     }
 
     /// Describes the links to items that no region of the file has, if every region has answered.
-    fn unknown_peers(&self) -> Vec<String> {
+    /// Such a link can hide a debt, so on a paused item it needs attention.
+    fn unknown_peers(&self, is_paused: bool) -> Vec<String> {
         let is_complete = self.answers.iter().all(Result::is_ok);
-        let links = self.known().flat_map(|(name, own)| own.links.iter().map(move |it| (name, it)));
+        let advice = match is_paused {
+            true => {
+                ". If it was restored, it may have sent more: keep it paused until the file has \
+                     that region, or you have compared that region's sales with its quota"
+            }
+            false => "",
+        };
+        let chosen = self.known().filter(|(_, own)| (own.state == LinkState::Paused) == is_paused);
+        let links = chosen.flat_map(|(name, own)| own.links.iter().map(move |it| (name, it)));
         let unknown = links.filter(|(_, link)| self.known().all(|it| it.1.stock_id != link.peer));
         let describe = unknown.filter(|_| is_complete).map(|(region, link)| {
             escape_controls(&format!(
                 "{} in {region} has sent {} and accepted {} on a link to {}: a deleted item, or a \
-                 region that the file lacks",
+                 region that the file lacks{advice}",
                 self.item, link.sent, link.accepted, link.peer
             ))
         });
@@ -89,13 +98,17 @@ impl<'a> LinkSurvey<'a> {
         let region = |(at, answer): (usize, &Result<ItemLinks, CallError>)| {
             let mut row = match answer {
                 Ok(own) => {
-                    let mut row = json!(own);
+                    let mut row = without_nulls(json!(own));
                     let sent = self.known().map(|(_, peer)| own.in_transit_to(peer));
                     row["in_transit"] = sent.sum::<u64>().into();
                     row["debt"] = self.debt_of(own).into();
                     row
                 }
-                Err(failure) => json!({"state": "unknown", "error": failure.to_string()}),
+                Err(failure) => {
+                    let is_refusal = matches!(failure, CallError::Refused(_));
+                    let state = if is_refusal { "refused" } else { "unknown" };
+                    json!({"state": state, "error": failure.to_string()})
+                }
             };
             row["region"] = self.regions.name(at).into();
             row
@@ -128,8 +141,9 @@ pub(super) fn report(console: Console, surveys: &[LinkSurvey<'_>]) -> Result<(),
     let items: Vec<_> = surveys.iter().map(LinkSurvey::to_json).collect();
     let text = || items.iter().map(draw).collect::<Vec<_>>().join("\n");
     console.report(&json!({ "items": items }), text);
-    surveys.iter().flat_map(LinkSurvey::unknown_peers).for_each(|note| console.message(&note));
-    let debts = surveys.iter().flat_map(LinkSurvey::debts).map(CliError::Attention);
+    surveys.iter().flat_map(|it| it.unknown_peers(false)).for_each(|note| console.message(&note));
+    let debts = surveys.iter().flat_map(|it| [it.debts(), it.unknown_peers(true)].concat());
+    let debts = debts.map(CliError::Attention);
     let failures = surveys.iter().flat_map(|LinkSurvey { regions, item, answers, .. }| {
         let failures =
             answers.iter().enumerate().filter_map(|(at, it)| Some((at, it.as_ref().err()?)));

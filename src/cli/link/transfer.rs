@@ -7,7 +7,7 @@ use clap::Args;
 use super::regions::LinkedRegions;
 use super::run::RoundReport;
 use super::survey::{self, LinkSurvey, failure_in};
-use crate::cli::output::format::listed;
+use crate::cli::output::format::{counted, listed};
 use crate::cli::parse::quantity;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::CallError;
@@ -39,7 +39,10 @@ impl MoveArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
         let (console, item) = (global.console(), &self.item);
         let pair = &self.pair(global)?;
-        let mut report = RoundReport::of(pair, item, None).await;
+        let mut report = RoundReport::begin(pair, item, None).await;
+        // The round links the items for good, so a move that cannot succeed ends before it.
+        self.call(pair, &report)?;
+        report.finish(pair, item).await;
         let call = self.call(pair, &report)?;
         let (LinkCounter::Sent(sent) | LinkCounter::Accepted(sent)) = call.counter;
         let again = format!("repeat it with --sent {sent} instead of a quantity");
@@ -84,7 +87,7 @@ impl MoveArgs {
         Ok(LinkedRegions(vec![find(&self.from)?, find(&self.to)?]))
     }
 
-    /// Returns the call to the donor, once the pair has settled its earlier transfers.
+    /// Returns the call to the donor. It is exact once the pair has settled its earlier transfers.
     fn call(&self, pair: &LinkedRegions, settled: &RoundReport) -> Result<LinkCall, CliError> {
         let mut failures = settled.failures.iter().enumerate();
         if let Some((at, failure)) = failures.find_map(|(at, it)| Some((at, it.as_ref()?))) {
@@ -101,6 +104,13 @@ impl MoveArgs {
                 "{item:?} is closed in {to:?}: nothing was moved"
             )));
         }
+        let (units, free) = (sent.saturating_sub(before), donor.free);
+        if units > free.saturating_add(receiver.in_transit_to(donor)) {
+            let (MoveArgs { item, from, .. }, free) = (self, counted(free as usize, "free unit"));
+            return Err(CliError::Broken(format!(
+                "{item:?} has only {free} in {from:?}: nothing was moved"
+            )));
+        }
         Ok(LinkCall {
             purpose: LinkPurpose::Level,
             region: 0,
@@ -108,7 +118,7 @@ impl MoveArgs {
             peer: 1,
             peer_id: receiver.stock_id,
             counter: LinkCounter::Sent(sent),
-            units: sent.saturating_sub(before),
+            units,
         })
     }
 }

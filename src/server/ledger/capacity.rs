@@ -55,13 +55,13 @@ impl Ledger {
         if (self.items.len() as u64) < most {
             return Ok(());
         }
-        let advice = match self.has_v6_rules() {
-            true => "Raise the limit with `holdfast cluster limits`, or close",
-            false => "Close",
+        let (limit, advice) = match self.has_v6_rules() {
+            true => ("reached its limit of ", "Raise it with `holdfast cluster limits`, or close"),
+            false => ("", "Close"),
         };
         let rule = format!(
-            "cannot be created: its shard has {most} items. {advice} and delete finished items; a \
-             deleted item frees its place once its records are erased"
+            "cannot be created: its shard has {limit}{most} items. {advice} and delete finished \
+             items; a deleted item frees its place once its records are erased"
         );
         invalid("item", &rule)
     }

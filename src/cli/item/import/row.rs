@@ -13,12 +13,15 @@ use crate::cli::item::sheet::columns;
 use crate::cli::item::sheet::list::SheetRow;
 use crate::cli::item::{definition_of, find};
 use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::link::regions::links_of;
 use crate::cli::request::{availability_path, item_path};
 use crate::client::{CallError, Client};
 use crate::server::planted::{Fault, planted};
 
 /// The most attempts at a row whose item changes concurrently or whose write gets no response.
 const ATTEMPTS_MAX: usize = 3;
+const LINKED: &str = "it is linked to another cluster, and a new total would replace the units \
+                      that were moved: leave the cell empty";
 
 #[derive(Serialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]
@@ -57,6 +60,9 @@ pub(super) async fn import(run: &ImportRun<'_>, row: &SheetRow) -> Result<RowOut
             run.take_notes(row, found.as_ref()).await?;
         }
         let (outcome, wanted) = plan(client, row, found, options.update).await?;
+        if options.dry_run && is_linked_total(client, &row.item, &outcome).await? {
+            return Ok(RowOutcome::Refused { reason: LINKED.to_owned() });
+        }
         let written = match &outcome {
             RowOutcome::Created | RowOutcome::Updated { .. } if options.dry_run => Ok(()),
             RowOutcome::Created => create(client, &row.item, wanted).await,
@@ -78,7 +84,9 @@ pub(super) async fn import(run: &ImportRun<'_>, row: &SheetRow) -> Result<RowOut
             }
             Err(CallError::Refused(problem)) if problem.status == 412 && may_retry => {}
             Err(CallError::Refused(problem)) if !matches!(problem.status, 401 | 403) => {
-                return Ok(RowOutcome::Refused { reason: problem.detail });
+                let is_linked = is_linked_total(client, &row.item, &outcome).await?;
+                let reason = if is_linked { LINKED.to_owned() } else { problem.detail };
+                return Ok(RowOutcome::Refused { reason });
             }
             Err(error) => return Err(error.into()),
         }
@@ -148,6 +156,17 @@ async fn obstacle(
     }
     let (held, sold) = (stock.count("held"), stock.count("sold"));
     Ok((to < held + sold).then(|| format!("total {to} is less than {held} held plus {sold} sold")))
+}
+
+/// Returns whether an update would change the total of a linked item. Only a dry run asks first:
+/// the ledger refuses the write.
+async fn is_linked_total(
+    client: &Client,
+    item: &str,
+    outcome: &RowOutcome,
+) -> Result<bool, CallError> {
+    let RowOutcome::Updated { changes } = outcome else { return Ok(false) };
+    Ok(changes.iter().any(|it| it.field == "total") && links_of(client, item).await?.is_some())
 }
 
 /// Returns whether promises keep a tracked item's total above what its shelf allows.

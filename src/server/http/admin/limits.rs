@@ -73,8 +73,13 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let least_ms = shards.first().map_or(1, |(_, shard)| shard.sold_retention_ms_min);
     let request = PutLimits {
         items_per_shard: fields.integer("items_per_shard", 1, ITEMS_PER_SHARD_MAX),
-        sold_retention_ms: fields.integer("sold_retention_ms", least_ms, SOLD_RETENTION_MS_MAX),
+        sold_retention_ms: fields.integer("sold_retention_ms", 1, SOLD_RETENTION_MS_MAX),
     };
+    if request.sold_retention_ms.is_some_and(|ms| ms < least_ms) {
+        let hours = least_ms as f64 / 3_600_000.0;
+        let rule = format!("must be at least {least_ms}: keys are remembered for {hours:.0} hours");
+        fields.reject("sold_retention_ms", &rule);
+    }
     fields.finish()?;
     state.require_schema("a change of the limits", SchemaVersion::SIXTH, call.deadline()?).await?;
     let PutLimits { items_per_shard: items_max, sold_retention_ms } = request;

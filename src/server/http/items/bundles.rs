@@ -204,7 +204,8 @@ impl<'a> LocalParts<'a> {
                 PartStock::of(stock, includes.is_some_and(|parts| !parts.is_empty()))
             });
             stock.limit_by(part, known);
-            may_return &= known.within_reach().saturating_add(known.held) >= part.quantity;
+            may_return &= known.within_reach().saturating_add(known.held) >= part.quantity
+                || state.gateway.is_linked(NameRef { tenant, item: &part.item });
         }
         Some((stock, may_return))
     }

@@ -76,14 +76,8 @@ pub(crate) struct LinkRequest {
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (consistency, name) = (call.consistency()?, call.item()?);
     state.require_schema("a link", SchemaVersion::SIXTH, call.deadline()?).await?;
-    let (found, origin) = state.find(call, Query::Links(name.clone()), consistency).await?;
+    let (found, origin) = state.find(call, Query::Links(name), consistency).await?;
     let Found::Links(links) = found else { return Err(origin.not_found("item")) };
-    // One shard knows only a part of a spread item's stock.
-    if links.links.is_empty()
-        && state.find_item(call, &name, consistency).await?.0.buckets.len() > 1
-    {
-        return Err(HttpError::invalid("item", "must have one region and one bucket to be linked"));
-    }
     respond(*links, &origin)
 }
 
@@ -109,7 +103,10 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 fn respond(links: ItemLinks, origin: &Origin) -> HandlerResult {
-    let ItemLinks { stock_id, state, total, free, held, sold, links } = links;
+    let ItemLinks { stock_id, state, total, free, held, sold, links, obstacle } = links;
+    if let Some(refusal) = obstacle {
+        return Err(HttpError::from(refusal).with_origin(*origin));
+    }
     let link = |PeerLink { peer, sent, accepted }| LinkBody { peer: peer.into(), sent, accepted };
     let links = links.into_iter().map(link).collect();
     let body = LinksBody { stock_id: stock_id.into(), state, total, free, held, sold, links };

@@ -31,8 +31,9 @@ pub(crate) fn put_limits() -> RouteDoc {
 pub(crate) fn list_links() -> RouteDoc {
     RouteDoc::read("items", "Reads an item's stock and its running totals with other clusters")
         .with(consistency())
-        .returns::<LinksBody>(200, "The links.")
+        .returns::<LinksBody>(200, "The links. An item that cannot be linked is refused.")
         .or(&[K::Validation, K::ClusterRefused])
+        .or(&[UNITS_ARE_NAMED])
 }
 
 pub(crate) fn put_link() -> RouteDoc {

@@ -73,7 +73,12 @@ impl Handler for SetLink {
 
 impl Ledger {
     /// Refuses a new link unless the item's units are a plain number in one bucket.
-    fn check_linkable(&self, key: ItemKey, item: &StoredItem, home: &HomeRecord) -> Checked<()> {
+    pub(in crate::server::ledger) fn check_linkable(
+        &self,
+        key: ItemKey,
+        item: &StoredItem,
+        home: &HomeRecord,
+    ) -> Checked<()> {
         self.check_counted(key)?;
         let bucket = self.live_bucket(first_bucket(key))?;
         let is_sole = item.record.layout.len() == 1 && bucket.pairs.is_empty();

@@ -99,7 +99,7 @@ pub enum LinkState {
     Closed,
 }
 
-/// An item's stock and links in one cluster, read at once. Its JSON is the body of the routes.
+/// An item's stock and links in one cluster, read at once. It also parses the routes' body.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemLinks {
     pub stock_id: StockId,
@@ -110,6 +110,9 @@ pub struct ItemLinks {
     pub held: u64,
     pub sold: u64,
     pub links: Vec<PeerLink>,
+    /// The refusal that a first link would get. It keeps a peer from being linked in vain.
+    #[serde(default)]
+    pub obstacle: Option<Refusal>,
 }
 
 impl ItemLinks {
@@ -117,6 +120,12 @@ impl ItemLinks {
     pub fn with_peer(&self, peer: StockId) -> PeerLink {
         let known = self.links.iter().find(|link| link.peer == peer);
         known.copied().unwrap_or(PeerLink { peer, sent: 0, accepted: 0 })
+    }
+
+    /// Returns the total that the item would have without its transfers.
+    pub fn quota(&self) -> i128 {
+        let net = |link: &PeerLink| i128::from(link.sent).saturating_sub(link.accepted.into());
+        self.links.iter().map(net).fold(self.total.into(), i128::saturating_add)
     }
 
     /// Returns the units that this item has sent and `peer` has not accepted.
@@ -174,14 +183,20 @@ impl Ledger {
             }
             Mode::Open => LinkState::Open,
         };
+        let (home, links) = (record.home.as_ref()?, self.links.of_item(key.1).to_vec());
+        let first_link =
+            if links.is_empty() { self.check_linkable(key, item, home) } else { Ok(()) };
+        let refusal =
+            |no: Box<Answer>| if let Answer::Refused(why) = *no { Some(why) } else { None };
         Some(ItemLinks {
             stock_id: self.stock_id(key, item),
             state,
-            total: record.home.as_ref()?.total,
+            total: home.total,
             free: bucket.sellable(now.0),
             held: bucket.live(now.0),
             sold: bucket.stock.sold,
-            links: self.links.of_item(key.1).to_vec(),
+            links,
+            obstacle: first_link.err().and_then(refusal),
         })
     }
 

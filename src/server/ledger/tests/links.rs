@@ -158,7 +158,8 @@ fn first_transfer(regions: &[(LinkState, u64)], sold: u64) -> Option<(usize, usi
     let ids = (0..regions.len() as u64).map(StockId);
     let region = |(stock_id, &(state, free)): (StockId, &(LinkState, u64))| {
         let links = ids.clone().map(|peer| PeerLink { peer, sent: 0, accepted: 0 }).collect();
-        Some(ItemLinks { stock_id, state, total: free + sold, free, held: 0, sold, links })
+        let (total, obstacle) = (free + sold, None);
+        Some(ItemLinks { stock_id, state, total, free, held: 0, sold, links, obstacle })
     };
     let regions = ids.clone().zip(regions).map(region).collect();
     let call = LinkRound::new(regions, Some(Levelling { low: 20, keep: 10 })).next_call()?;

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::{
-    AdjustmentView, Availability, ItemView, Ledger, NameRef, ShardId, StockFacts, WaitingTotals,
+    AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, ShardId, StockFacts,
+    WaitingTotals,
 };
 use crate::server::service::gateway::{Gateway, home_among};
 
@@ -60,6 +61,13 @@ impl Gateway {
     /// Returns the names of all of a tenant's bundles, in order.
     pub(crate) fn bundle_names(&self, tenant: &str) -> Vec<String> {
         self.merged(|ledger| ledger.bundles_at_home(tenant))
+    }
+
+    /// Returns whether another cluster can add units to an item.
+    pub(crate) fn is_linked(&self, name: NameRef<'_>) -> bool {
+        let (home, query) = (home_among(name, &self.node.shards()), Query::Links(name.owned()));
+        let found = self.read_local(home, |ledger| ledger.run_query(&query));
+        matches!(found, Some(Found::Links(own)) if !own.links.is_empty())
     }
 
     /// Returns the names of up to `limit` items, the busiest first.
