@@ -6,6 +6,7 @@ mod between;
 mod bundles;
 mod cart_rules;
 mod carts;
+mod catalog;
 #[path = "../dice/mod.rs"]
 mod dice;
 mod draw;

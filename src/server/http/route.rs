@@ -16,7 +16,7 @@ use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::seats::{map, sections};
 use super::state::HttpState;
-use super::{batch, dashboard, events, health, metrics, openapi, webhooks};
+use super::{batch, catalog, dashboard, events, health, metrics, openapi, webhooks};
 use crate::server::ledger::access::TokenState;
 use crate::server::ledger::{Mode, OperationKind};
 
@@ -165,6 +165,9 @@ routes! {
     PutLimits PUT "/admin/v1/limits" put_limits => admin::limits::put;
     ListLinks GET "/v1/items/{item}/links" list_links => items::links::list;
     PutLink PUT "/v1/items/{item}/links/{peer}" put_link => items::links::put;
+    ReadCatalog GET "/v1/catalog" read_catalog => catalog::read;
+    ReadSalesHistory GET "/v1/sales-history" read_sales_history => catalog::history::read;
+    ListClusterViews GET "/admin/v1/cluster/views" list_cluster_views => admin::views;
 }
 
 impl Route {

@@ -12,6 +12,8 @@ use axum::{Json, Router};
 use futures_util::future::BoxFuture;
 
 use super::access::guard::{Clearance, refuse_token_in_url};
+use super::catalog::census::Censuses;
+use super::catalog::history::BorrowedHistories;
 use super::health::lifecycle::Lifecycle;
 use super::items::conditions;
 use super::metrics::counters::HttpCounters;
@@ -50,6 +52,8 @@ pub struct HttpState {
     pub(crate) webhooks: OnceLock<Arc<NodeWebhooks>>,
     /// Caches that `SchemaVersion::WIDE_NAMES` is active.
     pub(super) wide_names: AtomicBool,
+    pub(super) censuses: Censuses,
+    pub(super) histories: BorrowedHistories,
 }
 
 impl std::fmt::Debug for HttpState {
@@ -119,7 +123,7 @@ impl HttpState {
         let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
         let (access, counts) = (node.access().unwrap_or_else(open), HttpCounters::new());
         counts.connections.attach_access(&access);
-        Arc::new_cyclic(|this| HttpState {
+        let state = Arc::new_cyclic(|this| HttpState {
             this: this.clone(),
             gateway: Gateway::new(Arc::clone(&node), Arc::clone(&access)),
             access,
@@ -131,7 +135,12 @@ impl HttpState {
             tls: OnceLock::new(),
             webhooks: OnceLock::new(),
             wide_names: AtomicBool::new(false),
-        })
+            censuses: Censuses::default(),
+            histories: BorrowedHistories::default(),
+        });
+        let this = Arc::downgrade(&state);
+        state.node.serve_reports(Box::new(move |request| this.upgrade()?.write_report(request)));
+        state
     }
 
     /// Returns the connections of the node, which its HTTP threads share.

@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::bucket::Bucket;
 use super::item::{ItemKey, StoredItem};
+use super::recent_sales::RecentSales;
 use super::{BucketRef, Figures, Ledger, UnixMs};
 use crate::server::planted::{Fault, planted};
 
@@ -46,6 +47,7 @@ pub(super) struct RunningTotals {
     holds: BTreeMap<Box<str>, u64>,
     /// Buckets that have had holds, by the hash of their tenant and their rank.
     ranking: BTreeSet<((u64, ActivityRank), BucketRef)>,
+    pub(super) sales: RecentSales,
 }
 
 impl TotalsShare {
@@ -73,8 +75,18 @@ impl Bucket {
 }
 
 impl RunningTotals {
+    /// Counts a bucket that an entry has changed.
+    pub(super) fn count_change(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
+        let [_, counted_sold, ..] = bucket.holds.totals_share.counters;
+        let sold = bucket.stock.sold.saturating_sub(counted_sold);
+        if sold > 0 {
+            self.sales.record((bucket.key.home, bucket.key.item), tenant, sold, now);
+        }
+        self.count_bucket(bucket, tenant, now);
+    }
+
     /// Counts a bucket that was changed or loaded.
-    pub(super) fn count_bucket(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
+    fn count_bucket(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
         let (old, new) = (counted(bucket), counters(bucket));
         self.replace(old, new);
         let [available, of_holds @ ..] = new;
@@ -197,6 +209,10 @@ impl Ledger {
             totals.count_bucket(bucket, tenant, UnixMs(0));
         }
         self.items.iter().for_each(|(key, item)| totals.count_item(key, item));
+        let [.., holds_sold, holds_ended] = totals.sums;
+        if holds_sold > 0 || holds_ended > 0 {
+            totals.sales.complete_from = self.context.now;
+        }
         if planted(Fault::CopyLosesDraw) {
             totals.with_draws.retain(|(home, _)| *home == self.context.shard);
         }

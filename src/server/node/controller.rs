@@ -28,6 +28,7 @@ use crate::server::peer::Spawner;
 use crate::server::routing::MemberSpec;
 use crate::server::runtime::{self, Instant};
 use crate::server::service::LogStatus;
+use crate::server::service::ReportHook;
 use crate::server::shard::{Outcome, Reply};
 use crate::server::storage::{
     Disk, Identity, IdentityError, NodeLog, ShardLogState, create_dir_durably,
@@ -81,6 +82,7 @@ pub struct NodeController {
     pub(super) parts: Parts,
     pub(super) main_thread: Spawner,
     pub(super) access: Arc<AccessControl>,
+    pub(super) reports: ReportHook,
     pub(super) started: Instant,
     pub(super) phase: Mutex<NodePhase>,
     /// Serialises phase changes.
@@ -174,6 +176,7 @@ impl NodeController {
             config,
             parts,
             main_thread,
+            reports: ReportHook::default(),
             started: runtime::now(),
             phase: Mutex::new(phase),
             changing: AsyncMutex::new(()),

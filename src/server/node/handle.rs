@@ -4,6 +4,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
@@ -21,7 +22,8 @@ use crate::server::membership::{ClusterView, JoinClaim, Order, OrderError, Order
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::{
-    Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, SchemaStatus, Service, Timers,
+    Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, ReportWriter, SchemaStatus,
+    Service, Timers, ask_members,
 };
 use crate::server::shard::{Histogram, Reply, Request};
 use crate::server::storage::LogPosition;
@@ -218,6 +220,17 @@ impl NodeApi for NodeHandle {
         Box::pin(async move {
             let Some(service) = service else { return AccessSurvey::default() };
             service.survey_access(with_anonymous, deadline).await
+        })
+    }
+
+    fn serve_reports(&self, writer: ReportWriter) {
+        self.0.reports.0.get_or_init(|| writer);
+    }
+
+    fn collect_reports(&self, request: Bytes, deadline: Instant) -> BoxFuture<'_, Vec<Bytes>> {
+        Box::pin(async move {
+            let Some(service) = self.service() else { return Vec::new() };
+            ask_members(&service.router, request, deadline).await
         })
     }
 

@@ -88,6 +88,7 @@ impl NodeStartup<'_> {
         let transfer = limits::transfer(config);
         let service = Service::open(node, &shards, members, network.clone(), transfer, policy);
         service.attach_access(access);
+        service.reports.get_or_init(|| self.controller.reports.clone());
         let (router, readers_max) = (Arc::clone(&service.router), config.events.readers_max);
         let feed = EventFeed::start(events, router, &self.identity, readers_max, encode_event)
             .map_err(|error| NodeError::io("the reader of events", error))?;

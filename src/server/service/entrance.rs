@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 
+use super::reports::ReportHook;
 use crate::server::access::AccessControl;
 use crate::server::duties::{
     CartSettlement, Comparison, Maintenance, MaintenanceConfig, raise_marks,
@@ -33,6 +34,7 @@ pub struct Service {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) feed: OnceLock<Arc<EventFeed>>,
     pub(super) access: OnceLock<Arc<AccessControl>>,
+    pub(crate) reports: OnceLock<ReportHook>,
 }
 
 impl Service {
@@ -48,8 +50,8 @@ impl Service {
         let router = Arc::new(Router::new(node, shards.to_vec(), members, network));
         let exchange = Arc::new(StockExchange::new(Arc::clone(&router), limits, policy));
         let coordinator = Arc::new(Coordinator::new(Arc::clone(&router)));
-        let (feed, access) = (OnceLock::new(), OnceLock::new());
-        Arc::new(Service { router, exchange, coordinator, feed, access })
+        let (feed, access, reports) = (OnceLock::new(), OnceLock::new(), OnceLock::new());
+        Arc::new(Service { router, exchange, coordinator, feed, access, reports })
     }
 
     /// Returns the tasks to spawn on a shard's runtime. They end when `stop` becomes true.

@@ -11,6 +11,7 @@ mod lobby;
 mod node_api;
 mod peers;
 mod reads;
+mod reports;
 mod status;
 #[cfg(all(test, not(feature = "sim")))]
 mod tests;
@@ -31,4 +32,7 @@ pub(crate) use reads::cluster::ReplicaFigures;
 pub(crate) use reads::draws::DrawView;
 pub(crate) use reads::estimate::{StockEstimate, StockRequest};
 pub(crate) use reads::items::{LocalStock, shards_of};
+pub(crate) use reads::sales::SalesHistory;
+pub use reports::ReportWriter;
+pub(crate) use reports::{ReportHook, ask_members};
 pub use status::{Abstention, ClockStatus, LogStatus, NodeStatus, SchemaStatus, Timers};

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::reports::ReportWriter;
 use super::status::{Abstention, NodeStatus};
 use crate::api;
 use crate::server::access::{AccessControl, AccessSurvey};
@@ -110,6 +112,14 @@ pub trait NodeApi: Send + Sync + 'static {
         _deadline: Instant,
     ) -> BoxFuture<'static, AccessSurvey> {
         Box::pin(async { AccessSurvey::default() })
+    }
+
+    /// Sets the function that answers other members' requests for reports.
+    fn serve_reports(&self, _writer: ReportWriter) {}
+
+    /// Asks every other member for a report, and returns those that arrive by the deadline.
+    fn collect_reports(&self, _request: Bytes, _deadline: Instant) -> BoxFuture<'_, Vec<Bytes>> {
+        Box::pin(async { Vec::new() })
     }
 
     /// Runs the first step of `cluster init`: an empty node takes the offered identity, creates its

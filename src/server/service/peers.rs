@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::access::ACCESS_FRAME;
 use super::entrance::Service;
+use super::reports::REPORT_FRAME;
 use crate::server::codec;
 use crate::server::feed::{EVENTS_FRAME, UNKNOWN_FRAME};
 use crate::server::membership::MEMBER_RPC_FRAME;
@@ -43,6 +44,10 @@ impl Conversation for ForwardConversation {
             MEMBER_RPC_FRAME => serve_member_rpc(service, &body, reply_to),
             ACCESS_FRAME => serve_access(&service, &body, reply_to),
             EVENTS_FRAME => serve_events(&service, &body, reply_to),
+            REPORT_FRAME => match service.reports.get().and_then(|hook| hook.write(&body)) {
+                Some(report) => reply_to.send(report.into()),
+                None => reply_to.refuse("this node cannot give that report"),
+            },
             _ => reply_to.refuse(UNKNOWN_FRAME),
         }
     }

@@ -42,7 +42,8 @@ impl Route {
             ListItems | ReadItem | Availability | Audit | ReadLayout | ReadItemOperation
             | ListTransfers | SoldOut | ListHolds | ReadHold | ReadReceipt | ListAdjustments
             | ListStock | ListEvents | ReadSelf | ReadSection | ListSections | ReadUnits
-            | ReadDraw | ListWebhooks | ReadWebhook | ListLinks => Permission::Tenant(Scopes::READ),
+            | ReadDraw | ListWebhooks | ReadWebhook | ListLinks | ReadCatalog
+            | ReadSalesHistory => Permission::Tenant(Scopes::READ),
             PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
             | VoidKey | ShipHold => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
@@ -50,7 +51,7 @@ impl Route {
             | RemoveWebhook | PutLink => Permission::Tenant(Scopes::CONFIGURE),
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
             | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions
-            | ReadLimits => Permission::Cluster(Scopes::READ),
+            | ReadLimits | ListClusterViews => Permission::Cluster(Scopes::READ),
             Adopt | Begin | AcceptInvitation | AcceptAdmission | AddNode | RemoveNode
             | PromoteNode | DemoteNode | DrainNode | UndrainNode | ReplaceNode | Upgrade
             | MoveLeader | CheckpointShard | CancelOperation | CreateToken | RevokeToken

@@ -76,6 +76,14 @@ pub(crate) struct ClusterBody {
     pub open_on_public_address: bool,
 }
 
+/// The cluster as each member sees it. Only a node itself knows its disk and its version.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ClusterViews {
+    /// This node's view, then those that arrived in time. The others need schema version 6.
+    #[schema(value_type = Vec<ClusterBody>)]
+    pub views: Vec<serde_json::Value>,
+}
+
 /// The response to a successful join.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Joined)]

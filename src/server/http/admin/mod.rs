@@ -6,10 +6,11 @@ pub(super) mod bootstrap;
 pub(super) mod limits;
 pub(super) mod nodes;
 
-use self::bodies::ClusterBody;
+use self::bodies::{ClusterBody, ClusterViews};
 use super::health::memory::MemoryUse;
 use super::health::{self, alerts};
 use super::problem::HttpError;
+use super::reports::ReportRequest;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
@@ -22,10 +23,22 @@ use crate::server::shard::{Role, ShardStatus};
 /// `GET /admin/v1/cluster`
 pub(crate) async fn cluster(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
+    response::ok(&own_view(state))
+}
+
+/// `GET /admin/v1/cluster/views`
+pub(crate) async fn views(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let mut views = state.collect_reports(&ReportRequest::Cluster, call.deadline()?).await;
+    views.insert(0, serde_json::to_value(own_view(state)).expect("a view serialises"));
+    response::ok(&ClusterViews { views })
+}
+
+pub(super) fn own_view(state: &HttpState) -> ClusterBody {
     let status = state.node.status();
     let mut cluster = view(state, &status);
     cluster.troubles.extend(health::certificates::alerts(state, &status));
-    response::ok(&cluster)
+    cluster
 }
 
 /// Returns how many more nodes may fail before some shard loses its quorum.

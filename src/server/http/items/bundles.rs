@@ -179,7 +179,7 @@ pub(super) async fn limit_stock(
 }
 
 /// Reads the parts of many bundles from this node's replicas, each part once.
-pub(super) struct LocalParts<'a> {
+pub(crate) struct LocalParts<'a> {
     state: &'a HttpState,
     tenant: &'a str,
     shards: &'a [ShardId],
@@ -187,13 +187,13 @@ pub(super) struct LocalParts<'a> {
 }
 
 impl<'a> LocalParts<'a> {
-    pub(super) fn new(state: &'a HttpState, tenant: &'a str, shards: &'a [ShardId]) -> Self {
+    pub(crate) fn new(state: &'a HttpState, tenant: &'a str, shards: &'a [ShardId]) -> Self {
         LocalParts { state, tenant, shards, known: BTreeMap::new() }
     }
 
     /// Returns an item's stock, within what its parts allow, and whether a hold's end may bring it
     /// back on sale.
-    pub(super) fn stock_of(&mut self, item: &str) -> Option<(StockBody, bool)> {
+    pub(crate) fn stock_of(&mut self, item: &str) -> Option<(StockBody, bool)> {
         let LocalParts { state, tenant, shards, .. } = *self;
         let read = |item: &str| overview::own_stock(state, NameRef { tenant, item }, shards);
         let (mut stock, includes) = read(item)?;

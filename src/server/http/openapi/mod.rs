@@ -5,6 +5,7 @@
 
 mod access;
 mod backup;
+mod catalog;
 mod draws;
 mod events;
 mod growth;

@@ -8,6 +8,7 @@ use utoipa::openapi::schema::{ArrayBuilder, Object, Type};
 
 pub(crate) use super::access::*;
 pub(crate) use super::backup::*;
+pub(crate) use super::catalog::*;
 pub(crate) use super::draws::*;
 pub(crate) use super::events::list_events;
 pub(crate) use super::growth::*;

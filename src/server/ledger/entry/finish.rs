@@ -68,7 +68,7 @@ impl Ledger {
             let item_key = (key.home, key.item);
             let Some(item) = items.get(&item_key) else { continue };
             context.spread_changes.note_bucket(bucket, item);
-            context.totals.count_bucket(bucket, &item.record.name.tenant, context.now);
+            context.totals.count_change(bucket, &item.record.name.tenant, context.now);
             // `fault` is not stored, so clear it to match a replica that loads from pages.
             let holds = is_conserved(bucket, item);
             bucket.fault = false;

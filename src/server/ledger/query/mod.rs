@@ -3,6 +3,7 @@
 pub(super) mod attainable;
 mod audit;
 pub(super) mod buyer_holds;
+pub(super) mod catalog;
 pub(super) mod duties;
 pub(super) mod find;
 

@@ -11,4 +11,5 @@ pub(super) mod estimate;
 mod holds;
 pub(super) mod items;
 mod predecessor;
+pub(super) mod sales;
 mod seats;

@@ -1,12 +1,13 @@
 //! Asks both ledgers of a shard everything that the code above the ledger can ask.
 //!
-//! Five results differ by design, and only their other parts are compared:
+//! Six results differ by design, and only their other parts are compared:
 //!
 //! | result | after a load |
 //! |---|---|
 //! | the counts of expiries, offers, lapses, runs and dirty pages | start at 0 |
 //! | the age of a cart's debt | starts at 0 |
 //! | the order of the busiest items | ignores earlier activity |
+//! | the recent sales | begin at the checkpoint |
 //! | a seat map's revision | counts every section as changed |
 //! | `key_use` of a key that several holds share | may find another of the holds |
 
@@ -15,6 +16,7 @@ use std::collections::BTreeSet;
 use super::history::{BUYERS, operation_key};
 use super::*;
 use crate::server::ledger::draw::DrawRef;
+use crate::server::ledger::recent_sales::SalesRate;
 use crate::server::ledger::seats::UnitWish;
 
 /// How many of the newest commands and holds are asked about.
@@ -97,6 +99,20 @@ impl Twins {
         self.agree(tenant, |it| (it.bundles_at_home(tenant), it.includes_of(pass)));
         self.agree(tenant, |it| {
             (it.remembered_holds(tenant), it.names_at_home(tenant, "", None, 99))
+        });
+        self.agree(tenant, |it| {
+            let mut items = Vec::new();
+            let next = it.catalog_step((tenant, ""), None, it.now(), &mut |name, figures| {
+                let stock = figures.map(|it| CatalogFigures { rate: SalesRate::default(), ..it });
+                items.push((name.to_owned(), stock));
+            });
+            (items, next)
+        });
+        let first_minute = self.loaded.sales_complete_from().0 / 60_000 + 1;
+        self.agree(tenant, |it| {
+            let points = it.recent_sales(tenant, None).iter().copied();
+            let points = Vec::from_iter(points.filter(|point| point.second / 60 >= first_minute));
+            SalesRate::of(&points, it.now())
         });
         let search = BuyerSearch { tenant, buyer: "b1", state: None };
         self.agree(search, |it| it.buyer_holds(search, &SearchPoint::default()));

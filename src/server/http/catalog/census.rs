@@ -1,0 +1,224 @@
+//! Counts a tenant's items in short steps, and shares the result between requests.
+//!
+//! A census is reused for a hundred times as long as it took. So any number of callers cost one
+//! percent of a thread: a small catalogue is always current, and a large one some seconds old.
+//! Nothing is counted while nobody asks.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::{CatalogFilter, CatalogOrder, CatalogTotals, LISTED_MAX};
+use crate::api::SaleState;
+use crate::server::http::items::bundles::LocalParts;
+use crate::server::http::problem::HttpError;
+use crate::server::http::state::HttpState;
+use crate::server::ledger::recent_sales::SalesRate;
+use crate::server::ledger::{CatalogFigures, NameRef, ShardId, UnixMs};
+use crate::server::runtime::{self, Instant};
+
+/// A census is reused for this many times the work that it took.
+const REUSE_FACTOR: u32 = 100;
+/// No census is reused for longer, however large the catalogue is.
+const REUSE_MAX: Duration = Duration::from_secs(60);
+/// How long a request waits for a new census while it could answer with the previous one.
+const PATIENCE: Duration = Duration::from_millis(300);
+/// The most censuses that a node keeps. Each has up to ten lists of [`LISTED_MAX`] names.
+const CENSUSES_MAX: usize = 64;
+/// The spread items and bundles that are read between two turns of the event loop.
+const COMPOSITES_AT_ONCE: usize = 16;
+
+/// The items of a census, and the most units of an item that is low.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CensusScope {
+    pub(super) tenant: String,
+    pub(super) prefix: String,
+    pub(super) low: u64,
+}
+
+/// An item in a list. Lesser ones come first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ListedItem {
+    /// The rate, and the held and the sold units. Zero in a list by name.
+    rank: Reverse<(SalesRate, u64, u64)>,
+    pub(super) name: String,
+    pub(super) rate: SalesRate,
+}
+
+/// The totals of a scope, and the first items of each filter in each order.
+#[derive(Debug)]
+pub(super) struct Census {
+    pub(super) began: Instant,
+    pub(super) totals: CatalogTotals,
+    lists: [[Vec<ListedItem>; 2]; 5],
+    expires: Instant,
+}
+
+impl Census {
+    pub(super) fn list(&self, filter: CatalogFilter, order: CatalogOrder) -> &[ListedItem] {
+        &self.lists[filter as usize][order as usize]
+    }
+}
+
+/// A census in progress.
+#[derive(Default)]
+struct CensusDraft {
+    totals: CatalogTotals,
+    lists: [[BinaryHeap<ListedItem>; 2]; 5],
+}
+
+impl CensusDraft {
+    fn add(&mut self, name: &str, figures: CatalogFigures, low: u64) {
+        let CatalogFigures { held, sold, rate, .. } = figures;
+        self.totals.add_units(&figures);
+        for filter in CatalogFilter::ALL.into_iter().filter(|it| it.matches(&figures, low)) {
+            *self.totals.items.of(filter) += 1;
+            for order in [CatalogOrder::Name, CatalogOrder::Rate] {
+                let rank = Reverse(match order {
+                    CatalogOrder::Name => (SalesRate::default(), 0, 0),
+                    CatalogOrder::Rate => (rate, held, sold),
+                });
+                let list = &mut self.lists[filter as usize][order as usize];
+                if list.len() == LISTED_MAX {
+                    if list.peek().is_some_and(|last| (last.rank, &*last.name) < (rank, name)) {
+                        continue;
+                    }
+                    list.pop();
+                }
+                list.push(ListedItem { rank, name: name.to_owned(), rate });
+            }
+        }
+    }
+}
+
+/// The time that a task has worked, without the turns that it has left to other tasks.
+struct WorkClock {
+    worked: Duration,
+    since: Instant,
+}
+
+impl WorkClock {
+    /// Lets the thread serve the sale.
+    async fn take_turn(&mut self) {
+        self.worked += runtime::now() - self.since;
+        runtime::yield_now().await;
+        self.since = runtime::now();
+    }
+}
+
+async fn count(state: &HttpState, scope: &CensusScope, shards: &[ShardId]) -> Census {
+    let (tenant, now) = (scope.tenant.as_str(), state.gateway.sales_time(shards));
+    let began = runtime::now();
+    let mut clock = WorkClock { worked: Duration::ZERO, since: began };
+    let (mut draft, mut composites) = (CensusDraft::default(), Vec::new());
+    for shard in shards {
+        let mut after = None;
+        loop {
+            let mut visit = |name: &str, figures| match figures {
+                Some(figures) => draft.add(name, figures, scope.low),
+                None => composites.push(name.to_owned()),
+            };
+            let (names, from) = ((tenant, scope.prefix.as_str()), (after.as_deref(), now));
+            after = state.gateway.catalog_step(*shard, names, from, &mut visit);
+            for some in std::mem::take(&mut composites).chunks(COMPOSITES_AT_ONCE) {
+                for item in some {
+                    let found = composite(state, NameRef { tenant, item }, shards, now);
+                    found.into_iter().for_each(|figures| draft.add(item, figures, scope.low));
+                }
+                clock.take_turn().await;
+            }
+            if after.is_none() {
+                break;
+            }
+            clock.take_turn().await;
+        }
+    }
+    let lists = draft.lists.map(|lists| lists.map(BinaryHeap::into_sorted_vec));
+    let worked = clock.worked + (runtime::now() - clock.since);
+    let expires = runtime::now() + (worked * REUSE_FACTOR).min(REUSE_MAX);
+    Census { began, totals: draft.totals, lists, expires }
+}
+
+/// Reads a spread item or a bundle.
+fn composite(
+    state: &HttpState,
+    name: NameRef<'_>,
+    shards: &[ShardId],
+    now: UnixMs,
+) -> Option<CatalogFigures> {
+    let (stock, _) = LocalParts::new(state, name.tenant, shards).stock_of(name.item)?;
+    let is_sold_out = stock.state == SaleState::SoldOut;
+    Some(CatalogFigures {
+        is_paused: stock.state == SaleState::Paused,
+        is_selling: is_sold_out || stock.state == SaleState::OnSale,
+        available: if is_sold_out { 0 } else { stock.available.saturating_add(stock.in_transit) },
+        held: stock.held,
+        sold: stock.sold,
+        short: stock.short.unwrap_or(0),
+        rate: state.gateway.sales_rate(name, shards, now),
+    })
+}
+
+#[derive(Default)]
+struct CensusSlot {
+    latest: Option<Arc<Census>>,
+    is_counting: bool,
+}
+
+type SharedSlot = Arc<watch::Sender<CensusSlot>>;
+
+/// A node's censuses, each with the time of its last use.
+#[derive(Default)]
+pub(crate) struct Censuses(Mutex<BTreeMap<CensusScope, (Instant, SharedSlot)>>);
+
+impl Censuses {
+    fn slot(&self, scope: &CensusScope) -> SharedSlot {
+        let (now, mut all) = (runtime::now(), self.0.lock());
+        all.retain(|_, (used, _)| now < *used + REUSE_MAX);
+        if all.len() >= CENSUSES_MAX && !all.contains_key(scope) {
+            let idlest = all.iter().min_by_key(|(_, (used, _))| *used).map(|(it, _)| it.clone());
+            all.retain(|other, _| Some(other) != idlest.as_ref());
+        }
+        let (used, slot) = all.entry(scope.clone()).or_insert_with(|| (now, Arc::default()));
+        *used = now;
+        Arc::clone(slot)
+    }
+}
+
+/// Returns a recent census.
+///
+/// # Errors
+///
+/// If the first census of the scope outlasts the deadline. It goes on for the next request.
+pub(super) async fn recent(
+    state: &HttpState,
+    scope: CensusScope,
+    shards: &[ShardId],
+    deadline: Instant,
+) -> Result<Arc<Census>, HttpError> {
+    let (slot, now) = (state.censuses.slot(&scope), runtime::now());
+    let previous = slot.borrow().latest.clone();
+    if let Some(census) = previous.as_ref().filter(|census| now < census.expires) {
+        return Ok(Arc::clone(census));
+    }
+    if let Some(state) = state.this.upgrade()
+        && slot.send_if_modified(|slot| !std::mem::replace(&mut slot.is_counting, true))
+    {
+        let (slot, shards) = (Arc::clone(&slot), shards.to_vec());
+        // In a task of its own, so that a caller who gives up does not cancel it.
+        runtime::spawn(async move {
+            let latest = Some(Arc::new(count(&state, &scope, &shards).await));
+            slot.send_replace(CensusSlot { latest, is_counting: false });
+        });
+    }
+    let until = if previous.is_some() { deadline.min(now + PATIENCE) } else { deadline };
+    let mut changes = slot.subscribe();
+    let counted = async { changes.wait_for(|slot| !slot.is_counting).await.is_ok() };
+    runtime::timeout_at(until, counted).await.ok();
+    let latest = slot.borrow().latest.clone();
+    latest.ok_or_else(HttpError::late_read)
+}

@@ -1,0 +1,113 @@
+//! Reads the sales of the last hour, and the steps of the catalogue.
+
+use serde::{Deserialize, Serialize};
+
+use crate::server::ledger::recent_sales::{MINUTES_KEPT, SECONDS_KEPT, SalesPoint, SalesRate};
+use crate::server::ledger::{CatalogFigures, Ledger, NameRef, ShardId, UnixMs};
+use crate::server::service::gateway::Gateway;
+
+/// The units sold up to a moment. Part of the peer format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SalesHistory {
+    pub(crate) until: UnixMs,
+    /// Sales up to this time may be missing.
+    pub(crate) complete_from: UnixMs,
+    /// By minute. The last one contains `until`.
+    pub(crate) minutes: Vec<u64>,
+    /// By second. The last one contains `until`.
+    pub(crate) seconds: Vec<u64>,
+}
+
+/// Returns the step that lies `back` steps before the last.
+fn step_at(steps: &mut [u64], back: u64) -> Option<&mut u64> {
+    steps.iter_mut().nth_back(usize::try_from(back).ok()?)
+}
+
+impl SalesHistory {
+    fn add(&mut self, SalesPoint { second, units }: SalesPoint) {
+        let last = self.until.0 / 1000;
+        let second = second.min(last);
+        let minute = step_at(&mut self.minutes, last / 60 - second / 60);
+        for step in [minute, step_at(&mut self.seconds, last - second)].into_iter().flatten() {
+            *step = step.saturating_add(units);
+        }
+    }
+
+    /// Adds the sales that only another node knows. Both have counted the same entries at the same
+    /// ledger times, so the greater count of a step is the more complete one.
+    pub(crate) fn complete_with(&mut self, other: &SalesHistory) {
+        // The other node lags, and lacks some of the same sales.
+        if other.until < self.complete_from {
+            return;
+        }
+        self.complete_from = self.complete_from.min(other.complete_from);
+        let series = [
+            (&mut self.minutes, &other.minutes, 60_000),
+            (&mut self.seconds, &other.seconds, 1000),
+        ];
+        for (own, theirs, step_ms) in series {
+            let (own_last, their_last) = (self.until.0 / step_ms, other.until.0 / step_ms);
+            for (step, units) in (0..=their_last).rev().zip(theirs.iter().rev()) {
+                if let Some(known) = own_last.checked_sub(step).and_then(|it| step_at(own, it)) {
+                    *known = (*known).max(*units);
+                }
+            }
+        }
+    }
+}
+
+impl Gateway {
+    /// Returns the later of the node's time and that of its replicas.
+    pub(crate) fn sales_time(&self, shards: &[ShardId]) -> UnixMs {
+        let applied = shards.iter().filter_map(|shard| self.read_local(*shard, Ledger::now));
+        applied.fold(self.access.now(), UnixMs::max)
+    }
+
+    /// Returns the sales of a tenant or of one of its items, given every shard of the cluster.
+    pub(crate) fn sales_history(
+        &self,
+        tenant: &str,
+        item: Option<&str>,
+        shards: &[ShardId],
+    ) -> SalesHistory {
+        let mut history = SalesHistory {
+            until: self.sales_time(shards),
+            complete_from: UnixMs(0),
+            minutes: vec![0; MINUTES_KEPT as usize],
+            seconds: vec![0; SECONDS_KEPT as usize],
+        };
+        for shard in shards {
+            self.node.read_replica(*shard, &mut |ledger, _| {
+                history.complete_from = history.complete_from.max(ledger.sales_complete_from());
+                ledger.recent_sales(tenant, item).iter().for_each(|point| history.add(*point));
+            });
+        }
+        history
+    }
+
+    /// Returns an item's recent sales, given every shard of the cluster.
+    pub(crate) fn sales_rate(
+        &self,
+        name: NameRef<'_>,
+        shards: &[ShardId],
+        now: UnixMs,
+    ) -> SalesRate {
+        let read = |it: &Ledger| SalesRate::of(it.recent_sales(name.tenant, Some(name.item)), now);
+        let rates = shards.iter().filter_map(|shard| self.read_local(*shard, read));
+        rates.fold(SalesRate::default(), SalesRate::plus)
+    }
+
+    /// Runs [`Ledger::catalog_step`] on a shard.
+    pub(crate) fn catalog_step(
+        &self,
+        shard: ShardId,
+        names: (&str, &str),
+        (after, now): (Option<&str>, UnixMs),
+        visit: &mut dyn FnMut(&str, Option<CatalogFigures>),
+    ) -> Option<String> {
+        let mut next = None;
+        self.node
+            .read_replica(shard, &mut |it, _| next = it.catalog_step(names, after, now, visit));
+        next
+    }
+}
