@@ -1,4 +1,4 @@
-//! The routes behind the dashboard: `/`, `/v1/stock`, and the totals in `/metrics`.
+//! The dashboard's document, `/v1/stock`, and the totals in `/metrics`.
 
 use serde_json::{Value, json};
 
@@ -93,7 +93,7 @@ async fn only_browsers_get_the_dashboard() {
         assert_eq!(root(accept).await.body["name"], "holdfast", "{accept}");
     }
     let page = root("text/html,application/xhtml+xml,*/*;q=0.8").await;
-    assert!(page.text.starts_with("<!doctype html>") && page.text.len() < 100_000);
+    assert!(page.text.starts_with("<!doctype html>") && page.text.len() < 150_000);
     let policy = page.header("content-security-policy").expect("a policy");
     assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
     assert_eq!(page.header("vary"), Some("Accept"));

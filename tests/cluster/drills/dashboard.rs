@@ -1,10 +1,11 @@
 //! The dashboard in a real Chromium, operated by keyboard alone.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::access::{OPERATOR, call, id_of, secured, shop};
+use crate::access::{OPERATOR, call, id_of, secured, shop, token};
+use crate::catalog::{count, import, sell};
 use crate::draw;
-use crate::harness::{Browser, Buying, Fleet, Plan, seed};
+use crate::harness::{Browser, Buying, Fleet, Plan, SOON, seed, wait_for};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
 
@@ -25,6 +26,26 @@ async fn check_view(browser: &Browser) {
     assert!(log.as_array().expect("a log").iter().all(|line| line["source"] == "network"), "{log}");
 }
 
+/// Opens an address of the page, as from a colleague's message.
+async fn open(browser: &Browser, fleet: &Fleet, address: &str) {
+    browser.send("/url", json!({"url": format!("{}/#{address}", fleet.url(1))})).await;
+}
+
+/// Waits until a script returns a value.
+async fn finds(browser: &Browser, script: &str, expected: Value) {
+    wait_for(script, SOON, async || {
+        let found = browser.run(script).await;
+        if found == expected { Ok(()) } else { Err(found.to_string()) }
+    })
+    .await;
+}
+
+/// Replaces the text of a field, by keyboard.
+async fn retype(browser: &Browser, id: &str, keys: &str) {
+    browser.run(&format!("document.getElementById('{id}').value = ''")).await;
+    browser.type_at(id, keys).await;
+}
+
 #[tokio::test]
 async fn dashboard_shows_a_sale_and_explains_a_killed_leader() {
     let mut fleet = Fleet::start(Plan::new(3, 1).calm()).await;
@@ -42,6 +63,15 @@ async fn dashboard_shows_a_sale_and_explains_a_killed_leader() {
     browser.sees("All nodes are up.").await;
     check_view(&browser).await;
 
+    // Only a node itself knows its disk and its version.
+    browser.type_at("to-cluster", "\n").await;
+    let reports = "return ['Disk free', 'Sync time', 'Version']
+        .map((name) => document.body.innerText.split(name).length - 1)";
+    finds(&browser, reports, json!([3, 3, 3])).await;
+    assert!(browser.sees("Last backup\nNone known").await.contains("Lag\n"));
+    check_view(&browser).await;
+    browser.type_at("to-sale", "\n").await;
+
     let buying = Buying::start("ticket", fleet.all_http(), 1, seed());
     buying.wait_grants(20).await;
     fleet.kill(leader);
@@ -58,27 +88,20 @@ async fn dashboard_shows_a_sale_and_explains_a_killed_leader() {
     check_view(&browser).await;
 
     browser.type_at("to-buyer", "\n").await;
-    browser.type_at("item", &format!("{MARKUP}\ta+b@c\n")).await;
+    browser.type_at("who", "a+b@c\n").await;
     browser.sees("Held: 2 units").await;
     let id = hold.text_of("id");
     fleet.insist(others[0], &format!("/v1/holds/{id}/confirm"), "pay", &json!({})).await;
-    browser.type_at("key", "k/1\n").await;
+    browser.type_at("with-key", &format!("\n\tk/1\t{MARKUP}\ta+b@c\n")).await;
     browser.sees("Sold: the buyer has 2 units.").await;
     fleet.insist(others[0], &format!("/v1/holds/{id}/return"), "back", &json!({})).await;
-    browser.type_at("hold", &format!("{id}\n")).await;
+    retype(&browser, "who", &format!("{id}\n")).await;
     browser.sees("Returned:").await;
-    let order = json!({"quantity": 1, "buyer": "ann", "lines": [{"item": MARKUP, "quantity": 1}]});
-    let cart = fleet.insist(others[0], &format!("/v1/items/{encoded}/holds"), "cart", &order).await;
-    let id = cart.text_of("id");
-    for verb in ["confirm", "return"] {
-        fleet.insist(others[0], &format!("/v1/holds/{id}/{verb}"), verb, &json!({})).await;
-    }
-    browser.run("document.getElementById('hold').value = ''").await;
-    browser.type_at("hold", &format!("{id}\n")).await;
-    browser.sees("Sold as a cart with 1 further line.").await;
 
     fleet.kill(others[1]);
     browser.sees("reaches no majority").await;
+    retype(&browser, "who", "nobody\n").await;
+    browser.sees("The search failed, so a hold may still exist.").await;
     fleet.kill(others[0]);
     browser.sees("The figures are not live.").await;
     check_view(&browser).await;
@@ -88,6 +111,7 @@ async fn dashboard_shows_a_sale_and_explains_a_killed_leader() {
 async fn token_decides_what_the_dashboard_shows() {
     let fleet = secured(Plan::new(1, 1)).await;
     let Some(browser) = Browser::start().await else { return };
+    let reader = token(&fleet, Some("own"), &["read"]).await;
     let token = shop(&fleet, "own", 111).await;
     shop(&fleet, "other", 222).await;
     browser.send("/url", json!({"url": fleet.url(1)})).await;
@@ -103,9 +127,30 @@ async fn token_decides_what_the_dashboard_shows() {
     let traces = "return [location.search, document.cookie, localStorage.length]";
     assert_eq!(browser.run(traces).await, json!(["", "", 0]));
 
+    // The confirmation starts on its harmless button.
+    let state = async || {
+        call(&token, "GET /v1/items/ticket").gets(200, &fleet, 1).await.body["state"].take()
+    };
+    open(&browser, &fleet, "item/ticket").await;
+    browser.type_at("switch", "\n").await;
+    browser.sees("Pause the sale of ticket?").await;
+    check_view(&browser).await;
+    browser.press("\n").await;
+    finds(&browser, "return document.getElementById('question').open", json!(false)).await;
+    assert_eq!(state().await, "open");
+    for (next, expected) in [("Resume sale…", "paused"), ("Pause sale…", "open")] {
+        browser.type_at("switch", "\n\t\n").await;
+        browser.sees(next).await;
+        assert_eq!(state().await, expected);
+    }
+
     let revoke = format!("DELETE /admin/v1/tokens/{}", id_of(&token));
     call(OPERATOR, &revoke).gets(200, &fleet, 1).await;
     assert!(!browser.sees("Access was refused.").await.contains("111 available"));
+    browser.type_at("token", &format!("{reader}\n")).await;
+    browser.sees("Tenant own").await;
+    assert!(!browser.sees("Recent adjustments").await.contains("Pause sale"));
+    browser.type_at("to-access", "\n").await;
     browser.type_at("token", &format!("{OPERATOR}\tother\n")).await;
     browser.sees("222 available").await;
     assert!(browser.sees("Node 1 up").await.contains("Cluster"));
@@ -129,6 +174,130 @@ async fn dashboard_shows_a_draw_and_a_waiting_list() {
     }
     assert!(browser.sees("2 units waited for").await.contains("Draw admits 100% of buyers"));
     check_view(&browser).await;
+    open(&browser, &fleet, "item/ticket").await;
+    assert!(browser.sees("Holds that wait\n1").await.contains("Source\ndice\nValue\n5f0c"));
+    check_view(&browser).await;
+}
+
+#[tokio::test]
+async fn owner_and_support_find_items_seats_and_holds() {
+    let fleet = Fleet::start(Plan::new(1, 2)).await;
+    let Some(browser) = Browser::start().await else { return };
+    import(&fleet, 45);
+    let encoded = holdfast::client::path_segment(MARKUP);
+    fleet.put_item(&encoded, &json!({"total": 4, "metadata": {MARKUP: MARKUP}})).await;
+    sell(&fleet, &encoded, json!({"quantity": 3, "buyer": MARKUP})).await;
+    count(&fleet, &encoded, 1, MARKUP).await;
+    sell(&fleet, "sku-0044", json!({"quantity": 6})).await;
+    browser.send("/url", json!({"url": fleet.url(1)})).await;
+    check_catalogue(&browser).await;
+    check_item(&browser, &fleet).await;
+    check_hall(&browser, &fleet).await;
+    check_buyer(&browser, &fleet).await;
+}
+
+async fn check_catalogue(browser: &Browser) {
+    // Every sale was made before the page was opened.
+    browser.sees("9 in the last hour").await;
+    let text = browser.sees("1 to 20 of 46 items").await;
+    assert!(text.contains("Sold\n9\nSold, last minute\n9") && text.contains("Available\n444"));
+    let names = "return [...document.querySelectorAll('#items h3')].slice(0, 2)
+        .map((name) => name.textContent)";
+    finds(browser, names, json!(["sku-0044", MARKUP])).await;
+    check_view(browser).await;
+    browser.type_at("order", "B").await;
+    finds(browser, names, json!([MARKUP, "sku-0000"])).await;
+    browser.type_at("next", "\n").await;
+    finds(browser, names, json!(["sku-0019", "sku-0020"])).await;
+    for (filter, expected) in
+        [("paused", json!([])), ("low", json!(["sku-0044"])), ("short", json!([MARKUP]))]
+    {
+        browser.type_at(&format!("filter-{filter}"), "\n").await;
+        finds(browser, names, expected).await;
+    }
+}
+
+/// Follows the link in the catalogue's only row.
+async fn check_item(browser: &Browser, fleet: &Fleet) {
+    browser.type_at("prefix", "\t\n").await;
+    let text = browser.sees("The shelf lacks 2 promised units.").await;
+    assert!(text.contains("On hand\n1") && text.contains("counted 1"), "{text}");
+    assert_eq!(text.matches(MARKUP).count(), 4, "the name, the metadata and the reason: {text}");
+    browser.sees("3 in the last hour").await;
+    check_view(browser).await;
+    browser.send("/refresh", json!({})).await;
+    browser.sees("The shelf lacks").await;
+
+    let regions = json!({"north": {"quota": 60, "floor": 7}, "south": {"quota": 40}});
+    fleet.put_item("spread", &json!({"total": 100, "regions": regions})).await;
+    open(browser, fleet, "item/spread").await;
+    let text = browser.sees("Regions and buckets").await;
+    assert!(text.contains("north") && text.contains("south") && !text.contains("Shelf"), "{text}");
+    check_view(browser).await;
+    for address in ["item/absent", "item/%"] {
+        open(browser, fleet, address).await;
+        browser.sees("There is no such item.").await;
+    }
+}
+
+async fn check_hall(browser: &Browser, fleet: &Fleet) {
+    fleet.put_units("hall", 0).await;
+    let section = json!({"blocked": ["A.2"], "rows": [{"row": "A", "numbers": [8, 2], "step": 2}]});
+    call("", "PUT /v1/items/hall/sections/%3Ci%3E").json(section).gets(201, fleet, 1).await;
+    open(browser, fleet, "item/hall").await;
+    browser.sees("3 available\n1 blocked").await;
+    // Names the colour beside the centre of each seat. The seats end at the canvas's right edge.
+    let colours = "const canvas = document.querySelector('figure:last-child canvas');
+        const pen = new OffscreenCanvas(500, 50).getContext('2d', {willReadFrequently: true});
+        if (canvas) pen.drawImage(canvas, 0, 0);
+        const style = getComputedStyle(document.body);
+        const name = (colour) => ['available', 'held', 'sold', 'blocked'].find((state) =>
+            (pen.fillStyle = style.getPropertyValue('--' + state)) && pen.fillStyle === colour);
+        return canvas && [4, 3, 2, 1].map((back) => name('#' + [...pen
+            .getImageData(canvas.width - back * canvas.height + 2, canvas.height >> 1, 1, 1).data]
+            .slice(0, 3).map((channel) => channel.toString(16).padStart(2, '0')).join('')))";
+    finds(browser, colours, json!(["available", "available", "available", "blocked"])).await;
+    let cart = json!({"buyer": MARKUP, "units": ["<i>.A.6"],
+        "lines": [{"item": "sku-0001", "quantity": 5}]});
+    sell(fleet, "hall", cart).await;
+    fleet.insist(1, "/v1/items/hall/holds", "k", &json!({"units": ["<i>.A.8"]})).await;
+    finds(browser, colours, json!(["held", "sold", "available", "blocked"])).await;
+    // On a phone these seats are so small that they are drawn as pixels.
+    let wide = json!({"blocked": ["59"], "rows": [{"numbers": [1, 60]}]});
+    call("", "PUT /v1/items/hall/sections/wide").json(wide).gets(201, fleet, 1).await;
+    finds(browser, colours, json!(["available", "available", "blocked", "available"])).await;
+    browser.type_at("seat", "<i>.A.6\n").await;
+    browser.sees(&format!("<i>.A.6 is sold to {MARKUP}.")).await;
+    check_view(browser).await;
+}
+
+/// Follows the link to the buyer of the seat.
+async fn check_buyer(browser: &Browser, fleet: &Fleet) {
+    let line = wait_for("the line is sold", SOON, async || {
+        let list = fleet.read(1, "/v1/holds?item=sku-0001&state=sold").await;
+        list.body["holds"][0]["id"].as_str().map(str::to_owned).ok_or(list.text)
+    })
+    .await;
+    for (verb, body) in [("ship", json!({"shipped": 3})), ("return", json!({"quantity": 1}))] {
+        call("", &format!("POST /v1/holds/{line}/{verb}"))
+            .key(verb)
+            .json(body)
+            .gets(200, fleet, 1)
+            .await;
+    }
+    browser.press("\t\t\n").await;
+    let text = browser.sees("2 holds over all items").await;
+    assert!(text.contains("Sold: the buyer has 5 of 6 units, 3 shipped."), "{text}");
+    let rows = "return [...document.querySelectorAll('.hold tbody tr')]
+        .map((row) => [...row.cells].map((cell) => cell.textContent).join('|'))";
+    let expected =
+        ["hall|<i>.A.6|sold|1|1|0|0", "sku-0001||sold|5|4|3|1", &format!("{MARKUP}|sold|3|3|0|0")];
+    assert_eq!(browser.run(rows).await, json!(expected));
+    check_view(browser).await;
+    retype(browser, "who", &format!("{line}\n")).await;
+    browser.sees("line of the cart hld_").await;
+    retype(browser, "who", "nobody\n").await;
+    browser.sees("No hold of this buyer is known").await;
 }
 
 #[tokio::test]

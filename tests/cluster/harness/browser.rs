@@ -88,7 +88,8 @@ impl Browser {
         self.press(keys).await;
     }
 
-    async fn press(&self, keys: &str) {
+    /// Types `keys` at the element that has the focus.
+    pub(crate) async fn press(&self, keys: &str) {
         let keys = keys.replace('\t', "\u{e004}").replace('\n', "\u{e007}");
         let stroke = |key| ["keyDown", "keyUp"].map(|kind| json!({"type": kind, "value": key}));
         let actions: Vec<Value> = keys.chars().flat_map(stroke).collect();

@@ -1,9 +1,9 @@
-// Reads the API of the node that served the page. The page sends nothing but GET.
+// Calls the API of the node that served the page. Only pause.js sends anything but GET.
 
 /** A node that takes longer counts as unreachable. The API's own deadline is 2 s. */
 const TIMEOUT_MS = 4000;
 
-/** A failed read. `status` is 0 if no response arrived. */
+/** A failed call. `status` is 0 if no response arrived. */
 export class ReadError extends Error {
   /** @param {number} status @param {string} message */
   constructor(status, message) {
@@ -32,13 +32,23 @@ export function signIn(token, tenant) {
   location.reload();
 }
 
+/** @param {string} item @param {string} tail */
+export const itemPath = (item, tail = "") => `v1/items/${encodeURIComponent(item)}${tail}`;
+
 /**
  * @template T
  * @param {string} path Relative to the page, so that a proxy may serve the node under a prefix.
  * @param {Record<string, string>} parameters Empty values are left out.
  * @returns {Promise<T | ReadError>}
  */
-export async function read(path, parameters = {}) {
+export const read = (path, parameters = {}) => send("GET", path, parameters);
+
+/**
+ * @template T
+ * @param {"GET" | "POST"} method @param {string} path @param {Record<string, string>} parameters
+ * @returns {Promise<T | ReadError>}
+ */
+export async function send(method, path, parameters = {}) {
   const query = Object.entries(parameters)
     .filter(([, value]) => value)
     .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
@@ -49,7 +59,8 @@ export async function read(path, parameters = {}) {
   try {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
     const url = query ? `${path}?${query}` : path;
-    const response = await fetch(url, { headers, signal, cache: "no-store", redirect: "error" });
+    const response =
+      await fetch(url, { method, headers, signal, cache: "no-store", redirect: "error" });
     const isJson = response.headers.get("Content-Type")?.includes("json");
     const body = await (isJson ? response.json() : response.text());
     if (response.ok) return body;

@@ -1,13 +1,22 @@
-// The buyer view: finds holds and explains their state.
+// The buyer view: finds holds, as their leaders have them, and explains their state.
 import { ReadError, read } from "./api.js";
-import { byId, clock, count, el, field, plural, show } from "./dom.js";
+import { address, badge, byId, clock, count, el, field, linkTo, plural } from "./dom.js";
+import { show, table, verbatim } from "./dom.js";
 
 /**
  * @typedef {{id: string, item: string, state: string, quantity: number, sold: number,
- *   buyer?: string, reference?: string, placed_at: string, expires_at: string,
- *   ahead?: number, wait_ms?: number, offered_at?: string, line_count?: number}} Hold
- * @typedef {Promise<(Hold | string)[] | ReadError>} Findings Holds, and remarks about them.
+ *   shipped?: number, units?: string[], buyer?: string, reference?: string, placed_at: string,
+ *   confirm_reference?: string, release_reason?: string, expires_at: string, ahead?: number,
+ *   wait_ms?: number, offered_at?: string, replaces?: string, cart?: string, line_count?: number,
+ *   lines?: Hold[], included?: boolean, gathering?: boolean, returning?: boolean}} Hold
+ * @typedef {{holds: Hold[], remark: string}} Findings
  */
+
+/** A search ends after this many holds, and says so. */
+const HOLDS_MAX = 1000;
+/** The newest carts whose lines are read at once. The others link to theirs. */
+const CARTS_MAX = 25;
+const FORGOTTEN = "Ended holds and old sales are forgotten after their retention.";
 
 /** @type {Record<string, string>} */
 const RECEIPTS = {
@@ -15,85 +24,175 @@ const RECEIPTS = {
   voided: "The shop gave this key up. It made no hold and never will.",
 };
 
+/** @type {Record<string, "good" | "warn">} */
+const HOLD_TONES = { sold: "good", held: "warn", waiting: "warn" };
+
 /** @param {string} id */
 const typed = (id) => field(id).value.trim();
 
-/** Connects the two search forms. */
-export function startBuyerView() {
-  let latest = 0;
-  for (const [form, search] of Object.entries({ "by-id": findById, "by-buyer": findInItem })) {
-    byId(form).onsubmit = async (event) => {
+export class BuyerView {
+  /** Counts the searches, so that only the last one is shown. */
+  #latest = 0;
+
+  constructor() {
+    byId("by-buyer").onsubmit = (event) => {
       event.preventDefault();
-      const ticket = ++latest;
-      show("found", el("li", "Searching…"));
-      const found = await search();
-      if (ticket !== latest) return;
-      const rows = (found instanceof ReadError ? [explainFailure(found)] : found)
-        .map((one) => typeof one === "string" ? el("li", one) : holdRow(one));
-      show("found", ...rows, el("li.quiet", `As of ${clock(Date.now())}`));
-      byId("found").scrollIntoView({ block: "nearest" });
+      const before = location.hash;
+      location.hash = address("buyer", typed("who"));
+      if (location.hash === before) this.open(typed("who"));
+    };
+    byId("by-key").onsubmit = (event) => {
+      event.preventDefault();
+      void this.#search(findByKey);
     };
   }
-}
 
-/** @param {ReadError} error */
-function explainFailure({ status, message }) {
-  return status === 404 ? message : `The search failed, so a hold may still exist. ${message}`;
-}
-
-/** @returns {Findings} */
-async function findById() {
-  if (!/^\w+$/.test(typed("hold"))) return ["A hold id is hld_ followed by letters and digits."];
-  /** @type {Hold | ReadError} */
-  const hold = await read(`v1/holds/${typed("hold")}`);
-  return hold instanceof ReadError ? hold : [hold];
-}
-
-/** @returns {Findings} */
-async function findInItem() {
-  const [item, buyer, key, region] = ["item", "who", "key", "region"].map(typed);
-  if (key) {
-    /** @type {{state: string, hold?: Hold} | ReadError} */
-    const receipt = await read(`v1/receipts/${encodeURIComponent(key)}`, { item, buyer, region });
-    if (receipt instanceof ReadError) return receipt;
-    return [receipt.hold ?? RECEIPTS[receipt.state] ?? "No hold is known for this key. A key is "
-      + "found only together with the buyer and the region that its request named."];
+  /** @param {string} subject A buyer or a hold id. */
+  open(subject) {
+    if (!subject) return;
+    field("who").value = subject;
+    void this.#search((isWanted) => findHolds(subject, isWanted));
   }
-  if (!buyer) return ["Enter a buyer, a key, or both."];
-  /** @type {{holds: Hold[], next_cursor?: string} | ReadError} */
-  const page = await read("v1/holds", { item, buyer });
-  if (page instanceof ReadError) return page;
-  const holds = page.holds.sort((a, b) => b.placed_at.localeCompare(a.placed_at));
-  if (page.next_cursor) return [`Only the first ${holds.length} holds are shown.`, ...holds];
-  return holds.length ? holds : ["No hold of this buyer is known for this item."];
+
+  /** @param {(isWanted: () => boolean) => Promise<Findings | ReadError>} find */
+  async #search(find) {
+    const ticket = ++this.#latest;
+    const isWanted = () => ticket === this.#latest;
+    show("finding", "Searching…");
+    show("found");
+    const found = await find(isWanted);
+    const holds = found instanceof ReadError ? [] : await withLines(found.holds);
+    if (!isWanted()) return;
+    if (found instanceof ReadError && found.status !== 404) {
+      const failure = "The search failed, so a hold may still exist.";
+      return show("finding", el("span.notice.bad", el("b", failure), ` ${found.message}`));
+    }
+    show("finding", found instanceof ReadError ? found.message : found.remark, " ",
+      el("span.quiet", `As of ${clock(Date.now())}`));
+    show("found", ...holds.map(holdCard));
+  }
 }
 
-/** @param {Hold} hold */
-function holdRow(hold) {
-  const [units, deadline] = [plural(hold.quantity, "unit"), clock(hold.expires_at)];
+/**
+ * @param {string} subject @param {() => boolean} isWanted
+ * @returns {Promise<Findings | ReadError>}
+ */
+async function findHolds(subject, isWanted) {
+  const isId = /^hld_\w+$/.test(subject);
+  if (isId) {
+    /** @type {Hold | ReadError} */
+    const hold = await read(`v1/holds/${subject}`);
+    if (!(hold instanceof ReadError)) return { holds: [hold], remark: "One hold has this id." };
+    if (hold.status !== 404) return hold;
+  }
+  /** @type {Hold[]} */
+  const holds = [];
+  let cursor = "";
+  // A page may be empty although more follow.
+  do {
+    /** @type {{holds: Hold[], next_cursor?: string} | ReadError} */
+    const page = await read("v1/holds", { buyer: subject, cursor, limit: "250" });
+    if (page instanceof ReadError) return page;
+    holds.push(...page.holds);
+    cursor = page.next_cursor ?? "";
+  } while (cursor && holds.length < HOLDS_MAX && isWanted());
+  holds.sort((a, b) => Date.parse(b.placed_at) - Date.parse(a.placed_at));
+  const ids = new Set(holds.map(({ id }) => id));
+  const whole = holds.filter(({ cart }) => !cart || !ids.has(cart));
+  const none = isId ? "No hold has this id." : "No hold of this buyer is known, for any item. "
+    + "Upper and lower case differ.";
+  const remark = cursor
+    ? `This list is incomplete: it ends after ${plural(holds.length, "hold")}, by item name.`
+    : `${plural(whole.length, "hold")} over all items, the newest first.`;
+  return { holds: whole, remark: holds.length ? remark : `${none} ${FORGOTTEN}` };
+}
+
+/** @returns {Promise<Findings | ReadError>} */
+async function findByKey() {
+  const [item, buyer, key, region] = ["key-item", "key-buyer", "key", "region"].map(typed);
+  /** @type {{state: string, hold?: Hold} | ReadError} */
+  const receipt = await read(`v1/receipts/${encodeURIComponent(key)}`, { item, buyer, region });
+  if (receipt instanceof ReadError) return receipt;
+  if (receipt.hold) return { holds: [receipt.hold], remark: "This key made a hold." };
+  return { holds: [], remark: RECEIPTS[receipt.state] ?? "No hold is known for this key. A key is "
+    + "found only together with the buyer and the region that its request named." };
+}
+
+/** Lists and receipts omit a cart's lines. @param {Hold[]} holds */
+function withLines(holds) {
+  const carts = holds.filter((hold) => hold.line_count && !hold.lines).slice(0, CARTS_MAX);
+  return Promise.all(holds.map(async (hold) => {
+    /** @type {Hold | ReadError} */
+    const whole = carts.includes(hold) ? await read(`v1/holds/${hold.id}`) : hold;
+    return whole instanceof ReadError ? hold : whole;
+  }));
+}
+
+/** Says what a hold, with its lines, means for its buyer. @param {Hold} hold */
+function holdSentence(hold) {
+  const [parts, deadline] = [[hold, ...hold.lines ?? []], clock(hold.expires_at)];
+  /** @param {(part: Hold) => number} figure */
+  const total = (figure) => parts.reduce((units, part) => units + figure(part), 0);
+  const [quantity, sold] = [total((part) => part.quantity), total((part) => part.sold)];
+  const [units, shipped] = [plural(quantity, "unit"), total((part) => part.shipped ?? 0)];
+  if (hold.gathering) return "The cart is still gathering its lines. Search again in a moment.";
+  if (hold.returning) return "A return is under way and has not reached every line yet.";
+  if ((hold.line_count ?? 0) > (hold.lines?.length ?? 0)) {
+    return `A cart with ${plural(hold.line_count ?? 0, "further line")}, not all shown here.`;
+  }
+  if (hold.state === "sold" && parts.some(({ state }) => state === "held")) {
+    return "Sold: the confirmation has not reached every line yet.";
+  }
+  if (sold) {
+    const share = sold === quantity ? units : `${count(sold)} of ${units}`;
+    const shipping = shipped === sold ? ", all shipped" : `, ${count(shipped)} shipped`;
+    return `Sold: the buyer has ${share}${shipped ? shipping : ""}.`;
+  }
+  const hasOnlyWaited = hold.wait_ms && !hold.offered_at;
   /** @type {Record<string, string>} */
   const sentences = {
     waiting: `Waiting: in the list for ${units} until ${deadline}, with `
       + `${plural(hold.ahead ?? 0, "hold")} ahead. Nothing is set aside yet.`,
     held: `Held: ${units} set aside until ${deadline}. The sale is not confirmed yet.`,
-    sold: hold.sold === hold.quantity
-      ? `Sold: the buyer has ${units}.`
-      : `Sold: the buyer has ${count(hold.sold)} of ${units}. The rest went back to stock.`,
-    released: `Released: the hold was given up, and ${units} went back to stock.`,
-    expired: `Expired: no confirmation came by ${deadline}, so ${units} went back to stock.`,
-    returned: "Returned: the sale was undone, and its units went back to stock.",
+    released: hasOnlyWaited ? "Released: the place in the waiting list was given up."
+      : `Released: the hold on ${units} was given up.`,
+    expired: hasOnlyWaited ? `Expired: the wait ended at ${deadline} without units.`
+      : `Expired: no confirmation came by ${deadline}, so ${units} went back to stock.`,
+    returned: "Returned: the sale was undone.",
   };
-  if (hold.wait_ms && !hold.offered_at) {
-    sentences.released = "Released: the place in the waiting list was given up.";
-    sentences.expired = `Expired: the wait ended at ${deadline} without units.`;
-  }
-  if (hold.line_count) {
-    const lines = plural(hold.line_count, "further line");
-    sentences.returned = `Sold as a cart with ${lines}. Only this item went back to stock; `
-      + "each line stays sold until it is returned itself.";
-  }
-  const { item, buyer, reference, id } = hold;
-  const facts = Object.entries({ item, buyer, reference, placed: clock(hold.placed_at), id })
-    .flatMap(([name, value]) => value ? el("span", `${name} `, el("b", el("bdi", value))) : []);
-  return el("li", el("h3", sentences[hold.state] ?? hold.state), el("p.counts", ...facts));
+  return sentences[hold.state] ?? hold.state;
+}
+
+/** @param {Hold} hold */
+function holdCells({ item, included, units, state, quantity, sold, shipped = 0 }) {
+  // A hold's record does not tell a partial confirmation from a partial return.
+  const isSale = state === "sold" || state === "returned";
+  return [
+    el("span", linkTo("item", item), included ? el("span.quiet", " in a bundle") : ""),
+    units && el("span", ...units.flatMap((unit, at) => [at ? ", " : "", verbatim(unit)])),
+    badge(HOLD_TONES[state] ?? "plain", state),
+    count(quantity),
+    isSale && count(sold),
+    isSale && count(shipped),
+    isSale && count(quantity - sold),
+  ];
+}
+
+/** @param {Hold} hold */
+function holdCard(hold) {
+  const { id, buyer, reference, confirm_reference: payment, release_reason, cart, replaces } = hold;
+  const facts = Object.entries({
+    placed: clock(hold.placed_at),
+    buyer: buyer && linkTo("buyer", buyer),
+    reference: reference && verbatim(reference),
+    "confirmed with": payment && payment !== reference && verbatim(payment),
+    reason: release_reason && verbatim(release_reason),
+    id: linkTo("buyer", id),
+    "line of the cart": cart && linkTo("buyer", cart),
+    replaces: replaces && linkTo("buyer", replaces),
+  }).flatMap(([name, value]) => value ? el("span", el("span.quiet", `${name} `), value) : []);
+  const heads =
+    ["Item", "Seats", "State", "#Asked for", "#Sold", "#Shipped", "#Returned or not bought"];
+  return el("li.card.hold", el("h3", holdSentence(hold)), el("p.counts", ...facts),
+    table(heads, [hold, ...hold.lines ?? []].map(holdCells)));
 }

@@ -1,44 +1,91 @@
-// Draws the rate of sale over time, with a band for each node that was down.
-import { byId, clock, count, el, show } from "./dom.js";
-import { GAP_MS } from "./pace.js";
+// Draws the units sold in the last hour and in the last minutes, with the nodes that were down.
+import { byId, clock, count, el, plural, show } from "./dom.js";
 
-/** The time axis grows from one minute to this. */
-export const CHART_MS = 180_000;
+/**
+ * @typedef {{until: string, minutes: number[], seconds: number[],
+ *   complete_from?: string}} SalesHistory
+ * @typedef {{node: number, from: number, until?: number}} Outage
+ */
 
-/** @typedef {{at: number, rate: number}} Point */
-/** @typedef {{node: number, from: number, until?: number}} Outage */
+/** @param {number[]} values */
+export const sum = (values) => values.reduce((total, value) => total + value, 0);
 
-/** @param {Point[]} points @param {Outage[]} outages @param {number} now */
-export function drawChart(points, outages, now) {
-  const start = Math.min(now - 60_000, points[0]?.at ?? now);
-  const peak = Math.max(0, ...points.map((point) => point.rate));
-  // The top of the axis is an even, round number that leaves room for the labels of outages.
+/** @param {SalesHistory} history @param {Outage[]} outages */
+export function drawCharts(history, outages) {
+  const until = Date.parse(history.until);
+  const known = history.complete_from ? Date.parse(history.complete_from) : 0;
+  drawHour(history.minutes, until, known);
+  drawLive(history.seconds, until, known, outages);
+  byId("gap-note").hidden = !known;
+  show("gap-note", `Sales before ${clock(known)} may be missing from the charts: no node that `
+    + "answers has run for longer. The totals are complete.");
+}
+
+/** Empties the charts, so that they never show another subject's sales. */
+export function clearCharts() {
+  ["columns", "hour-gap", "hour-sum", "hour-scale", "live-scale"].forEach((id) => show(id));
+  ["line", "area"].forEach((id) => byId(id).removeAttribute("d"));
+}
+
+/** @param {number[]} minutes @param {number} until @param {number} known */
+function drawHour(minutes, until, known) {
+  const start = (Math.floor(until / 60_000) + 1 - minutes.length) * 60_000;
+  const top = drawScale("hour", minutes, "minute");
+  show("columns", ...minutes.map((units, at) => {
+    const [fill, isRunning] = [el("div"), at === minutes.length - 1];
+    fill.style.height = units ? `max(2px, ${units / top * 100}%)` : "0";
+    const column = el(isRunning ? "div.running" : "div", fill);
+    const minute = clock(start + at * 60_000, "short");
+    column.title = `${minute}: ${count(units)} sold${isRunning ? " so far" : ""}`;
+    return column;
+  }));
+  const share = (known - start) / (minutes.length * 60_000);
+  show("hour-gap", ...(share > 0 ? [band("div.unknown", "not known", 0, share)] : []));
+  show("hour-sum", `${known ? "at least " : ""}${count(sum(minutes))} in the last hour`);
+  const times = [start, start + minutes.length * 30_000].map((at) => clock(at, "short"));
+  show("hour-times", ...[...times, "now"].map((time) => el("span", time)));
+}
+
+/**
+ * @param {number[]} seconds @param {number} until @param {number} known @param {Outage[]} outages
+ */
+function drawLive(seconds, until, known, outages) {
+  // The last second has only begun.
+  const whole = seconds.slice(0, -1);
+  const [top, span] = [drawScale("live", whole, "second"), whole.length * 1000];
+  const points = whole.map((units, at) =>
+    `${(at * 100 / (whole.length - 1)).toFixed(2)},${(100 - units / top * 100).toFixed(1)}`);
+  byId("line").setAttribute("d", `M${points.join("L")}`);
+  byId("area").setAttribute("d", `M${points.join("L")}V100H0Z`);
+  // Outages are noted by the browser's clock.
+  const now = Date.now();
+  /** @param {number} at */
+  const x = (at) => Math.max(0, 1 - (now - at) / span);
+  const bands = outages.filter(({ until = now }) => x(until) > 0).map(
+    ({ node, from, until = now }) => band("div.bad", `node ${node} down`, x(from), x(until)));
+  const share = 1 - (until - known) / span;
+  show("outages", ...(share > 0 ? [band("div.unknown", "not known", 0, share)] : []), ...bands);
+  show("live-times", el("span", clock(until - span)), el("span", "now"));
+}
+
+/** @param {string} selector @param {string} label @param {number} from @param {number} to */
+function band(selector, label, from, to) {
+  const element = el(selector, el("span", label));
+  element.style.left = `${from * 100}%`;
+  element.style.width = `${(Math.min(1, to) - from) * 100}%`;
+  return element;
+}
+
+/**
+ * Labels a chart, and returns the top of its axis: an even, round number with room for labels.
+ * @param {string} id @param {number[]} values @param {string} unit
+ */
+function drawScale(id, values, unit) {
+  const peak = Math.max(0, ...values);
   const step = 2 * 10 ** Math.floor(Math.log10(Math.max(1, peak / 2)));
   const top = Math.max(1, Math.ceil(peak * 1.2 / step)) * step;
-  /** @param {number} at */
-  const x = (at) => Math.max(0, (at - start) / (now - start) * 100);
-
-  /** @type {Point[][]} */
-  const runs = [];
-  points.forEach((point, index) => {
-    if (index === 0 || point.at - points[index - 1].at > GAP_MS) runs.push([]);
-    runs[runs.length - 1].push(point);
-  });
-  const lines = runs.map((run) =>
-    `M${run.map((point) => `${x(point.at)},${100 - point.rate / top * 100}`).join("L")}`);
-  const areas = runs.map((run, index) => `${lines[index]}V100H${x(run[0].at)}Z`);
-  byId("line").setAttribute("d", lines.join(""));
-  byId("area").setAttribute("d", areas.join(""));
-  byId("chart").setAttribute("aria-label", `Up to ${count(peak)} units sold per second`);
-
-  const visible = outages.filter(({ until = now }) => until > start);
-  show("outages", ...visible.map(({ node, from, until = now }) => {
-    const band = el("div.bad", el("span", `node ${node} down`));
-    band.style.left = `${x(from)}%`;
-    band.style.width = `${x(until) - x(from)}%`;
-    return band;
-  }));
   const ticks = [top, top / 2, 0].map((tick) => tick.toLocaleString("en", { notation: "compact" }));
-  show("scale", ...ticks.map((tick) => el("span", tick)));
-  show("times", el("span", clock(start)), el("span", clock(now)));
+  show(`${id}-scale`, ...ticks.map((tick) => el("span", tick)));
+  byId(id).setAttribute("aria-label", `Up to ${plural(peak, "unit")} sold in a ${unit}`);
+  return top;
 }

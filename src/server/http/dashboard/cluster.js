@@ -1,34 +1,17 @@
-// The cluster view, the verdict above every view, and the list of events.
+// Watches the cluster, for the verdict above every view and the list of events.
 import { ReadError, read } from "./api.js";
-import { clock, count, el, numbered, plural, show } from "./dom.js";
+import { clock, el, numbered, plural, show } from "./dom.js";
+import { isSelling } from "./members.js";
 
 /**
- * @typedef {{id: number, http_addr: string, region: string, answers: boolean,
- *   leads: number[]}} Member
- * @typedef {{shard: number, leader?: number, term: number, voters: number[], paused?: string,
- *   failed?: string}} Shard
- * @typedef {{severity: string, what: string, why: string, act: string}} Trouble
- * @typedef {{node: number, nodes: Member[], shards: Shard[], failures_tolerated: number,
- *   troubles: Trouble[]}} Cluster
- * @typedef {{kind: string, node: number, state: string, note?: string, begun_at: string,
- *   steps: {title: string, state: string, detail?: string}[]}} Operation
+ * @typedef {import("./members.js").Cluster} Cluster
  * @typedef {{tone: "good" | "warn" | "bad", headline: string, detail: string}} Verdict
  */
 
 const EVENTS_MAX = 8;
 const OUTAGES_MAX = 32;
 
-/** @type {Record<string, string>} */
-const PAUSES = {
-  "quorum-lost": "No majority",
-  moving: "Changing leader",
-  restoring: "Catching up",
-};
-
-/** @param {Shard} shard */
-const isSelling = (shard) => shard.leader !== undefined && !shard.paused && !shard.failed;
-
-export class ClusterView {
+export class ClusterWatch {
   /** @type {Cluster | undefined} */
   cluster;
   /** @type {Verdict | undefined} */
@@ -59,9 +42,6 @@ export class ClusterView {
     this.#noteOutages(cluster);
     this.#noteLeaders(cluster);
     [this.cluster, this.verdict] = [cluster, this.#judge(cluster)];
-    show("nodes", ...cluster.nodes.map((member) => nodeCard(member, cluster)));
-    show("shards", ...cluster.shards.map(shardRow));
-    show("troubles", ...orNone(cluster.troubles.map(troubleRow)));
     const events = this.events.map(({ at, text }) => el("li", el("span.quiet", clock(at)), text));
     show("events", ...events);
   }
@@ -143,50 +123,4 @@ async function readiness() {
   return await read("readyz") instanceof ReadError
     ? { tone: "bad", headline: "Sales may be paused.", detail: "This node is not ready." }
     : { tone: "good", headline: "Holdfast is ready to sell.", detail: "" };
-}
-
-/** Reads and shows the membership operations. The node asks every other node for this. */
-export async function pollOperations() {
-  /** @type {{operations: Operation[]} | ReadError} */
-  const list = await read("admin/v1/operations");
-  if (list instanceof ReadError) show("operations", el("li", list.message));
-  else show("operations", ...orNone(list.operations.reverse().map(operationRow)));
-}
-
-/** @param {HTMLElement[]} rows */
-const orNone = (rows) => rows.length ? rows : [el("li", "None.")];
-
-/** @param {Member} member @param {Cluster} cluster */
-function nodeCard({ id, answers, leads, http_addr, region }, cluster) {
-  const role = leads.length ? `Leads ${numbered("shard", leads)}` : "Leads no shard";
-  const facts = [http_addr, `region ${region}`, ...(id === cluster.node ? ["this page"] : [])];
-  const badge = answers ? el("span.badge.good", "Up") : el("span.badge.bad", "Down");
-  return el("li.card",
-    el("h3", `Node ${id} `, badge),
-    el("p", answers ? role : `Does not answer node ${cluster.node}`),
-    el("p.quiet", facts.join(" · ")));
-}
-
-/** @param {Shard} shard */
-function shardRow(shard) {
-  const pause = shard.paused ? PAUSES[shard.paused] ?? `Paused: ${shard.paused}` : "No leader";
-  const state = isSelling(shard)
-    ? el("span.badge.good", "Selling") : el("span.badge.bad", shard.failed ? "Failed" : pause);
-  const leader = shard.leader ? `Node ${shard.leader}` : "None";
-  const cells = [String(shard.shard), leader, shard.voters.join(", "), count(shard.term), state];
-  return el("tr", ...cells.map((cell) => el("td", cell)));
-}
-
-/** @param {Trouble} trouble */
-function troubleRow({ severity, what, why, act }) {
-  const badge = el(`span.badge.${severity === "broken" ? "bad" : "warn"}`, severity);
-  return el("li", badge, " ", el("b", what), el("p", `Impact: ${why}`), el("p", `Remedy: ${act}`));
-}
-
-/** @param {Operation} operation */
-function operationRow({ kind, node, state, note, begun_at, steps }) {
-  const step = steps.find((one) => one.state === "running");
-  const progress = step && `step ${steps.indexOf(step) + 1} of ${steps.length}: ${step.title}`;
-  const facts = [`Begun ${clock(begun_at)}`, progress, step?.detail, note].filter(Boolean);
-  return el("li", el("b", `${kind} node ${node}: ${state}`), el("p.quiet", facts.join(" · ")));
 }

@@ -30,9 +30,15 @@ export function fill(parent, children) {
     if (!old) {
       parent.append(next);
     } else if (old instanceof HTMLElement && next instanceof HTMLElement
-        && old.tagName === next.tagName && old.tagName !== "A") {
-      old.className = next.className;
-      old.style.cssText = next.style.cssText;
+        && old.tagName === next.tagName) {
+      for (const name of new Set([...old.getAttributeNames(), ...next.getAttributeNames()])) {
+        const value = next.getAttribute(name);
+        if (value === old.getAttribute(name)) continue;
+        // The content security policy refuses a style that is set as an attribute.
+        if (name === "style") old.style.cssText = next.style.cssText;
+        else if (value === null) old.removeAttribute(name);
+        else old.setAttribute(name, value);
+      }
       fill(old, [...next.childNodes]);
     } else if (!old.isEqualNode(next)) {
       old.replaceWith(next);
@@ -43,6 +49,61 @@ export function fill(parent, children) {
 
 /** @param {string} id @param {...(Node | string)} children */
 export const show = (id, ...children) => fill(byId(id), children);
+
+/** Isolates a user's text, which may run from right to left. @param {string} text */
+export const verbatim = (text) => el("bdi", text);
+
+/** @param {string} view @param {string} subject */
+export const address = (view, subject) => `#${view}/${encodeURIComponent(subject)}`;
+
+/**
+ * Links to a view of this page.
+ * @param {string} view @param {string} subject @param {Node | string} label
+ */
+export function linkTo(view, subject, label = verbatim(subject)) {
+  const link = el("a", label);
+  link.setAttribute("href", address(view, subject));
+  return link;
+}
+
+/** @param {"good" | "warn" | "bad" | "plain"} tone @param {string} text */
+export const badge = (tone, text) => el(`span.badge.${tone}`, text);
+
+/** @typedef {Node | string | false | undefined} Cell */
+
+/** Lists names with their values, except those without one. @param {[string, Cell][]} pairs */
+export const factList = (pairs) => el("dl.facts", ...pairs.flatMap(([name, value]) =>
+  value ? el("div", el("dt", verbatim(name)), el("dd", value)) : []));
+
+/** @param {string} term A selector. @param {string} label @param {string} value */
+export const tile = (term, label, value) => el("div", el(term, label), el("dd", value));
+
+/**
+ * Shows large figures, in a size at which the longest one fits its line.
+ * @param {string} id @param {...HTMLElement} tiles
+ */
+export function showTiles(id, ...tiles) {
+  const lengths = tiles.map((element) => element.lastChild?.textContent?.length ?? 0);
+  byId(id).style.setProperty("--letters", String(Math.max(1, ...lengths)));
+  show(id, ...tiles);
+}
+
+/**
+ * Builds a table without its empty columns. On a phone, each row becomes a block.
+ * @param {string[]} heads A head that begins with # is that of a column of numbers.
+ * @param {Cell[][]} rows
+ */
+export function table(heads, rows) {
+  const columns = heads.map((head, at) => ({ at, kind: head[0] === "#" ? ".number" : "",
+    head: head.replace("#", "") })).filter(({ at }) => rows.some((row) => row[at]));
+  const body = rows.map((row) => el("tr", ...columns.map(({ at, kind, head }) => {
+    const cell = el(`td${kind}`, ...(row[at] ? [row[at]] : []));
+    cell.dataset.head = head;
+    return cell;
+  })));
+  const top = el("tr", ...columns.map(({ kind, head }) => el(`th${kind}`, head)));
+  return el("table", el("thead", top), el("tbody", ...body));
+}
 
 /** @param {number} value */
 export const count = (value) => Math.round(value).toLocaleString();
@@ -65,4 +126,12 @@ export function clock(time, timeStyle = "medium") {
   const date = new Date(time);
   const isToday = date.toDateString() === new Date().toDateString();
   return date.toLocaleString([], { timeStyle, dateStyle: isToday ? undefined : "medium" });
+}
+
+/** Formats a duration in its largest unit that gives at least 2. @param {number} ms */
+export function duration(ms) {
+  /** @type {[number, string][]} */
+  const units = [[86_400_000, "days"], [3_600_000, "h"], [60_000, "min"], [1000, "s"]];
+  const [size, unit] = units.find(([size]) => ms >= 2 * size) ?? [1, "ms"];
+  return `${count(Math.floor(ms / size))} ${unit}`;
 }

@@ -1,32 +1,84 @@
 // Switches between the views, and polls while the page is visible.
 import { ReadError, credential, read, signIn } from "./api.js";
-import { startBuyerView } from "./buyer.js";
-import { ClusterView, pollOperations } from "./cluster.js";
+import { BuyerView } from "./buyer.js";
+import { clearCharts, drawCharts, sum } from "./chart.js";
+import { ClusterWatch } from "./cluster.js";
 import { byId, clock, el, field, show } from "./dom.js";
+import { ItemView } from "./item.js";
+import { MembersView } from "./members.js";
+import { PauseButton } from "./pause.js";
 import { SaleView } from "./sale.js";
 
 const POLL_MS = 1000;
-/** A healthy cluster is read at every second poll, and its operations at every fifth. */
-const [CLUSTER_EVERY, OPERATIONS_EVERY] = [2, 5];
-const VIEWS = ["sale", "cluster", "buyer", "access"];
+/** The cluster view asks every node at every fifth poll. */
+const MEMBERS_EVERY = 5;
+const VIEWS = ["sale", "item", "buyer", "cluster", "access"];
 
-const clusterView = new ClusterView();
-const saleView = new SaleView(() => wake());
 /** Ends the pause between two polls. */
 let wake = () => {};
+const clusterWatch = new ClusterWatch();
+const membersView = new MembersView();
+const saleView = new SaleView(() => wake());
+const buyerView = new BuyerView();
+const pauseButton = new PauseButton(() => wake());
+/** @type {ItemView | undefined} */
+let itemView;
+/** The open view, and the filter, item or buyer that its address names. */
+let current = { view: "", subject: "" };
+/** Whether the charts show the sales of the open view. */
+let hasCharts = false;
+/** Whether the caller's scopes are known. */
+let hasCaller = false;
 /** Set when the node refuses the credentials. Polling then stops. */
 let isLockedOut = false;
 
+/** Reads an address such as `#item/mug%2Fberlin`. */
+function wantedView() {
+  const [view, ...rest] = location.hash.slice(1).split("/");
+  try {
+    return { view, subject: decodeURIComponent(rest.join("/")) };
+  } catch {
+    return { view, subject: rest.join("/") }; // Typed by hand, with a bare %.
+  }
+}
+
 function showView() {
   const allowed = VIEWS.filter((view) =>
-    isLockedOut ? view === "access" : view !== "cluster" || !clusterView.isForbidden);
-  const current = allowed.find((view) => location.hash === `#${view}`) ?? allowed[0];
-  for (const view of VIEWS) {
-    byId(view).hidden = view !== current;
-    byId(`to-${view}`).hidden = !allowed.includes(view);
-    byId(`to-${view}`).setAttribute("aria-current", view === current ? "page" : "false");
+    isLockedOut ? view === "access" : view !== "cluster" || !clusterWatch.isForbidden);
+  const wanted = wantedView();
+  const isValid = allowed.includes(wanted.view) && (wanted.view !== "item" || wanted.subject);
+  const { view, subject } = isValid ? wanted : { view: allowed[0], subject: "" };
+  for (const other of VIEWS) {
+    byId(other).hidden = other !== view;
+    if (other === "item") continue;
+    const isCurrent = other === (view === "item" ? "sale" : view);
+    byId(`to-${other}`).hidden = !allowed.includes(other);
+    byId(`to-${other}`).setAttribute("aria-current", isCurrent ? "page" : "false");
   }
-  byId("history").hidden = !clusterView.events.length || !["sale", "cluster"].includes(current);
+  byId("history").hidden = !clusterWatch.events.length || !["sale", "cluster"].includes(view);
+  if (view !== current.view || subject !== current.subject) openView(view, subject);
+}
+
+/** @param {string} view @param {string} subject */
+function openView(view, subject) {
+  if (view !== "sale" || current.view !== "sale") {
+    hasCharts = false;
+    clearCharts();
+    show("totals");
+    scrollTo(0, 0);
+  }
+  const isFirst = !current.view;
+  current = { view, subject };
+  saleView.close();
+  itemView?.close();
+  itemView = view === "item" ? new ItemView(subject, pauseButton) : undefined;
+  byId("item-head").hidden = !itemView;
+  byId("figures").hidden = !itemView && view !== "sale";
+  if (itemView && !isFirst) byId("item-name").focus();
+  if (view === "sale") saleView.open(subject);
+  if (view === "buyer") buyerView.open(subject);
+  if (view === "cluster") void membersView.poll();
+  wake();
 }
 
 /** @param {ReadError} failure @returns {import("./cluster.js").Verdict} */
@@ -41,36 +93,69 @@ function verdictOf({ status, message }) {
 
 /** @param {ReadError | undefined} failure */
 function showBanner(failure) {
-  const verdict = failure ? verdictOf(failure) : clusterView.verdict;
+  const verdict = failure ? verdictOf(failure) : clusterWatch.verdict;
   if (!verdict) return;
   byId("banner").className = `banner ${verdict.tone}`;
   show("verdict", el("b", verdict.headline), ` ${verdict.detail}`);
-  document.title = verdict.tone === "good" ? "Holdfast" : `${verdict.headline} · Holdfast`;
+  const parts = [verdict.tone !== "good" && verdict.headline, itemView?.item, "Holdfast"];
+  document.title = parts.filter(Boolean).join(" · ");
   document.body.classList.toggle("stale", Boolean(failure));
-  const { node, nodes = [] } = (isLockedOut ? undefined : clusterView.cluster) ?? {};
+  const { node, nodes = [] } = (isLockedOut ? undefined : clusterWatch.cluster) ?? {};
   show("chips", ...nodes.flatMap(({ id, answers, http_addr }) => {
     const [tone, state] = answers ? ["good", "up"] : ["bad", "down"];
     if (!failure) return el(`li.badge.${tone}`, `Node ${id} ${state}`);
     const link = el("a", `Open node ${id}`);
-    link.setAttribute("href", `//${http_addr}/`);
+    link.setAttribute("href", `//${http_addr}/${location.hash}`);
     return id === node ? [] : el("li.badge", link);
   }));
 }
 
-/** @param {number} tick */
-async function pollOnce(tick) {
-  const isDue = tick % CLUSTER_EVERY === 0 || clusterView.verdict?.tone !== "good";
-  const [failure] =
-    await Promise.all([saleView.poll(clusterView.outages), isDue && clusterView.poll()]);
-  isLockedOut = failure?.status === 401 || failure?.status === 403;
-  if (!failure) show("updated", `As of ${clock(Date.now())}`);
-  showBanner(failure);
-  showView();
-  if (isLockedOut) byId("token").focus();
-  if (!byId("cluster").hidden && tick % OPERATIONS_EVERY === 0) void pollOperations();
+/** Reads the open view's figures. Views without any still notice a node that stops answering. */
+async function pollView() {
+  if (itemView) return itemView.poll();
+  if (current.view === "sale") return saleView.poll();
+  const answer = await read("v1/stock", { limit: "1" });
+  return answer instanceof ReadError ? answer : undefined;
 }
 
-async function startAccessView() {
+async function pollCharts() {
+  const [opened, item] = [current, itemView];
+  if (!item && opened.view !== "sale") return;
+  /** @type {import("./chart.js").SalesHistory | ReadError} */
+  const sales = await read("v1/sales-history", { item: item?.item ?? "" });
+  if (sales instanceof ReadError || opened !== current) return;
+  drawCharts(sales, clusterWatch.outages);
+  item?.showRate(sum(sales.seconds.slice(-60)));
+  hasCharts = true;
+}
+
+/** The charts and a healthy cluster are read in turn. @param {number} tick */
+async function pollOnce(tick) {
+  const isClusterDue = tick % 2 === 0 || clusterWatch.verdict?.tone !== "good";
+  const isChartDue = tick % 2 === 1 || !hasCharts;
+  const [failure] = await Promise.all([pollView(), isClusterDue && clusterWatch.poll(),
+    isChartDue && pollCharts(), hasCaller || pollCaller()]);
+  isLockedOut = failure?.status === 401 || failure?.status === 403;
+  if (!failure) show("updated", `As of ${clock(Date.now())}`);
+  showView();
+  showBanner(failure);
+  if (isLockedOut) byId("token").focus();
+  if (current.view !== "cluster") return;
+  if (isClusterDue) membersView.show(clusterWatch.cluster);
+  if (tick % MEMBERS_EVERY === 0) void membersView.poll();
+}
+
+/** Reads the caller's tenant and scopes. */
+async function pollCaller() {
+  /** @type {{tenant: string, scopes: string[]} | ReadError} */
+  const caller = await read("v1/self");
+  if (caller instanceof ReadError) return;
+  hasCaller = true;
+  pauseButton.isAllowed = caller.scopes.includes("configure");
+  if (credential("tenant") || credential("token")) show("to-access", `Tenant ${caller.tenant}`);
+}
+
+function startAccessView() {
   field("tenant").value = credential("tenant");
   byId("sign-out").hidden = !credential("token");
   byId("sign-out").onclick = () => signIn("", "");
@@ -83,20 +168,11 @@ async function startAccessView() {
     show("token-note", "A token would travel in clear text here. Open this page over HTTPS, or "
       + "through a tunnel to localhost.");
   }
-  /** @type {{tenant?: string} | ReadError} */
-  const caller = credential("token") ? await read("v1/self") : {};
-  if (caller instanceof ReadError) return;
-  const tenant = credential("tenant") || caller.tenant;
-  if (tenant || credential("token")) show("to-access", `Tenant ${tenant ?? "default"}`);
 }
 
-addEventListener("hashchange", () => {
-  showView();
-  if (!byId("cluster").hidden) void pollOperations();
-});
+addEventListener("hashchange", showView);
 showView();
-startBuyerView();
-void startAccessView();
+startAccessView();
 for (let tick = 0; !isLockedOut; tick += 1) {
   const pause = new Promise((resolve) => {
     wake = () => resolve(undefined);

@@ -18,12 +18,18 @@ use super::state::HttpState;
 
 /// The modules of the script, each after those it imports. They are joined into one scope without
 /// their `import` lines, so an import must fit on one line and top-level names must be unique.
-const MODULES: [&str; 8] = [
+const MODULES: [&str; 14] = [
     include_str!("dom.js"),
     include_str!("api.js"),
     include_str!("pace.js"),
     include_str!("chart.js"),
+    include_str!("stock.js"),
     include_str!("sale.js"),
+    include_str!("seats.js"),
+    include_str!("pause.js"),
+    include_str!("facts.js"),
+    include_str!("item.js"),
+    include_str!("members.js"),
     include_str!("cluster.js"),
     include_str!("buyer.js"),
     include_str!("main.js"),

@@ -1,7 +1,7 @@
-// Derives an item's rate of sale and its sell-out time from successive readings.
+// Derives an item's sell-out time from successive readings.
 
 /** Readings further apart do not belong to one series: the tab was hidden, or the node was away. */
-export const GAP_MS = 6000;
+const GAP_MS = 6000;
 const MINUTE_MS = 60_000;
 /** The fewest units from which a rate is worth extrapolating. */
 const UNITS_MIN = 10;
@@ -13,28 +13,17 @@ export class Pace {
   /** @type {Reading[]} */
   #readings = [];
 
-  /**
-   * Adds a reading. Returns the units sold per second since the previous one, if there is one.
-   * @param {Reading} reading
-   */
+  /** @param {Reading} reading */
   add(reading) {
     const last = this.#readings.at(-1);
     // An item that loses most of its sales at once was created anew.
     if (!last || reading.at <= last.at || reading.at - last.at > GAP_MS
         || reading.sold < last.sold / 2) {
       this.#readings = [reading];
-      return undefined;
+      return;
     }
     this.#readings.push(reading);
     while (this.#readings[1].at <= reading.at - MINUTE_MS) this.#readings.shift();
-    return Math.max(0, reading.sold - last.sold) * 1000 / (reading.at - last.at);
-  }
-
-  /** Returns the units sold per minute, over 15 s if those had enough sales, else over a minute. */
-  perMinute() {
-    const [last, recent] = [this.#ago(0), this.#ago(15_000)];
-    const first = last.sold - recent.sold >= UNITS_MIN ? recent : this.#ago(MINUTE_MS);
-    return Math.max(0, last.sold - first.sold) * MINUTE_MS / (last.at - first.at || 1);
   }
 
   /**

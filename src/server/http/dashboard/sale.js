@@ -1,168 +1,148 @@
-// The sale view: totals, the chart, and one bar for each item.
+// The sale view: totals over all items, and one page of the catalogue.
 import { ReadError, read } from "./api.js";
-import { CHART_MS, drawChart } from "./chart.js";
-import { byId, clock, count, el, field, plural, show } from "./dom.js";
+import { byId, count, duration, el, field, linkTo, plural, show } from "./dom.js";
 import { Pace } from "./pace.js";
+import { outlook, showTotals, soldShare, stateBadge, stockBar } from "./stock.js";
 
 /**
- * @typedef {{item: string, state: string, paused_reason?: string, total: number, sold: number,
- *   held: number, available: number, in_transit: number, mark?: number, waiting?: number}} Stock
- * @typedef {{items: Stock[], next_cursor?: string}} StockPage
- * @typedef {Stock & {left: number, pace: Pace}} Row
+ * @typedef {{stock: import("./stock.js").Stock, sold_last_minute: number,
+ *   sold_last_hour: number}} Listed
+ * @typedef {{age_ms: number, matches: Record<string, number>, items: Listed[],
+ *   totals: {items: Record<string, number>, sold: number, held: number, available: number,
+ *   sold_last_minute: number}}} Catalog
  */
 
 const PAGE_SIZE = 20;
-const DAY_MS = 86_400_000;
-/** The mark at which a draw admits every buyer. */
-const FULL_MARK = 2 ** 52;
+/** The node lists no more items of a filter. */
+const LISTED_MAX = 1000;
+/** A count of the catalogue that is older is shown with its age. */
+const COUNT_AGE_MS = 3000;
 
-/** @type {Record<string, string>} */
-const SALE_STATES = {
-  "sold-out": "Sold out",
-  scheduled: "Not on sale yet",
-  over: "Sale over",
-  paused: "Paused",
-  closed: "Closed",
+/** @type {Record<string, [string, string]>} Each filter's label, and its text if it is empty. */
+const FILTERS = {
+  all: ["All", "No item matches. Upper and lower case differ."],
+  "sold-out": ["Sold out", "No item is sold out."],
+  low: ["Low", "No item is low."],
+  short: ["Short", "No item has promised more than its shelf has."],
+  paused: ["Paused", "No item is paused."],
 };
 
 export class SaleView {
-  /** @type {Row[]} */
-  #rows = [];
-  /** @type {import("./chart.js").Point[]} */
-  #points = [];
-  /** @type {string[]} The cursors that led to the current page. */
-  #cursors = [];
-  #nextCursor = "";
+  #filter = "all";
+  #offset = 0;
+  #hasNext = false;
+  /** @type {Map<string, Pace>} The rows, in the order in which they are shown. */
+  #paces = new Map();
   /** Counts changes of the selection, so that the response for an earlier one is ignored. */
   #selection = 0;
+  /** The selection that the rows belong to. */
+  #shown = 0;
 
   /** @param {() => void} refresh Polls at once. */
   constructor(refresh) {
-    /** @param {string[]} cursors */
-    const select = (cursors) => {
-      [this.#cursors, this.#nextCursor, this.#points, this.#rows] = [cursors, "", [], []];
+    /** @param {number} offset */
+    const select = (offset) => {
+      [this.#offset, this.#hasNext] = [offset, false];
       this.#selection += 1;
       refresh();
     };
-    byId("prefix").oninput = () => {
-      field("order").value = "name";
-      select([]);
-    };
-    byId("order").onchange = () => {
-      field("prefix").value = "";
-      select([]);
-    };
-    byId("previous").onclick = () => this.#cursors.length && select(this.#cursors.slice(0, -1));
-    byId("next").onclick = () => this.#nextCursor && select([...this.#cursors, this.#nextCursor]);
+    for (const id of ["prefix", "order", "low"]) byId(id).oninput = () => select(0);
+    byId("previous").onclick = () => this.#offset && select(this.#offset - PAGE_SIZE);
+    byId("next").onclick = () => this.#hasNext && select(this.#offset + PAGE_SIZE);
   }
 
-  /**
-   * Reads and shows the selected items.
-   * @param {import("./chart.js").Outage[]} outages
-   * @returns {Promise<ReadError | undefined>}
-   */
-  async poll(outages) {
-    const [selection, order] = [this.#selection, field("order").value];
-    const [prefix, cursor] = [field("prefix").value.trim(), this.#cursors.at(-1) ?? ""];
-    const limit = String(PAGE_SIZE);
-    /** @type {StockPage | ReadError} */
-    let page = await read("v1/stock", { limit, order, prefix, cursor });
-    if (page instanceof ReadError) return page;
-    if (page.next_cursor && !prefix && byId("order").hidden) {
-      // The first page of a large catalogue is unlikely to contain the sale.
-      byId("order").hidden = false;
-      field("order").value = "busy";
-      return this.poll(outages);
+  /** @param {string} subject The filter. */
+  open(subject) {
+    const filter = Object.hasOwn(FILTERS, subject) ? subject : "all";
+    if (filter !== this.#filter) [this.#filter, this.#offset] = [filter, 0];
+    this.#selection += 1;
+    byId("low-label").hidden = filter !== "low";
+  }
+
+  close() {
+    this.#selection += 1;
+  }
+
+  /** @returns {Promise<ReadError | undefined>} */
+  async poll() {
+    const [selection, prefix] = [this.#selection, field("prefix").value.trim()];
+    const low = field("low").validity.valid && field("low").valueAsNumber || 5;
+    /** @type {Catalog | ReadError} */
+    const catalog = await read("v1/catalog", {
+      filter: this.#filter, order: field("order").value, low: String(low), prefix,
+      limit: String(PAGE_SIZE), offset: String(this.#offset),
+    });
+    if (catalog instanceof ReadError) {
+      if (catalog.status !== 400 || !prefix) return catalog;
+      show("items", el("li.empty", catalog.message));
+    } else if (selection === this.#selection) {
+      this.#showFigures(catalog);
+      this.#showRows(catalog, prefix);
+      this.#shown = selection;
     }
-    if (order === "busy" && !page.items.length) {
-      page = /** @type {StockPage | ReadError} */ (await read("v1/stock", { limit }));
-      if (page instanceof ReadError) return page;
-    }
-    if (selection !== this.#selection) return undefined;
-    if (order === "busy") page.items.sort((a, b) => b.sold - a.sold);
-    this.#nextCursor = order === "busy" ? "" : page.next_cursor ?? "";
-    this.#record(page.items, Date.now());
-    this.#render(order === "name" && !prefix && !cursor && !page.next_cursor);
-    drawChart(this.#points, outages, Date.now());
     return undefined;
   }
 
-  /** @param {Stock[]} items @param {number} at */
-  #record(items, at) {
-    const paces = new Map(this.#rows.map((row) => [row.item, row.pace]));
-    this.#rows = items.map((stock) => ({
-      ...stock,
-      left: stock.available + stock.in_transit,
-      pace: paces.get(stock.item) ?? new Pace(),
+  /** @param {Catalog} catalog */
+  #showFigures({ totals, matches, age_ms }) {
+    const age = age_ms > COUNT_AGE_MS ? el("span.quiet", ` ${duration(age_ms)} ago`) : "";
+    const all = totals.items.all;
+    show("scope", all > 1 ? `All ${count(all)} items` : "All items", age);
+    showTotals(totals, totals.sold_last_minute);
+    show("filters", ...Object.entries(FILTERS).map(([filter, [label]]) => {
+      const found = matches[filter.replace("-", "_")];
+      const link = linkTo("sale", filter, `${label} `);
+      link.append(el(filter === "short" && found ? "b.alarm" : "b", count(found)));
+      link.id = `filter-${filter}`;
+      link.setAttribute("aria-current", String(filter === this.#filter));
+      return link;
     }));
-    const rates = this.#rows.flatMap(({ pace, sold, held }) => pace.add({ at, sold, held }) ?? []);
-    this.#points = this.#points.filter((point) => point.at > at - CHART_MS && point.at < at);
-    if (rates.length) this.#points.push({ at, rate: rates.reduce((sum, rate) => sum + rate) });
-  }
-
-  /** @param {boolean} isEverything */
-  #render(isEverything) {
-    const rows = this.#rows;
-    /** @param {string} term @param {string} label @param {(row: Row) => number} value */
-    const total = (term, label, value) =>
-      el("div", el(term, label), el("dd", count(rows.reduce((sum, row) => sum + value(row), 0))));
-    show("scope", isEverything ? "All items" : `The ${plural(rows.length, "item")} below`);
-    show("totals",
-      total("dt.key.sold", "Sold", (row) => row.sold),
-      total("dt", "Sold per minute", (row) => row.pace.perMinute()),
-      total("dt.key.held", "Held for buyers", (row) => row.held),
-      total("dt.key.available", "Available", (row) => row.left));
-    const none = isEverything
-      ? el("li", "No items yet. Try ", el("code", "holdfast item create ticket --total 100"))
-      : el("li", "No item matches. Upper and lower case differ.");
-    show("items", ...(rows.length ? rows.map(itemRow) : [none]));
-    show("names", ...rows.map((row) => el("option", row.item)));
-    byId("pager").hidden = !this.#nextCursor && !this.#cursors.length;
+    const found = matches[this.#filter.replace("-", "_")];
+    const listed = Math.min(found, LISTED_MAX);
+    if (this.#offset >= listed) this.#offset = 0;
+    const end = Math.min(this.#offset + PAGE_SIZE, listed);
+    this.#hasNext = end < listed;
+    byId("pager").hidden = found <= PAGE_SIZE;
+    const hint = end < found && !this.#hasNext ? ". To see others, type the start of a name." : "";
+    show("range", `${count(this.#offset + 1)} to ${count(end)} of ${plural(found, "item")}${hint}`);
     // A disabled button would lose the keyboard's focus.
-    byId("previous").setAttribute("aria-disabled", String(!this.#cursors.length));
-    byId("next").setAttribute("aria-disabled", String(!this.#nextCursor));
+    byId("previous").setAttribute("aria-disabled", String(!this.#offset));
+    byId("next").setAttribute("aria-disabled", String(!this.#hasNext));
+  }
+
+  /** @param {Catalog} catalog @param {string} prefix */
+  #showRows({ items, totals }, prefix) {
+    // A row must not move away from under the focus or from under a click.
+    if (this.#shown === this.#selection && byId("items").querySelector("a:hover, a:focus")) {
+      const before = [...this.#paces.keys()];
+      /** @param {Listed} row */
+      const place = (row) => before.indexOf(row.stock.item) + 1 || PAGE_SIZE + 1;
+      items.sort((a, b) => place(a) - place(b));
+    }
+    const paces = items.map(({ stock: { item, sold, held } }) => {
+      const pace = this.#paces.get(item) ?? new Pace();
+      pace.add({ at: Date.now(), sold, held });
+      return pace;
+    });
+    this.#paces = new Map(items.map(({ stock }, at) => [stock.item, paces[at]]));
+    const none = totals.items.all
+      ? el("li.empty", FILTERS[prefix ? "all" : this.#filter][1])
+      : el("li.empty", "No items yet. Try ", el("code", "holdfast item create ticket --total 100"));
+    show("items", ...(items.length ? items.map((row, at) => itemRow(row, paces[at])) : [none]));
   }
 }
 
-/** @param {Row} row */
-function itemRow(row) {
-  /** @param {number} units */
-  const percent = (units) => units * 100 / (row.total || 1);
-  const [sold, held] = [el("div.sold"), el("div.held")];
-  sold.style.width = `${percent(row.sold)}%`;
-  held.style.width = `${percent(row.held)}%`;
-  const counts = Object.entries({ sold: row.sold, held: row.held, available: row.left })
-    .map(([kind, units]) => el(`span.key.${kind}`, el("b", count(units)), ` ${kind}`));
-  const share = `${Math.floor(percent(row.sold))}% of ${count(row.total)} sold`;
-  const headline = SALE_STATES[row.state] ?? `${count(row.pace.perMinute())} a minute`;
+/** @param {Listed} row @param {Pace} pace */
+function itemRow({ stock, sold_last_minute, sold_last_hour }, pace) {
+  const [units, period] =
+    sold_last_minute ? [sold_last_minute, "minute"] : [sold_last_hour, "hour"];
+  const rate = el("p", el("b", count(units)), ` in the last ${period}`);
+  const [isOnSale, next] = [stock.state === "on-sale", outlook(stock, pace)];
+  const lines = isOnSale && units ? [rate] : [el("p", stateBadge(stock))];
+  if (next) lines.push(el("p.quiet", next));
+  else if (units && !isOnSale) lines.push(el("p.quiet", rate.textContent ?? ""));
   return el("li.item",
-    el("div.name", el("h3", el("bdi", row.item)), el("p.quiet", share)),
-    el("div", el("div.bar", sold, held), el("p.counts", ...counts, ...crowdBadges(row))),
-    el("div.outlook", el("b", headline), el("p.quiet", outlook(row))));
-}
-
-/** Describes the item's draw and waiting list. @param {Row} row */
-function crowdBadges({ mark, waiting, state }) {
-  const badges = waiting ? [el("span.badge.warn", `${plural(waiting, "unit")} waited for`)] : [];
-  if (mark === undefined) return badges;
-  if (mark === 0) return [el("span.badge.warn", "The draw has no value yet"), ...badges];
-  const share =
-    (mark / FULL_MARK).toLocaleString([], { style: "percent", maximumSignificantDigits: 2 });
-  const verb = state === "closed" || state === "over" ? "admitted" : "admits";
-  return [el("span.badge.good", `Draw ${verb} ${share} of buyers`), ...badges];
-}
-
-/** @param {Row} row */
-function outlook({ state, paused_reason, held, left, pace, mark, waiting }) {
-  if (paused_reason === "invariant") return "Its books do not balance: run holdfast audit";
-  if (state === "paused") return "By an operator";
-  if (state === "sold-out" && waiting) return "Freed units go to the waiting list";
-  if (state === "sold-out" && held) return `${plural(held, "held unit")} may come back`;
-  if (state !== "on-sale") return "";
-  if (mark === 0) return "Nobody can buy: run holdfast item draw --value";
-  if (mark && mark < FULL_MARK) return "The draw admits more buyers every 5 s";
-  const at = pace.soldOutAt(left);
-  if (at === undefined) return pace.perMinute() ? "No sell-out forecast yet" : "On sale";
-  if (at > Date.now() + DAY_MS) return "At this rate, stock lasts over a day";
-  return `At this rate sold out at ${clock(at, "short")}`;
+    el("div.name", el("h3", linkTo("item", stock.item)), el("p.quiet", soldShare(stock))),
+    el("div", ...stockBar(stock)),
+    el("div.outlook", ...lines));
 }

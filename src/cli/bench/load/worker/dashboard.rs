@@ -8,9 +8,11 @@ use super::Worker;
 use crate::cli::bench::tally::LoadTally;
 use crate::server::runtime::{now, sleep_until};
 
-/// The page's polls, in `http/dashboard/main.js`: one a second, every second one with the cluster.
+/// The page's polls, in `http/dashboard/main.js`: the catalogue every second, and in turn the
+/// history and the cluster.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const STOCK: &str = "/v1/stock?limit=20&order=name";
+const CATALOG: &str = "/v1/catalog?filter=all&order=rate&low=5&limit=20&offset=0";
+const HISTORY: &str = "/v1/sales-history";
 const CLUSTER: &str = "/admin/v1/cluster";
 
 impl Worker {
@@ -22,7 +24,8 @@ impl Worker {
     ) -> LoadTally {
         let offset = 2.0 * phase;
         let mut due = now() + POLL_INTERVAL.mul_f64(offset.fract());
-        for paths in [&[STOCK, CLUSTER][..], &[STOCK]].into_iter().cycle().skip(offset as usize) {
+        let polls = [[CATALOG, CLUSTER], [CATALOG, HISTORY]];
+        for paths in polls.into_iter().cycle().skip(offset as usize) {
             tokio::select! {
                 biased;
                 _ = ended.changed() => break,

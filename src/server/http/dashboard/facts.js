@@ -1,0 +1,111 @@
+// The cards on an item's page: shelf, waiting list, draw, parts, rules, buckets and adjustments.
+import { clock, count, duration, el, factList, linkTo, plural, table, verbatim } from "./dom.js";
+import { admittedShare } from "./stock.js";
+
+/**
+ * @typedef {import("./stock.js").Stock} Stock
+ * @typedef {{item: string, state: string, paused_reason?: string, created_at: string,
+ *   limit_per_buyer?: number, hold: {ttl_ms: number, max_extends: number},
+ *   sale?: {opens_at?: string, closes_at?: string}, metadata: Record<string, string>,
+ *   regions: Record<string, {floor?: number}>, layout: {buckets: unknown[]},
+ *   waiting?: {max?: number, longest_ms?: number}, draw?: {source: string},
+ *   includes?: {item: string, quantity: number}[]}} Definition
+ * @typedef {{source: string, commitment: string, value?: string, key?: string}} Draw
+ * @typedef {{sold: number, held: number, available: number}} Units
+ * @typedef {{regions: Record<string, Units>, buckets: (Units & {id: number, shard: number,
+ *   region: string, in_transit_out: number})[]}} Spread
+ * @typedef {{at: string, reason: string, region?: string, delta?: number, set_total?: number,
+ *   on_hand?: number, allowance?: number}} Adjustment
+ */
+
+/** @param {string} title @param {...HTMLElement} content */
+const card = (title, ...content) => el("div.card", el("h2", title), ...content);
+
+/** @param {number | undefined} value */
+const optional = (value) => value !== undefined && count(value);
+
+/** @param {Stock} stock @param {Definition} definition @param {Draw | undefined} draw */
+export function factCards(stock, definition, draw) {
+  const { waiting, includes } = definition;
+  return [
+    stock.on_hand === undefined ? [] : shelfCard(stock),
+    waiting || stock.waiting ? card("Waiting list", factList([
+      ["Holds that wait", count(stock.waiting_holds ?? 0)],
+      ["Units that they ask for", count(stock.waiting ?? 0)],
+      ["Places in the list", optional(waiting?.max)],
+      ["Longest wait", !!waiting?.longest_ms && duration(waiting.longest_ms)],
+    ])) : [],
+    draw ? card("Draw", factList([
+      ["Buyers admitted", admittedShare(stock.mark ?? 0)],
+      ["Source", verbatim(draw.source)],
+      ["Value", draw.value ? verbatim(draw.value) : "not drawn yet"],
+      ["Commitment", el("code", draw.commitment)],
+      ["Key", draw.key ? el("code", draw.key) : "secret until the sale ends"],
+    ])) : [],
+    includes?.length ? card("Each unit includes", table(["Item", "#Units"], includes.map(
+      ({ item, quantity }) => [linkTo("item", item), count(quantity)]))) : [],
+    rulesCard(stock, definition),
+  ].flat();
+}
+
+/** @param {Stock} stock */
+function shelfCard({ on_hand, sold, shipped = 0, allowance = 0, short = 0 }) {
+  const lack = el("p.notice.bad", `The shelf lacks ${plural(short, "promised unit")}.`);
+  return card("Shelf", factList([
+    ["On hand", optional(on_hand)],
+    ["Sold, not shipped", count(sold - shipped)],
+    ["Shipped", count(shipped)],
+    [allowance < 0 ? "Safety stock" : "Allowance", count(Math.abs(allowance))],
+    ["Short", count(short)],
+  ]), ...(short ? [lack] : []));
+}
+
+/** @param {Stock} stock @param {Definition} definition */
+function rulesCard({ on_request, on_hand, shipped }, definition) {
+  const { hold, limit_per_buyer, sale, created_at, metadata } = definition;
+  const notes = Object.entries(metadata).map(([name, value]) =>
+    /** @type {[string, Node]} */ ([name, verbatim(value)]));
+  return card("Rules", factList([
+    ["A hold lasts", duration(hold.ttl_ms)],
+    ["Extensions", count(hold.max_extends)],
+    ["Limit for each buyer", limit_per_buyer ? plural(limit_per_buyer, "unit") : "none"],
+    ["Sale opens", sale?.opens_at && clock(sale.opens_at)],
+    ["Sale closes", sale?.closes_at && clock(sale.closes_at)],
+    ["Available only on request", optional(on_request)],
+    ["Shipped", on_hand === undefined && !!shipped && count(shipped)],
+    ["Created", clock(created_at)],
+    ...notes,
+  ]));
+}
+
+/** @param {Spread} spread @param {Definition} definition */
+export function spreadCard({ regions, buckets }, definition) {
+  /** @param {Units} units */
+  const cells = ({ sold, held, available }) => [sold, held, available].map(count);
+  const rows = Object.entries(regions).flatMap(([name, units]) => {
+    const own = buckets.filter(({ region }) => region === name);
+    const floor = optional(definition.regions[name]?.floor || undefined);
+    const parts = own.map((bucket) => [false, `${bucket.id}, on shard ${bucket.shard}`,
+      ...cells(bucket), optional(bucket.in_transit_out || undefined)]);
+    const [, place, , , , leaving] = own.length === 1 ? parts[0] : [];
+    const total = [el("b", verbatim(name)), place ?? "all", ...cells(units), leaving, floor];
+    return own.length === 1 ? [total] : [total, ...parts];
+  });
+  const heads = ["Region", "Bucket", "#Sold", "#Held", "#Available", "#Leaving", "#Floor"];
+  return card("Regions and buckets", table(heads, /** @type {Cell[][]} */ (rows)));
+}
+
+/** @typedef {import("./dom.js").Cell} Cell */
+
+/** @param {Adjustment[]} adjustments */
+export function adjustmentsCard(adjustments) {
+  const rows = adjustments.map(({ at, reason, region, delta, set_total, on_hand, allowance }) => {
+    const facts = Object.entries({ counted: on_hand, allowance, "total set to": set_total })
+      .flatMap(([name, value]) => value === undefined ? [] : `${name} ${count(value)}`);
+    const change = delta?.toLocaleString([], { signDisplay: "exceptZero" });
+    return [clock(at), reason && verbatim(reason), region && verbatim(region), facts.join(", "),
+      change && el("b", change)];
+  });
+  return card("Recent adjustments", rows.length
+    ? table(["Time", "Reason", "Region", "Report", "#Change"], rows) : el("p.empty", "None."));
+}

@@ -1,0 +1,96 @@
+// Shows an item's stock, in the catalogue and on the item's own page.
+import { badge, clock, count, el, plural, showTiles, tile, verbatim } from "./dom.js";
+
+/**
+ * @typedef {{item: string, state: string, paused_reason?: string, total: number, sold: number,
+ *   held: number, available: number, in_transit: number, earmarked: number, revision?: number,
+ *   mark?: number, waiting?: number, waiting_holds?: number, named_units?: boolean,
+ *   on_request?: number, limited_by?: string, shipped?: number, on_hand?: number,
+ *   allowance?: number, short?: number}} Stock
+ * @typedef {import("./pace.js").Pace} Pace
+ */
+
+const DAY_MS = 86_400_000;
+/** The mark at which a draw admits every buyer. */
+const FULL_MARK = 2 ** 52;
+
+/** @type {Record<string, ["good" | "warn" | "bad" | "plain", string]>} */
+const SALE_STATES = {
+  "on-sale": ["good", "On sale"],
+  "sold-out": ["plain", "Sold out"],
+  scheduled: ["plain", "Not on sale yet"],
+  over: ["plain", "Sale over"],
+  paused: ["warn", "Paused"],
+  closed: ["plain", "Closed"],
+};
+
+/** Units in transit between buckets count as available. @param {Stock} stock */
+export const unitsLeft = (stock) => stock.available + stock.in_transit;
+
+/** @param {Stock} stock */
+export const stateBadge = ({ state }) => badge(...SALE_STATES[state] ?? ["plain", state]);
+
+/** @param {number} mark */
+export const admittedShare = (mark) =>
+  (mark / FULL_MARK).toLocaleString([], { style: "percent", maximumSignificantDigits: 2 });
+
+/** @param {Stock} stock */
+export const soldShare = ({ sold, total }) =>
+  `${Math.floor(sold * 100 / (total || 1))}% of ${count(total)} sold`;
+
+/**
+ * @param {{sold: number, held: number, available: number}} units
+ * @param {number | undefined} lastMinute A count, never a projection.
+ */
+export function showTotals({ sold, held, available }, lastMinute) {
+  showTiles("totals",
+    tile("dt.key.sold", "Sold", count(sold)),
+    tile("dt", "Sold, last minute", lastMinute === undefined ? "–" : count(lastMinute)),
+    tile("dt.key.held", "Held for buyers", count(held)),
+    tile("dt.key.available", "Available", count(available)));
+}
+
+/** Returns the bar of an item's units, and its legend. @param {Stock} stock */
+export function stockBar(stock) {
+  const { sold, held, total, named_units, limited_by, on_hand } = stock;
+  const available = unitsLeft(stock);
+  const blocked = Math.max(0, total - sold - held - available);
+  const units = Object.entries({ sold, held, available, ...(blocked ? { blocked } : {}) });
+  const parts = units.map(([kind, value]) => {
+    const part = el(`div.${kind}`);
+    part.style.width = `${value * 100 / (total || 1)}%`;
+    return part;
+  });
+  const cause = named_units ? "blocked" : on_hand === undefined ? "set aside" : "not on the shelf";
+  const reason = limited_by ? ["lack ", verbatim(limited_by)] : [cause];
+  const legend = units.map(([kind, value]) =>
+    el(`span.key.${kind}`, el("b", count(value)), " ", ...(kind === "blocked" ? reason : [kind])));
+  return [el("div.bar", ...parts), el("p.counts", ...legend, ...stockBadges(stock))];
+}
+
+/** Describes the item's shortfall, draw and waiting list. @param {Stock} stock */
+function stockBadges({ mark, waiting, state, short }) {
+  const verb = state === "closed" || state === "over" ? "admitted" : "admits";
+  return [
+    short ? badge("bad", `${count(short)} short`) : [],
+    mark === 0 ? badge("warn", "The draw has no value yet") : [],
+    mark ? badge("good", `Draw ${verb} ${admittedShare(mark)} of buyers`) : [],
+    waiting ? badge("warn", `${plural(waiting, "unit")} waited for`) : [],
+  ].flat();
+}
+
+/** Says what happens next, if that is known. @param {Stock} stock @param {Pace} pace */
+export function outlook(stock, pace) {
+  const { state, paused_reason, held, mark, waiting } = stock;
+  if (paused_reason === "invariant") return "Its books do not balance: run holdfast audit";
+  if (state === "paused") return "No new holds until it is resumed";
+  if (state === "sold-out" && waiting) return "Freed units go to the waiting list";
+  if (state === "sold-out" && held) return `${plural(held, "held unit")} may come back`;
+  if (state !== "on-sale") return "";
+  if (mark === 0) return "Nobody can buy: run holdfast item draw --value";
+  if (mark && mark < FULL_MARK) return "The draw admits more buyers every 5 s";
+  const at = pace.soldOutAt(unitsLeft(stock));
+  if (at === undefined) return "";
+  if (at > Date.now() + DAY_MS) return "At this rate, stock lasts over a day";
+  return `At this rate sold out at ${clock(at, "short")}`;
+}
