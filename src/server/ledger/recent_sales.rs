@@ -133,11 +133,11 @@ impl RecentSales {
         if last / 60 != second / 60 {
             self.tenants.retain(|_, series| !series.is_outdated(second));
         }
-        let mut items = self.items.iter_from(from);
-        let outdated = items.by_ref().take(SWEPT_MAX).filter(|(_, it)| it.is_outdated(second));
+        let next = self.items.iter_from(from).nth(SWEPT_MAX).map(|(key, _)| key);
+        self.swept = (second, next.unwrap_or_default());
+        let items = self.items.iter_from(from).take(SWEPT_MAX);
+        let outdated = items.filter(|(_, series)| series.is_outdated(second));
         let outdated: Vec<ItemKey> = outdated.map(|(key, _)| key).collect();
-        self.swept = (second, items.next().map(|(key, _)| key).unwrap_or_default());
-        drop(items);
         for key in outdated {
             self.items.remove(&key);
         }

@@ -30,6 +30,7 @@ mod recover;
 mod restart;
 mod resume;
 mod sales;
+mod sales_history;
 mod seat_sales;
 mod seats;
 mod shards;
