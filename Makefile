@@ -127,8 +127,11 @@ scripts: $(PYTHON_BIN)/pytest typescript ## lint and type-check Python, TypeScri
 	$(TSC) --project examples/load
 	$(TSC) --project src/server/http/dashboard
 
-clients: $(PYTHON_BIN)/pytest typescript ## run the clients' shared cases and examples/draw on a real cluster, and certificates by openssl
+.PHONY: client-driver
+client-driver:
 	$(CARGO) build --workspace --bins --example client_driver
+
+clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' shared cases and examples/draw on a real cluster, and certificates by openssl
 	$(PYTHON_BIN)/pytest --quiet clients/tests
 	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py
 
@@ -143,12 +146,10 @@ test-packages: $(if $(BINARY),,build) $(PYTHON_BIN)/pytest ## try the package an
 	packaging/tests/deb "$(PACKED)"
 	BINARY="$(PACKED)" $(PYTHON_BIN)/pytest --quiet packaging/tests
 
-monitoring: $(PYTHON_BIN)/pytest ## check the alert rules and the Grafana dashboard; needs promtool
-	$(CARGO) build --workspace --bins --example client_driver
+monitoring: $(PYTHON_BIN)/pytest client-driver ## check the alert rules and the Grafana dashboard; needs promtool
 	$(PYTHON_BIN)/pytest --quiet tests/operations/test_monitoring.py
 
-examples: $(PYTHON_BIN)/pytest ## run the load and strategy examples; needs wrk, k6 and PostgreSQL
-	$(CARGO) build --workspace --bins --example client_driver
+examples: $(PYTHON_BIN)/pytest client-driver ## run the load and strategy examples; needs wrk, k6 and PostgreSQL
 	$(PYTHON_BIN)/pytest --quiet -rs tests/operations/test_examples.py
 
 .PHONY: example-checkout example-orders test-consumers
