@@ -312,21 +312,17 @@ impl Gate {
         GateDecision::Reply(reply_at(Outcome::Answered(answer), self.shard, applied))
     }
 
-    /// Answers a query. A receipt query first checks the keys in flight.
+    /// Answers a query. A key that has made a hold does not count as in flight while a retry is.
     fn query(&self, query: &Query, consistency: Consistency, state: &AppliedState) -> Reply {
+        let found = state.ledger.run_query(query);
         if let Query::Receipt(scope) = query
+            && !matches!(found, Found::Receipt(Receipt::Committed(_)))
             && flight_key(&state.ledger, Scope::Placing(scope.borrowed()))
                 .is_some_and(|key| self.in_flight.holds(key))
         {
             return Reply::bare(Outcome::InFlight);
         }
-        fenced_reply(
-            state.ledger.run_query(query),
-            state.applied,
-            &self.fence,
-            self.shard,
-            consistency,
-        )
+        fenced_reply(found, state.applied, &self.fence, self.shard, consistency)
     }
 
     /// Retries all parked statements in order of arrival if a claim was released. Otherwise they

@@ -235,6 +235,23 @@ fn receipt_query_reports_a_key_in_flight() {
     });
 }
 
+/// A retry goes through the log while the applied state is outdated, as it is after an upgrade.
+#[test]
+fn receipt_query_reports_a_hold_while_a_retry_of_its_key_is_in_flight() {
+    run(async {
+        let mut harness = Harness::open(limits(), 5).await;
+        let _placed = harness.take(place("k", 1)).await;
+        harness.commit().await;
+        harness.handle.write_as(crate::server::ledger::SchemaVersion::NEWEST);
+        let _retry = harness.take(place("k", 1)).await;
+        assert_eq!(harness.queued(), 1);
+        let scope = KeyScope { name: item(1), region: None, buyer: None, key: "k".to_owned() };
+        let read = harness.send(vec![Statement::query(Query::Receipt(scope), None)], LONG);
+        harness.deliver().await;
+        assert!(matches!(one(read).await, Outcome::Found(Found::Receipt(Receipt::Committed(_)))));
+    });
+}
+
 #[test]
 fn lost_answer_to_a_change_of_access_is_recovered_from_its_effect() {
     run(async {
