@@ -143,7 +143,8 @@ async fn obstacle(
     if from != to && !current.has("buckets") {
         return Ok(Some("it has several regions: use `holdfast item adjust --region`".into()));
     }
-    if to == from {
+    // A spread item is never tracked, and reading its stock would need all its shards.
+    if to == from || (to > from && current["buckets"] != 1) {
         return Ok(None);
     }
     let stock = find(client, &availability_path(current.text("item"))).await?.unwrap_or_default();
