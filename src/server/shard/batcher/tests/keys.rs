@@ -235,14 +235,16 @@ fn receipt_query_reports_a_key_in_flight() {
     });
 }
 
-/// A retry goes through the log while the applied state is outdated, as it is after an upgrade.
+/// A retry goes through the log while the applied state is outdated, as it is after a deadline.
 #[test]
 fn receipt_query_reports_a_hold_while_a_retry_of_its_key_is_in_flight() {
     run(async {
         let mut harness = Harness::open(limits(), 5).await;
         let _placed = harness.take(place("k", 1)).await;
+        let short = PlaceCommand { ttl_ms: Some(100), ..place_of("short", 1) };
+        let _short = harness.take(Command::Place(short)).await;
         harness.commit().await;
-        harness.handle.write_as(crate::server::ledger::SchemaVersion::NEWEST);
+        until("the deadline passes", || harness.handle.replica.read().is_behind()).await;
         let _retry = harness.take(place("k", 1)).await;
         assert_eq!(harness.queued(), 1);
         let scope = KeyScope { name: item(1), region: None, buyer: None, key: "k".to_owned() };
