@@ -2,9 +2,11 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 
 use jiff::fmt::temporal::Pieces;
+use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Milliseconds since 1970-01-01T00:00:00Z, on the wire `2026-05-01T09:30:00.000Z`.
@@ -21,20 +23,14 @@ pub struct NotATimestamp;
 
 const DAY_MS: u64 = 86_400_000;
 
+/// The form in which nodes write a time, and the places of its numbers.
+const WIRE_FORM: [u8; 24] = *b"0000-00-00T00:00:00.000Z";
+const WIRE_NUMBERS: [Range<usize>; 7] = [0..4, 5..7, 8..10, 11..13, 14..16, 17..19, 20..23];
+
 impl fmt::Display for Timestamp {
     /// Writes 24 bytes; a moment after [`TIMESTAMP_MAX`] is written as that one.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ms = self.0.min(TIMESTAMP_MAX.0);
-        let (year, month, day) = civil(ms / DAY_MS);
-        let rest = ms % DAY_MS;
-        write!(
-            f,
-            "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{:03}Z",
-            rest / 3_600_000,
-            rest / 60_000 % 60,
-            rest / 1_000 % 60,
-            rest % 1_000
-        )
+        f.write_str(str::from_utf8(&self.wire_form()).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -58,6 +54,9 @@ impl Timestamp {
                             2026-12-23T10:00:00+01:00";
         const ZONE: &str = "must be a time with its time zone, and the zone is missing: add Z \
                             (UTC) or an offset, as in 2026-12-23T10:00:00+01:00";
+        if let Some(at) = Timestamp::from_wire_form(text) {
+            return Ok(at);
+        }
         let text = cut_fraction(text);
         let pieces = Pieces::parse(text.as_bytes()).map_err(|_| FORM)?;
         let time = pieces.time().ok_or(FORM)?;
@@ -71,6 +70,34 @@ impl Timestamp {
         let at = u64::try_from(local_ms - offset_ms).ok().map(Timestamp);
         at.filter(|at| *at <= TIMESTAMP_MAX)
             .ok_or("must be in the years 1970 to 9999, like 2026-12-23T10:00:00+01:00")
+    }
+
+    fn wire_form(self) -> [u8; 24] {
+        let all = self.0.min(TIMESTAMP_MAX.0);
+        let ((year, month, day), ms) = (civil(all / DAY_MS), all % DAY_MS);
+        let numbers = [year, month, day, ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60, ms];
+        let mut text = WIRE_FORM;
+        for (place, mut number) in WIRE_NUMBERS.into_iter().zip(numbers) {
+            for digit in text[place].iter_mut().rev() {
+                *digit += (number % 10) as u8;
+                number /= 10;
+            }
+        }
+        text
+    }
+
+    /// Reads a time as nodes write it; every hold has two. Writing it again checks it.
+    fn from_wire_form(text: &str) -> Option<Timestamp> {
+        let text: &[u8; 24] = text.as_bytes().try_into().ok()?;
+        let append = |number: u64, digit: &u8| number * 10 + u64::from(digit & 0xf);
+        let [year, month, day, hour, minute, second, ms] =
+            WIRE_NUMBERS.map(|place| text[place].iter().fold(0, append));
+        // Years begin in March here, so that a leap day is the last.
+        let (year, month) = (year.checked_sub(u64::from(month < 3))?, (month + 9) % 12);
+        let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day;
+        let seconds = ((days.checked_sub(719_469)? * 24 + hour) * 60 + minute) * 60 + second;
+        let at = Timestamp(seconds * 1_000 + ms);
+        (at.wire_form() == *text).then_some(at)
     }
 }
 
@@ -104,8 +131,25 @@ impl Serialize for Timestamp {
 
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Timestamp, D::Error> {
-        let text = Cow::<'de, str>::deserialize(deserializer)?;
-        text.parse().map_err(serde::de::Error::custom)
+        deserializer.deserialize_str(TimestampVisitor)
+    }
+}
+
+struct TimestampVisitor;
+
+impl Visitor<'_> for TimestampVisitor {
+    type Value = Timestamp;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Timestamp, E> {
+        text.parse().map_err(E::custom)
+    }
+
+    fn visit_bytes<E: serde::de::Error>(self, text: &[u8]) -> Result<Timestamp, E> {
+        self.visit_str(&String::from_utf8_lossy(text))
     }
 }
 
@@ -135,7 +179,8 @@ mod tests {
         let mut last = (1969, 12, 31);
         for day in 0..376_200 {
             let at = Timestamp(day * DAY_MS + 12_345_678);
-            assert_eq!(at.to_string().parse(), Ok(at));
+            assert_eq!(Timestamp::from_wire_form(&at.to_string()), Some(at));
+            assert_eq!(at.to_string().to_lowercase().parse(), Ok(at), "by the general parser");
             let now = civil(day);
             assert!(now > last, "{now:?} after {last:?}");
             last = now;
@@ -177,6 +222,11 @@ mod tests {
         for text in [
             "",
             "2023-02-29T00:00:00Z",
+            "2023-02-29T00:00:00.000Z",
+            "2024-04-30T24:00:00.000Z",
+            "1969-12-31T23:59:59.999Z",
+            "0000-00-00T00:00:00.000Z",
+            "2024-04-3pT23:59:00.000Z",
             "2024-13-01T00:00:00Z",
             "2024-00-01T00:00:00Z",
             "2024-04-31T00:00:00Z",
