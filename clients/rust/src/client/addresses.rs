@@ -90,6 +90,11 @@ impl NodeAddresses {
         *self.by_id.lock() = known.collect_tree();
     }
 
+    /// Returns the id of the node at this address, if it is known.
+    pub(super) fn id_of(&self, node: &str) -> Option<u64> {
+        self.by_id.lock().iter().find(|(_, at)| *at == node).map(|(id, _)| *id)
+    }
+
     /// Records a route's leader, given as an address or a node id. Ignores unknown ids.
     pub(super) fn learn(&self, route: Option<&str>, leader: &str) {
         let Some(route) = route else { return };

@@ -4,7 +4,8 @@
 //! would have had, so retries, voids and unknown outcomes work as they do without batching.
 //!
 //! A batch leaves as soon as no runnable task adds to it. It waits only if [`WINDOW`] requests are
-//! in flight, and then for at most [`LINGER_MAX`].
+//! in flight, and then for at most [`LINGER_MAX`]. A large batch that would be the only one leaves
+//! in halves. Its callers would otherwise take turns with the cluster, each idle meanwhile.
 
 mod operation;
 #[cfg(not(feature = "sim"))]
@@ -14,11 +15,13 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 pub(super) use self::operation::BatchOperation;
+use self::operation::CallClass;
 use super::request::ClientRequest;
 use super::retry::{AttemptDeadline, GRACE};
 use super::{Client, Failure, Incoming, Problem};
@@ -29,6 +32,8 @@ use crate::runtime::{Instant, now, spawn, timeout, timeout_at, yield_now};
 const WINDOW: usize = 8;
 /// The longest such wait, so that a stalled node does not hold up other calls.
 const LINGER_MAX: Duration = Duration::from_millis(1);
+/// The fewest calls in half of a batch. Smaller ones would cost the cluster more than they save.
+const HALF_MIN: usize = 32;
 /// The most scheduler turns that a growing batch stays open.
 const TURNS_MAX: usize = 16;
 /// The size limit of a batch's operations: a quarter of a node's default body limit.
@@ -56,7 +61,7 @@ struct BatchQueue {
 struct OpenBatch {
     id: u64,
     node: String,
-    is_urgent: bool,
+    class: CallClass,
     /// The attempt deadlines that may join. The batch gets the earliest, so they must be close.
     deadlines: std::ops::RangeInclusive<Instant>,
     bytes: usize,
@@ -92,10 +97,10 @@ impl BatchQueue {
     /// Adds a call to a suitable batch. Returns the batch's id if it is new.
     fn add(&mut self, node: &str, call: QueuedCall, at: Instant) -> Option<u64> {
         let (until, bytes) = (call.deadline.attempt, call.operation.json.len());
-        let is_urgent = call.operation.is_urgent;
+        let class = call.operation.class;
         let suitable = self.open.iter_mut().rev().find(|batch| {
             batch.node == node
-                && batch.is_urgent == is_urgent
+                && batch.class == class
                 && batch.deadlines.contains(&until)
                 && batch.calls.len() < BATCH_OPERATIONS_MAX
                 && batch.bytes + bytes <= BYTES_MAX
@@ -108,7 +113,7 @@ impl BatchQueue {
         self.next_id += 1;
         let (id, node, slack) = (self.next_id, node.to_owned(), (until - at) / 16);
         let deadlines = until - slack..=until + slack;
-        self.open.push(OpenBatch { id, node, is_urgent, deadlines, bytes, calls: vec![call] });
+        self.open.push(OpenBatch { id, node, class, deadlines, bytes, calls: vec![call] });
         Some(id)
     }
 }
@@ -158,7 +163,7 @@ impl Client {
         let Some(deadline) = earliest else { return Vec::new() };
         let Ok(sending) = self.transmit(&request, node, deadline) else { return all_alone() };
         let shared_result = match sending.await {
-            Ok(answer) if answer.status.is_success() => match self.split(&answer, calls) {
+            Ok(answer) if answer.status.is_success() => match self.split(node, &answer, calls) {
                 Some(results) => return results,
                 None => {
                     self.shared.batcher.suspend();
@@ -178,17 +183,14 @@ impl Client {
         calls.iter().map(|_| Batched::Sent(shared_result.clone())).collect()
     }
 
-    /// Splits a batch's response and learns its leaders. Returns `None` if it is malformed.
-    fn split(&self, answer: &Incoming, calls: &[QueuedCall]) -> Option<Vec<Batched>> {
+    /// Splits the response of `node`, and learns other leaders. Returns `None` if it is malformed.
+    fn split(&self, node: &str, answer: &Incoming, calls: &[QueuedCall]) -> Option<Vec<Batched>> {
         let results = operation::results(&answer.body).filter(|all| all.len() == calls.len())?;
-        let mut learned = None;
+        let addresses = &self.shared.addresses;
+        let own = addresses.id_of(node);
         let each = results.iter().zip(calls).map(|(result, call)| {
-            let route = call.route.as_deref();
-            if route != learned
-                && let Some(leader) = result.leader()
-            {
-                self.shared.addresses.learn(route, leader);
-                learned = route;
+            if let Some(leader) = result.leader().filter(|leader| leader.parse().ok() != own) {
+                addresses.learn(call.route.as_deref(), leader);
             }
             result.to_batched(&answer.body)
         });
@@ -205,7 +207,8 @@ struct BatchTask {
 impl BatchTask {
     async fn run(self) {
         let window = Arc::clone(&self.client.shared.batcher.window);
-        let permit = timeout(LINGER_MAX, window.acquire_owned()).await.ok().and_then(Result::ok);
+        let permit = timeout(LINGER_MAX, Arc::clone(&window).acquire_owned()).await;
+        let permit = permit.ok().and_then(Result::ok);
         for _ in 0..TURNS_MAX {
             let before = self.call_count();
             yield_now().await;
@@ -215,10 +218,23 @@ impl BatchTask {
         }
         let Some(OpenBatch { node, mut calls, .. }) = self.close() else { return };
         calls.retain(|call| !call.reply.is_closed());
+        let is_only = window.available_permits() + 1 >= WINDOW
+            && self.client.shared.batcher.queue.lock().open.is_empty();
+        if is_only && calls.len() >= 2 * HALF_MIN {
+            let half = calls.split_off(calls.len() / 2);
+            let second = self.send(&node, half, window.try_acquire_owned().ok());
+            join(self.send(&node, calls, permit), second).await;
+        } else {
+            self.send(&node, calls, permit).await;
+        }
+    }
+
+    /// Sends calls in one request, and hands each its result.
+    async fn send(&self, node: &str, calls: Vec<QueuedCall>, permit: Option<OwnedSemaphorePermit>) {
         let results = if calls.len() == 1 {
             vec![Batched::Alone(permit)]
         } else {
-            self.client.send_batch(&node, &calls).await
+            self.client.send_batch(node, &calls).await
         };
         for (call, result) in calls.into_iter().zip(results) {
             // The receiver is gone if the call was cancelled.

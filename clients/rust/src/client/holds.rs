@@ -135,7 +135,6 @@ pub struct PlaceCall<'a> {
     pub key: &'a str,
     /// Whether an earlier call may have left the key unresolved.
     pub key_was_used: bool,
-    /// An older node refuses a cart in a batch.
     pub is_cart: bool,
 }
 
@@ -168,7 +167,12 @@ impl RawHold {
     }
 
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, String> {
-        serde_json::from_slice(&self.json).map_err(|e| format!("the answer is not a hold: {e}"))
+        // One check of the whole text is quicker than one for each string.
+        let parsed = match str::from_utf8(&self.json) {
+            Ok(text) => serde_json::from_str(text),
+            Err(_) => serde_json::from_slice(&self.json),
+        };
+        parsed.map_err(|e| format!("the answer is not a hold: {e}"))
     }
 
     fn hold(&self) -> Result<Hold, String> {
@@ -235,14 +239,13 @@ impl Client {
         deadline: Instant,
     ) -> Result<RawHold, Box<Placing>> {
         let PlaceCall { item, key, key_was_used, .. } = call;
-        let path = format!("/v1/items/{}/holds", path_segment(item));
+        let path = ["/v1/items/", &path_segment(item), "/holds"].concat();
         let body = to_json(body).map_err(|e| Placing::Invalid(e.to_string()))?;
         let started = now();
         let left = if deadline > started { deadline - started } else { Duration::ZERO };
         let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
         let request = ClientRequest::new(Method::POST, &path, Some(key), body);
-        let operation =
-            (!call.is_cart).then(|| BatchOperation::new("place", item, Some(key), &request.body));
+        let operation = Some(BatchOperation::place(call, &request.body));
         let RetryOutcome { result, unanswered, problem } =
             self.retry_batched(&request, operation, until).await;
         let limit = problem.filter(|problem| problem.status == 429);
@@ -258,7 +261,9 @@ impl Client {
             }
             Err(CallError::Refused(problem)) => {
                 let problem = match call.is_cart {
-                    true => self.review_refusal(problem, true, deadline).await.into_problem(),
+                    true => {
+                        Box::pin(self.review_refusal(problem, true, deadline)).await.into_problem()
+                    }
                     false => problem,
                 };
                 if !is_in_doubt || settles_placement(&problem) || planted(FORGETS_DOUBT) {
@@ -272,7 +277,7 @@ impl Client {
             }
             Err(CallError::Invalid(reason)) => return Err(Box::new(Placing::Invalid(reason))),
         };
-        self.resolve(call, deadline, unanswered, last, voided).await
+        Box::pin(self.resolve(call, deadline, unanswered, last, voided)).await
     }
 
     /// Voids the key after an unanswered attempt, made by this call or an earlier one. `last` is

@@ -65,7 +65,10 @@ struct RetryState {
 
 impl RetryState {
     fn into_outcome(self, request: &ClientRequest) -> RetryOutcome {
-        let RetryState { last, problem, unanswered, .. } = self;
+        let RetryState { mut last, problem, unanswered, .. } = self;
+        if last.is_empty() {
+            last.push_str("the deadline left no time for an attempt");
+        }
         let error = if unanswered && request.method != Method::GET {
             CallError::Unknown { key: request.key.clone(), last }
         } else {
@@ -117,8 +120,7 @@ impl Client {
         let config = &self.shared.config;
         let (started, mut redirects, mut failures) = (now(), 0, 0_u32);
         let mut node = self.shared.addresses.first(request.route.as_deref());
-        let last = "the deadline left no time for an attempt".to_owned();
-        let mut state = RetryState { last, ..RetryState::default() };
+        let mut state = RetryState::default();
         loop {
             let at = now();
             if at + ATTEMPT_FLOOR > until {
@@ -228,7 +230,7 @@ impl Client {
     ) -> Attempt {
         if self.shared.credentials.authorization.is_some()
             && self.shared.addresses.needs_plain_check(node)
-            && let Some(failed) = self.check_plain(node, deadline.attempt).await
+            && let Some(failed) = Box::pin(self.check_plain(node, deadline.attempt)).await
         {
             return Attempt::Failed(failed);
         }

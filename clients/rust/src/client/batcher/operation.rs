@@ -8,14 +8,22 @@ use serde_json::value::RawValue;
 
 use super::Batched;
 use crate::api;
-use crate::client::Incoming;
+use crate::client::{Incoming, PlaceCall};
 
 /// One call, encoded for a batch.
 pub(in crate::client) struct BatchOperation {
     pub(super) json: Vec<u8>,
-    /// Whether the call may use the reserved part of a tenant's limits. A batch may use that part
-    /// only if all its operations may.
-    pub(super) is_urgent: bool,
+    pub(super) class: CallClass,
+}
+
+/// Calls of different classes never share a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CallClass {
+    Ordinary,
+    /// May use the reserved part of a tenant's limits. A batch may only if all its operations may.
+    Urgent,
+    /// Takes three commits, for which the other calls of its batch would wait.
+    Cart,
 }
 
 impl BatchOperation {
@@ -39,7 +47,17 @@ impl BatchOperation {
             json.push(b',');
         }
         json.extend_from_slice(&body[1..]);
-        BatchOperation { json, is_urgent: matches!(verb, "extend" | "confirm" | "release") }
+        let is_urgent = matches!(verb, "extend" | "confirm" | "release");
+        BatchOperation {
+            json,
+            class: if is_urgent { CallClass::Urgent } else { CallClass::Ordinary },
+        }
+    }
+
+    /// Encodes a placement. An older node refuses a cart in a batch, and it is then sent alone.
+    pub(in crate::client) fn place(call: PlaceCall<'_>, body: &[u8]) -> Self {
+        let plain = BatchOperation::new("place", call.item, Some(call.key), body);
+        if call.is_cart { BatchOperation { class: CallClass::Cart, ..plain } } else { plain }
     }
 }
 
@@ -89,6 +107,17 @@ fn retry_after_s(problem: &str) -> Option<u64> {
     }
 }
 
+/// Returns whether this is a line's final refusal. Its cart may have used up the key.
+fn ends_cart(problem: &str) -> bool {
+    #[derive(Deserialize)]
+    struct LineHint {
+        line: Option<u64>,
+        retry_same_key: bool,
+    }
+    serde_json::from_str::<LineHint>(problem)
+        .is_ok_and(|it| it.line.is_some() && !it.retry_same_key)
+}
+
 impl RawResult<'_> {
     /// Returns the node id in `shard:term.node:index`.
     pub(super) fn leader(&self) -> Option<&str> {
@@ -99,7 +128,9 @@ impl RawResult<'_> {
     pub(super) fn to_batched(&self, whole: &Bytes) -> Option<Batched> {
         let status = StatusCode::from_u16(self.status).ok()?;
         // These refusals have no effect, and a single call words them differently or adds headers.
-        if matches!(self.status, 400 | 422 | 429) {
+        if matches!(self.status, 400 | 422 | 429)
+            && !self.problem.is_some_and(|raw| ends_cart(raw.get()))
+        {
             return Some(Batched::Alone(None));
         }
         let mut headers = HeaderMap::new();

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::*;
 use crate::api::{self, ProblemKind};
 use crate::client::{
-    Changed, ClientConfig, Credentials, NewHold, Outgoing, Placing, Step, Transport,
+    Changed, ClientConfig, Credentials, HoldOrder, NewHold, Outgoing, Placing, Selection, Step,
+    Transport,
 };
 
 const BATCH: &str = "/v1/holds:batch";
@@ -33,6 +34,11 @@ fn decide(key: &str, in_batch: bool) -> (u16, Value) {
     match (key.split('-').next().unwrap(), in_batch) {
         ("short", _) | ("unknown", false) => problem(ProblemKind::InsufficientStock),
         ("unknown", true) => problem(ProblemKind::OutcomeUnknown),
+        ("line", _) => {
+            let (status, mut body) = problem(ProblemKind::Validation);
+            body["line"] = json!(0);
+            (status, body)
+        }
         ("bad", true) => problem(ProblemKind::Validation),
         ("bad", false) => problem(ProblemKind::Malformed),
         _ => {
@@ -49,7 +55,12 @@ fn keys_of(request: &Outgoing) -> Vec<String> {
     if let Some(key) = request.headers.get(api::HEADER_KEY) {
         return vec![key.to_str().unwrap().to_owned()];
     }
-    let batch: api::Batch = serde_json::from_slice(&request.body).unwrap();
+    let mut batch: Value = serde_json::from_slice(&request.body).unwrap();
+    for operation in batch["operations"].as_array_mut().unwrap() {
+        // The released type has no carts.
+        operation.as_object_mut().unwrap().remove("lines");
+    }
+    let batch: api::Batch = serde_json::from_value(batch).unwrap();
     batch.operations.iter().map(|op| json!(op)["key"].as_str().unwrap().to_owned()).collect()
 }
 
@@ -213,6 +224,31 @@ async fn short_deadlines_and_urgent_calls_get_their_own_batches() {
     assert_eq!(node.keys_sent_to(""), [["a", "b"], ["c", "d"], ["e", "f"]]);
     let sent_ms = node.requests.lock()[1].headers[api::HEADER_DEADLINE].clone();
     assert!(sent_ms.to_str().unwrap().parse::<u64>().unwrap() <= 20_000);
+}
+
+#[tokio::test]
+async fn carts_share_a_batch_of_their_own_and_a_refused_line_is_not_repeated() {
+    let (client, node) = busy_client(None);
+    let cart = HoldOrder::new(Selection::any(1), "ann").with_line("y", Selection::any(1));
+    let order = |key| client.place_order("x", &cart, key, client.deadline());
+    let (_, carts) =
+        tokio::join!(place_all(&client, &["a", "b"]), join_all(["c", "line", "bad"].map(order)));
+    assert_eq!(node.keys_sent_to(BATCH), [&["a", "b"][..], &["c", "line", "bad"]]);
+    assert_eq!(node.keys_sent_to("/holds"), [["bad"]], "as an older node would refuse it");
+    assert!(matches!(&carts[0].0, Placing::Placed { hold, .. } if hold.id == "c"));
+    assert!(matches!(&carts[1].0, Placing::Refused(why) if why.members["line"] == 0));
+}
+
+#[tokio::test]
+async fn large_batch_leaves_in_halves_unless_another_is_in_flight() {
+    for (calls, in_flight, sizes) in [(63, 0, &[63][..]), (64, 0, &[32, 32]), (64, 1, &[64])] {
+        let (client, node) = busy_client(None);
+        client.shared.batcher.window.forget_permits(in_flight);
+        let keys = Vec::from_iter((0..calls).map(|number| number.to_string()));
+        let results = place_all(&client, &Vec::from_iter(keys.iter().map(String::as_str))).await;
+        assert_eq!(results, keys);
+        assert_eq!(Vec::from_iter(node.keys_sent_to("").iter().map(Vec::len)), sizes);
+    }
 }
 
 #[tokio::test]
