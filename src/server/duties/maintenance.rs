@@ -73,6 +73,7 @@ impl Maintenance {
             biased;
             _ = futures_util::future::join(schedule.run(), self.poll_loop()) => {}
             () = group.request_held_appends() => {}
+            () = group.succeed_stopped_leaders() => {}
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod membership;
 pub(super) mod start;
+mod succession;
 mod votes;
 
 use std::collections::BTreeMap;

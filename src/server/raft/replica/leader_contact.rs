@@ -68,8 +68,13 @@ impl LeaderContact {
 
     /// Returns whether a message arrived within `time`.
     pub(crate) fn within(&self, time: Duration) -> bool {
+        self.silence().is_some_and(|silence| silence < time)
+    }
+
+    /// Returns the time since the last message, if any has arrived.
+    pub(crate) fn silence(&self) -> Option<Duration> {
         let last = self.contact.lock().last;
-        last.is_some_and(|at| suspend::elapsed(at, suspend::now()) < time)
+        last.map(|at| suspend::elapsed(at, suspend::now()))
     }
 
     /// Returns whether every committed entry was present at some moment within `time`.
