@@ -58,7 +58,11 @@ pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T, origin: &Origin)
 
 /// Serialises a body.
 pub(crate) fn to_json<T: Serialize>(value: &T) -> Vec<u8> {
-    serde_json::to_vec(value).expect("our own types serialise")
+    /// Room for a hold, the most frequent body.
+    const USUAL_BYTES: usize = 384;
+    let mut json = Vec::with_capacity(USUAL_BYTES);
+    serde_json::to_writer(&mut json, value).expect("our own types serialise");
+    json
 }
 
 /// As [`json`], for a body that is already serialised.

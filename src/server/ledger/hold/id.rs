@@ -40,7 +40,7 @@ pub struct HoldId {
 #[error("a hold id is `hld_` and lower-case base 32 as the server gave it")]
 pub struct NotAHoldId;
 
-/// Crockford's base 32, lower case: without i, l, o and u.
+/// Crockford's base 32, lower case: without i, l, o and u. It is sorted.
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 /// The two digits for each ten-bit value.
 const PAIRS: [[u8; 2]; 1024] = {
@@ -209,7 +209,7 @@ impl FromStr for HoldId {
         let mut bytes = Vec::with_capacity(length);
         let (mut bits, mut pending) = (0_u32, 0_u32);
         for digit in digits {
-            let value = ALPHABET.iter().position(|known| known == digit).ok_or(NotAHoldId)?;
+            let value = ALPHABET.binary_search(digit).or(Err(NotAHoldId))?;
             pending = (pending << 5) | value as u32;
             bits = bits.saturating_add(5);
             if bits >= 8 {
