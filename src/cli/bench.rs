@@ -19,6 +19,7 @@ mod routes;
 mod run;
 mod seats;
 mod security;
+mod shop;
 mod tally;
 mod testbed;
 mod timeline;
@@ -73,10 +74,13 @@ pub(super) enum Workload {
     Seats,
     /// Carts of three items beside single holds, and a race of crossing carts (see --only).
     Carts,
+    /// An ordinary shop: the highest rate of orders whose p99 stays under 50 ms.
+    Shop,
 }
 
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
+  holdfast bench shop --cluster 3
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
   holdfast bench --items 100 --cluster 3 --against unary
@@ -108,11 +112,13 @@ pub(super) struct Bench {
     /// The workload to run.
     #[arg(value_enum, default_value_t = Workload::Unary)]
     mode: Workload,
-    /// Number of connections, each with one request in flight.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    /// Number of connections, each with one request in flight. Default for `shop`: 256.
+    #[arg(long, default_value_t = 64, default_value_if("mode", "shop", "256"),
+        value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
-    /// Length of the measurement.
-    #[arg(long, default_value = "10", value_name = "SECONDS", value_parser = seconds)]
+    /// Length of the measurement. Default for `shop`: 35, which includes timed checkpoints.
+    #[arg(long, default_value = "10", default_value_if("mode", "shop", "35"),
+        value_name = "SECONDS", value_parser = seconds)]
     duration: Duration,
     /// Length of the warm-up before the measurement.
     #[arg(long, default_value = "2", value_name = "SECONDS", value_parser = seconds)]
@@ -121,8 +127,9 @@ pub(super) struct Bench {
     #[arg(long)]
     item: Option<String>,
     /// Number of items, sold in turn: ITEM, ITEM-1, ITEM-2, … Single placements go directly to each
-    /// item's leader, and batches to all nodes.
-    #[arg(long, default_value_t = 1, conflicts_with_all = ["buckets", "regions"],
+    /// item's leader, and batches to all nodes. Default for `shop`: 1,000.
+    #[arg(long, default_value_t = 1, default_value_if("mode", "shop", "1000"),
+        conflicts_with_all = ["buckets", "regions"],
         value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     items: u64,
     /// Place through the Rust client, which batches concurrent calls. `--connections` is then the
@@ -241,8 +248,9 @@ impl Bench {
         let mode = self.mode;
         let rule = if self.items > 1 && matches!(mode, Tail | Empty | Rolling | Resize) {
             "this measurement uses one item: omit --items"
-        } else if self.client_batching && !matches!(mode, Workload::Unary | SoldOut | Tail) {
-            "--client-batching works with `unary`, `sold-out` and `tail`"
+        } else if self.client_batching && !matches!(mode, Workload::Unary | SoldOut | Tail | Carts)
+        {
+            "--client-batching works with `unary`, `sold-out`, `tail` and `carts`"
         } else if self.dashboards > 0 && matches!(mode, Empty | Rolling | Workload::Waiting) {
             "this measurement takes no --dashboards"
         } else if !self.only.is_empty() && !matches!(mode, Seats | Carts) {
@@ -280,6 +288,7 @@ impl Bench {
             Workload::Events => Box::pin(events::run(self, global)).await,
             Workload::Resize => resize::run(self, global).await,
             Workload::Seats | Workload::Carts => Box::pin(seats::run(self, global)).await,
+            Workload::Shop => Box::pin(shop::run(self, global)).await,
             Workload::Empty => run::empty_only(self, global).await,
             Workload::Unary
             | Workload::Batch
@@ -297,7 +306,8 @@ fn on_thread<T: Send + 'static>(
 ) -> Result<Receiver<T>, CliError> {
     let (runtime, (sender, receiver)) = (super::event_loop()?, tokio::sync::oneshot::channel());
     // The receiver is gone if the run was interrupted.
-    std::thread::Builder::new().spawn(move || drop(sender.send(runtime.block_on(task))))?;
+    let thread = std::thread::Builder::new().name("load".into());
+    thread.spawn(move || drop(sender.send(runtime.block_on(task))))?;
     Ok(receiver)
 }
 

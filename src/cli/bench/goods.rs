@@ -3,11 +3,13 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cli::CliError;
 use crate::cli::hall::section_path;
 use crate::client::Client;
 
+pub(super) const CART_ITEMS: u64 = 3;
 pub(super) const ROW_SEATS: u64 = 100;
 const SECTION_SEATS: u64 = 4_000;
 /// The seats of the largest hall: an item has at most 1,024 sections.
@@ -24,16 +26,41 @@ pub(super) enum Goods {
     NamedSeats(u64),
     /// The best seat, in a hall of this many.
     BestSeats(u64),
-    /// One unit of every item.
+    /// One unit each of [`CART_ITEMS`] items.
     Carts,
+    /// One unit of a popular item, or in every third placement of [`CART_ITEMS`] such items.
+    Orders,
 }
 
 impl Goods {
     pub(super) fn hall_seats(self) -> Option<u64> {
         match self {
             Goods::NamedSeats(seats) | Goods::BestSeats(seats) => Some(seats),
-            Goods::Counted | Goods::Carts => None,
+            Goods::Counted | Goods::Carts | Goods::Orders => None,
         }
+    }
+
+    /// Returns the index of the item that placement `number` is on.
+    pub(super) fn item(self, number: u64, items: u64) -> u64 {
+        if self != Goods::Orders {
+            return number % items;
+        }
+        // Zipf's law: item k sells about 1/k as often as the first.
+        let share = xxh3_64(&number.to_le_bytes()) as f64 / u64::MAX as f64;
+        ((items as f64 + 1.0).powf(share) as u64).clamp(1, items) - 1
+    }
+
+    /// Returns the indexes of the items of its lines. A cart needs [`CART_ITEMS`] `items`.
+    pub(super) fn lines(self, number: u64, items: u64) -> Vec<u64> {
+        if !(self == Goods::Carts || (self == Goods::Orders && number.is_multiple_of(3))) {
+            return Vec::new();
+        }
+        let mut all = vec![self.item(number, items)];
+        for line in 1..CART_ITEMS {
+            let wanted = self.item(number + line, items);
+            all.extend((wanted..items).chain(0..wanted).find(|item| !all.contains(item)));
+        }
+        all.split_off(1)
     }
 }
 
@@ -58,4 +85,27 @@ pub(super) async fn build_hall(client: &Client, item: &str, seats: u64) -> Resul
     // Small halls are built many at a time, so only a large one adds concurrency of its own.
     let concurrency = sections.div_ceil(16) as usize;
     stream::iter(0..sections).map(Ok).try_for_each_concurrent(concurrency, add).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn orders_favour_the_first_items_and_a_third_are_carts_of_different_ones() {
+        let (mut sold, mut carts) = ([0_u32; 1_000], 0);
+        for number in 0..30_000 {
+            let (own, lines) =
+                (Goods::Orders.item(number, 1_000), Goods::Orders.lines(number, 1_000));
+            sold[own as usize] += 1;
+            if let [first, second] = lines[..] {
+                assert!(first != second && !lines.contains(&own), "{own} {lines:?}");
+                carts += 1;
+            }
+        }
+        assert_eq!(carts, 10_000);
+        // The first tenth of the items has ln(101) / ln(1,001) of the orders.
+        assert!((19_500..20_500).contains(&sold[..100].iter().sum::<u32>()));
+        assert!(sold[900..].iter().sum::<u32>() > 0);
+    }
 }

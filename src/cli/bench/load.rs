@@ -37,6 +37,10 @@ pub(super) struct LoadPlan {
     pub(super) duration: Duration,
     /// Ends the load early after this many holds.
     pub(super) holds: Option<u64>,
+    /// In `shop`, the orders that are due each second. Without it, each is due at once.
+    pub(super) rate: Option<f64>,
+    /// The number of the first key.
+    pub(super) first_key: u64,
     /// Distributes connections over all nodes instead of following one leader.
     pub(super) round_robin: bool,
     /// Sends each single placement directly to the leader of its buyer's bucket.
@@ -66,6 +70,8 @@ impl LoadPlan {
             warm_up: bench.warm_up,
             duration: bench.duration,
             holds: bench.goods.hall_seats(),
+            rate: None,
+            first_key: 0,
             round_robin: bench.spans_shards(),
             routes: None,
             tls: None,
@@ -118,11 +124,11 @@ impl LoadState {
         LoadState {
             until: measure_from + plan.duration,
             timeline: Timeline::of(plan.warm_up + plan.duration),
+            next_key: AtomicU64::new(plan.first_key),
             plan,
             nodes,
             target: Mutex::new(target),
             turn: AtomicUsize::new(0),
-            next_key: AtomicU64::new(0),
             stop: AtomicBool::new(false),
             measure_from,
             is_warming_up: AtomicBool::new(false),
@@ -281,6 +287,8 @@ mod tests {
             warm_up: Duration::ZERO,
             duration: Duration::from_secs(60),
             holds: Some(holds),
+            rate: None,
+            first_key: 0,
             round_robin: false,
             routes: None,
             tls: None,

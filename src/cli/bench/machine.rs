@@ -66,11 +66,7 @@ impl CpuReading {
     pub(super) fn take(nodes: &[u32]) -> Option<CpuReading> {
         let busy_ticks = busy_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
         let local = process_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
-        let nodes: u64 = nodes
-            .iter()
-            .filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/stat")).ok())
-            .filter_map(|text| process_ticks(&text))
-            .sum();
+        let nodes: u64 = nodes.iter().filter_map(|pid| ticks_of(*pid)).sum();
         Some(CpuReading { at: now(), busy_ticks, ours_ticks: local + nodes })
     }
 
@@ -83,6 +79,15 @@ impl CpuReading {
         let ours = later.ours_ticks.saturating_sub(self.ours_ticks);
         Some(CpuUse { ours: cores(ours), others: cores(busy.saturating_sub(ours)) })
     }
+}
+
+/// Returns the processor time of a process so far, in seconds.
+pub(super) fn cpu_seconds(pid: u32) -> Option<f64> {
+    Some(ticks_of(pid)? as f64 / TICKS_PER_SECOND)
+}
+
+fn ticks_of(pid: u32) -> Option<u64> {
+    process_ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
 /// Sums user, nice, system, irq, softirq and steal time over all CPUs.

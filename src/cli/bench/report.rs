@@ -207,6 +207,7 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Workload::Tail => format!("{} units sold out, one a request", bench.total),
         Workload::Seats => "seats".to_owned(),
         Workload::Carts => "carts".to_owned(),
+        Workload::Shop => "orders placed and confirmed".to_owned(),
         Workload::Empty => "an empty handler".to_owned(),
         Workload::Preload => format!("{} holds placed", bench.holds),
         Workload::Restart => format!("a restart with {} holds", bench.holds),
@@ -222,6 +223,7 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Goods::NamedSeats(_) => ", named seats",
         Goods::BestSeats(_) => ", best seats",
         Goods::Carts => ", carts",
+        Goods::Orders => ", a third of them carts",
     };
     if bench.items > 1 {
         text += &format!(", {} items", bench.items);

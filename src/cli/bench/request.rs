@@ -77,9 +77,9 @@ impl RequestWriter {
         RequestWriter { goods, items, ..self }
     }
 
-    /// Returns the number of lines in each placement.
-    pub(super) fn lines_each(&self) -> u64 {
-        if self.goods == Goods::Carts { self.items - 1 } else { 0 }
+    /// Returns the items of the lines of placement `number`.
+    pub(super) fn lines(&self, number: u64) -> impl ExactSizeIterator<Item = String> {
+        self.goods.lines(number, self.items).into_iter().map(|index| item_name(&self.item, index))
     }
 
     /// Adds the token, if there is one, to every request.
@@ -101,7 +101,7 @@ impl RequestWriter {
     }
 
     pub(super) fn item_index(&self, number: u64) -> u64 {
-        number % self.items
+        self.goods.item(number, self.items)
     }
 
     /// Writes the text that follows the first item's name in the name of this operation's item.
@@ -145,9 +145,10 @@ impl RequestWriter {
                 region.map(|region| format!(",\"region\":\"{region}\"")).unwrap_or_default()
             }
             Goods::NamedSeats(seats) => [",\"units\":[\"", &seat_id(number, seats), "\"]"].concat(),
-            Goods::Carts => {
-                let line = |at| format!(r#"{{"item":"{}","quantity":1}}"#, self.item(number + at));
-                format!(",\"lines\":[{}]", Vec::from_iter((1..self.items).map(line)).join(","))
+            Goods::Carts | Goods::Orders => {
+                let line = |item| format!(r#"{{"item":"{item}","quantity":1}}"#);
+                let lines = Vec::from_iter(self.lines(number).map(line)).join(",");
+                if lines.is_empty() { lines } else { format!(",\"lines\":[{lines}]") }
             }
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use super::goods::{Goods, HALL_SEATS_MAX, ROW_SEATS};
+use super::goods::{CART_ITEMS, Goods, HALL_SEATS_MAX, ROW_SEATS};
 use super::items::item_name;
 use super::load::LoadPlan;
 use super::memory::{at_rest, growth_each};
@@ -29,7 +29,6 @@ use crate::server::runtime::{now, sleep};
 
 /// The seats of a hall whose map or memory is measured.
 const ARENA_SEATS: u64 = 50_000;
-const CART_ITEMS: u64 = 3;
 /// The pause before each timed confirmation, in which the cluster finishes earlier work.
 const IDLE: Duration = Duration::from_millis(10);
 

@@ -28,6 +28,10 @@ pub(super) struct LoadTally {
     pub(super) unknown: Vec<KeyRange>,
     /// Holds acknowledged in the whole run.
     pub(super) placed: u64,
+    /// The lines of those holds.
+    pub(super) lines: u64,
+    /// In `shop`, the time from the moment when an order was due to its confirmation.
+    pub(super) orders: Latencies,
     /// Confirmations acknowledged in the whole run.
     pub(super) confirmed: u64,
     /// Releases acknowledged in the whole run.
@@ -109,6 +113,8 @@ impl LoadTally {
         self.granted += other.granted;
         self.unknown.extend(other.unknown);
         self.placed += other.placed;
+        self.lines += other.lines;
+        self.orders.0.add(&other.orders.0).expect("the histogram resizes itself");
         self.confirmed += other.confirmed;
         self.released += other.released;
         self.unknown_changes += other.unknown_changes;

@@ -159,7 +159,7 @@ impl<'a> Testbed<'a> {
         verdict.look_up_unknown(self, requests, tally).await?;
         verdict.look_up_acknowledged(self, tally).await?;
         verdict.audit = audit_all(&self.client, &self.item, self.homes.len() as u64).await?;
-        verdict.before += requests.lines_each() * (tally.placed + verdict.unknown_made);
+        verdict.before += tally.lines;
         verdict.compare(self.bench.mode, tally);
         self.stop().await?;
         require_no_faults(&verdict.faults).map(|()| verdict)

@@ -66,7 +66,10 @@ impl BenchVerdict {
                 requests.buyer(number),
                 region.unwrap_or_default()
             );
-            self.unknown_made += u64::from(made_a_hold(&testbed.client, &path).await?);
+            if made_a_hold(&testbed.client, &path).await? {
+                self.unknown_made += 1;
+                self.before += requests.lines(number).len() as u64;
+            }
         }
         Ok(())
     }
@@ -145,6 +148,7 @@ impl BenchVerdict {
             self.within("held", held, least, open + self.unknown_left);
         } else {
             self.within("held or sold", held + sold, made, made + self.unknown_left);
+            self.within("sold", sold, tally.confirmed, u64::MAX);
         }
     }
 

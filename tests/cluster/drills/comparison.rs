@@ -1,4 +1,4 @@
-//! `holdfast bench --against`: two workloads in turns, each on a cluster of its own.
+//! The benchmarks that run several loads: `--against`, in turns, and `shop`, at falling rates.
 
 use serde_json::Value;
 
@@ -27,4 +27,19 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
             refused.output()
         );
     }
+}
+
+/// A busy machine may reach no rate at all. The orders are audited in either case.
+#[test]
+fn shop_tries_falling_rates_and_audits_its_orders() {
+    let line = "bench shop --cluster 1 --items 5 --connections 4 --duration 0.2 --json";
+    let done = holdfast_with_cluster(&Vec::from_iter(line.split(' ')));
+    if done.code != Some(0) {
+        return assert!(done.output().contains("at any rate"), "{}", done.output());
+    }
+    let report: Value = serde_json::from_str(&done.stdout).expect("the output is JSON");
+    let number = |name: &str| report[name].as_u64().expect("a number");
+    assert!((10..=number("unpaced_orders_per_s")).contains(&number("orders_per_s")), "{report}");
+    assert!(number("holds_looked_up") > 0 && report["order_ms"]["p50"].as_f64() < Some(50.0));
+    assert_eq!(report["cpu_us_an_order_by_node"].as_array().map(Vec::len), Some(1), "{report}");
 }

@@ -25,4 +25,6 @@ fn benchmarks_of_seats_and_carts_pass_their_own_verdicts() {
     assert!(bytes("changes") * 10 < bytes("whole") && bytes("whole") <= 24_000, "{seats}");
     let carts = run(&format!("bench carts {small}"));
     assert!(carts["single"]["carts"]["of_counted"].is_number(), "{carts}");
+    let batched = run(&format!("bench carts {small} --only single --client-batching"));
+    assert!(batched["single"]["carts"]["of_counted"].is_number(), "{batched}");
 }

@@ -16,7 +16,7 @@ use crate::cli::bench::request::{field, scan_results, slug_of};
 use crate::cli::bench::routes::BuyerRoutes;
 use crate::cli::bench::tally::{KeyRange, LoadTally};
 use crate::client::Client;
-use crate::server::runtime::{Instant, now, sleep, timeout};
+use crate::server::runtime::{Instant, now, sleep, sleep_until, timeout};
 
 /// How long a response may take before the outcome counts as unknown.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -65,7 +65,9 @@ impl Worker {
                 self.place_batch().await;
             } else if mode == Workload::LifeCycle {
                 self.life_cycle().await;
-            } else if let Some(id) = self.place().await {
+            } else if mode == Workload::Shop {
+                self.order().await;
+            } else if let Some(id) = self.place(shared.take_keys(1)).await {
                 self.tally.keep(&id);
             }
         }
@@ -216,8 +218,7 @@ impl Worker {
     }
 
     /// Places one unit. Returns the hold's id if it was granted.
-    async fn place(&mut self) -> Option<String> {
-        let key = self.shared.take_keys(1);
+    async fn place(&mut self, key: u64) -> Option<String> {
         let plan = &self.shared.plan;
         plan.requests.place(key, &mut self.request);
         self.shard = plan.routes.as_ref().map(|routes| routes.shard_of(&plan.requests, key));
@@ -230,6 +231,7 @@ impl Worker {
             200 | 201 => {
                 let id = field(self.body(&sent), "id").map(str::to_owned);
                 self.granted(&sent.time, 1, 1);
+                self.tally.lines += self.shared.plan.requests.lines(key).len() as u64;
                 if id.is_none() {
                     self.tally.fault("a granted hold has no id".into());
                 }
@@ -284,20 +286,39 @@ impl Worker {
 
     /// Places and extends a hold, then confirms it (two in three) or releases it.
     async fn life_cycle(&mut self) {
-        let Some(id) = self.place().await else { return };
-        self.change(&id, "extend").await;
+        let key = self.shared.take_keys(3);
+        let Some(id) = self.place(key).await else { return };
+        self.change(&id, "extend", key + 1).await;
         let sells = !self.tally.placed.is_multiple_of(3);
-        if sells && self.change(&id, "confirm").await {
+        if sells && self.change(&id, "confirm", key + 2).await {
             self.tally.confirmed += 1;
             self.tally.keep(&id);
-        } else if !sells && self.change(&id, "release").await {
+        } else if !sells && self.change(&id, "release", key + 2).await {
             self.tally.released += 1;
         }
     }
 
+    /// Waits until the next order is due, then places and confirms it. Its time counts from then,
+    /// so a wait for a free connection is included.
+    async fn order(&mut self) {
+        let (key, plan) = (self.shared.take_keys(2), &self.shared.plan);
+        let after = |rate| Duration::from_secs_f64(((key - plan.first_key) / 2) as f64 / rate);
+        let due = plan.rate.map_or_else(now, |rate| self.shared.measure_from + after(rate));
+        if plan.rate.is_some() {
+            sleep_until(due.min(self.shared.until)).await;
+        }
+        if due < self.shared.until
+            && let Some(id) = self.place(key).await
+            && self.change(&id, "confirm", key + 1).await
+        {
+            self.tally.orders.record(now() - due);
+            self.tally.confirmed += 1;
+            self.tally.keep(&id);
+        }
+    }
+
     /// Changes a hold. Returns whether the change was acknowledged.
-    async fn change(&mut self, id: &str, verb: &str) -> bool {
-        let key = self.shared.take_keys(1);
+    async fn change(&mut self, id: &str, verb: &str, key: u64) -> bool {
         self.shared.plan.requests.change(id, verb, key, &mut self.request);
         loop {
             let sent = match self.send().await {

@@ -2,23 +2,33 @@
 
 use super::Worker;
 use crate::cli::bench::tally::KeyRange;
-use crate::client::{Client, Placing};
+use crate::client::{Client, HoldOrder, Placing, Selection};
 use crate::server::runtime::now;
 
 impl Worker {
-    /// Places single units through a shared client until the load is over.
+    /// Places single units or carts through a shared client until the load is over.
     pub(super) async fn place_through(&mut self, client: &Client) {
         let shared = self.shared.clone();
         while let Some(_permit) = shared.next_request().await {
             let number = self.shared.take_keys(1);
-            let requests = &self.shared.plan.requests;
+            let requests = &shared.plan.requests;
             let (item, key) = (requests.item(number), requests.key(number));
             let (new, begun) = (requests.new_hold(number), now());
-            let placing = client.place(&item, &new, &key, client.deadline()).await;
+            let (lines, deadline) = (requests.lines(number).len() as u64, client.deadline());
+            let placing = if lines == 0 {
+                client.place(&item, &new, &key, deadline).await
+            } else {
+                let mut cart = HoldOrder::new(Selection::any(1), requests.buyer(number));
+                cart.ttl_ms = new.ttl_ms;
+                let add = |cart: HoldOrder, item| cart.with_line(item, Selection::any(1));
+                let cart = requests.lines(number).fold(cart, add);
+                Box::pin(client.place_order(&item, &cart, &key, deadline)).await.0
+            };
             let time = begun..now();
             match placing {
                 Placing::Placed { hold, .. } => {
                     self.granted(&time, 1, 1);
+                    self.tally.lines += lines;
                     self.tally.keep(&hold.id);
                 }
                 Placing::Refused(problem) if problem.status == 409 => {

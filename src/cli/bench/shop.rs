@@ -1,0 +1,114 @@
+//! `holdfast bench shop`: the highest steady rate of orders at which 99 in 100 take under 50 ms.
+//!
+//! Each order is placed and confirmed with a request of its own, through any node. The search
+//! begins at the rate of an unpaced load and falls in steps. A rate that passes a short trial must
+//! then pass one of the whole duration.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::goods::{CART_ITEMS, Goods};
+use super::load::LoadPlan;
+use super::machine::cpu_seconds;
+use super::report::{BenchReport, describe_run};
+use super::tally::{IDS_MAX, LoadTally};
+use super::testbed::Testbed;
+use super::verdict::require_no_faults;
+use super::{Bench, run};
+use crate::cli::output::format::{duration, grouped, millis};
+use crate::cli::{CliError, GlobalArgs};
+
+/// The time within which 99 in 100 orders must be confirmed.
+const ORDER_TIME_MAX: Duration = Duration::from_millis(50);
+/// The rate after a failed short or long trial, as a share of that trial's.
+const SHORT_STEP: f64 = 0.9;
+const LONG_STEP: f64 = 0.85;
+/// The lowest rate that is tried, in orders a second.
+const RATE_MIN: f64 = 10.0;
+/// The length of the unpaced load and of a short trial.
+const SHORT_TRIAL: Duration = Duration::from_secs(2);
+/// The keys of one trial. The trials share a prefix, so that one audit covers all.
+const TRIAL_KEYS: u64 = 1 << 32;
+
+/// The loads that one cluster has had.
+struct RateSearch<'a> {
+    testbed: Testbed<'a>,
+    plan: LoadPlan,
+    all: LoadTally,
+}
+
+impl RateSearch<'_> {
+    async fn trial(&mut self, rate: Option<f64>, lasts: Duration) -> Result<BenchReport, CliError> {
+        self.plan.first_key += TRIAL_KEYS;
+        let plan = LoadPlan { rate, warm_up: Duration::ZERO, duration: lasts, ..self.plan.clone() };
+        let report = Box::pin(run::drive(&mut self.testbed, plan)).await?;
+        require_no_faults(&report.tally.faults)?;
+        self.all.add(report.tally.clone());
+        Ok(report)
+    }
+
+    /// Runs a trial. Returns its report if enough of the orders that were due were in time.
+    async fn passes(
+        &mut self,
+        rate: f64,
+        lasts: Duration,
+    ) -> Result<Option<BenchReport>, CliError> {
+        let report = self.trial(Some(rate), lasts).await?;
+        let orders = &report.tally.orders;
+        let in_time = orders.0.count_between(0, ORDER_TIME_MAX.as_micros() as u64 - 1);
+        let share = in_time as f64 / (rate * lasts.as_secs_f64()).ceil();
+        let (rate, lasts, limit) = (grouped(rate), duration(lasts), duration(ORDER_TIME_MAX));
+        let line = format!("{rate} orders/s for {lasts}: {:.1} % within {limit}", share * 100.0);
+        self.testbed.global.console().message(&line);
+        Ok((share >= 0.99).then_some(report))
+    }
+}
+
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+    if bench.items < CART_ITEMS || bench.is_spread() || bench.kill_leader || bench.compare_empty {
+        let flags = "--buckets, --regions, --kill-leader and --compare-empty";
+        let rule = format!("`shop` needs at least {CART_ITEMS} --items, and takes none of {flags}");
+        return Err(CliError::Usage(rule));
+    }
+    let bench = &Bench { goods: Goods::Orders, any_node: true, ..bench.clone() };
+    let testbed = Box::pin(Testbed::open(bench, global)).await?;
+    let (plan, pids) = (run::routed_plan(&testbed).await?, testbed.pids());
+    let mut search = RateSearch { testbed, plan, all: LoadTally::new(IDS_MAX) };
+    let short = SHORT_TRIAL.min(bench.duration);
+    let unpaced = search.trial(None, short).await?;
+    let unpaced = unpaced.per_second(unpaced.tally.confirmed).round();
+    let cpu = || Vec::from_iter(pids.iter().filter_map(|pid| cpu_seconds(*pid)));
+    let (mut rate, mut has_passed_short) = (unpaced, false);
+    let (report, before) = loop {
+        if rate < RATE_MIN {
+            search.testbed.finish(&search.plan.requests, &search.all).await?;
+            let limit = duration(ORDER_TIME_MAX);
+            return Err(CliError::Unavailable(format!(
+                "orders take over {limit} at any rate: see the sync times in `holdfast status`"
+            )));
+        }
+        has_passed_short = has_passed_short || search.passes(rate, short).await?.is_some();
+        let before = cpu();
+        if has_passed_short && let Some(report) = search.passes(rate, bench.duration).await? {
+            break (report, before);
+        }
+        rate = (rate * if has_passed_short { LONG_STEP } else { SHORT_STEP }).floor();
+    };
+    let orders = report.tally.confirmed as f64;
+    let each = cpu().into_iter().zip(before).map(|(end, start)| (end - start) * 1e6 / orders);
+    let cpu_us = Vec::from_iter(each.map(|us| us.round() as u64));
+    let verdict = search.testbed.finish(&search.plan.requests, &search.all).await?;
+    global.console().object(&json!({
+        "what": describe_run(bench),
+        "orders_per_s": rate as u64,
+        "measured_s": bench.duration.as_secs_f64(),
+        "order_ms": report.tally.orders.to_json(),
+        "cpu_us_an_order_by_node": cpu_us,
+        "unpaced_orders_per_s": unpaced as u64,
+        "fdatasync_p50_ms": report.sync_p50.map(millis),
+        "holds_looked_up": verdict.looked_up,
+        "disturbed": report.disturbed(),
+    }));
+    Ok(())
+}
