@@ -7,7 +7,9 @@ WORKDIR /src
 COPY . .
 # The commit for `holdfast --version`.
 ARG SOURCE_COMMIT=""
-RUN cargo build --release --locked --package holdfast --bin holdfast
+# A builder that cannot get llvm-tools builds without a profile.
+RUN rustup component add llvm-tools || true
+RUN packaging/optimize
 
 FROM ${BASE}
 LABEL org.opencontainers.image.title="Holdfast" \
@@ -18,7 +20,7 @@ RUN if command -v apt-get >/dev/null; then \
         rm -rf /var/lib/apt/lists/*; \
     fi
 RUN install -d -o 65532 -g 65532 -m 0700 /var/lib/holdfast
-COPY --from=build /src/target/release/holdfast /usr/local/bin/holdfast
+COPY --from=build /src/target/dist/holdfast /usr/local/bin/holdfast
 COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/holdfast/
 COPY packaging/container.toml /etc/holdfast/node.toml
 ENV HOLDFAST_CONFIG=/etc/holdfast/node.toml \

@@ -135,10 +135,13 @@ clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' share
 	$(PYTHON_BIN)/pytest --quiet clients/tests
 	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py
 
-.PHONY: deb test-packages
-PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/release/holdfast)
+.PHONY: dist deb test-packages
+PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/$(if $(filter deb,$@),dist,release)/holdfast)
 
-deb: $(if $(BINARY),,build) ## build a Debian package in target/deb; BINARY=FILE packs that binary
+dist: ## build the fastest binary, target/dist/holdfast; takes three times as long as `make build`
+	CARGO="$(CARGO)" packaging/optimize
+
+deb: $(if $(BINARY),,dist) ## build a Debian package in target/deb; BINARY=FILE packs that binary
 	rm -f target/deb/holdfast_*.deb
 	packaging/deb/build "$(PACKED)" target/deb
 
