@@ -78,10 +78,12 @@ impl HttpState {
         if self.node.schema() >= version {
             return Ok(true);
         }
-        if self.roster_lags(deadline).await? && self.node.schema() < version {
+        let lags = self.roster_lags(deadline).await?;
+        let has = self.node.schema() >= version;
+        if !has && (lags || self.node.has_stopped()) {
             let detail = "This node is catching up; nothing was taken. Ask another node.";
             return Err(HttpError::new(ProblemKind::NotServing, detail));
         }
-        Ok(self.node.schema() >= version)
+        Ok(has)
     }
 }

@@ -148,6 +148,10 @@ impl NodeApi for NodeHandle {
         running.map(|own| own.shards.iter().map(|one| one.shard()).collect()).unwrap_or_default()
     }
 
+    fn has_stopped(&self) -> bool {
+        self.0.running().is_none()
+    }
+
     fn read_replica(&self, shard: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
         let Some(running) = self.0.running() else { return };
         let Some(place) = running.service.router.shard(shard) else { return };

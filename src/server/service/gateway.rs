@@ -104,7 +104,8 @@ impl Gateway {
     pub(crate) async fn still_lags(&self, origin: &Origin, deadline: Instant) -> bool {
         let Some(commit) = origin.commit else { return false };
         let until = deadline.min(runtime::now() + CATCH_UP_MAX);
-        !self.catch_up(commit, until).await && self.read_local(commit.shard, |_| ()).is_some()
+        !self.catch_up(commit, until).await
+            && (self.read_local(commit.shard, |_| ()).is_some() || self.node.has_stopped())
     }
 
     /// Waits until the local replica has applied `commit`. Returns whether it did so in time.

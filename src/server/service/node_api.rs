@@ -46,6 +46,12 @@ pub trait NodeApi: Send + Sync + 'static {
         self.status().shards.iter().map(|shard| shard.shard).collect()
     }
 
+    /// Returns whether the node has closed its shards, or has none yet. A request that is under way
+    /// must then conclude nothing from the replicas that it does not find.
+    fn has_stopped(&self) -> bool {
+        false
+    }
+
     /// Calls `read` once with this node's replica of a shard and its applied log index, or not at
     /// all if the node has no such replica. `read` must be brief: the shard waits for it.
     ///
