@@ -138,7 +138,7 @@ clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' share
 .PHONY: dist deb test-packages
 PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/$(if $(filter deb,$@),dist,release)/holdfast)
 
-dist: ## build the fastest binary, target/dist/holdfast; takes three times as long as `make build`
+dist: ## build the fastest binary, target/dist/holdfast; compiles twice, with LTO
 	CARGO="$(CARGO)" packaging/optimize
 
 deb: $(if $(BINARY),,dist) ## build a Debian package in target/deb; BINARY=FILE packs that binary
