@@ -65,11 +65,7 @@ fn count(output: &str, what: &str) -> usize {
 /// Cases C12, C13.
 #[tokio::test]
 async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had() {
-    let mut fleet = Fleet::prepare(plan());
-    // When node 1 is gone, node 3 leads.
-    fleet.set_on(2, "raft.election_min_ms", 6_000);
-    fleet.set_on(2, "raft.election_max_ms", 8_000);
-    fleet.unite().await;
+    let mut fleet = Fleet::start(plan()).await;
     let rules = json!({"ttl_ms": 600_000, "max_ttl_ms": 600_000});
     fleet.put_item("ticket", &json!({"total": 1_000_000, "hold": rules})).await;
     fleet.put_item("gone", &json!({"total": 5, "hold": rules})).await;
@@ -115,7 +111,15 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
 
     // As leader, the node answers from the installed checkpoint.
     fleet.kill(1);
-    assert_eq!(fleet.leader_of_shard(0).await.0, 3);
+    wait_for("node 3 leads", SOON, async || {
+        if fleet.leader_of_shard(0).await.0 == 3 {
+            return Ok(());
+        }
+        let moved =
+            fleet.caller(3).post("/admin/v1/shards/0/leader", "-", &json!({"node": 3})).await;
+        Err(format!("{moved:?}"))
+    })
+    .await;
     let body = json!({"quantity": 1, "buyer": "b-2", "reference": "r".repeat(120)});
     let again = fleet.insist(3, "/v1/items/ticket/holds", "k-2", &body).await;
     assert_eq!((again.status, again.text_of("id")), (200, early[2].as_str()), "{again:?}");
