@@ -187,10 +187,15 @@ impl Client {
     fn split(&self, node: &str, answer: &Incoming, calls: &[QueuedCall]) -> Option<Vec<Batched>> {
         let results = operation::results(&answer.body).filter(|all| all.len() == calls.len())?;
         let addresses = &self.shared.addresses;
-        let own = addresses.id_of(node);
+        let (own, mut learned) = (addresses.id_of(node), None);
+        let is_other = |leader: &&str| own.is_none_or(|own| leader.parse() != Ok(own));
         let each = results.iter().zip(calls).map(|(result, call)| {
-            if let Some(leader) = result.leader().filter(|leader| leader.parse().ok() != own) {
-                addresses.learn(call.route.as_deref(), leader);
+            let route = call.route.as_deref();
+            if route != learned
+                && let Some(leader) = result.leader().filter(is_other)
+            {
+                addresses.learn(route, leader);
+                learned = route;
             }
             result.to_batched(&answer.body)
         });
