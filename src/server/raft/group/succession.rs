@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use super::Group;
 use super::start::StartOptions;
-use crate::server::codec;
-use crate::server::ledger::{LogIndex, NodeId};
+use crate::server::ledger::NodeId;
 use crate::server::peer::PeerError;
-use crate::server::raft::network::kind;
+use crate::server::raft::network::probe;
 use crate::server::runtime;
 
 /// The turns of each follower. In the first, another voter's lease may not have ended yet.
@@ -43,12 +42,10 @@ impl Group {
     /// Returns whether `node` is another node that cannot be dialled. A timeout is no such sign.
     async fn has_stopped(&self, node: NodeId) -> bool {
         let StartOptions { node: own, heartbeat, .. } = self.context.options;
-        let link = (node != own).then(|| self.control_link(node)).flatten();
-        let Some((link, probe)) = link.zip(codec::encode(&LogIndex::default()).ok()) else {
+        let Some(link) = (node != own).then(|| self.control_link(node)).flatten() else {
             return false;
         };
-        let answer = link.send(kind::DIGEST, probe.into(), runtime::now() + heartbeat).await;
-        matches!(answer, Err(PeerError::NotSent(_)))
+        matches!(probe(&link, heartbeat).await, Err(PeerError::NotSent(_)))
     }
 
     /// Stands in this node's turns, until it has voted or heard a leader. The order differs by

@@ -24,11 +24,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::directory::address;
-use super::kind;
 use super::pacing::{Pacing, StreamPacer};
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
+use super::{kind, probe};
 use crate::server::codec;
-use crate::server::ledger::{LogIndex, NodeId, ShardId};
+use crate::server::ledger::{NodeId, ShardId};
 use crate::server::peer::{Address, Lane, Link, Network, PeerError, Pending};
 use crate::server::raft::checkpoint::snapshot::{
     DATABASE_TIMEOUT, Snapshot, SnapshotHandle, WirePage, chunk_bytes, to_wire,
@@ -289,9 +289,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
             }
         };
         // Probe first, to avoid making or keeping a database copy for a node that is down.
-        let hello = encode(&LogIndex::default()).map_err(streaming)?;
-        let answered = self.votes.send(kind::DIGEST, hello, runtime::now() + PROBE_TIMEOUT).await;
-        if let Err(error) = answered {
+        if let Err(error) = probe(&self.votes, PROBE_TIMEOUT).await {
             self.in_flight = None;
             return Err(StreamingError::Unreachable(Unreachable::from_string(error)));
         }

@@ -6,6 +6,18 @@ pub(super) mod pacing;
 pub(super) mod server;
 pub(super) mod wire;
 
+use std::time::Duration;
+
+use crate::server::ledger::LogIndex;
+use crate::server::peer::{Link, PeerError};
+use crate::server::{codec, runtime};
+
+/// Checks that a peer answers within `limit`. Asks for a digest, which every release serves.
+pub(super) async fn probe(link: &Link, limit: Duration) -> Result<(), PeerError> {
+    let body = codec::encode(&LogIndex::default()).expect("a number can be encoded");
+    link.send(kind::DIGEST, body.into(), runtime::now() + limit).await.map(drop)
+}
+
 /// Frame kinds of a Raft connection.
 pub(crate) mod kind {
     pub(crate) const VOTE: u16 = 1;
