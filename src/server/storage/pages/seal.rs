@@ -167,7 +167,7 @@ fn list(dir: &Path) -> Result<Vec<(String, u64)>, PageError> {
 /// Returns a file's length and hash, and copies the file to `to` if given.
 fn hash(path: &Path, to: Option<&Path>) -> Result<(u64, u128), PageError> {
     let mut from = File::open(path)?;
-    let mut to = to.map(File::create).transpose()?;
+    let mut to = to.map(File::create).transpose()?.filter(|to| !share_blocks(&from, to));
     let mut hasher = Xxh3::new();
     let mut chunk = vec![0; CHUNK_BYTES];
     let mut bytes = 0;
@@ -182,6 +182,18 @@ fn hash(path: &Path, to: Option<&Path>) -> Result<(u64, u128), PageError> {
         }
         bytes += read as u64;
     }
+}
+
+/// Makes `to` a copy of `from` without writing its bytes, as XFS and Btrfs can. Returns whether
+/// that worked. sled syncs a database when it opens it, so any other copy goes to the disk in full.
+#[cfg(target_os = "linux")]
+fn share_blocks(from: &File, to: &File) -> bool {
+    rustix::fs::ioctl_ficlone(to, from).is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn share_blocks(_: &File, _: &File) -> bool {
+    false
 }
 
 /// Syncs every file of a database, its directories and their parent.
