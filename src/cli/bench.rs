@@ -162,8 +162,9 @@ pub(super) struct Bench {
     #[arg(long, default_value_t = 1_000, default_value_if("mode", "seats", "100"),
         value_parser = clap::value_parser!(u64).range(1..=1_000))]
     batch: u64,
-    /// Placements per second in `rolling`, regardless of response times.
-    #[arg(long, default_value_t = 5_000,
+    /// Placements per second in `rolling`, regardless of response times. In `shop`, the highest
+    /// rate of orders to try; default: 100,000.
+    #[arg(long, default_value_t = 5_000, default_value_if("mode", "shop", "100000"),
         value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: u64,
     /// Number of load generator threads, each with its own event loop.

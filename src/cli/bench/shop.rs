@@ -1,8 +1,9 @@
 //! `holdfast bench shop`: the highest steady rate of orders at which 99 in 100 take under 50 ms.
 //!
 //! Each order is placed and confirmed with a request of its own, through any node. The search
-//! begins at the rate of an unpaced load and falls in steps. A rate that passes a short trial must
-//! then pass one of the whole duration.
+//! begins at the rate of an unpaced load, or at `--rate`, and falls in steps. A rate that passes a
+//! short trial must then pass one of the whole duration. Each trial opens its connections in a
+//! warm-up.
 
 use std::time::Duration;
 
@@ -41,7 +42,8 @@ struct RateSearch<'a> {
 impl RateSearch<'_> {
     async fn trial(&mut self, rate: Option<f64>, lasts: Duration) -> Result<BenchReport, CliError> {
         self.plan.first_key += TRIAL_KEYS;
-        let plan = LoadPlan { rate, warm_up: Duration::ZERO, duration: lasts, ..self.plan.clone() };
+        let warm_up = self.plan.warm_up.min(lasts / 2);
+        let plan = LoadPlan { rate, warm_up, duration: lasts, ..self.plan.clone() };
         let report = Box::pin(run::drive(&mut self.testbed, plan)).await?;
         require_no_faults(&report.tally.faults)?;
         self.all.add(report.tally.clone());
@@ -57,9 +59,12 @@ impl RateSearch<'_> {
         let report = self.trial(Some(rate), lasts).await?;
         let orders = &report.tally.orders;
         let in_time = orders.0.count_between(0, ORDER_TIME_MAX.as_micros() as u64 - 1);
-        let share = in_time as f64 / (rate * lasts.as_secs_f64()).ceil();
+        // An order that was due and never confirmed is late too.
+        let due = ((rate * lasts.as_secs_f64()) as u64).max(orders.0.len()).max(1);
+        let share = in_time as f64 / due as f64;
         let (rate, lasts, limit) = (grouped(rate), duration(lasts), duration(ORDER_TIME_MAX));
-        let line = format!("{rate} orders/s for {lasts}: {:.1} % within {limit}", share * 100.0);
+        let percent = (share * 1_000.0).floor() / 10.0;
+        let line = format!("{rate} orders/s for {lasts}: {percent:.1} % within {limit}");
         self.testbed.global.console().message(&line);
         Ok((share >= 0.99).then_some(report))
     }
@@ -77,9 +82,9 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     let mut search = RateSearch { testbed, plan, all: LoadTally::new(IDS_MAX) };
     let short = SHORT_TRIAL.min(bench.duration);
     let unpaced = search.trial(None, short).await?;
-    let unpaced = unpaced.per_second(unpaced.tally.confirmed).round();
+    let unpaced = unpaced.per_second(unpaced.tally.orders.0.len()).round();
     let cpu = || Vec::from_iter(pids.iter().filter_map(|pid| cpu_seconds(*pid)));
-    let (mut rate, mut has_passed_short) = (unpaced, false);
+    let (mut rate, mut has_passed_short) = (unpaced.min(bench.rate as f64).max(RATE_MIN), false);
     let (report, before) = loop {
         if rate < RATE_MIN {
             search.testbed.finish(&search.plan.requests, &search.all).await?;

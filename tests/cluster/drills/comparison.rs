@@ -29,17 +29,34 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
     }
 }
 
-/// A busy machine may reach no rate at all. The orders are audited in either case.
+/// Returns the rate and the percentage in time of each trial that `bench shop` has printed.
+fn trials(output: &str) -> Vec<(u64, f64)> {
+    let trial = |line: &str| {
+        let (rate, rest) = line.split_once(" orders/s for ")?;
+        let share = rest.split_once(": ")?.1.split_once(" % within 50 ms")?.0;
+        Some((rate.parse().ok()?, share.parse().ok()?))
+    };
+    output.lines().filter_map(trial).collect()
+}
+
+/// A busy machine may reach no rate at all, so the verdict is checked against the trials.
 #[test]
 fn shop_tries_falling_rates_and_audits_its_orders() {
-    let line = "bench shop --cluster 1 --items 5 --connections 4 --duration 0.2 --json";
+    let line = "bench shop --cluster 1 --items 5 --connections 4 --duration 0.2 --rate 40 --json";
     let done = holdfast_with_cluster(&Vec::from_iter(line.split(' ')));
-    if done.code != Some(0) {
-        return assert!(done.output().contains("at any rate"), "{}", done.output());
+    let (output, trials) = (done.output(), trials(&done.stderr));
+    let &(last_rate, last_share) = trials.last().expect(&output);
+    assert!(trials[0].0 <= 40 && last_rate >= 10, "{output}");
+    for ((rate, share), (next, _)) in trials.iter().zip(&trials[1..]) {
+        assert!(if *share >= 99.0 { next == rate } else { next < rate }, "{output}");
     }
+    if last_share < 99.0 {
+        assert!(last_rate < 12 && output.contains("at any rate"), "{output}");
+        return assert_ne!(done.code, Some(0));
+    }
+    assert_eq!(done.code, Some(0), "{output}");
     let report: Value = serde_json::from_str(&done.stdout).expect("the output is JSON");
-    let number = |name: &str| report[name].as_u64().expect("a number");
-    assert!((10..=number("unpaced_orders_per_s")).contains(&number("orders_per_s")), "{report}");
-    assert!(number("holds_looked_up") > 0 && report["order_ms"]["p50"].as_f64() < Some(50.0));
+    assert!(report["orders_per_s"] == last_rate && report["holds_looked_up"].as_u64() > Some(0));
+    assert!(report["order_ms"]["p50"].as_f64() < Some(50.0), "{report}");
     assert_eq!(report["cpu_us_an_order_by_node"].as_array().map(Vec::len), Some(1), "{report}");
 }

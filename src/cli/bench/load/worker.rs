@@ -303,7 +303,8 @@ impl Worker {
     async fn order(&mut self) {
         let (key, plan) = (self.shared.take_keys(2), &self.shared.plan);
         let after = |rate| Duration::from_secs_f64(((key - plan.first_key) / 2) as f64 / rate);
-        let due = plan.rate.map_or_else(now, |rate| self.shared.measure_from + after(rate));
+        let begun = self.shared.measure_from - plan.warm_up;
+        let due = plan.rate.map_or_else(now, |rate| begun + after(rate));
         if plan.rate.is_some() {
             sleep_until(due.min(self.shared.until)).await;
         }
@@ -311,7 +312,9 @@ impl Worker {
             && let Some(id) = self.place(key).await
             && self.change(&id, "confirm", key + 1).await
         {
-            self.tally.orders.record(now() - due);
+            if due >= self.shared.measure_from {
+                self.tally.orders.record(now() - due);
+            }
             self.tally.confirmed += 1;
             self.tally.keep(&id);
         }
