@@ -57,6 +57,8 @@ fn shop_tries_falling_rates_and_audits_its_orders() {
     assert_eq!(done.code, Some(0), "{output}");
     let report: Value = serde_json::from_str(&done.stdout).expect("the output is JSON");
     assert!(report["orders_per_s"] == last_rate && report["holds_looked_up"].as_u64() > Some(0));
+    let unpaced = report["unpaced_orders_per_s"].as_u64().expect("a number");
+    assert!(last_rate <= unpaced.max(10), "{report}");
     assert!(report["order_ms"]["p50"].as_f64() < Some(50.0), "{report}");
     assert_eq!(report["cpu_us_an_order_by_node"].as_array().map(Vec::len), Some(1), "{report}");
 }
