@@ -8,7 +8,7 @@ CARGO ?= cargo
 .NOTPARALLEL:
 
 # The last released commit. Its API, data and clients must keep working.
-RELEASED = c3fe07b
+RELEASED = 437d39d
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
 LONG = checkpoint_power:: targets:: drills::
@@ -59,7 +59,7 @@ escrow: ## the exhaustive model check of transfers, in the simulator's build; AR
 
 test-all: test test-long sim escrow ## every test
 
-api: ## compile a program that uses the whole public API of the last release; part of `make test`
+api: ## compile a program that uses the whole public API of every release; part of `make test`
 	$(CARGO) test --workspace --test api
 
 released-source:
@@ -70,8 +70,8 @@ released-source:
 		git archive $(RELEASED) | tar -x -C target/released/source && \
 		echo $(RELEASED) >target/released/commit; }
 
-pin-api: released-source ## write that program again, after RELEASED has changed
-	python3 tests/api/generate/pin.py target/released/source tests/api/released.pin
+pin-api: released-source ## add the release's items to that program, after RELEASED has changed
+	python3 tests/api/generate/pin.py target/released/source tests/api/pins/$(RELEASED).pin
 
 audit: ## check the dependencies for advisories; needs cargo-audit and GitHub, or ARGS="--db DIR --no-fetch"
 	@$(CARGO) audit --version >/dev/null 2>&1 || \

@@ -1,8 +1,8 @@
-//! Compiles `released.pin`, which uses every public item of the last release.
+//! Compiles the files of `pins/`, which together use every public item of every release.
 //!
 //! Each line calls a function through its released signature, writes a struct literal, matches a
 //! type without a wildcard, demands a type's traits or implements a trait. `make pin-api` writes
-//! the file for a new release.
+//! the file for a new release, with the lines that the earlier files lack.
 
 #![allow(warnings, reason = "the lines are generated, never run, and name deprecated items")]
 
@@ -33,4 +33,5 @@ fn any<T>() -> T {
 
 fn is_send(_: impl Send) {}
 
-include!("released.pin");
+include!("pins/c3fe07b.pin");
+include!("pins/437d39d.pin");

@@ -15,11 +15,11 @@ IDS = {"id", "items", "impls", "implementations", "fields", "variants", "tuple"}
 
 
 def merged(documents: dict[str, Json]) -> Json:
-    """Returns one document for these crates, by name. The first crate is the root."""
+    """Returns one document for these crates, by name. Its `roots` has the root module of each."""
     numbers: dict[object, int] = {}
     index: Json = {}
     paths: Json = {}
-    roots = []
+    roots = {}
     for name, document in documents.items():
 
         def new(old: int, name: str = name, document: Json = document) -> int:
@@ -28,7 +28,7 @@ def merged(documents: dict[str, Json]) -> Json:
             key = (summary["kind"], *summary["path"]) if is_ours else (name, old)
             return numbers.setdefault(key, len(numbers))
 
-        roots.append(new(document["root"]))
+        roots[name] = new(document["root"])
         for old, item in document["index"].items():
             number = str(new(int(old)))
             if item["crate_id"] == 0 or number not in index:
@@ -40,7 +40,7 @@ def merged(documents: dict[str, Json]) -> Json:
     for item in index.values():
         unlist(item["inner"], hidden)
     first = next(iter(documents.values()))
-    return first | {"root": roots[0], "index": index, "paths": paths}
+    return first | {"roots": roots, "index": index, "paths": paths}
 
 
 def renumbered(value: Any, new: Callable[[int], int], member: str = "") -> Any:

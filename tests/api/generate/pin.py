@@ -1,6 +1,7 @@
 """Writes a program that uses the whole public API of a release; `make pin-api` runs it.
 
-Usage: pin.py SOURCE OUTPUT, where SOURCE is an export of the release.
+Usage: pin.py SOURCE OUTPUT, where SOURCE is an export of the release. The pins of earlier releases
+lie beside OUTPUT. They stay as they are, and OUTPUT gets only the lines that they lack.
 
 The program is compiled against the release before it is written, for each cargo feature. The
 compiler then compares every later commit with it, and follows re-exports as it does for a user.
@@ -8,7 +9,6 @@ compiler then compares every later commit with it, and follows re-exports as it 
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -34,7 +34,7 @@ def cargo(source: Path, feature: str, verb: str, *rest: str) -> subprocess.Compl
 
 
 def describe(source: Path, feature: str) -> Crate:
-    """Describes `holdfast`, with the items that it re-exports from the other libraries."""
+    """Describes the libraries as one crate, in which each item has its paths in all of them."""
     names = [name for name, manifest in LIBRARIES.items() if (source / manifest).exists()]
     # One run for all, so that each library has the features that `holdfast` gives it.
     packages = [f"--package={name.replace('_', '-')}" for name in names]
@@ -54,7 +54,8 @@ def compiling(source: Path, feature: str, uses: list[Use]) -> list[Use]:
     """Returns the uses without the guesses that the release does not compile."""
     folder = source / "tests/pinned"
     folder.mkdir(exist_ok=True)
-    shutil.copy(HERE.parent / "pinned.rs", folder / "main.rs")
+    helpers = (HERE.parent / "pinned.rs").read_text().partition("include!")[0]
+    (folder / "main.rs").write_text(helpers + 'include!("released.pin");\n')
     while True:
         (folder / "released.pin").write_text("".join(map(line, uses)))
         done = cargo(source, feature, "check", "--test", "pinned", "--message-format=json")
@@ -91,9 +92,12 @@ def main() -> None:
         for use in featured - plain:
             conditions[use] = [f'#[cfg(feature = "{feature}")] ']
     head = "// Written by `make pin-api`. An error here means a broken promise: mend the library.\n"
-    lines = ("".join(conditions[use]) + line(use) for use in sorted(conditions))
-    output.write_text(head + "".join(lines))
-    print(f"{output}: {len(conditions)} uses", file=sys.stderr)
+    lines = ["".join(conditions[use]) + line(use) for use in sorted(conditions)]
+    pins = (pin.read_text() for pin in output.parent.glob("*.pin") if pin != output)
+    earlier = {text for pin in pins for text in pin.splitlines(keepends=True)}
+    new = [text for text in lines if text not in earlier]
+    output.write_text(head + "".join(new))
+    print(f"{output}: {len(new)} of {len(lines)} uses are new", file=sys.stderr)
 
 
 if __name__ == "__main__":

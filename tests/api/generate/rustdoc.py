@@ -46,17 +46,18 @@ def variant(tagged: Json | str) -> tuple[str, Any]:
 
 
 class Crate:
-    """The public items of one crate, each with all its paths."""
+    """The public items of the libraries, each with all its paths."""
 
     def __init__(self, document: Json) -> None:
         if document["format_version"] != FORMAT_VERSION:
             raise SystemExit("this toolchain's rustdoc writes another format; use Rust 1.95")
         self.document = document
         self.paths: dict[int, list[str]] = {}
-        for path, number in self._exports(self.item(document["root"]), "holdfast"):
-            self.paths.setdefault(number, []).append(path)
-        for number, paths in self.paths.items():
-            self.paths[number] = sorted(set(paths), key=lambda path: (path.count("::"), path))
+        # An item's first path is its shortest one in the first library that has it.
+        for library, root in document["roots"].items():
+            exports = set(self._exports(self.item(root), library))
+            for path, number in sorted(exports, key=lambda it: (it[0].count("::"), it[0])):
+                self.paths.setdefault(number, []).append(path)
 
     def item(self, number: int) -> Json:
         """Returns the item with this id."""
