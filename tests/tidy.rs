@@ -25,6 +25,8 @@ mod reads;
 mod sizes;
 #[path = "tidy/source.rs"]
 mod source;
+#[path = "tidy/tagged.rs"]
+mod tagged;
 #[path = "tidy/text.rs"]
 mod text;
 #[path = "tidy/tokens.rs"]
