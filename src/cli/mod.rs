@@ -25,6 +25,7 @@ mod manual;
 mod node;
 mod output;
 mod parse;
+mod paths;
 mod ready;
 mod recover;
 mod request;
@@ -46,7 +47,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::client::{CallError, Client, ClientConfig};
 use crate::server::ledger::{SchemaRange, SchemaVersion};
@@ -253,10 +254,15 @@ enum CliVerb {
 
 /// Parses the arguments, starting with the program name, runs the verb and returns the exit code.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
-    match CommandLine::try_parse_from(&arguments) {
+    let matches = command().try_get_matches_from(&arguments);
+    match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {
         Ok(line) => run_verb(line),
         Err(error) => reject_arguments(&error, wants_json(&arguments)),
     }
+}
+
+fn command() -> clap::Command {
+    paths::refuse_remote(CommandLine::command())
 }
 
 /// Returns whether a command line that failed to parse contains `--json`.

@@ -16,7 +16,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use super::credentials::CredentialArgs;
 use super::output::is_interactive;
 use super::parse::pair;
-use super::{CliError, GlobalArgs};
+use super::{CliError, GlobalArgs, paths};
 use crate::client::Credentials;
 use crate::server::config::{LogFormat, LogLevel, NodeConfig};
 use crate::server::node::Node;
@@ -86,6 +86,11 @@ impl Serve {
         }
         let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)
             .map_err(|e| CliError::Usage(e.to_string()))?;
+        // A node that already has data in such a folder must go on starting.
+        let data_dir = &config.node.data_dir;
+        if let Some(cause) = paths::require_local(data_dir).err().filter(|_| !data_dir.exists()) {
+            return Err(CliError::Usage(format!("node.data_dir: {cause}")));
+        }
         allocator::configure(&config);
         init_logging(&config)?;
         crate::server::node::install_panic_hook();

@@ -7,6 +7,7 @@ mod hall;
 mod import;
 mod manual;
 mod operator;
+mod paths;
 mod reasons;
 mod resume;
 mod sales;
