@@ -21,6 +21,7 @@ use super::output::Console;
 use super::output::progress::spinner;
 use super::{CliError, GlobalArgs, cluster};
 use crate::server::runtime::{now, sleep};
+use crate::server::whole_file::write_whole;
 use process::{NodeProcess, free_addresses, read_log};
 
 /// The default HTTP port of node 1. Further nodes count up.
@@ -278,7 +279,7 @@ impl LocalLayout {
 
     fn write(&self, data: &Path) -> Result<(), CliError> {
         let text = serde_json::to_vec_pretty(self).map_err(|e| CliError::Usage(e.to_string()))?;
-        Ok(fs::write(data.join(LAYOUT_FILE), text)?)
+        Ok(write_whole(&data.join(LAYOUT_FILE), &text, 0o666)?)
     }
 
     /// Refuses to move a stored cluster: its nodes know each other by their ports.

@@ -10,6 +10,7 @@ use super::CliError;
 use super::output::Console;
 use crate::api::Timestamp;
 use crate::server::clock::WallClock;
+use crate::server::storage::{RealDisk, create_dir_durably};
 use crate::server::tls::TlsError;
 use crate::server::tls::authority::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
 use crate::server::tls::x509::Validity;
@@ -82,6 +83,8 @@ impl TlsVerb {
                 (cert, key, authority::issue(&ca_dir, &host, valid_for(days), &to)?)
             }
         };
+        let dir = cert.parent().unwrap_or(&cert);
+        create_dir_durably(&RealDisk, dir).map_err(|error| CliError::file(dir, error))?;
         console.object(&json!({
             "certificate": cert.to_string_lossy(),
             "key": key.to_string_lossy(),

@@ -30,6 +30,7 @@ pub(crate) mod tls;
 pub(crate) mod trace;
 pub mod transfer;
 pub(crate) mod webhook;
+pub(crate) mod whole_file;
 
 pub(crate) use holdfast_client::collect;
 pub use holdfast_client::printable;

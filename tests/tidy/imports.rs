@@ -44,6 +44,7 @@ const FLOORS: &[(&str, u8)] = &[
     // The rule for names, which the ledger and the wire types share.
     ("printable", 0),
     ("collect", 0),
+    ("whole_file", 0),
 ];
 
 /// The floor whose files may import every room.

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
+use rustix::fs::fsync;
+use rustix::io::Errno;
 use serde_json::json;
 
 use super::coverage;
@@ -184,6 +186,10 @@ impl BackupRun {
                 break end;
             }
         };
+        // Only a file can be synced. The reader of a pipe answers for the rest.
+        if let Some(error) = fsync(std::io::stdout()).err().filter(|it| *it != Errno::INVAL) {
+            return Err(CliError::file(Path::new("stdout"), error));
+        }
         self.bar.finish_and_clear();
         self.console.message(&format!("{} with {}", size(stream.received_bytes()), coverage(&end)));
         self.report(cluster_id, &end).await

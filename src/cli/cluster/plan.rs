@@ -1,9 +1,6 @@
 //! The plan file of `cluster init`. It is synced before any node adopts the cluster's identity, so
 //! a repeated run resumes with the same identity.
 
-use std::fs::File;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::ClusterSettings;
 use crate::cli::CliError;
 use crate::cli::json::read_file;
+use crate::server::whole_file::write_whole;
 
 /// The identity and settings offered to the nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,12 +39,8 @@ pub(super) fn load_or_create(
     }
     let cluster_id = format!("{:032x}", rand::random::<u128>());
     let plan = InitPlan { cluster_id, nodes: nodes.to_vec(), settings };
-    let write = || {
-        let mut created = File::options().write(true).create_new(true).mode(0o600).open(file)?;
-        created.write_all(&serde_json::to_vec_pretty(&plan)?)?;
-        created.sync_all()
-    };
-    write().map_err(|e| CliError::file(file, e))?;
+    let bytes = serde_json::to_vec_pretty(&plan).map_err(|e| CliError::file(file, e))?;
+    write_whole(file, &bytes, 0o600).map_err(|e| CliError::file(file, e))?;
     Ok(plan)
 }
 

@@ -21,6 +21,7 @@ use crate::cli::output::format::counted;
 use crate::cli::output::{Console, progress};
 use crate::cli::request::{availability_path, for_each_listed};
 use crate::client::{CallError, Client};
+use crate::server::whole_file::write_whole;
 
 /// The columns of a count sheet.
 const COUNT_HEADER: [&str; 4] = ["item", "on_hand", "shipped", "revision"];
@@ -50,7 +51,8 @@ impl ExportArgs {
             false => to_csv(&header, &rows, self.delimiter),
         };
         if self.file != Path::new("-") {
-            return std::fs::write(&self.file, text).map_err(|e| CliError::file(&self.file, e));
+            let written = write_whole(&self.file, text.as_bytes(), 0o666);
+            return written.map_err(|error| CliError::file(&self.file, error));
         }
         match std::io::stdout().write_all(text.as_bytes()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),

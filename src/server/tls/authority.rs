@@ -1,8 +1,6 @@
 //! A minimal certificate authority in a directory, with ECDSA P-256 keys.
 
-use std::fs::{self, File};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,6 +12,7 @@ use super::pem::PemFile;
 use super::port::verifier_for;
 use super::x509::Validity;
 use super::{DAY_S, NODE_NAME, TlsError};
+use crate::server::whole_file::write_whole;
 
 /// The CA's certificate, in the CA's directory and in each node's.
 pub(crate) const CA_CERT: &str = "ca.pem";
@@ -114,13 +113,10 @@ fn ca_params(key: &KeyPair) -> CertificateParams {
     params
 }
 
-/// Writes in place, so that a renewed file keeps its owner and mode.
+/// Writes a file. A renewed one keeps its owner and mode.
 fn write(dir: &Path, name: &str, text: &str, mode: u32) -> Result<(), TlsError> {
     let path = dir.join(name);
     fs::create_dir_all(dir)
-        .and_then(|()| {
-            File::options().write(true).create(true).truncate(true).mode(mode).open(&path)
-        })
-        .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
+        .and_then(|()| write_whole(&path, text.as_bytes(), mode))
         .map_err(|error| TlsError::in_file(&path, error))
 }
