@@ -15,7 +15,6 @@ use self::survey::OldClusterSurvey;
 use super::output::format::{counted, listed};
 use super::output::prompt;
 use super::{CliError, GlobalArgs};
-use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::offline::recover::{
     ClusterRecovery, RecoverError, RecoverOverrides, RecoveryOptions, RecoveryPlan, Voters,
@@ -29,7 +28,8 @@ use crate::server::offline::recover::{
 Use this only if a majority of the nodes is lost permanently: a minority may lack acknowledged
 writes. Stop all surviving nodes first, and never start a node of the old cluster again.
 Without --to, the command only reports the surviving data. With --to, it writes a new one-node
-cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume --from`.
+cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume --from`. On a mount
+point, or if the parent is not writable, that file is NEW_DIR/resume.csv.
 Both forms list the items that need a decision first, such as those of a cart that lost a line.
 All tokens are suspended: use the new node's operator token for `holdfast token resume`.
 
@@ -43,7 +43,8 @@ pub(super) struct Recover {
     /// The surviving data directories of one cluster. The first supplies the addresses.
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
-    /// Data directory for the new cluster's node. It must be absent or empty.
+    /// Data directory for the new cluster's node. It must be absent or empty, and keeps its owner
+    /// and mode.
     #[arg(long, value_name = "NEW_DIR", requires = "accept_loss")]
     to: Option<PathBuf>,
     /// Accept the loss of any data that is not in these directories.
@@ -121,9 +122,8 @@ impl Recover {
         if would_write && !self.yes {
             prompt::confirm(console, "Are all other nodes gone for good?")?;
         }
-        let (resumable, unfit) = (recovery.resumable(), recovery.sales().unfit.len());
-        let made = recovery.write(&to, &WallClock::system(), consent).await?;
-        outcome::print_made(&global, report, &made, Some(&resumable));
+        let unfit = recovery.sales().unfit.len();
+        outcome::write(&global, report, recovery, (&to, consent), false).await?;
         if !left.doubts.is_empty() {
             console.message(&reminder(&left));
         }

@@ -12,7 +12,6 @@ use super::recover::survey::OldClusterSurvey;
 use super::recover::{SalesArg, outcome};
 use super::{CliError, GlobalArgs};
 use crate::api::Timestamp;
-use crate::server::clock::WallClock;
 use crate::server::ledger::UnixMs;
 use crate::server::offline::backup::{
     BackupDirectory, BackupFileError, BackupState, ReplayOptions,
@@ -28,7 +27,8 @@ use crate::server::offline::recover::{
   holdfast restore /backup --to /tmp/copy --closed --until 2026-12-23T09:59:00+01:00
 
 Without --to, the command only reports what the backup has. With --to, it writes one node of a new
-cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume --from`.
+cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume --from`. On a mount
+point, or if the parent is not writable, that file is NEW_DIR/resume.csv.
 If a data directory survives, even a learner's, `holdfast recover` loses less.
 
 The command refuses while the old cluster sells, but cannot keep its nodes from returning: you
@@ -40,7 +40,8 @@ pub(super) struct RestoreArgs {
     /// A directory that `holdfast backup` has written, or one base.
     #[arg(value_name = "BACKUP")]
     path: PathBuf,
-    /// Data directory for the new cluster's node. It must be absent or empty.
+    /// Data directory for the new cluster's node. It must be absent or empty, and keeps its owner
+    /// and mode.
     #[arg(long, value_name = "NEW_DIR", requires = "purpose")]
     to: Option<PathBuf>,
     /// Accept the loss of everything after the backup, and of the old cluster.
@@ -112,11 +113,7 @@ impl RestoreArgs {
             prompt::confirm(console, "Are all nodes of the old cluster gone for good?")?;
         }
         let doubts = recovery.left().doubts.len();
-        let resumable = (!self.closed).then(|| recovery.resumable());
-        let spinner = progress::spinner("writing the new directory");
-        let made = recovery.write(&to, &WallClock::system(), overrides).await?;
-        drop(spinner);
-        outcome::print_made(&global, report, &made, resumable.as_deref());
+        outcome::write(&global, report, recovery, (&to, overrides), self.closed).await?;
         match (doubts, has_damage) {
             (1.., _) if !self.closed => Err(CliError::Attention(format!(
                 "{} above must be settled before you resume the items concerned, which the resume \

@@ -1,6 +1,7 @@
 //! The output that `recover` and `restore` share: findings, the resume file and the next steps.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -9,15 +10,16 @@ use crate::api::Timestamp;
 use crate::cli::item::sheet::cells::{needs_apostrophe, quoted};
 use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
-use crate::cli::output::escape_controls;
 use crate::cli::output::format::{counted, listed};
+use crate::cli::output::{escape_controls, progress};
 use crate::cli::{CliError, GlobalArgs};
+use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::ItemName;
 use crate::server::offline::recover::{
-    ClusterRecovery, ItemWarning, RecoveredCluster, RecoveredShard, SalesReport, UnfitSale,
+    ClusterRecovery, ItemWarning, RecoverOverrides, RecoveredCluster, RecoveredShard, SalesReport,
+    UnfitSale,
 };
-use crate::server::storage::{RealDisk, write_durably};
 
 /// The most rows of `--sales` that are printed as text. `--json` has all.
 const ROWS_SHOWN: usize = 100;
@@ -117,20 +119,51 @@ pub(in crate::cli) fn add_findings(
     }
 }
 
-/// Writes the resume file, and prints the new cluster with the next steps. A closed copy has no
-/// `resumable` items.
-pub(in crate::cli) fn print_made(
+/// Writes the new directory and its resume file, and prints the next steps. A closed copy has no
+/// resume file.
+pub(in crate::cli) async fn write(
+    global: &GlobalArgs,
+    report: Value,
+    recovery: ClusterRecovery,
+    (to, overrides): (&Path, RecoverOverrides),
+    is_closed: bool,
+) -> Result<(), CliError> {
+    let resumable = (!is_closed).then(|| recovery.resumable());
+    let (text, wall) = (resumable.as_deref().map(resume_text), WallClock::system());
+    let spinner = progress::spinner("writing the new directory");
+    let (made, file) = recovery.write_with(to, &wall, overrides, text.as_deref()).await?;
+    drop(spinner);
+    access_notes(&made.dir).iter().for_each(|note| global.console().message(note));
+    print_made(global, report, &made, file, resumable.as_deref());
+    Ok(())
+}
+
+/// Says who cannot use the new directory, and who can read more of it than they should.
+fn access_notes(dir: &str) -> Vec<String> {
+    let Ok(found) = std::fs::metadata(dir) else { return Vec::new() };
+    let (mut notes, quoted) = (Vec::new(), shell_quote(dir));
+    if found.uid() == 0 && found.mode() & 0o020 == 0 {
+        notes.push(format!(
+            "note: {dir} belongs to root. For a node that runs as another user: chown -RH USER: \
+             {quoted}"
+        ));
+    }
+    if found.mode() & 0o001 != 0 {
+        notes.push(format!(
+            "note: every user can enter {dir}, and read the files that the node adds to it. To \
+             prevent that: chmod o= {quoted}"
+        ));
+    }
+    notes
+}
+
+fn print_made(
     global: &GlobalArgs,
     mut report: Value,
     made: &RecoveredCluster,
+    file: Option<PathBuf>,
     resumable: Option<&[ItemName]>,
 ) {
-    let console = global.console();
-    let file = resumable.and_then(|items| {
-        let written = write_resume_file(Path::new(&made.dir), items);
-        // The directory exists and works, so this must not read as a failure of the command.
-        written.inspect_err(|error| console.message(&format!("note: no resume file: {error}"))).ok()
-    });
     let file = file.map(|file| file.display().to_string());
     (report["made"], report["resume_file"]) = (json!(made), json!(file));
     let RecoveredCluster { cluster_id, node, dir } = made;
@@ -150,38 +183,30 @@ pub(in crate::cli) fn print_made(
          --token-file {}, or the file of access.operator_token_file.",
         shell_quote(&format!("{dir}/operator-token"))
     );
-    let resume = match &file {
-        Some(file) => format!("holdfast item resume --from {}", shell_quote(file)),
-        None => "holdfast item resume ITEM, one by one,".to_owned(),
-    };
-    let rest = match resumable {
+    let rest = match &file {
         None => format!(
             "Every item is closed for good. Beside the live cluster, give the node other ports \
              with http.listen and peer.listen.\n{tokens}"
         ),
-        Some(_) => format!(
-            "  3. {resume} when the figures are right\n  \
+        Some(file) => format!(
+            "  3. holdfast item resume --from {} when the figures are right\n  \
              4. add nodes: holdfast serve --join URL --token T on each\n  \
              5. back up into a new directory: holdfast backup --to DIR\n\
              {tokens}\n\
              Never start a node of the old cluster {} again.",
+            shell_quote(file),
             report["left"].text("cluster_id")
         ),
     };
-    console.report(&report, || start + &rest);
+    global.console().report(&report, || start + &rest);
 }
 
-/// Writes `DIR.resume.csv` for `holdfast item resume --from`.
-fn write_resume_file(dir: &Path, items: &[ItemName]) -> Result<PathBuf, CliError> {
+/// Returns the file for `holdfast item resume --from`.
+fn resume_text(items: &[ItemName]) -> String {
     let cell =
         |name: &str| quoted(&format!("{}{name}", if needs_apostrophe(name) { "'" } else { "" }));
     let rows = items.iter().map(|name| format!("{},{}\n", cell(&name.tenant), cell(&name.item)));
     let text: String = std::iter::once("tenant,item\n".to_owned()).chain(rows).collect();
     // Without a byte order mark, Excel assumes the system's code page.
-    let text = if text.is_ascii() { text } else { format!("\u{feff}{text}") };
-    let name = format!("{}.resume.csv", dir.file_name().unwrap_or_default().to_string_lossy());
-    let file = dir.with_file_name(&name);
-    write_durably(&RealDisk, dir.parent().unwrap_or(dir), &name, text.as_bytes())
-        .map_err(|error| CliError::file(&file, error))?;
-    Ok(file)
+    if text.is_ascii() { text } else { format!("\u{feff}{text}") }
 }

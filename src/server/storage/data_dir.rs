@@ -14,6 +14,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 pub use super::ballast::Ballast;
@@ -21,7 +22,7 @@ use crate::server::ledger::ShardId;
 
 /// The default size of the ballast, in bytes.
 pub const BALLAST_BYTES_DEFAULT: u64 = 64 << 20;
-pub(super) const LOCK_FILE: &str = "lock";
+pub(crate) const LOCK_FILE: &str = "lock";
 
 /// A failure to lock a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +53,13 @@ pub(super) fn holder_of(lock: File) -> String {
     if known { format!(" (pid {})", pid.trim()) } else { String::new() }
 }
 
+/// Creates a directory that only its owner can enter, because a node's data has every buyer and the
+/// cluster's secret. Missing parents get the usual mode, and an existing directory keeps its own.
+pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+    dir.parent().map(fs::create_dir_all).transpose()?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
+}
+
 /// An exclusive lock on a data directory, released on drop.
 #[derive(Debug)]
 pub struct DataDir {
@@ -61,7 +69,7 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Creates the directory if needed, and locks it.
+    /// Creates the directory with mode 0700 if needed, and locks it.
     ///
     /// # Errors
     ///
@@ -73,7 +81,7 @@ impl DataDir {
             let reason = "that is a file: name a directory in `node.data_dir`";
             return Err(failed(io::Error::new(io::ErrorKind::NotADirectory, reason)));
         }
-        fs::create_dir_all(&path).map_err(failed)?;
+        create_private_dir(&path).map_err(failed)?;
         let name = path.join(LOCK_FILE);
         let mut options = File::options();
         let options = options.read(true).write(true).create(true).truncate(false);

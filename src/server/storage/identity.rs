@@ -20,6 +20,8 @@ use crate::server::ledger::{NodeId, Settings, ShardId, UnixMs};
 
 /// The name of the identity file within the data directory.
 pub const IDENTITY_FILE: &str = "identity";
+/// Stands in for the identity while `restore` or `recover` writes the directory.
+pub(crate) const UNFINISHED_FILE: &str = "identity.unfinished";
 /// The envelope kind of an identity.
 const IDENTITY_KIND: u16 = 0x0313;
 /// The format of a data directory that this build reads and writes.
@@ -117,13 +119,26 @@ impl Identity {
     ///
     /// After [`IdentityError::Io`], either the old or the new file exists in full.
     pub fn replace(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
+        Ok(write_durably(disk, dir, IDENTITY_FILE, &self.sealed()?)?)
+    }
+
+    /// Turns the directory's [`UNFINISHED_FILE`] into this identity, atomically and durably.
+    pub(crate) fn finish(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
+        let file = disk.create(&dir.join(UNFINISHED_FILE))?;
+        file.write_at(0, &self.sealed()?)?;
+        file.sync_data()?;
+        disk.rename(&dir.join(UNFINISHED_FILE), &dir.join(IDENTITY_FILE))?;
+        Ok(disk.sync_dir(dir)?)
+    }
+
+    fn sealed(&self) -> Result<Vec<u8>, IdentityError> {
         let payload = codec::encode(self).map_err(IdentityError::Damaged)?;
         let sealed = codec::seal(IDENTITY_KIND, FORMAT, &payload);
         if sealed.len() as u64 > IDENTITY_BYTES_MAX {
             let reason = "the identity does not fit its file";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
         }
-        Ok(write_durably(disk, dir, IDENTITY_FILE, &sealed)?)
+        Ok(sealed)
     }
 
     /// Returns the origin that one shard's page databases must have.
@@ -135,6 +150,12 @@ impl Identity {
 /// Distinguishes an uninitialised directory from one that has lost its identity.
 fn missing(disk: &dyn Disk, dir: &Path) -> io::Result<IdentityError> {
     let names = if_exists(disk.list(dir))?.unwrap_or_default();
+    if names.iter().any(|name| name == UNFINISHED_FILE) {
+        return Err(io::Error::other(
+            "it is unfinished, because `holdfast restore` or `holdfast recover` was interrupted \
+             while it wrote this directory. Run that command again",
+        ));
+    }
     let is_data = |name: &String| {
         let holds_something = |dir: &Path| disk.list(dir).is_ok_and(|names| !names.is_empty());
         (name == "log" && holds_something(&dir.join(name))) || name.starts_with("shard-")

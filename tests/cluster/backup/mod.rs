@@ -1,5 +1,6 @@
 //! `holdfast backup` and `holdfast restore` on real nodes. The slow cases are in `drills/backup`.
 
+mod destination;
 mod files;
 
 use std::fs::{self, File};

@@ -6,6 +6,7 @@ use super::{DatabaseState, DirectoryKind, DirectoryScan, LogVerdict, ShardFacts}
 use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion};
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::storage::IdentityError;
+use crate::server::storage::identity::UNFINISHED_FILE;
 
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -158,6 +159,12 @@ impl DirectoryScan<'_> {
                 "run the version that wrote it, or a later one that reads it; \
                  docs/deploy/upgrade.md",
             ),
+            IdentityError::Io(_) if self.dir.join(UNFINISHED_FILE).exists() => Severity::Broken
+                .finding(
+                    "the directory is unfinished",
+                    "`holdfast restore` or `holdfast recover` was interrupted, so no node starts",
+                    "run that command again",
+                ),
             IdentityError::Exists | IdentityError::Io(_) => {
                 Severity::Broken.finding(error, "the file cannot be read", REPAIR)
             }

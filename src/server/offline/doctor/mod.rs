@@ -16,7 +16,7 @@ use crate::server::ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
 use crate::server::node::files;
 use crate::server::raft::StoredVote;
 use crate::server::routing::{MemberSpec, uuid_hex};
-use crate::server::storage::identity::{FORMAT, IDENTITY_FILE};
+use crate::server::storage::identity::{FORMAT, IDENTITY_FILE, UNFINISHED_FILE};
 use crate::server::storage::{
     DataDirError, Disk, Identity, IdentityError, LogError, ReadOnlyDir, ReadOnlyLog, ShardLogState,
 };
@@ -298,7 +298,9 @@ impl DirectoryScan<'_> {
 fn kind_of(names: &[String]) -> DirectoryKind {
     let is_shard = |name: &String| name.starts_with("shard-");
     let is_ours = |name: &String| KNOWN_FILES.contains(&name.as_str()) || is_shard(name);
-    let is_data = |name: &String| is_shard(name) || name == IDENTITY_FILE || name == "log";
+    let is_data = |name: &String| {
+        is_shard(name) || [IDENTITY_FILE, UNFINISHED_FILE, "log"].contains(&name.as_str())
+    };
     if names.iter().any(is_data) {
         DirectoryKind::Node
     } else if names.iter().all(|name| is_ours(name) || name == "lost+found") {

@@ -1,42 +1,22 @@
 //! Writes the data directory of a new cluster's only node.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use super::{RecoverError, refusal};
 use crate::server::config::NodeConfig;
 use crate::server::ledger::{LeaderId, Ledger, LogIndex, ShardId};
 use crate::server::node::running::member_of;
 use crate::server::node::{files, limits};
 use crate::server::raft::bootstrap_recovered;
 use crate::server::routing::MemberSpec;
+use crate::server::storage::data_dir::create_private_dir;
 use crate::server::storage::pages::SledPages;
 use crate::server::storage::{
     Checkpoints, Disk, Identity, LogPosition, NodeLog, PageWorker, RealDisk,
 };
 
-/// Refuses a path that cannot become the new data directory.
-pub(crate) fn require_empty(to: &Path) -> Result<(), RecoverError> {
-    let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
-    let first = to.exists().then(|| std::fs::read_dir(to)?.next().transpose());
-    let Some(entry) = first.transpose().map_err(failed)?.flatten() else { return Ok(()) };
-    // The new directory is renamed into place, which a mount point does not allow.
-    let (name, to) = (entry.file_name(), to.display());
-    Err(refusal(format!(
-        "{to} already exists and is not empty: it has {name:?}. Name a new directory, also on a \
-         fresh disk, such as {to}/data"
-    )))
-}
-
-/// Returns the path at which the directory is written before it gets its name.
-pub(super) fn staging_dir(to: &Path) -> PathBuf {
-    let mut name = to.file_name().unwrap_or_default().to_os_string();
-    name.push(".unfinished");
-    to.with_file_name(name)
-}
-
-/// Writes the directory of a node that alone has these ledgers.
+/// Writes everything but the identity for a node that alone has these ledgers.
 pub(super) async fn write_new(
     dir: &Path,
     identity: &Identity,
@@ -45,7 +25,7 @@ pub(super) async fn write_new(
     term: u64,
 ) -> io::Result<()> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    std::fs::create_dir_all(dir)?;
+    create_private_dir(&dir.join("log"))?;
     let options = limits::log_options(&NodeConfig::default());
     let log = NodeLog::create(Arc::clone(&disk), &dir.join("log"), identity.log_uuid, options)
         .map_err(io::Error::other)?;
@@ -53,7 +33,9 @@ pub(super) async fn write_new(
     let member = member_of(spec).ok_or_else(|| io::Error::other("a member without a log"))?;
     let leader = LeaderId { term, node: identity.node };
     for (shard, ledger) in (0..identity.settings.shards).map(ShardId).zip(ledgers) {
-        let store = SledPages::new(dir.join(format!("shard-{shard}"))).map_err(io::Error::other)?;
+        let pages = dir.join(format!("shard-{shard}"));
+        create_private_dir(&pages)?;
+        let store = SledPages::new(pages).map_err(io::Error::other)?;
         let origin = identity.origin(shard);
         let checkpoints = Checkpoints::open(Arc::new(store), origin, page_worker.clone()).await?;
         // The new membership entry follows all recovered entries.
@@ -65,6 +47,5 @@ pub(super) async fn write_new(
         checkpoints.settle().await?;
     }
     log.close().await?;
-    files::MEMBERS.write(disk.as_ref(), dir, &vec![spec.clone()])?;
-    identity.create(disk.as_ref(), dir).map_err(io::Error::other)
+    files::MEMBERS.write(disk.as_ref(), dir, &vec![spec.clone()])
 }

@@ -11,13 +11,15 @@
 //! the cases that an operator must decide.
 //!
 //! The only change to the old directories is a marker that keeps nodes from starting in them. The
-//! new directory appears atomically, after all old ones are marked.
+//! new directory becomes usable in one step, after all old ones are marked.
 
 mod access;
 mod addresses;
+mod destination;
 mod directory;
 mod links;
 mod majority;
+mod ownership;
 mod pause;
 mod plan;
 mod reconciliation;
@@ -35,8 +37,9 @@ use std::io;
 use std::path::{Path, PathBuf, absolute};
 
 pub(crate) use self::addresses::members_in;
-pub(crate) use self::directory::require_empty;
-use self::directory::{staging_dir, write_new};
+use self::destination::Destination;
+pub(crate) use self::destination::require_empty;
+use self::directory::write_new;
 pub use self::majority::Voters;
 pub use self::plan::{
     ItemWarning, RecoverOverrides, RecoveredCluster, RecoveredShard, RecoveryPlan,
@@ -55,7 +58,7 @@ use crate::server::node::files;
 use crate::server::offline::backup::BackupState;
 use crate::server::raft::StoredVote;
 use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
-use crate::server::storage::{DataDirError, Disk, Identity, RealDisk};
+use crate::server::storage::{DataDirError, Identity, RealDisk};
 
 /// The reason a recovery failed.
 #[derive(Debug, thiserror::Error)]
@@ -255,7 +258,7 @@ impl ClusterRecovery {
     }
 
     /// Writes the data directory of a new single-node cluster. The old directories are retired
-    /// before it appears, so two clusters never sell the same stock. Ledger time advances to
+    /// before a node can start in it, so two clusters never sell the same stock. Ledger time advances to
     /// `wall`, which makes the new hold ids differ from those of any other recovery.
     ///
     /// # Errors
@@ -264,11 +267,22 @@ impl ClusterRecovery {
     /// directories are already retired or a majority survives, unless [`RecoverOverrides`] allows
     /// it.
     pub async fn write(
-        mut self,
+        self,
         to: &Path,
         wall: &WallClock,
         overrides: RecoverOverrides,
     ) -> Result<RecoveredCluster, RecoverError> {
+        Ok(self.write_with(to, wall, overrides, None).await?.0)
+    }
+
+    /// As [`ClusterRecovery::write`], with the text of a resume file. Also returns that file's path.
+    pub(crate) async fn write_with(
+        mut self,
+        to: &Path,
+        wall: &WallClock,
+        overrides: RecoverOverrides,
+        resume_text: Option<&str>,
+    ) -> Result<(RecoveredCluster, Option<PathBuf>), RecoverError> {
         // A bare file name has no parent to sync.
         let to = &absolute(to).map_err(|error| refusal(format!("{}: {error}", to.display())))?;
         if !overrides.again {
@@ -282,8 +296,6 @@ impl ClusterRecovery {
             ));
         }
         let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
-        require_empty(to)?;
-        let staging_dir = staging_dir(to);
         let identity = Identity {
             cluster_id: rand::random(),
             node: self.node,
@@ -302,32 +314,28 @@ impl ClusterRecovery {
         }
         roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
         let mark = access::secure(&mut self.ledgers, self.old.access).map_err(refusal)?;
-        if staging_dir.exists() {
-            std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
-        }
-        let written =
-            write_new(&staging_dir, &identity, &spec, self.ledgers, self.old.term + 1).await;
-        if let Err(error) = written {
-            // Frees the space; the next attempt removes whatever remains.
-            let _ = std::fs::remove_dir_all(&staging_dir);
-            return Err(failed(error));
-        }
-        if mark != Default::default() {
-            files::ACCESS.write(&RealDisk, &staging_dir, &mark).map_err(failed)?;
-        }
+        let (mut destination, old) = (Destination::claim(to)?, self.old);
+        let written = async {
+            write_new(destination.path(), &identity, &spec, self.ledgers, old.term + 1).await?;
+            if mark != Default::default() {
+                files::ACCESS.write(&RealDisk, destination.path(), &mark)?;
+            }
+            let file = resume_text.map(|text| destination.write_resume_file(text)).transpose()?;
+            destination.settle().map(|()| file)
+        };
         let cluster_id = uuid_hex(&identity.cluster_id);
-        if let Err(error) = retirement::retire(&self.old.sources, &cluster_id, to) {
-            // A complete staging directory could be mistaken for the result.
-            std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
-            return Err(error);
-        }
-        if to.exists() {
-            std::fs::remove_dir(to).map_err(failed)?;
-        }
-        std::fs::rename(&staging_dir, to).map_err(failed)?;
-        RealDisk.sync_dir(to.parent().unwrap_or(Path::new("."))).map_err(failed)?;
-        retirement::mark_complete(&self.old.sources, &cluster_id, to);
-        Ok(RecoveredCluster { cluster_id, node: self.node, dir: to.display().to_string() })
+        let retire = |file| retirement::retire(&old.sources, &cluster_id, to).map(|()| file);
+        let resume_file = match written.await.map_err(failed).and_then(retire) {
+            Ok(file) => file,
+            Err(error) => {
+                destination.abandon();
+                return Err(error);
+            }
+        };
+        destination.commit(&identity).map_err(failed)?;
+        retirement::mark_complete(&old.sources, &cluster_id, to);
+        let dir = to.display().to_string();
+        Ok((RecoveredCluster { cluster_id, node: self.node, dir }, resume_file))
     }
 }
 

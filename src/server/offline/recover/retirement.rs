@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf, absolute};
 use serde::Serialize;
 
 use super::{RecoverError, SourceDirectory, refusal};
+use crate::server::storage::identity::IDENTITY_FILE;
 use crate::server::storage::read_only::RETIRED_FILE;
 use crate::server::storage::{RealDisk, write_durably};
 
@@ -51,7 +52,7 @@ impl RetiredDirectory {
     fn is_interrupted(&self, to: &Path) -> bool {
         let same =
             self.to.as_ref().is_some_and(|marked| absolute_path(marked) == absolute_path(to));
-        same && !self.made && !has_files(to)
+        same && !self.made && !to.join(IDENTITY_FILE).exists()
     }
 
     /// Describes the earlier recovery.
@@ -64,8 +65,8 @@ impl RetiredDirectory {
         };
         let to = to.display();
         let unsure = format!(
-            ". If that directory is missing, that run was interrupted: run the same command with \
-             --to {to}"
+            ". If that directory has no file `{IDENTITY_FILE}`, that run was interrupted: run the \
+             same command with --to {to}"
         );
         let unsure = if *made { "" } else { &unsure };
         format!("{dir} was given up before, for the new cluster {cluster} in {to}{unsure}")
@@ -94,7 +95,7 @@ pub(super) fn retire(
     cluster_id: &str,
     to: &Path,
 ) -> Result<(), RecoverError> {
-    let more = "If that is not there, `holdfast recover` was interrupted: run it again.";
+    let more = "If no node starts there, `holdfast recover` was interrupted: run it again.";
     for source in sources {
         let dir = source.visit.path();
         mark(dir, cluster_id, to, more).map_err(|error| {
@@ -125,8 +126,4 @@ fn mark(dir: &Path, cluster_id: &str, to: &Path, more: &str) -> std::io::Result<
 /// Returns a path that does not depend on the working directory.
 fn absolute_path(path: &Path) -> PathBuf {
     absolute(path).unwrap_or_else(|_| path.to_owned())
-}
-
-fn has_files(dir: &Path) -> bool {
-    std::fs::read_dir(dir).is_ok_and(|mut names| names.next().is_some())
 }

@@ -20,6 +20,7 @@ use std::fs::{self, File};
 use std::io;
 use std::mem::ManuallyDrop;
 use std::ops::Bound::{Excluded, Unbounded};
+use std::os::unix::fs::DirBuilderExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -179,7 +180,8 @@ impl PageStore for SledPages {
             let seal = self.sealed(turn)?;
             let from = self.existing(turn)?;
             let copy = PrivateCopy(self.temporary_path(COPY));
-            fs::create_dir(&copy.0)?;
+            // The scratch directory may be open to everybody.
+            fs::DirBuilder::new().mode(0o700).create(&copy.0)?;
             seal.compare(&from, Some(&copy.0))?;
             // The copy is verified. sled writes while opening, and panics if the disk is full.
             let or_full = |error| self.or_full(error);

@@ -1,0 +1,87 @@
+//! Gives new files to the user for whom their directory was prepared, and hides them from others.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::Path;
+
+use rustix::fs::{Mode, OFlags};
+
+/// The owner and the permissions of the files that are written into a directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Ownership {
+    /// `None` keeps the writer's, because only root can give a file away.
+    user: Option<u32>,
+    group: Option<u32>,
+    /// The mode of directories. Files get it without the bits for execution.
+    mode: u32,
+}
+
+impl Ownership {
+    pub(super) fn of(dir: &Path) -> io::Result<Ownership> {
+        let (dir, writer) = (fs::metadata(dir)?, rustix::process::geteuid().as_raw());
+        Ok(Ownership::choose(writer, (dir.uid(), dir.gid()), dir.mode()))
+    }
+
+    /// A service reaches a volume of root, or the files of another writer, only through its group.
+    fn choose(writer: u32, (user, group): (u32, u32), mode: u32) -> Ownership {
+        let (is_root, is_for_group) = (writer == 0, mode & 0o022 == 0o020);
+        let is_shared = is_for_group && (user == 0 || (!is_root && writer != user));
+        Ownership {
+            user: is_root.then_some(user),
+            group: (is_root || is_shared).then_some(group),
+            mode: if is_shared { 0o770 } else { 0o700 },
+        }
+    }
+
+    /// Applies the ownership to a file or a tree, and syncs all of it. Follows no link, and gives
+    /// a directory away only after its contents.
+    pub(super) fn hand_over(self, path: &Path) -> io::Result<()> {
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        let found = file.metadata()?;
+        if found.is_dir() {
+            fs::read_dir(path)?.try_for_each(|entry| self.hand_over(&entry?.path()))?;
+        }
+        // A directory keeps the bit by which its files inherit its group.
+        let mode =
+            if found.is_dir() { self.mode | found.mode() & 0o2000 } else { self.mode & 0o666 };
+        // A file system without permissions refuses, and so does an earlier node's lock file.
+        match file.set_permissions(Permissions::from_mode(mode)) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            changed => changed?,
+        }
+        let user = self.user.filter(|user| *user != found.uid());
+        let group = self.group.filter(|group| *group != found.gid());
+        if user.or(group).is_some() {
+            fchown(&file, user, group).map_err(|error| {
+                let advice = "Run the command as that user";
+                let what = format!("{} cannot be given to its directory's owner", path.display());
+                io::Error::new(error.kind(), format!("{what} ({error}). {advice}"))
+            })?;
+        }
+        file.sync_all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn group_gets_access_only_where_the_service_needs_it() {
+        for (writer, owner, mode, expected) in [
+            (0, 7, 0o700, (Some(7), Some(9), 0o700)),
+            (0, 7, 0o775, (Some(7), Some(9), 0o700)),
+            (0, 0, 0o2770, (Some(0), Some(9), 0o770)),
+            (0, 0, 0o1777, (Some(0), Some(9), 0o700)),
+            (7, 7, 0o775, (None, None, 0o700)),
+            (7, 0, 0o2775, (None, Some(9), 0o770)),
+            (8, 7, 0o770, (None, Some(9), 0o770)),
+        ] {
+            let Ownership { user, group, mode: chosen } =
+                Ownership::choose(writer, (owner, 9), mode);
+            assert_eq!((user, group, chosen), expected, "{writer} in {owner}'s {mode:o}");
+        }
+    }
+}
