@@ -8,7 +8,7 @@ use super::json::JsonFields;
 use super::output::format::{alert_text, listed};
 use super::output::{Console, cell, rows};
 use super::request::send;
-use super::{CliError, GlobalArgs};
+use super::{CliError, GlobalArgs, members};
 
 const ACCESS: &str = "/admin/v1/access";
 
@@ -49,6 +49,7 @@ impl AccessVerb {
         let (client, console) = (global.client()?, global.console());
         let (mode, done) = match self {
             AccessVerb::Status | AccessVerb::Require { dry_run: true } => {
+                let client = members::serving_only(&global).await.client()?;
                 show_status(console, &client.get(ACCESS).await?.body);
                 return Ok(());
             }

@@ -10,7 +10,7 @@ use super::item::includes::parts_of;
 use super::json::JsonFields;
 use super::output::{Console, cell};
 use super::serve::stop_signal;
-use super::{CliError, GlobalArgs};
+use super::{CliError, GlobalArgs, members};
 use crate::client::{CallError, Client, path_segment};
 use crate::server::ledger::events::{EventCursor, EventKinds};
 use crate::server::runtime::sleep;
@@ -76,6 +76,9 @@ impl EventsArgs {
     pub(super) async fn run(mut self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console, start) = (global.client()?, global.console(), self.after.clone());
         let wait_ms = if self.follow { WAIT_MS.min(global.timeout_ms / 2) } else { 0 };
+        if self.follow {
+            members::keep_current(&global, &client);
+        }
         let done = tokio::select! {
             biased;
             Ok(_) = stop_signal() => Ok(()),

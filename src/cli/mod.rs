@@ -22,6 +22,7 @@ mod latency;
 mod link;
 mod local_cluster;
 mod manual;
+mod members;
 mod node;
 mod output;
 mod parse;

@@ -401,7 +401,7 @@ pub(super) fn unavailable_shards(cluster: &Value) -> Vec<String> {
     cluster.list("shards").iter().filter_map(message).collect()
 }
 
-fn takes_part(cluster: &Value) -> bool {
+pub(super) fn takes_part(cluster: &Value) -> bool {
     cluster.has("cluster_id") && !cluster.has("stopped")
 }
 

@@ -59,6 +59,9 @@ impl BackupRun {
 
     pub(super) async fn write_directory(mut self, dir: &Path) -> Result<(), CliError> {
         let mut writer = BackupWriter::open(dir, self.job)?;
+        if self.job != BackupJob::Base {
+            self.nodes.learn_members();
+        }
         let done = tokio::select! {
             biased;
             Ok(_) = stop_signal() => None,

@@ -1,14 +1,17 @@
 //! Opens a backup's stream at one of the nodes, reads its frames, and reports stored files.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::Method;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::api::Timestamp;
 use crate::cli::output::escape_controls;
-use crate::cli::{CliError, GlobalArgs};
+use crate::cli::status::unknown_nodes::address_of;
+use crate::cli::{CliError, GlobalArgs, members};
 use crate::client::{CallError, Client, Download, Problem};
 use crate::server::backup::{BackupFrame, FrameDecoder};
 use crate::server::http::Route;
@@ -29,12 +32,12 @@ pub(super) struct StreamQuery {
     pub(super) follows: bool,
 }
 
-/// The nodes of `--url`, in the order in which they are tried.
+/// The nodes of `--url`, and the other members that a following job has learned.
 pub(super) struct BackupNodes {
     global: GlobalArgs,
-    urls: Vec<String>,
-    /// A client for each node.
-    clients: Vec<Client>,
+    members: Arc<Mutex<Vec<String>>>,
+    /// The nodes whose streams have broken, the most recent last.
+    avoided: Vec<String>,
 }
 
 /// The frames from one node.
@@ -48,21 +51,38 @@ pub(super) fn is_too_old(problem: &Problem) -> bool {
     problem.slug == "backup-gap" && problem.reason_code() == Some("too-old")
 }
 
+fn is_same_node(url: &str, other: &str) -> bool {
+    address_of(url.trim()).eq_ignore_ascii_case(address_of(other))
+}
+
 impl BackupNodes {
     pub(super) fn new(global: GlobalArgs) -> Result<BackupNodes, CliError> {
-        let clients = global.url.iter().map(|url| global.client_for(std::slice::from_ref(url)));
-        let clients = clients.collect::<Result<_, _>>()?;
-        Ok(BackupNodes { urls: global.url.clone(), global, clients })
+        global.client()?;
+        Ok(BackupNodes { global, members: Arc::default(), avoided: Vec::new() })
+    }
+
+    /// Follows the cluster's members from now on.
+    pub(super) fn learn_members(&self) {
+        let known = Arc::clone(&self.members);
+        members::watch(&self.global, move |urls| *known.lock() = urls.to_vec());
+    }
+
+    /// Returns the nodes in the order in which they are tried.
+    fn urls(&self) -> Vec<String> {
+        let mut urls = [self.global.url.as_slice(), &self.members.lock()].concat();
+        urls.sort_by_key(|url| self.avoided.iter().position(|node| is_same_node(url, node)));
+        urls
     }
 
     pub(super) fn count(&self) -> usize {
-        self.urls.len()
+        self.urls().len()
     }
 
     /// Tries the node of a stream last from now on.
     pub(super) fn avoid(&mut self, stream: &FrameStream) {
-        let node = &stream.download.node;
-        self.urls.sort_by_key(|url| url.trim().trim_end_matches('/').eq_ignore_ascii_case(node));
+        let (node, urls) = (&stream.download.node, self.urls());
+        self.avoided.retain(|it| it != node && urls.iter().any(|url| is_same_node(url, it)));
+        self.avoided.push(node.clone());
     }
 
     /// Opens a stream. Prefers a node that reaches the leader of every shard.
@@ -81,12 +101,13 @@ impl BackupNodes {
     }
 
     async fn download(&self, path: &str) -> Result<Download, CliError> {
-        let least_ms = ATTEMPT_MIN.as_millis() as u64 * self.urls.len() as u64;
+        let urls = self.urls();
+        let least_ms = ATTEMPT_MIN.as_millis() as u64 * urls.len() as u64;
         let global = self.global.with_timeout_ms(least_ms.max(self.global.timeout_ms / 2));
         let mut refusal = None;
         // Another node may keep more of its log, or run a newer build.
-        for first in 0..self.urls.len() {
-            match global.client_for(&self.urls[first..])?.download(path).await {
+        for first in 0..urls.len() {
+            match global.client_for(&urls[first..])?.download(path).await {
                 Err(CallError::Refused(problem)) if is_too_old(&problem) => {
                     refusal = Some(CliError::Refused(problem));
                 }
@@ -95,6 +116,12 @@ impl BackupNodes {
                     refusal.get_or_insert(CliError::Unavailable(cause.to_owned()));
                 }
                 Err(CallError::Unavailable(_)) if refusal.is_some() => break,
+                // An earlier node has accepted the token, so the remaining ones are empty.
+                Err(CallError::Refused(problem))
+                    if refusal.is_some() && problem.is_unknown_token() =>
+                {
+                    break;
+                }
                 result => return Ok(result?),
             }
         }
@@ -108,7 +135,8 @@ impl BackupNodes {
         from: UnixMs,
     ) -> impl Future<Output = bool> + Send + use<> {
         let body = json!({"cluster_id": uuid_hex(&cluster_id), "from": Timestamp(from.0)});
-        let clients = self.clients.clone();
+        let client = |url: &String| self.global.client_for(std::slice::from_ref(url)).ok();
+        let clients: Vec<Client> = self.urls().iter().filter_map(client).collect();
         async move {
             let (path, deadline) = (Route::NoteBackup.path(), now() + ATTEMPT_MIN / 2);
             let send =

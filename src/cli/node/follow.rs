@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::json::JsonFields;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, is_interactive, members, rows};
-use crate::cli::{CliError, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs, members};
 use crate::client::{CallError, Client, WAS_REMOVED};
 use crate::server::runtime::{now, sleep};
 
@@ -32,7 +32,7 @@ impl OperationWatcher {
     /// Discovers the other members while the nodes of `--url` still serve.
     pub(super) async fn find(global: &GlobalArgs) -> Result<OperationWatcher, CliError> {
         let client = |nodes: &[String]| global.impatient_client(nodes, UNREACHABLE_TIMEOUT);
-        let polled = client(&global.url)?;
+        let polled = client(&members::serving_only(global).await.url)?;
         let response = match polled.get("/admin/v1/cluster").await {
             Ok(response) => response.body,
             Err(error @ CallError::Unavailable(_)) => return Err(error.into()),

@@ -80,7 +80,7 @@ pub(in crate::cli) fn address_of(url: &str) -> &str {
     url.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/')
 }
 
-fn is_local(address: &str) -> bool {
+pub(in crate::cli) fn is_local(address: &str) -> bool {
     ["127.", "localhost:", "[::1]:"].iter().any(|local| address.starts_with(local))
 }
 

@@ -77,6 +77,8 @@ impl Principal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Denial {
     Unknown,
+    /// The node is empty or removed, so it cannot know the token.
+    NoReplica,
     Revoked,
     Suspended,
     Expired,

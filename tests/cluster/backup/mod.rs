@@ -2,6 +2,7 @@
 
 mod destination;
 mod files;
+mod members;
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -17,6 +17,8 @@ const HINTS_MAX: usize = 4_096;
 #[derive(Default)]
 pub(super) struct NodeAddresses {
     nodes: Vec<String>,
+    /// Further members, which follow `nodes` in the rotation.
+    spares: Mutex<Vec<String>>,
     turn: AtomicUsize,
     /// The `http` nodes that are known to accept plain requests.
     plain: Mutex<BTreeSet<String>>,
@@ -36,26 +38,37 @@ impl NodeAddresses {
     /// Returns the route's last known leader, or else the current node of the rotation.
     pub(super) fn first(&self, route: Option<&str>) -> String {
         let hint = route.and_then(|route| self.hints.lock().get(route).cloned());
-        hint.unwrap_or_else(|| {
-            self.nodes[self.turn.load(Ordering::Relaxed) % self.nodes.len()].clone()
-        })
+        hint.unwrap_or_else(|| self.at_turn(self.turn.load(Ordering::Relaxed)))
+    }
+
+    fn at_turn(&self, turn: usize) -> String {
+        let spares = self.spares.lock();
+        let at = turn % (self.nodes.len() + spares.len());
+        self.nodes.get(at).unwrap_or_else(|| &spares[at - self.nodes.len()]).clone()
     }
 
     /// Drops the hints for a failed node and returns the next node to try.
     pub(super) fn after_failure_of(&self, node: &str) -> String {
         self.hints.lock().retain(|_, hinted| hinted != node);
         let turn = self.turn.load(Ordering::Relaxed);
-        let mut next = turn % self.nodes.len();
-        if self.nodes[next] == node {
-            next = (next + 1) % self.nodes.len();
-            self.turn.store(next, Ordering::Relaxed);
+        let current = self.at_turn(turn);
+        if current != node {
+            return current;
         }
-        self.nodes[next].clone()
+        let next = (turn + 1) % (self.nodes.len() + self.spares.lock().len());
+        self.turn.store(next, Ordering::Relaxed);
+        self.at_turn(next)
     }
 
-    /// Returns whether `nodes` contains every configured node.
+    /// Returns whether `nodes` contains every node of the rotation.
     pub(super) fn are_all_in(&self, nodes: &BTreeSet<String>) -> bool {
-        self.nodes.iter().all(|node| nodes.contains(node))
+        self.nodes.iter().chain(&*self.spares.lock()).all(|node| nodes.contains(node))
+    }
+
+    /// Replaces the members that follow the configured nodes in the rotation.
+    pub(super) fn set_spares(&self, urls: &[String]) {
+        let urls = urls.iter().filter_map(|url| self.learned_url(url));
+        *self.spares.lock() = urls.filter(|url| !self.nodes.contains(url)).collect();
     }
 
     pub(super) fn mixes_schemes(&self) -> bool {

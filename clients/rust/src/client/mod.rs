@@ -287,6 +287,12 @@ impl Client {
         Ok(())
     }
 
+    /// Names the members to try after the configured nodes, in place of those named before.
+    #[doc(hidden)]
+    pub fn set_spare_nodes(&self, urls: &[String]) {
+        self.shared.addresses.set_spares(urls);
+    }
+
     /// Reads one resource from any node; `path` begins with `/`. The `wait_ms` of a read of events
     /// is added to the timeouts.
     ///

@@ -103,6 +103,12 @@ impl Problem {
         self.reason_code() == Some(REASON_LOADING) || self.detail.contains("is loading its data")
     }
 
+    /// Returns whether the node does not know the token, rather than knows it to be invalid.
+    #[doc(hidden)]
+    pub fn is_unknown_token(&self) -> bool {
+        self.slug == "unauthenticated" && self.reason_code() == Some("unknown")
+    }
+
     /// Returns whether a 429 names a limit that another node would apply too.
     pub(super) fn limits_every_node(&self) -> bool {
         self.slug == "too-many-requests"

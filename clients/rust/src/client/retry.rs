@@ -61,6 +61,17 @@ struct RetryState {
     reached: bool,
     /// The nodes that cannot serve the request before its deadline.
     ruled_out: BTreeSet<String>,
+    /// The nodes at which an attempt has failed.
+    tried: BTreeSet<String>,
+    unknown_token: Option<UnknownToken>,
+}
+
+/// A node's answer that it does not know the token.
+struct UnknownToken {
+    node: String,
+    problem: Box<Problem>,
+    /// Whether the node serves a cluster. An empty or removed one knows no stored token at all.
+    is_serving: bool,
 }
 
 impl RetryState {
@@ -68,6 +79,9 @@ impl RetryState {
         let RetryState { mut last, problem, unanswered, .. } = self;
         if last.is_empty() {
             last.push_str("the deadline left no time for an attempt");
+        }
+        if let Some(UnknownToken { node, .. }) = self.unknown_token {
+            last.push_str(&format!("; {node} does not know the token"));
         }
         let error = if unanswered && request.method != Method::GET {
             CallError::Unknown { key: request.key.clone(), last }
@@ -99,6 +113,7 @@ enum AttemptFailure {
     Unreachable(String),
     /// The address belongs to a removed node or a peer port, or its TLS settings do not match.
     WrongEndpoint(String),
+    UnknownToken(UnknownToken),
 }
 
 impl Client {
@@ -148,7 +163,12 @@ impl Client {
                 }
                 Attempt::Failed(failure) => failure,
             };
-            let Some(pause) = self.record(&mut state, failure, &node, until) else { break };
+            let pause = self.record(&mut state, failure, &node, until);
+            if let Some(refusal) = self.refusal_of_token(&mut state, &node) {
+                let result = Err(CallError::Refused(refusal));
+                return RetryOutcome { result, unanswered: state.unanswered, problem: None };
+            }
+            let Some(pause) = pause else { break };
             let is_unreachable = !state.reached && now() - started >= config.unreachable_within;
             if is_unreachable || (state.unanswered && request.at_most_once) {
                 break;
@@ -196,6 +216,14 @@ impl Client {
                 return Some(Duration::from_secs(wait_s.unwrap_or(0)).min(pause_max));
             }
             AttemptFailure::WrongEndpoint(reason) => state.last = reason,
+            AttemptFailure::UnknownToken(answer) => {
+                if state.last.is_empty() {
+                    state.last.push_str("no other node has answered");
+                }
+                if answer.is_serving || state.unknown_token.is_none() {
+                    state.unknown_token = Some(answer);
+                }
+            }
             AttemptFailure::Limited(problem) => {
                 let wait = Duration::from_secs(problem.retry_after_s.unwrap_or(0));
                 let is_everywhere = problem.limits_every_node();
@@ -212,6 +240,26 @@ impl Client {
         }
         state.ruled_out.insert(node.to_owned());
         (!self.shared.addresses.are_all_in(&state.ruled_out)).then_some(Duration::ZERO)
+    }
+
+    /// Notes a failed attempt at `node`. Returns the refusal of an unknown token once no node can
+    /// accept it, or once all were asked and one that serves has refused it.
+    fn refusal_of_token(&self, state: &mut RetryState, node: &str) -> Option<Problem> {
+        if !self.shared.credentials.asks_every_node {
+            return None;
+        }
+        state.tried.insert(node.to_owned());
+        let answer = state.unknown_token.as_ref()?;
+        let asked = if answer.is_serving { &state.tried } else { &state.ruled_out };
+        self.shared.addresses.are_all_in(asked).then(|| (*answer.problem).clone())
+    }
+
+    /// Asks a node that does not know the token whether it serves, unless there is no other.
+    async fn weigh(&self, problem: Problem, node: &str, until: Instant) -> UnknownToken {
+        let is_alone = self.shared.addresses.are_all_in(&BTreeSet::from([node.to_owned()]));
+        let ask = || self.shared.transport.send(Outgoing::get(node, "/readyz"), until);
+        let is_serving = is_alone || ask().await.is_ok_and(|answer| answer.status.is_success());
+        UnknownToken { node: node.to_owned(), problem: Box::new(problem), is_serving }
     }
 
     async fn wait(&self, pause: Duration, until: Instant) {
@@ -246,7 +294,17 @@ impl Client {
             },
         };
         Attempt::Failed(match result {
-            Ok(answer) => return self.classify(request, node, answer),
+            Ok(answer) => match self.classify(request, node, answer) {
+                Attempt::Done(Err(CallError::Refused(problem)))
+                    if self.shared.credentials.asks_every_node && problem.is_unknown_token() =>
+                {
+                    let answer = Box::pin(self.weigh(problem, node, deadline.attempt));
+                    AttemptFailure::UnknownToken(answer.await)
+                }
+                attempt @ (Attempt::Done(_) | Attempt::Redirect(_) | Attempt::Failed(_)) => {
+                    return attempt;
+                }
+            },
             Err(Failure::NotSent(reason)) if reason.contains(TLS_REJECTED) => {
                 AttemptFailure::WrongEndpoint(format!("{node}: {reason}"))
             }

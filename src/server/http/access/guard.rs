@@ -96,8 +96,15 @@ impl HttpState {
         // An empty or removed node knows no stored token. A service should try another node; an
         // operator means this one, and needs its operator token.
         let redirect = |denial| {
-            let is_service = call.parts.uri.path().starts_with("/v1/");
-            if is_service && self.access.lacks_replica() { Denial::Stale } else { denial }
+            if !self.access.lacks_replica() {
+                denial
+            } else if call.parts.uri.path().starts_with("/v1/") {
+                Denial::Stale
+            } else if denial == Denial::Unknown {
+                Denial::NoReplica
+            } else {
+                denial
+            }
         };
         let mut has_foreign = false;
         // A proxy may add credentials of its own.

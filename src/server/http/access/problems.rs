@@ -66,6 +66,11 @@ impl From<Denial> for HttpError {
                 "The token is not known here. An operator token works only on the nodes that read \
                  its file.",
             ),
+            Denial::NoReplica => (
+                "unknown",
+                "The token is not known here: this node is empty or was removed. Ask another node \
+                 of the cluster, or send this node's operator token.",
+            ),
             Denial::Revoked => ("revoked", "The token was revoked. Ask an operator for a new one."),
             Denial::Expired => ("expired", "The token has expired. Ask an operator for a new one."),
             Denial::Suspended => (
