@@ -1,6 +1,7 @@
 //! `holdfast item`: creates, changes and inspects items.
 
 mod adjustments;
+mod barcodes;
 mod create;
 mod draw;
 mod export;
@@ -294,7 +295,7 @@ impl ItemVerb {
             ItemVerb::List => return show::list(&client, console).await,
             ItemVerb::Import(import) => return import.run(&client, console).await,
             ItemVerb::Export(export) => return export.run(&client, console).await,
-            ItemVerb::Adjust(adjust) => adjust.run(&client).await?,
+            ItemVerb::Adjust(adjust) => adjust.run(&client, console).await?,
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,
             ItemVerb::Draw(draw) => return draw.run(&client, console).await,
             ItemVerb::Pause(named) => named.post(&client, "/pause").await?,

@@ -29,7 +29,7 @@ fn sheet_with(url: &str, counts: &[&str]) -> String {
 }
 
 /// Sells units and ships them.
-fn ship(url: &str, item: &str, quantity: u64) {
+pub(crate) fn ship(url: &str, item: &str, quantity: u64) {
     let hold = run(url, &format!("hold place {item} --quantity {quantity}"), 0);
     let id = hold["id"].as_str().expect("an id");
     run(url, &format!("hold confirm {id}"), 0);
@@ -141,11 +141,11 @@ fn shops_file_is_counted_only_with_earlier_figures_or_an_explicit_statement() {
     assert!(cause(&count(&[], 2)).contains("sold a second time"));
     let report = count(&["--figures-from", &before], 1);
     assert_eq!([&report["counted"], &report["refused"], &report["skipped"]], [2, 1, 1]);
-    assert_eq!(stock(&url, "mug/berlin")["on_hand"], 68);
+    assert_eq!(stock(&url, "mug/berlin")["on_hand"], 65);
     assert_eq!(count(&["--figures-from", &before], 1)["already_counted"], 2);
     let report = count(&["--nothing-moved"], 0);
     assert_eq!([&report["counted"], &report["unchanged"]], [2, 1]);
-    assert_eq!(stock(&url, "mug/berlin")["on_hand"], 70);
+    assert_eq!(stock(&url, "mug/berlin")["on_hand"], 67);
     let both = import(&url, &["--count", "--nothing-moved"], export(&url), 2);
     assert!(cause(&both).contains("Leave the flag out"), "{both}");
 }

@@ -25,7 +25,7 @@ pub(crate) fn import(url: &str, flags: &[&str], file: impl AsRef<[u8]>, code: i3
     serde_json::from_slice(&output.stdout).expect("stdout is one JSON object")
 }
 
-fn export(url: &str, delimiter: &str) -> String {
+pub(crate) fn export(url: &str, delimiter: &str) -> String {
     let output = holdfast(url, &format!("item export --delimiter {delimiter}"));
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("UTF-8")

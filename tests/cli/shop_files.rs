@@ -31,7 +31,7 @@ pub(crate) fn suggestions(refusal: &Value) -> Vec<Vec<String>> {
 }
 
 /// Returns each item as `name=total`.
-fn totals(url: &str) -> String {
+pub(crate) fn totals(url: &str) -> String {
     let list = run(url, "item list", 0);
     let items = list["items"].as_array().expect("a list").iter();
     let items = items.map(|it| format!("{}={}", it["item"].as_str().expect("a name"), it["total"]));
@@ -56,9 +56,14 @@ fn import_as_suggested(file: &str, layout: &str) -> (String, Value) {
 #[test]
 fn each_sample_is_imported_with_the_flags_that_its_refusal_suggests() {
     for (name, layout, items, skipped) in [
-        ("shopify-products", "Shopify", "00123=70 SHIRT-M=0 SHIRT-S=12", json!([4, 5, 7, 8])),
+        (
+            "shopify-products",
+            "Shopify",
+            "00123=70 SHIRT-L=0 SHIRT-M=0 SHIRT-S=12",
+            json!([5, 7, 8]),
+        ),
         ("shopify-inventory", "Shopify", "mug/berlin=67 mug/leeds=8 poster/berlin=15", json!([5])),
-        ("woocommerce", "WooCommerce", "cap=31 hoodie-s=9", json!([2, 4, 5, 7])),
+        ("woocommerce", "WooCommerce", "cap=31 hoodie-m=0 hoodie-s=9", json!([2, 5, 7])),
         (
             "square",
             "Square",

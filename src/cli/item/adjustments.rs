@@ -5,6 +5,7 @@ use clap::{ArgGroup, Args};
 use http::Method;
 use serde_json::{Value, json};
 
+use super::barcodes::note_barcode;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
@@ -56,8 +57,12 @@ pub(in crate::cli) struct AdjustArgs {
 }
 
 impl AdjustArgs {
-    pub(super) async fn run(self, client: &Client) -> Result<Value, CliError> {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<Value, CliError> {
         self.check_shelf()?;
+        note_barcode("--delta", self.delta, console);
+        note_barcode("--set-total", self.set_total.map(u64::cast_signed), console);
+        note_barcode("--on-hand", self.on_hand, console);
+        note_barcode("--allowance", self.allowance, console);
         let AdjustArgs { on_hand, shipped, allowance, .. } = self;
         let AdjustArgs { item, delta, region, set_total, if_match, reason, key, .. } = self;
         let body = without_nulls(json!({

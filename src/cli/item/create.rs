@@ -7,6 +7,7 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value, json};
 
+use super::barcodes::note_barcode;
 use super::includes::parts_of;
 use super::rules::RuleArgs;
 use super::{find, layout};
@@ -57,6 +58,7 @@ pub(in crate::cli) struct CreateArgs {
 
 impl CreateArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<Value, CliError> {
+        note_barcode("--total", Some(self.total.cast_signed()), console);
         let regions: Map<String, Value> = self.region.into_iter().collect_tree();
         let mut body = Map::new();
         body.insert("total".to_owned(), json!(self.total));

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value};
 
 use super::sheet::cells::{Delimiter, needs_apostrophe, quoted};
-use super::sheet::columns::{COLUMNS, STOCK_COLUMNS, with_buckets};
+use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
 use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
@@ -44,7 +44,7 @@ impl ExportArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let (header, rows) = match self.count {
             true => (COUNT_HEADER.to_vec(), Box::pin(read_count_rows(client, console)).await?),
-            false => (header(), read_rows(client, console).await?),
+            false => with_header(Box::pin(read_rows(client, console)).await?),
         };
         let text = match console.is_json() {
             true => to_json(&header, rows),
@@ -61,22 +61,29 @@ impl ExportArgs {
     }
 }
 
-/// Returns the columns in the order of a row's cells.
-fn header() -> Vec<&'static str> {
+/// Returns the columns and the rows, without [`DETAIL_COLUMNS`] if no item has a value in them.
+fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>) {
     let rules = COLUMNS[1..].iter().map(|column| column.name);
-    ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules).collect()
+    let mut header: Vec<_> =
+        ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules).collect();
+    if rows.iter().any(|row| !row[header.len()..].iter().all(Value::is_null)) {
+        header.extend(DETAIL_COLUMNS);
+    }
+    rows.iter_mut().for_each(|row| row.truncate(header.len()));
+    (header, rows)
 }
 
 async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
     let bar = progress::bar(0, "items");
     let (mut items, mut has_regions, mut has_settings) = (Vec::new(), false, false);
-    let mut bundles = 0;
+    let (mut bundles, mut stopped) = (0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
         let item = with_buckets(item.clone());
         has_regions |= !item.has("buckets") || item["default_region"] != "default";
         has_settings |= item.has("waiting") || item.has("draw");
         bundles += usize::from(item.has("includes"));
+        stopped += usize::from(item["state"] != "open");
         let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
         items.push((item.text("item").to_owned(), rules));
         bar.inc_length(1);
@@ -100,6 +107,12 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     }
     if has_settings {
         console.message("note: waiting lists and draws are not exported");
+    }
+    if stopped > 0 {
+        console.message(&format!(
+            "note: the list does not show that an item is paused or closed (such items: \
+             {stopped}). An import elsewhere puts their units on sale"
+        ));
     }
     if bundles > 0 {
         console.message(&format!(
@@ -127,15 +140,22 @@ async fn read_row(
     let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
     let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
     let first = [Value::from(item), stock["total"].clone()];
-    Ok(Some((first.into_iter().chain(figures).chain(rules).collect(), stock.has("named_units"))))
+    let details = DETAIL_COLUMNS.map(|name| match name {
+        "shipped" if !stock.has("on_hand") => Value::Null,
+        "earmarked" if stock[name] == 0 => Value::Null,
+        _ => stock[name].clone(),
+    });
+    let row = first.into_iter().chain(figures).chain(rules).chain(details).collect();
+    Ok(Some((row, stock.has("named_units"))))
 }
 
 /// Reads the rows of a count sheet. An item that was never counted has no `on_hand`.
 async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
     let spinner = progress::spinner("listing the items");
-    let (mut items, mut left_out) = (Vec::new(), 0);
+    let (mut items, mut left_out, mut bundles) = (Vec::new(), 0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
+        bundles += usize::from(item.has("includes"));
         match item["layout"].list("buckets").len() {
             1 => items.push((item.text("item").to_owned(), item.count("revision"))),
             _ => left_out += 1,
@@ -159,6 +179,13 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
             Some(_) => left_out += 1,
             None => {}
         }
+    }
+    if bundles > 0 {
+        console.message(&format!(
+            "note: the count of a bundle limits only the bundle (bundles: {bundles}). Count the \
+             units of its parts in their own rows, also those that are packed. If a bundle has no \
+             stock of its own, delete its row"
+        ));
     }
     if left_out > 0 {
         console.message(&format!(

@@ -5,6 +5,7 @@
 
 mod count;
 mod figures;
+mod largest;
 mod row;
 
 use std::cell::RefCell;
@@ -27,13 +28,14 @@ use crate::cli::output::{Console, escape_controls, progress};
 use crate::cli::request::repeatable;
 use crate::client::Client;
 use count::CountArgs;
+use largest::LargestChanges;
 use row::{FieldChange, RowOutcome};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ImportArgs {
     /// The CSV file, or - for stdin: at most 128 MiB and 1,000,000 rows.
     file: PathBuf,
-    /// Check the file and compare it with the cluster without changing anything.
+    /// Check the file, compare it with the cluster and show the largest changes. Change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Change items that differ. An empty cell restores a rule's default; rules without a column
@@ -72,6 +74,8 @@ struct ImportReport<'a> {
     notes: Vec<String>,
     /// The rows that were updated, differ, or were refused or skipped.
     rows: Vec<ReportedRow<'a, RowOutcome>>,
+    #[serde(skip_serializing_if = "LargestChanges::is_empty")]
+    largest_changes: LargestChanges<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     exit_code: u8,
@@ -171,6 +175,10 @@ impl<'a> ImportRun<'a> {
 impl<'a> ImportReport<'a> {
     fn add(&mut self, row: &'a SheetRow, outcome: RowOutcome) {
         self.remaining -= 1;
+        if let Some((from, to)) = outcome.totals(row).filter(|_| self.dry_run) {
+            let (from, to) = (from.cast_signed(), to.cast_signed());
+            self.largest_changes.add(row.number, &row.item, "total", (from, to));
+        }
         match outcome {
             RowOutcome::Created => self.created += 1,
             RowOutcome::Unchanged => self.unchanged += 1,
@@ -210,13 +218,15 @@ impl<'a> ImportReport<'a> {
             };
             row.print(verb, &detail, console);
         }
+        self.largest_changes.print(console);
         let ImportReport { created, updated, unchanged, different, refused, .. } = self;
         console.line(&format!(
             "{created} {create}, {updated} {update}, {unchanged} unchanged, {different} \
              different, {refused} refused{}",
             if_any(self.skipped, "skipped")
         ));
-        let notes = if self.rows.is_empty() { 0 } else { self.notes.len() };
+        let is_short = self.rows.is_empty() && self.largest_changes.is_empty();
+        let notes = if is_short { 0 } else { self.notes.len() };
         print_ending(notes, self.dry_run, self.remaining, console);
     }
 }

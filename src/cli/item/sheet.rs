@@ -4,13 +4,17 @@
 pub(in crate::cli) mod cells;
 pub(super) mod columns;
 pub(super) mod count;
+mod decimals;
 pub(super) mod encoding;
 mod entries;
 mod header;
 pub(super) mod list;
 pub(super) mod mapping;
 mod money;
+mod quantity;
+mod remarks;
 mod shops;
+mod signs;
 pub(in crate::cli) mod table;
 
 use std::fmt;
@@ -22,6 +26,7 @@ use serde_json::json;
 
 use crate::cli::CliError;
 use crate::cli::json::read_bounded;
+use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, escape_controls, progress};
 
 /// The largest file, in bytes.
@@ -179,6 +184,11 @@ fn letters(at: usize) -> String {
     let mut name = if at < 26 { String::new() } else { letters(at / 26 - 1) };
     name.extend(('A'..='Z').nth(at % 26));
     name
+}
+
+/// Quotes text from a header for a shell, on one line.
+fn shell_word(text: &str) -> String {
+    shell_quote(&text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 struct CsvRecord<'a> {

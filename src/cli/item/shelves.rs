@@ -26,6 +26,7 @@ pub(super) struct ShelfReading {
     pub(super) allowance: i64,
     pub(super) shipped: u64,
     pub(super) revision: u64,
+    pub(super) total: u64,
     pub(super) held: u64,
     /// Units that are sold and not shipped.
     pub(super) unshipped: u64,
@@ -47,6 +48,7 @@ impl ShelfReading {
             allowance: stock["allowance"].as_i64().unwrap_or_default(),
             shipped,
             revision,
+            total: stock.count("total"),
             held: stock.count("held"),
             unshipped: stock.count("sold").saturating_sub(shipped),
             is_countable: !stock.has("named_units") && stock.list("buckets").len() <= 1,

@@ -48,6 +48,10 @@ impl StockArgs {
         let mut columns = vec!["item", "state", "available", "held", "sold", "total"];
         let optional = ["on_request", "shipped", "on_hand", "allowance", "short", "revision"];
         columns.extend(present(&items, &optional));
+        // These figures explain an `available` below the total less the held and sold units.
+        let is_used = |name: &&str| items.iter().any(|item| item.count(name) > 0);
+        columns.extend(["earmarked", "in_transit", "waiting"].into_iter().filter(is_used));
+        columns.extend(present(&items, &["limited_by"]));
         console.data(&json!({"items": items}), || rows(&items, &columns));
         for item in &items {
             seen.remove(item.text("item"));

@@ -19,6 +19,7 @@ use crate::cli::item::concurrency;
 use crate::cli::item::sheet::count::{CountBasis, CountRow, add_figures, read_count};
 use crate::cli::item::shelves::{self, ShelfReading};
 use crate::cli::json::without_nulls;
+use crate::cli::link::regions::links_of;
 use crate::cli::output::{Console, progress};
 use crate::cli::request::{item_path, repeatable};
 use crate::client::{CallError, Client};
@@ -129,6 +130,11 @@ impl CountRun<'_> {
             };
             let (CountBasis { shipped, revision }, outcome) = match self.plan(row, figures) {
                 Ok(write) if !options.dry_run => write,
+                // Only a dry run asks first: the ledger refuses the write.
+                Ok(_) if links_of(client, &row.item).await?.is_some() => {
+                    let reason = "an item that is linked to another cluster cannot be counted";
+                    return Ok(CountOutcome::Refused { reason: reason.to_owned() });
+                }
                 Ok((_, outcome)) | Err(outcome) => return Ok(outcome),
             };
             let body = without_nulls(json!({
@@ -207,7 +213,11 @@ impl CountRun<'_> {
                 let promised = item.held.saturating_add(item.unshipped);
                 let short = promised.saturating_sub_signed(on_hand);
                 let earlier_sales = if item.on_hand.is_none() { item.unshipped } else { 0 };
-                Ok((basis, CountOutcome::Counted { changes, shipped_since, short, earlier_sales }))
+                let assumed = item.total.saturating_sub(item.shipped).cast_signed();
+                Ok((
+                    basis,
+                    CountOutcome::Counted { changes, shipped_since, short, earlier_sales, assumed },
+                ))
             }
         }
     }

@@ -28,6 +28,14 @@ pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {
             total.saturating_sub(held + sold)
         ));
     }
+    if let [Some(on_hand), allowance, _] = row.shelf {
+        notes.push(format!(
+            "has {on_hand} on hand and an allowance of {}, but a new item has no shelf: it sells \
+             its total of {total} as ordinary units. To restore both, use `holdfast item adjust` \
+             with --on-hand and --allowance",
+            allowance.unwrap_or(0)
+        ));
+    }
     notes
 }
 
@@ -41,9 +49,18 @@ pub(super) async fn of_item(
     let total = row.total().unwrap_or(current);
     let sold = row.stock[2].unwrap_or(0);
     let mut notes = Vec::new();
-    if disagreement(row, total, &Value::Null).is_some() || (total >= current && sold > 0) {
+    // A spread item is never tracked, and reading its stock would need all its shards.
+    let may_change_shelf = total != current && item["layout"].list("buckets").len() == 1;
+    if disagreement(row, total, &Value::Null).is_some()
+        || (total >= current && sold > 0)
+        || may_change_shelf
+        || row.shelf[..2].iter().any(Option::is_some)
+    {
         let live = find(client, &availability_path(&row.item)).await?.unwrap_or_default();
-        notes.extend(disagreement(row, total, &live));
+        // A bundle's parts may allow less than its own figures do.
+        let is_limited = item.has("includes") && sum(row, &live).is_some_and(|sum| sum <= total);
+        notes.extend(disagreement(row, total, &live).filter(|_| !is_limited));
+        notes.extend(effect_on_kind(row, total, &live));
         if total >= current && sold > live.count("sold") && live.count("short") == 0 {
             notes.push(format!(
                 "has {sold} sold, but the item has sold {}. With a total of {total}, the \
@@ -56,6 +73,30 @@ pub(super) async fn of_item(
         notes.extend(staleness(client, row, total, current).await?);
     }
     Ok(notes)
+}
+
+/// Returns a note if the kind of item gives a row's figures another effect than they seem to have.
+fn effect_on_kind(row: &SheetRow, total: u64, live: &Value) -> Option<String> {
+    let change = total.cast_signed() - live.count("total").cast_signed();
+    match live["on_hand"].as_i64() {
+        // Other tracked items refuse a new total.
+        Some(on_hand) if change != 0 && live["allowance"] == 0 && live.count("short") == 0 => {
+            Some(format!(
+                "is tracked, so a total of {total} takes its on_hand from {on_hand} to {}. To \
+                 enter the units on the shelf, use `holdfast item export --count`",
+                on_hand + change
+            ))
+        }
+        None if row.shelf[..2].iter().any(Option::is_some) => Some(
+            "was never counted, and a stock list does not import `on_hand` and `allowance`: use \
+             `holdfast item export --count`"
+                .to_owned(),
+        ),
+        Some(_) | None => live["limited_by"].as_str().filter(|_| change > 0).map(|part| {
+            let available = live.count("available");
+            format!("is a bundle, and its part {part:?} allows {available}, whatever the total")
+        }),
+    }
 }
 
 /// Adds up the row's figures if it has `available`. `live` supplies those that it lacks.

@@ -21,7 +21,10 @@ use crate::server::planted::{Fault, planted};
 /// The most attempts at a row whose item changes concurrently or whose write gets no response.
 const ATTEMPTS_MAX: usize = 3;
 const LINKED: &str = "it is linked to another cluster, and a new total would replace the units \
-                      that were moved: leave the cell empty";
+                      that were moved: use `holdfast item adjust --delta`, or delete the column \
+                      `total` to change only rules";
+const SHELF_ADVICE: &str = "use `holdfast item adjust` with --allowance or --delta, or a count \
+                            (`holdfast item export --count`)";
 
 #[derive(Serialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]
@@ -32,6 +35,22 @@ pub(super) enum RowOutcome {
     Different { changes: Vec<FieldChange> },
     Refused { reason: String },
     Skipped { reason: String },
+}
+
+impl RowOutcome {
+    /// Returns the total before and after the row, if the row changes it.
+    pub(super) fn totals(&self, row: &SheetRow) -> Option<(u64, u64)> {
+        let from = match self {
+            RowOutcome::Created => 0,
+            RowOutcome::Updated { changes } | RowOutcome::Different { changes } => {
+                changes.iter().find(|change| change.field == "total")?.from.as_u64()?
+            }
+            RowOutcome::Unchanged | RowOutcome::Refused { .. } | RowOutcome::Skipped { .. } => {
+                return None;
+            }
+        };
+        Some((from, row.total()?))
+    }
 }
 
 #[derive(Serialize)]
@@ -112,6 +131,9 @@ async fn plan(
     if current.is_null() {
         return Ok((RowOutcome::Created, wanted));
     }
+    if let Some(reason) = shelf_conflict(client, row).await? {
+        return refuse(reason);
+    }
     let fields = row.cells.iter().map(|(column, _)| FieldChange {
         field: column.name,
         from: column.read(&current),
@@ -128,6 +150,26 @@ async fn plan(
         Some(reason) => refuse(reason),
         None => Ok((RowOutcome::Updated { changes }, wanted)),
     }
+}
+
+/// Returns the reason to refuse a row whose shelf is not its tracked item's. Shipments do not
+/// change the figures that are compared.
+async fn shelf_conflict(client: &Client, row: &SheetRow) -> Result<Option<String>, CallError> {
+    let ([Some(on_hand), allowance, shipped], Some(_)) = (row.shelf, row.total()) else {
+        return Ok(None);
+    };
+    let stock = find(client, &availability_path(&row.item)).await?.unwrap_or_default();
+    let figure = |name| stock[name].as_i64().unwrap_or(0);
+    let listed = (on_hand + shipped.unwrap_or(0), allowance.unwrap_or(0));
+    let present = (figure("on_hand") + figure("shipped"), figure("allowance"));
+    Ok((stock.has("on_hand") && listed != present).then(|| {
+        format!(
+            "its on_hand is {} and its allowance {}, so the row was edited or is old. A stock \
+             list changes neither: {SHELF_ADVICE}. To change only rules, delete the column `total`",
+            figure("on_hand"),
+            figure("allowance")
+        )
+    }))
 }
 
 /// Returns the reason why an update cannot succeed, so that a dry run shows it too.
@@ -148,11 +190,24 @@ async fn obstacle(
         return Ok(None);
     }
     let stock = find(client, &availability_path(current.text("item"))).await?.unwrap_or_default();
+    if stock.has("named_units") {
+        return Ok(Some(
+            "its sections set its total: use `holdfast item sections` or `holdfast unit block`"
+                .into(),
+        ));
+    }
     if has_excess(&stock) {
         return Ok(Some(format!(
             "its total of {from} includes units that its last count did not find, and a new total \
              would undo that count: use `holdfast item import --count` or `holdfast item adjust \
              --delta`"
+        )));
+    }
+    if let Some(allowance) = stock["allowance"].as_i64().filter(|units| *units != 0) {
+        return Ok(Some(format!(
+            "its total of {from} includes an allowance of {allowance}, beside {} on the shelf, and \
+             a new total would rewrite the shelf: {SHELF_ADVICE}",
+            stock["on_hand"]
         )));
     }
     let (held, sold) = (stock.count("held"), stock.count("sold"));

@@ -155,7 +155,7 @@ fn whole_number(text: &str) -> Result<Option<u64>, String> {
         if is_first_group(before) && is_group(after) {
             return Err(format!(
                 "is ambiguous: `{mark}` separates thousands in some countries and decimals in \
-                 others. Write a whole number without it, such as {before}{after}"
+                 others. Write the whole number that is meant, without `{mark}` and decimals"
             ));
         }
         if is_digits(after) && after.bytes().all(|digit| digit == b'0') {
@@ -180,11 +180,11 @@ fn expand(text: &str) -> Option<String> {
     rest.bytes().all(|digit| digit == b'0').then(|| format!("{whole}{digits}"))
 }
 
-fn is_first_group(text: &str) -> bool {
+pub(super) fn is_first_group(text: &str) -> bool {
     is_digits(text) && text.len() <= 3 && !text.starts_with('0')
 }
 
-fn is_group(text: &str) -> bool {
+pub(super) fn is_group(text: &str) -> bool {
     is_digits(text) && text.len() == 3
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::cells;
+use super::table::TableRow;
 use crate::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
 use crate::cli::json::JsonFields;
 use crate::server::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
@@ -12,6 +13,10 @@ use crate::server::ledger::HoldRules;
 
 /// The columns that an export adds. An import only compares them.
 pub(in crate::cli) const STOCK_COLUMNS: [&str; 3] = ["available", "held", "sold"];
+/// The columns that an export ends with if they explain some item's `available`. An import compares
+/// the first three.
+pub(in crate::cli) const DETAIL_COLUMNS: [&str; 5] =
+    ["on_hand", "allowance", "shipped", "earmarked", "limited_by"];
 /// The most shards of a cluster, and therefore the most buckets of a region.
 const BUCKETS_MAX: u64 = 64;
 
@@ -52,13 +57,16 @@ const fn column(parent: Option<&'static str>, name: &'static str, kind: CellKind
 }
 
 impl SheetColumn {
-    /// Converts a cell to the JSON of its field.
-    pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
+    /// Converts a row's cell to the JSON of its field.
+    pub(super) fn parse(&self, row: &TableRow<'_>) -> Result<Value, String> {
+        let text = row.cell(self.name).unwrap_or_default();
         if text.is_empty() {
             return Ok(Value::Null);
         }
         Ok(match self.kind {
-            CellKind::Number(least, most) => cells::number(text, least, most)?.into(),
+            CellKind::Number(least, most) => {
+                cells::number(&row.number_text(self.name)?, least, most)?.into()
+            }
             CellKind::Flag => cells::flag(text)?.into(),
             CellKind::Time => Timestamp::read(text)?.to_string().into(),
             CellKind::Metadata => metadata(text)?,

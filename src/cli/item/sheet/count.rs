@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use super::cells;
-use super::entries::{StockEntry, read_entries};
+use super::entries::{QuantityRow, StockEntry, read_entries};
 use super::header::SheetHeader;
 use super::mapping::MappingArgs;
 use super::table::{TableFormat, TableRow, read_table};
@@ -37,6 +37,12 @@ pub(in crate::cli) struct CountRow {
     pub(in crate::cli) basis: Option<CountBasis>,
 }
 
+impl QuantityRow for CountRow {
+    fn set_quantity(&mut self, units: i64) {
+        self.on_hand = units;
+    }
+}
+
 /// An item's figures from before the stock-take.
 #[derive(Clone, Copy)]
 pub(in crate::cli) struct CountBasis {
@@ -47,7 +53,8 @@ pub(in crate::cli) struct CountBasis {
 impl CountBasis {
     fn read(row: &TableRow<'_>) -> Result<CountBasis, SheetError> {
         let figure = |field| {
-            cells::number(row.cell(field).unwrap_or_default(), 0, UNITS_MAX).map_err(|rule| {
+            let text = row.number_text(field);
+            text.and_then(|text| cells::number(&text, 0, UNITS_MAX)).map_err(|rule| {
                 row.error(field, &format!("{rule}, as `item export --count` wrote it"))
             })
         };
@@ -74,8 +81,9 @@ pub(in crate::cli) fn read_count(
         read_entries(&header, options, SheetKind::Count, notes, |entry, row, errors| {
             let StockEntry { item, quantity } = entry;
             let allowance = row.cell("allowance").filter(|cell| !cell.is_empty());
-            let allowance = allowance.and_then(|cell| {
-                cells::signed(cell).map_err(|rule| errors.push(row.error("allowance", &rule))).ok()
+            let allowance = allowance.and_then(|_| {
+                let units = row.number_text("allowance").and_then(|text| cells::signed(&text));
+                units.map_err(|rule| errors.push(row.error("allowance", &rule))).ok()
             });
             let basis = basis_flag.is_none().then(|| CountBasis::read(row));
             let basis = basis.and_then(|basis| basis.map_err(|error| errors.push(error)).ok());

@@ -7,10 +7,14 @@ use std::collections::HashMap;
 
 use super::cells::{self, excerpt};
 use super::header::SheetHeader;
-use super::mapping::MappingArgs;
-use super::shops::Placeholders;
+use super::mapping::{MappingArgs, RepeatedNames};
+use super::quantity::{PREFERRED, QuantityColumns, QuantityGap, SUBTRACTED};
+use super::remarks::{Remark, Remarks};
+use super::signs::{OffSale, Placeholders};
 use super::table::{TableRow, read_rows};
 use super::{ParsedRows, SheetError, SheetKind, SkippedRow, letters};
+use crate::api::UNITS_MAX;
+use crate::cli::item::barcodes::is_like_barcode;
 use crate::cli::output::format::counted;
 use crate::server::http::NameRule;
 
@@ -21,14 +25,35 @@ pub(super) struct StockEntry {
     pub(super) quantity: Option<i64>,
 }
 
+/// A finished row, whose quantity a later row with its name may change.
+pub(super) trait QuantityRow {
+    fn set_quantity(&mut self, units: i64);
+}
+
+/// The first row with a name.
+struct FirstRow {
+    number: usize,
+    /// Its position among the rows that are returned.
+    index: usize,
+    /// The quantity of all rows with the name so far.
+    units: Option<i64>,
+    /// With `--repeated`: the other cells that are read, on which the rows must agree.
+    others: Vec<String>,
+}
+
 struct EntryReader<'a> {
     header: &'a SheetHeader<'a>,
     options: &'a MappingArgs,
     kind: SheetKind,
+    /// `None` in a file that changes only rules.
+    columns: Option<QuantityColumns>,
     placeholders: Placeholders,
-    /// The row of each name.
-    seen: HashMap<String, usize>,
+    off_sale: OffSale,
+    seen: HashMap<String, FirstRow>,
+    /// The number of entries so far.
+    entries: usize,
     skipped: Vec<SkippedRow>,
+    remarks: Remarks,
     /// The note for the first name that lost an apostrophe.
     apostrophe: Option<String>,
     /// The note for the first name that lacks a part.
@@ -36,24 +61,30 @@ struct EntryReader<'a> {
 }
 
 /// Reads the rows below a header. `complete` reads a row's other columns, and may add errors.
-pub(super) fn read_entries<T>(
+pub(super) fn read_entries<T: QuantityRow>(
     header: &SheetHeader<'_>,
     options: &MappingArgs,
     kind: SheetKind,
     notes: &mut Vec<String>,
     mut complete: impl FnMut(StockEntry, &TableRow<'_>, &mut Vec<SheetError>) -> T,
 ) -> ParsedRows<T> {
+    let columns = QuantityColumns::named(header, kind.quantity());
+    let quantity = columns.as_ref().map_or("", |columns| header.record.cell(columns.base));
     let mut reader = EntryReader {
         header,
         options,
         kind,
-        placeholders: Placeholders::of(header, kind),
+        columns,
+        placeholders: Placeholders::of(&header.record, quantity),
+        off_sale: OffSale::of(header, quantity),
         seen: HashMap::new(),
+        entries: 0,
         skipped: Vec::new(),
+        remarks: Remarks::default(),
         apostrophe: None,
         empty_part: None,
     };
-    let rows =
+    let mut rows =
         read_rows(header, |row, errors| Some(complete(reader.read(row, errors)?, row, errors)))?;
     // A wrong column must not pass for a successful import.
     if let ([], [SkippedRow { number, reason, .. }, ..]) = (&rows[..], &reader.skipped[..]) {
@@ -63,58 +94,100 @@ pub(super) fn read_entries<T>(
         );
         return Err(SheetError::new(None, message).into());
     }
+    for (item, FirstRow { number, index, units, .. }) in &reader.seen {
+        let Some(units) = *units else { continue };
+        let is_debt = units < 0 && kind == SheetKind::List;
+        if is_debt {
+            reader.remarks.add(Remark::NegativeAsZero, *number, item, units);
+        }
+        rows[*index].set_quantity(if is_debt { 0 } else { units });
+    }
     notes.extend(rows.is_empty().then(|| "the file has no rows below its header".to_owned()));
     notes.extend([reader.apostrophe, reader.empty_part].into_iter().flatten());
+    notes.extend(header.notes_on_thousands());
+    notes.extend(reader.columns.iter().flat_map(|columns| columns.notes_on_unread(header)));
+    notes.extend(reader.remarks.into_notes());
     Ok((rows, reader.skipped))
 }
 
 impl EntryReader<'_> {
     /// Returns `None` for a row that needs no further checks.
     fn read(&mut self, row: &TableRow<'_>, errors: &mut Vec<SheetError>) -> Option<StockEntry> {
-        let field = self.kind.quantity();
         let (name, quantity) = (self.name(row), self.quantity(row));
         let gap = match &quantity {
-            Err(rule) => Some((field, rule.as_str())),
-            Ok(_) => (row.cell("item") == Some("")).then_some(("item", "is empty")),
+            Err((at, rule)) => Some((self.kind.quantity(), *at, rule.as_str())),
+            Ok(_) => {
+                let at = self.header.position("item").filter(|at| row.record.cell(*at).is_empty());
+                at.map(|at| ("item", at, "is empty"))
+            }
         };
-        if let Some((field, rule)) = gap {
+        if let Some((field, at, rule)) = gap {
+            let cell = Some(row.record.cell(at)).filter(|cell| !cell.is_empty()).map(excerpt);
             if self.options.skip_invalid {
-                let cell = row.cell(field).filter(|cell| !cell.is_empty());
-                let cell = cell.map(|cell| excerpt(cell) + " ").unwrap_or_default();
-                let (item, reason) = (name.unwrap_or_default(), format!("{field} {cell}{rule}"));
+                let cell = cell.map(|cell| cell + " ").unwrap_or_default();
+                let column = match self.header.position(field) == Some(at) {
+                    true => field,
+                    false => self.header.record.cell(at),
+                };
+                let (item, reason) = (name.unwrap_or_default(), format!("{column} {cell}{rule}"));
                 self.skipped.push(SkippedRow { number: row.number(), item, reason });
                 return None;
             }
-            let mut error = SheetError { is_skippable: true, ..row.error(field, rule) };
-            if field == "total" && row.cell(field) == Some("") && !self.options.has_columns() {
-                error.message += ". Fill it in, or delete the column to change only rules";
+            let mut message = format!("{} {rule}", cell.as_deref().unwrap_or("the cell"));
+            if field == "total" && cell.is_none() && !self.options.has_columns() {
+                message += ". Fill it in, or delete the column to change only rules";
             }
-            errors.push(error);
+            let error = SheetError::in_cell(row.number(), at, Some(field), message);
+            errors.push(SheetError { is_skippable: true, ..error });
             // A shop repeats a name in rows without a quantity, or leaves it out.
             if field == "item" || self.options.has_columns() {
                 return None;
             }
         }
-        let item = name.and_then(|item| self.claim(item, row)).map_err(|error| errors.push(error));
-        Some(StockEntry { item: item.unwrap_or_default(), quantity: quantity.ok().flatten() })
+        let item = name.map_err(|error| errors.push(error)).ok();
+        let quantity = quantity.ok().flatten();
+        let quantity = quantity.map(|units| self.review(row, item.as_deref().unwrap_or(""), units));
+        match item.as_ref().map(|item| self.claim(item, quantity, row)) {
+            Some(Ok(false)) => return None,
+            Some(Err(error)) => errors.push(error),
+            Some(Ok(true)) | None => {}
+        }
+        self.entries += 1;
+        Some(StockEntry { item: item.unwrap_or_default(), quantity })
     }
 
-    /// Reads the quantity. An error is a sentence without its subject.
-    fn quantity(&self, row: &TableRow<'_>) -> Result<Option<i64>, String> {
-        let Some(cell) = row.cell(self.kind.quantity()) else { return Ok(None) };
-        if cell.is_empty() {
-            return Err("is empty".to_owned());
+    fn quantity(&self, row: &TableRow<'_>) -> Result<Option<i64>, QuantityGap> {
+        let Some(columns) = &self.columns else { return Ok(None) };
+        let at = columns.source(&row.record);
+        if row.record.cell(at).contains(char::is_numeric) {
+            self.placeholders.check(&row.record).map_err(|rule| (at, rule))?;
         }
-        if !cell.contains(char::is_numeric) {
-            return Err("is not a number".to_owned());
+        let units = columns.read(self.header, &row.record, at)?;
+        // With `--repeated`, to skip a negative row would raise the quantity of its name.
+        let MappingArgs { negative_as_zero, repeated, .. } = self.options;
+        if units >= 0 || self.kind == SheetKind::Count || *negative_as_zero || repeated.is_some() {
+            return Ok(Some(units));
         }
-        self.placeholders.check(&row.record)?;
-        match cells::signed(cell)? {
-            ..0 if self.kind == SheetKind::List => Err("is negative, but a total is a whole \
-                 number from 0. Write 0; only a count (--count) can be negative"
-                .to_owned()),
-            units => Ok(Some(units)),
+        let less = if columns.subtracted.is_empty() { "" } else { "less the subtracted units " };
+        let rule = "is negative, but a total is a whole number from 0. Add --negative-as-zero to \
+                    import it with nothing on sale";
+        Err((at, format!("{less}{rule}")))
+    }
+
+    /// Records what is remarkable about a row's quantity, and returns the units to import.
+    fn review(&mut self, row: &TableRow<'_>, item: &str, units: i64) -> i64 {
+        let allowance = self.header.position("allowance");
+        let allowance = allowance.and_then(|at| self.header.units(&row.record, at).ok());
+        for units in allowance.into_iter().chain([units]).filter(|it| is_like_barcode(*it)) {
+            self.remarks.add(Remark::Barcode, row.number(), item, units);
         }
+        if units <= 0 || !self.off_sale.has(&row.record) {
+            return units;
+        }
+        let is_zero = self.options.off_sale_as_zero;
+        let remark = if is_zero { Remark::OffSaleAsZero } else { Remark::OffSale };
+        self.remarks.add(remark, row.number(), item, units);
+        if is_zero { 0 } else { units }
     }
 
     /// Joins the columns of `item` and the suffix.
@@ -151,18 +224,47 @@ impl EntryReader<'_> {
         stored.map_err(|rule| name_error(row, &name, rule))
     }
 
-    /// Refuses a name that an earlier row has.
-    fn claim(&mut self, item: String, row: &TableRow<'_>) -> Result<String, SheetError> {
-        let first = *self.seen.entry(item.clone()).or_insert(row.number());
-        if first == row.number() {
-            return Ok(item);
+    /// Returns whether a row is the first with its name. A later row is refused or joined.
+    fn claim(
+        &mut self,
+        item: &str,
+        units: Option<i64>,
+        row: &TableRow<'_>,
+    ) -> Result<bool, SheetError> {
+        let (number, index, repeated) = (row.number(), self.entries, self.options.repeated);
+        let merged = ["item", self.kind.quantity(), PREFERRED, SUBTRACTED];
+        let columns = self.header.columns.iter();
+        let others = columns.filter(|(_, field)| repeated.is_some() && !merged.contains(field));
+        let others = others.map(|(at, _)| row.record.cell(*at).to_owned()).collect();
+        let Some(first) = self.seen.get_mut(item) else {
+            self.seen.insert(item.to_owned(), FirstRow { number, index, units, others });
+            return Ok(true);
+        };
+        let refuse = |why: &str| {
+            Err(name_error(row, item, &format!("is already in row {}{why}", first.number)))
+        };
+        let joined = match (repeated, first.units.zip(units)) {
+            (Some(_), _) if first.others != others => {
+                return refuse(", and --repeated joins only rows whose other values are equal");
+            }
+            (Some(RepeatedNames::Lowest), Some((one, other))) => one.min(other),
+            (Some(RepeatedNames::Sum), Some((one, other))) => one.saturating_add(other),
+            (Some(_), None) => return Ok(false),
+            (None, None) => return refuse(""),
+            (None, Some(_)) => {
+                return refuse(
+                    ". If the rows are locations or variants, join that column to the name with \
+                     another --column item=HEADER. If they are one item, add --repeated lowest, \
+                     or --repeated sum if each row has its own units",
+                );
+            }
+        };
+        if joined.unsigned_abs() > UNITS_MAX {
+            return refuse(&format!(", and the rows have more than {UNITS_MAX} units"));
         }
-        let mut rule = format!("is already in row {first}");
-        if self.options.has_columns() {
-            rule += ". If the rows are locations or variants, join that column to the name with \
-                     another --column item=HEADER";
-        }
-        Err(name_error(row, &item, &rule))
+        first.units = Some(joined);
+        self.remarks.add(Remark::Repeated, number, item, joined);
+        Ok(false)
     }
 }
 

@@ -1,8 +1,11 @@
 //! Finds the header of a CSV file and its delimiter, and records which columns are read.
 
+use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 
-use super::cells::excerpt;
+use super::cells::{self, excerpt};
+use super::decimals::{ColumnSpelling, DecimalMark};
 use super::{CsvRecord, SheetError, is_named, records};
 
 /// The header must be among this many first rows.
@@ -16,6 +19,10 @@ pub(super) struct SheetHeader<'a> {
     delimiter: u8,
     /// The position and field of each column that is read. Several columns may make up `item`.
     pub(super) columns: Vec<(usize, &'static str)>,
+    /// The value of `--decimal-mark`.
+    pub(super) decimal_mark: Option<DecimalMark>,
+    /// Examined when the first ambiguous number is met.
+    spellings: OnceCell<Vec<ColumnSpelling>>,
 }
 
 impl<'a> SheetHeader<'a> {
@@ -27,7 +34,8 @@ impl<'a> SheetHeader<'a> {
         let candidates = delimiters(first_line(text)).filter_map(|delimiter| {
             let mut first = records(text, delimiter).take(HEADER_ROW_MAX);
             let record = first.find(|it| it.source.len() <= HEADER_BYTES_MAX && is_header(it))?;
-            Some(SheetHeader { text, record, delimiter, columns: Vec::new() })
+            let (columns, spellings) = (Vec::new(), OnceCell::new());
+            Some(SheetHeader { text, record, delimiter, columns, decimal_mark: None, spellings })
         });
         candidates.min_by_key(|it| (it.record.number, Reverse(it.record.cells.len())))
     }
@@ -72,6 +80,35 @@ impl<'a> SheetHeader<'a> {
         let CsvRecord { number, cells, .. } = &self.record;
         records(self.text, self.delimiter)
             .filter(move |row| row.number > *number && (cells.len() == 1 || row.cells != *cells))
+    }
+
+    /// Returns a cell with a number in a spelling that is not ambiguous. An error is a sentence
+    /// without its subject.
+    pub(super) fn number_text<'r>(
+        &self,
+        row: &'r CsvRecord<'_>,
+        at: usize,
+    ) -> Result<Cow<'r, str>, String> {
+        let cell = row.cell(at);
+        let Some(mark) = DecimalMark::in_doubt(cell) else { return Ok(cell.into()) };
+        let examine = || ColumnSpelling::of_columns(self.record.cells.len(), self.rows());
+        self.spellings.get_or_init(examine)[at].settle(cell, mark, self.decimal_mark).map(Cow::from)
+    }
+
+    /// Reads a cell as units, which may be negative. An error is a sentence without its subject.
+    pub(super) fn units(&self, row: &CsvRecord<'_>, at: usize) -> Result<i64, String> {
+        match row.cell(at) {
+            "" => Err("is empty".to_owned()),
+            cell if !cell.contains(char::is_numeric) => Err("is not a number".to_owned()),
+            _ => cells::signed(&self.number_text(row, at)?),
+        }
+    }
+
+    /// Returns a note for each column of numbers that was found to separate thousands.
+    pub(super) fn notes_on_thousands(&self) -> Vec<String> {
+        let spellings = self.spellings.get().filter(|_| self.decimal_mark.is_none());
+        let numeric = self.columns.iter().filter(|(_, field)| *field != "item");
+        numeric.filter_map(|&(at, _)| spellings?[at].note(at)).collect()
     }
 
     pub(super) fn check_shape(&self, record: &CsvRecord<'_>) -> Result<(), SheetError> {

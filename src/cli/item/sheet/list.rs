@@ -4,13 +4,13 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::cells::{self, excerpt};
-use super::columns::{self, COLUMNS, STOCK_COLUMNS, SheetColumn};
-use super::entries::{StockEntry, read_entries};
+use super::cells::excerpt;
+use super::columns::{self, COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, SheetColumn};
+use super::entries::{QuantityRow, StockEntry, read_entries};
+use super::header::SheetHeader;
 use super::mapping::MappingArgs;
 use super::table::TableRow;
 use super::{CsvRecord, Sheet, SheetError, SheetKind, letters, money, read_sheet};
-use crate::api::UNITS_MAX;
 use crate::cli::CliError;
 use crate::cli::output::Console;
 
@@ -23,6 +23,16 @@ pub(in crate::cli) struct SheetRow {
     pub(in crate::cli) cells: Vec<(&'static SheetColumn, Value)>,
     /// The figures of [`STOCK_COLUMNS`] that the row has. They are compared, never imported.
     pub(in crate::cli) stock: [Option<u64>; 3],
+    /// An export's `on_hand`, `allowance` and `shipped`. They are compared, never imported.
+    pub(in crate::cli) shelf: [Option<i64>; 3],
+}
+
+impl QuantityRow for SheetRow {
+    fn set_quantity(&mut self, units: i64) {
+        for (_, value) in self.cells.iter_mut().filter(|(column, _)| column.name == "total") {
+            *value = units.into();
+        }
+    }
 }
 
 impl SheetRow {
@@ -47,16 +57,20 @@ pub(in crate::cli) fn read_list(
         let header = map.header(text, notes)?;
         let stock = STOCK_COLUMNS
             .map(|name| header.record.position(name).filter(|_| !options.has_columns()));
+        let details = DETAIL_COLUMNS.map(|name| header.record.position(name));
+        let is_export = !options.has_columns() && details.iter().all(Option::is_some);
+        let shelf = std::array::from_fn(|at| details[at].filter(|_| is_export));
         if !options.names("total") {
-            money::check(&header, |record| read_stock(stock, record, &mut None), notes)?;
+            money::check(&header, |record| read_figures(&header, stock, record, &mut None), notes)?;
         }
         let column_of = |field: &str| COLUMNS.iter().find(|column| column.name == field);
         let read: Vec<_> = header.columns.iter().filter_map(|(_, it)| column_of(it)).collect();
         let mut unread = None;
         let rows = read_entries(&header, options, SheetKind::List, notes, |entry, row, errors| {
             let cells = read_cells(&read, &entry, row, errors);
-            let stock = read_stock(stock, &row.record, &mut unread);
-            SheetRow { number: row.number(), item: entry.item, cells, stock }
+            let stock = read_figures(&header, stock, &row.record, &mut unread);
+            let shelf = read_figures(&header, shelf, &row.record, &mut unread);
+            SheetRow { number: row.number(), item: entry.item, cells, stock, shelf }
         });
         notes.extend(unread);
         rows
@@ -74,7 +88,7 @@ fn read_cells(
     for &column in read {
         let value = match column.name {
             "total" => Ok(entry.quantity.into()),
-            rule => column.parse(row.cell(rule).unwrap_or_default()),
+            _ => column.parse(row),
         };
         match value {
             Ok(value) => cells.push((column, value)),
@@ -88,14 +102,15 @@ fn read_cells(
 }
 
 /// Reads a row's stock figures. `unread` gets a note for the first cell that is no number.
-fn read_stock(
+fn read_figures<T: TryFrom<i64>>(
+    header: &SheetHeader<'_>,
     positions: [Option<usize>; 3],
     record: &CsvRecord<'_>,
     unread: &mut Option<String>,
-) -> [Option<u64>; 3] {
+) -> [Option<T>; 3] {
     positions.map(|at| {
         let at = at.filter(|at| !record.cell(*at).is_empty())?;
-        let figure = cells::number(record.cell(at), 0, UNITS_MAX).ok();
+        let figure = header.units(record, at).ok().and_then(|units| T::try_from(units).ok());
         if figure.is_none() && unread.is_none() {
             *unread = Some(format!(
                 "row {}, column {}: {} is ignored, like all of this column. Only `total` sets the \

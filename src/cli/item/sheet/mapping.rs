@@ -3,11 +3,13 @@
 //! A file with `--column` is a shop's own. Its other columns mean what the shop means by them, so
 //! none is read merely because it has the name of a rule.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::cells::excerpt;
-use super::columns::STOCK_COLUMNS;
+use super::columns::{DETAIL_COLUMNS, STOCK_COLUMNS};
+use super::decimals::DecimalMark;
 use super::header::SheetHeader;
+use super::quantity::{PREFERRED, SUBTRACTED, SUBTRACTED_MAX};
 use super::{CsvRecord, SheetError, SheetKind, is_named, letters, money, shops};
 use crate::cli::CliError;
 use crate::cli::output::format::listed;
@@ -24,6 +26,25 @@ pub(in crate::cli) struct MappingArgs {
     /// to 8 columns for `item` are joined with `/`, as in mug/berlin.
     #[arg(long = "column", value_name = "FIELD=HEADER", value_parser = ColumnFlag::parse)]
     columns: Vec<ColumnFlag>,
+    /// Read the quantity from this column in the rows that fill it, such as 'On hand (new)'.
+    #[arg(long, value_name = "HEADER")]
+    prefer: Option<String>,
+    /// Take this column's units off the quantity, such as reserved or damaged ones. Up to 8 times.
+    #[arg(long, value_name = "HEADER")]
+    subtract: Vec<String>,
+    /// Read a negative total as 0. A count keeps a negative quantity.
+    #[arg(long)]
+    pub(super) negative_as_zero: bool,
+    /// Read the quantity as 0 where a shop's export marks the product as a draft, archived,
+    /// disabled or out of stock.
+    #[arg(long)]
+    pub(super) off_sale_as_zero: bool,
+    /// Make one item of the rows that have the same name. A negative total is then read as 0.
+    #[arg(long, value_enum, value_name = "QUANTITY")]
+    pub(super) repeated: Option<RepeatedNames>,
+    /// The decimal mark of numbers such as 19.000, if their column does not show it.
+    #[arg(long, value_enum, value_name = "MARK")]
+    decimal_mark: Option<DecimalMark>,
     /// Append TEXT to every name, such as /berlin for the stock of one location.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(super) item_suffix: Option<String>,
@@ -33,7 +54,16 @@ pub(in crate::cli) struct MappingArgs {
     pub(super) skip_invalid: bool,
 }
 
-/// One `--column`.
+/// The quantity of a name that has several rows.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(super) enum RepeatedNames {
+    /// The lowest of the rows: they may describe the same units.
+    Lowest,
+    /// The sum of the rows: each has its own units, as bins and batches do.
+    Sum,
+}
+
+/// One `--column`, `--prefer` or `--subtract`.
 #[derive(Debug, Clone)]
 struct ColumnFlag {
     field: &'static str,
@@ -70,6 +100,9 @@ pub(super) struct ColumnMap {
     kind: SheetKind,
     /// Empty for a file with Holdfast's own names.
     flags: Vec<ColumnFlag>,
+    /// The columns that replace or lower the quantity.
+    corrections: Vec<ColumnFlag>,
+    decimal_mark: Option<DecimalMark>,
 }
 
 impl MappingArgs {
@@ -117,7 +150,16 @@ impl MappingArgs {
                 }
             }
         }
-        Ok(ColumnMap { kind, flags })
+        if self.subtract.len() > SUBTRACTED_MAX {
+            let message = format!("--subtract can be given {SUBTRACTED_MAX} times at most");
+            return Err(CliError::Usage(message));
+        }
+        let preferred = self.prefer.iter().map(|header| (PREFERRED, header));
+        let corrections = preferred
+            .chain(self.subtract.iter().map(|header| (SUBTRACTED, header)))
+            .map(|(field, header)| ColumnFlag { field, header: header.trim().to_owned() })
+            .collect();
+        Ok(ColumnMap { kind, flags, corrections, decimal_mark: self.decimal_mark })
     }
 }
 
@@ -143,8 +185,10 @@ impl ColumnMap {
         });
         let mut header = found.ok_or_else(|| self.explain(text))?;
         header.check_shape(&header.record)?;
+        header.decimal_mark = self.decimal_mark;
         if self.flags.is_empty() {
             header.bind_by_name(&fields)?;
+            self.bind_corrections(&mut header)?;
             note_unknown_columns(&header, self.kind, notes)?;
             return Ok(header);
         }
@@ -155,6 +199,7 @@ impl ColumnMap {
                 [] => unreachable!("the header has every flag's column"),
             }
         }
+        self.bind_corrections(&mut header)?;
         for (at, cell) in header.unread() {
             let mut unused = fields.iter().filter(|field| header.position(field).is_none());
             if let Some(field) = unused.find(|field| is_named(cell, field)) {
@@ -167,6 +212,29 @@ impl ColumnMap {
             }
         }
         Ok(header)
+    }
+
+    fn bind_corrections(&self, header: &mut SheetHeader<'_>) -> Result<(), SheetError> {
+        let quantity = self.kind.quantity();
+        for flag in &self.corrections {
+            let mistake = match flag.positions(&header.record)[..] {
+                [] => "names no column of the header".to_owned(),
+                [at] if header.columns.iter().any(|(read, _)| *read == at) => {
+                    "names a column that is already read".to_owned()
+                }
+                [_] if header.position(quantity).is_none() => {
+                    format!("needs a column `{quantity}`")
+                }
+                [at] => {
+                    header.columns.push((at, flag.field));
+                    continue;
+                }
+                [.., last] => return Err(header.named_twice(last)),
+            };
+            let message = format!("--{} {} {mistake}", flag.field, excerpt(&flag.header));
+            return Err(SheetError::new(Some(header.record.number), message));
+        }
+        Ok(())
     }
 
     /// Says why no row is the header, and which flags would read the file.
@@ -218,8 +286,11 @@ fn note_unknown_columns(
     kind: SheetKind,
     notes: &mut Vec<String>,
 ) -> Result<(), SheetError> {
+    // Outside an export, a column such as `on_hand` may stand for `total`.
+    let is_export = DETAIL_COLUMNS.iter().all(|name| header.record.position(name).is_some());
+    let compared = STOCK_COLUMNS.iter().chain(DETAIL_COLUMNS.iter().filter(|_| is_export));
     let is_compared =
-        |cell: &str| kind == SheetKind::List && STOCK_COLUMNS.iter().any(|it| is_named(cell, it));
+        |cell: &str| kind == SheetKind::List && compared.clone().any(|it| is_named(cell, it));
     let unknown: Vec<_> = header.unread().filter(|(_, cell)| !is_compared(cell)).collect();
     if unknown.is_empty() {
         return Ok(());

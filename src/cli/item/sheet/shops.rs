@@ -1,14 +1,24 @@
-//! The exports of shop systems: the flags that read them, and the rows whose quantity is not stock.
+//! The exports of shop systems, and the flags that read them.
 //!
-//! A known layout only shapes a refusal. No column is read until the user has named it.
+//! A known layout only shapes a refusal. No column is read until the user has named it. The
+//! suggested flags offer no more units than the shop did, and read each figure that a user typed.
 
-use super::cells::{excerpt, signed};
+use std::collections::HashSet;
+
+use super::decimals::DecimalMark;
 use super::header::SheetHeader;
-use super::{CsvRecord, SheetKind, is_named, money};
-use crate::cli::output::advice::shell_quote;
+use super::quantity::{
+    AVAILABLE_NAMES, CURRENT_PREFIX, QuantityColumns, SAMPLE_ROWS_MAX, typed_column,
+};
+use super::signs::{OffSale, Placeholders};
+use super::{CsvRecord, SheetKind, is_named, money, shell_word};
 
-/// The number of rows that are examined to see whether a column is in use.
-const SAMPLE_ROWS_MAX: usize = 1_000;
+/// The most columns of locations that get a line of flags. Each costs a pass over the file.
+const LOCATIONS_MAX: usize = 100;
+/// Shopify's columns of the units on the shelf.
+const ON_HAND_NAMES: [&str; 2] = ["On hand (current)", "On hand"];
+/// Shopify's column for a typed count.
+const ON_HAND_NEW: &str = "On hand (new)";
 
 struct ShopLayout {
     name: &'static str,
@@ -17,21 +27,20 @@ struct ShopLayout {
     sku: &'static str,
     /// The columns that identify a row in a shop without SKUs.
     ids: &'static [&'static str],
+    /// The column that names a row's location.
+    location: Option<&'static str>,
     stock: StockColumns,
 }
 
 /// The place of a layout's quantities.
+#[derive(Clone, Copy)]
 enum StockColumns {
-    /// One column for the whole shop, which an order lowers at once.
+    /// One column, which an order lowers at once.
     Unsold(&'static str),
-    /// One column for the whole shop.
-    Single(&'static str),
-    /// One row for each location. The quantity is the first of its columns that is in use.
-    RowPerLocation {
-        location: &'static str,
-        total: &'static [&'static str],
-        on_hand: &'static [&'static str],
-    },
+    /// One column, which only a shipment lowers.
+    Unshipped(&'static str),
+    /// Shopify's inventory states: on hand = unavailable + committed + available.
+    States,
     /// One column for each location, whose name follows this text.
     Prefixed(&'static str),
     /// One column for each location, named after it, to the right of this column.
@@ -44,21 +53,18 @@ const SHOPIFY_IDS: &[&str] = &["Handle", "Option1 Value", "Option2 Value", "Opti
 const LAYOUTS: [ShopLayout; 8] = [
     ShopLayout {
         name: "Shopify's inventory export",
-        marks: &["Handle", "SKU", "Location"],
+        marks: &["Handle", "SKU"],
         sku: "SKU",
         ids: SHOPIFY_IDS,
-        stock: StockColumns::RowPerLocation {
-            location: "Location",
-            // A new item has none of the shop's open orders, so their units must stay out.
-            total: &["Available (not editable)", "Available", "On hand (current)", "On hand"],
-            on_hand: &["On hand (new)", "On hand (current)", "On hand"],
-        },
+        location: Some("Location"),
+        stock: StockColumns::States,
     },
     ShopLayout {
         name: "Shopify's inventory export",
         marks: &["Handle", "SKU", "COO"],
         sku: "SKU",
         ids: SHOPIFY_IDS,
+        location: None,
         stock: StockColumns::After("COO"),
     },
     ShopLayout {
@@ -66,6 +72,7 @@ const LAYOUTS: [ShopLayout; 8] = [
         marks: &["Handle", "Variant SKU"],
         sku: "Variant SKU",
         ids: SHOPIFY_IDS,
+        location: None,
         stock: StockColumns::Unsold("Variant Inventory Qty"),
     },
     ShopLayout {
@@ -73,6 +80,7 @@ const LAYOUTS: [ShopLayout; 8] = [
         marks: &["URL handle", "SKU"],
         sku: "SKU",
         ids: &["URL handle", "Option1 value", "Option2 value", "Option3 value"],
+        location: None,
         stock: StockColumns::Unsold("Inventory quantity"),
     },
     ShopLayout {
@@ -80,6 +88,7 @@ const LAYOUTS: [ShopLayout; 8] = [
         marks: &["SKU", "In stock?"],
         sku: "SKU",
         ids: &["ID"],
+        location: None,
         stock: StockColumns::Unsold("Stock"),
     },
     ShopLayout {
@@ -87,62 +96,81 @@ const LAYOUTS: [ShopLayout; 8] = [
         marks: &["Item Name", "Variation Name", "SKU"],
         sku: "SKU",
         ids: &["Token"],
-        stock: StockColumns::Prefixed("Current Quantity"),
+        location: None,
+        stock: StockColumns::Prefixed(CURRENT_PREFIX),
     },
     ShopLayout {
         name: "Magento's export of stock sources",
         marks: &["source_code", "sku"],
         sku: "sku",
         ids: &[],
-        stock: StockColumns::RowPerLocation {
-            location: "source_code",
-            total: &["quantity"],
-            on_hand: &["quantity"],
-        },
+        location: Some("source_code"),
+        stock: StockColumns::Unshipped("quantity"),
     },
     ShopLayout {
         name: "Magento's product export",
         marks: &["sku", "attribute_set_code", "product_type"],
         sku: "sku",
         ids: &[],
-        stock: StockColumns::Single("qty"),
+        location: None,
+        stock: StockColumns::Unshipped("qty"),
     },
 ];
 
 /// Returns sentences that name the file's layout, and then one line of flags for each import.
 pub(super) fn advice(text: &str, kind: SheetKind) -> Option<String> {
-    let has_all =
-        |row: &CsvRecord<'_>, names: &[&str]| names.iter().all(|it| row.position(it).is_some());
     let is_count_sheet = |row: &CsvRecord<'_>| has_all(row, &["item", "on_hand", "revision"]);
     if kind == SheetKind::List && SheetHeader::find(text, is_count_sheet).is_some() {
         return Some("The file is a count sheet: add --count".to_owned());
     }
-    let layout_of = |row: &CsvRecord<'_>| LAYOUTS.iter().find(|it| has_all(row, it.marks));
+    let layout_of = |row: &CsvRecord<'_>| LAYOUTS.iter().find(|layout| layout.fits(row));
     if let Some(header) = SheetHeader::find(text, |row| layout_of(row).is_some()) {
-        return Some(layout_of(&header.record)?.advice(&header, kind));
+        let layout = layout_of(&header.record)?;
+        return Some(format!(
+            "The file looks like {}{}",
+            layout.name,
+            layout.advice(&header, kind)
+        ));
     }
     let likely = |row: &CsvRecord<'_>| {
         let name = row.position("item").or_else(|| row.position("sku"))?;
-        Some((name, row.cells.iter().position(money::names_quantity)?))
+        let units = row.cells.iter().position(money::names_quantity);
+        Some((name, units.or_else(|| first_of(row, &AVAILABLE_NAMES))?))
     };
     let header = SheetHeader::find(text, |row| likely(row).is_some())?;
     let (name, units) = likely(&header.record)?;
-    let flags = [flag("item", &header, name), flag(kind.quantity(), &header, units)];
-    Some(format!("If these are its names and its units, use:\n  {}", flags.join(" ")))
+    let mut advice = ShopAdvice::new(&header, kind, vec![name], "Location");
+    Some(match offered(&header, units) {
+        Ok(columns) => {
+            advice.add_line(&columns, "");
+            format!("If these are its names and its units, name them{}", advice.finish())
+        }
+        Err(why) => why,
+    })
 }
 
 impl ShopLayout {
+    fn fits(&self, header: &CsvRecord<'_>) -> bool {
+        let states = [&ON_HAND_NAMES[..], &AVAILABLE_NAMES, &[ON_HAND_NEW, "Location"]];
+        has_all(header, self.marks)
+            && (!matches!(self.stock, StockColumns::States)
+                || states.iter().any(|names| first_of(header, names).is_some()))
+    }
+
+    /// Continues the sentence that names the layout.
     fn advice(&self, header: &SheetHeader<'_>, kind: SheetKind) -> String {
-        let mut text = format!("The file looks like {}", self.name);
-        let quantities = self.stock.find(header, kind);
-        if quantities.is_empty() {
-            return text + ", but has no column of quantities: export the shop's inventory";
-        }
+        let quantities = match self.stock.find(header) {
+            Ok(quantities) if quantities.is_empty() => {
+                return ", but has no column of quantities: export the shop's inventory".to_owned();
+            }
+            Ok(quantities) => quantities,
+            Err(why) => return format!(". {why}"),
+        };
         let is_filled = |at: &usize| sample(header, *at, |cell| !cell.is_empty());
         let in_use = |names: &[&str]| -> Vec<usize> {
             names.iter().filter_map(|name| header.record.position(name)).filter(is_filled).collect()
         };
-        let mut parts = in_use(&[self.sku]);
+        let (mut parts, mut text) = (in_use(&[self.sku]), String::new());
         if parts.is_empty() {
             parts = in_use(self.ids);
             text += ", without SKUs";
@@ -150,58 +178,221 @@ impl ShopLayout {
         if parts.is_empty() {
             return text + ": name the column of names with --column item=HEADER";
         }
-        match self.stock {
-            StockColumns::RowPerLocation { location, .. } => {
-                let at = header.record.position(location);
-                parts.extend(at.filter(|at| has_several_values(header, *at)));
-            }
-            StockColumns::Single(_) => {}
-            StockColumns::Unsold(_) | StockColumns::Prefixed(_) | StockColumns::After(_) => {
-                if kind == SheetKind::Count {
-                    text += ". The shop lowers its quantities at the order, not at the shipment, \
-                             so as a count they leave out unshipped units a second time";
-                }
-            }
-        }
-        let name = parts.iter().map(|at| flag("item", header, *at)).collect::<Vec<_>>().join(" ");
+        text += self.stock.caveat(header, kind);
         let has_locations = quantities.len() > 1;
-        text += if has_locations { ". Import it once for each location:" } else { ". Use:" };
-        for (at, location) in quantities {
-            text += &format!("\n  {name} {}", flag(kind.quantity(), header, at));
-            if has_locations {
-                text += &format!(" --item-suffix {}", shell_word(&format!("/{location}")));
-            }
-            text += " --skip-invalid";
+        if has_locations {
+            text += ". Import it once for each location";
         }
-        text
+        let mut advice = ShopAdvice::new(header, kind, parts, self.location.unwrap_or("Location"));
+        for (columns, location) in quantities.iter().take(LOCATIONS_MAX) {
+            let suffix = format!(" --item-suffix {}", shell_word(&format!("/{location}")));
+            let suffix = if has_locations { &suffix } else { "" };
+            advice.add_line(columns, &format!("{suffix} --skip-invalid"));
+        }
+        if quantities.len() > LOCATIONS_MAX {
+            text += &format!(". Only the first {LOCATIONS_MAX} of {} are shown", quantities.len());
+        }
+        text + &advice.finish()
     }
 }
 
 impl StockColumns {
-    /// Returns the position of each column of quantities, with its location if it names one.
-    fn find<'a>(&self, header: &'a SheetHeader<'_>, kind: SheetKind) -> Vec<(usize, &'a str)> {
+    /// Returns the columns of each quantity, with its location if they name one.
+    fn find<'a>(
+        self,
+        header: &'a SheetHeader<'_>,
+    ) -> Result<Vec<(QuantityColumns, &'a str)>, String> {
         let record = &header.record;
         let names = (0..record.cells.len()).map(|at| (at, record.cell(at)));
-        match *self {
-            StockColumns::Unsold(name) | StockColumns::Single(name) => {
-                Vec::from_iter(record.position(name).map(|at| (at, "")))
-            }
-            StockColumns::RowPerLocation { total, on_hand, .. } => {
-                let names = if kind == SheetKind::List { total } else { on_hand };
-                let present: Vec<_> = names.iter().filter_map(|it| record.position(it)).collect();
-                let is_used =
-                    |at: &&usize| sample(header, **at, |it| it.contains(char::is_numeric));
-                Vec::from_iter(present.iter().find(is_used).or(present.first()).map(|at| (*at, "")))
+        let base = match self {
+            StockColumns::Unsold(name) | StockColumns::Unshipped(name) => record.position(name),
+            StockColumns::States => {
+                first_of(record, &[&ON_HAND_NAMES[..], &AVAILABLE_NAMES, &[ON_HAND_NEW]].concat())
             }
             StockColumns::Prefixed(prefix) => {
-                names.filter_map(|(at, it)| Some((at, it.strip_prefix(prefix)?.trim()))).collect()
+                let located = names.filter_map(|(base, name)| {
+                    let location = name.strip_prefix(prefix)?.trim();
+                    let preferred = typed_column(record, base);
+                    Some((QuantityColumns { preferred, ..QuantityColumns::only(base) }, location))
+                });
+                return Ok(located.collect());
             }
             StockColumns::After(last) => {
                 let rest = names.skip_while(|(_, name)| !is_named(name, last)).skip(1);
-                rest.filter(|(_, name)| !name.is_empty()).collect()
+                let rest = rest.filter(|(_, name)| !name.is_empty());
+                return Ok(rest.map(|(at, name)| (QuantityColumns::only(at), name)).collect());
             }
+        };
+        base.into_iter().map(|base| Ok((offered(header, base)?, ""))).collect()
+    }
+
+    /// Returns a sentence on the open orders, which no flag can settle.
+    fn caveat(self, header: &SheetHeader<'_>, kind: SheetKind) -> &'static str {
+        let has_available = first_of(&header.record, &AVAILABLE_NAMES).is_some();
+        match (self, kind) {
+            (StockColumns::Unshipped(_), _) => {
+                ". Its quantities include the units of unshipped orders, which the file does not \
+                 show. First ship all orders that Holdfast does not know, or enter their units in \
+                 a new column `Reserved` and repeat this command"
+            }
+            (StockColumns::States, _) if !has_available && !has_all_states(&header.record) => {
+                ". Its quantities include committed and unavailable units, which the file does not \
+                 show. Unless the shop has none, export it again with all states"
+            }
+            (StockColumns::States, SheetKind::Count) => {
+                ". Committed units stay off sale. If each open order of the shop is also a sale in \
+                 Holdfast, they are left out twice: then do not subtract them"
+            }
+            (_, SheetKind::Count) => {
+                ". The shop lowers its quantities at the order, not at the shipment, so as a count \
+                 they leave out unshipped units a second time"
+            }
+            (_, SheetKind::List) => "",
         }
     }
+}
+
+/// Chooses the columns that give the units for sale, from the units on the shelf at `base`.
+///
+/// # Errors
+///
+/// The file has typed figures, but does not show all the units that the shop keeps off sale.
+fn offered(header: &SheetHeader<'_>, base: usize) -> Result<QuantityColumns, String> {
+    let (record, columns) = (&header.record, QuantityColumns::likely(header, base));
+    let Some(available) = first_of(record, &AVAILABLE_NAMES) else { return Ok(columns) };
+    let has_figures = |at| header.rows().any(|row| row.cell(at).contains(char::is_numeric));
+    let is_typed = columns.preferred.is_some_and(has_figures);
+    let is_complete = has_all_states(record);
+    // Shopify's older export has one column `On hand`, into which the user types.
+    if is_complete && is_named(record.cell(base), "On hand") && has_figures(base) {
+        return Ok(columns);
+    }
+    if available == base && !is_typed {
+        return Ok(QuantityColumns::only(available));
+    }
+    let mut agrees = true;
+    for row in header.rows().filter(|row| !is_complete || columns.source(row) == base) {
+        let Ok(offered) = header.units(&row, available) else { continue };
+        let computed = columns.read(header, &row, base).ok();
+        // Without the old figure on hand, nothing shows how many units the shop withholds.
+        let is_blind = (base == available || computed.is_none())
+            && is_named(record.cell(columns.source(&row)), ON_HAND_NEW);
+        if is_blind || is_typed && computed > Some(offered) {
+            return Err(format!(
+                "It has new figures, but the columns of row {} do not explain its available \
+                 units, so those figures may include units that are not for sale. Export the \
+                 file again with all states",
+                row.number
+            ));
+        }
+        agrees &= computed.is_some_and(|units| units == offered || is_complete && units < offered);
+    }
+    Ok(if agrees || is_typed { columns } else { QuantityColumns::only(available) })
+}
+
+/// The suggested lines of flags, and the kinds of row that need a flag of their own.
+struct ShopAdvice<'a> {
+    header: &'a SheetHeader<'a>,
+    kind: SheetKind,
+    /// The columns that are joined into a name.
+    parts: Vec<usize>,
+    lines: String,
+    has_repeats: bool,
+    has_doubts: bool,
+    ignores_shelf: bool,
+}
+
+impl<'a> ShopAdvice<'a> {
+    /// Joins the column `location` to the name if the file has several locations.
+    fn new(
+        header: &'a SheetHeader<'a>,
+        kind: SheetKind,
+        mut parts: Vec<usize>,
+        location: &str,
+    ) -> Self {
+        parts.extend(header.record.position(location).filter(|at| has_several_values(header, *at)));
+        let lines = String::new();
+        ShopAdvice {
+            header,
+            kind,
+            parts,
+            lines,
+            has_repeats: false,
+            has_doubts: false,
+            ignores_shelf: false,
+        }
+    }
+
+    /// Adds the flags that read one quantity, followed by `rest`.
+    fn add_line(&mut self, columns: &QuantityColumns, rest: &str) {
+        let (header, record) = (self.header, &self.header.record);
+        let quantity = record.cell(columns.base);
+        let placeholders = Placeholders::of(record, quantity);
+        let (off_sale, mut names) = (OffSale::of(header, quantity), HashSet::new());
+        let (mut has_negative, mut has_off_sale, mut has_repeats) = (false, false, false);
+        for row in header.rows().filter(|row| placeholders.check(row).is_ok()) {
+            let units = columns.read(header, &row, columns.source(&row));
+            if let Err((at, _)) = units {
+                let is_in_doubt = DecimalMark::in_doubt(row.cell(at)).is_some();
+                if !is_in_doubt || header.number_text(&row, at).is_ok() {
+                    continue;
+                }
+                self.has_doubts = true;
+            }
+            has_negative |= units.as_ref().is_ok_and(|units| *units < 0);
+            has_off_sale |= units != Ok(0) && off_sale.has(&row);
+            let name = self.parts.iter().map(|at| row.cell(*at).trim_start_matches('\''));
+            let name = name.collect::<Vec<_>>().join("/");
+            has_repeats |= !row.cell(self.parts[0]).is_empty() && !names.insert(name);
+        }
+        self.has_repeats |= has_repeats;
+        self.ignores_shelf |= first_of(record, &ON_HAND_NAMES).is_some_and(|at| at != columns.base);
+        self.lines += "\n ";
+        for at in &self.parts {
+            self.lines += &format!(" --column item={}", shell_word(record.cell(*at)));
+        }
+        self.lines += &format!(" {}", columns.flags(header, self.kind.quantity()));
+        let flags = [
+            (has_negative && self.kind == SheetKind::List, " --negative-as-zero"),
+            (has_off_sale, " --off-sale-as-zero"),
+            (has_repeats, " --repeated lowest"),
+            (true, rest),
+        ];
+        self.lines.extend(flags.iter().filter(|(is_needed, _)| *is_needed).map(|(_, flag)| *flag));
+    }
+
+    /// Returns the remaining sentences, and then the lines.
+    fn finish(self) -> String {
+        let mut text = String::new();
+        if self.ignores_shelf {
+            text += ". Its units on hand are not read, because some may not be for sale: type new \
+                     figures into the column that the flags name";
+        }
+        if self.has_repeats {
+            text +=
+                ". Some names are repeated: if such rows have separate units, write --repeated sum";
+        }
+        if self.has_doubts {
+            text += ". Some numbers are ambiguous: add --decimal-mark point if 19.000 is 19, or \
+                     --decimal-mark comma if 19,000 is 19";
+        }
+        text + ". The flags:" + &self.lines
+    }
+}
+
+fn has_all(header: &CsvRecord<'_>, names: &[&str]) -> bool {
+    names.iter().all(|name| header.position(name).is_some())
+}
+
+/// Returns the position of the first of these names that the header has.
+fn first_of(header: &CsvRecord<'_>, names: &[&str]) -> Option<usize> {
+    names.iter().find_map(|name| header.position(name))
+}
+
+/// Returns whether a header has both of Shopify's states that are not for sale.
+fn has_all_states(header: &CsvRecord<'_>) -> bool {
+    let has = |state| first_of(header, &[state, &format!("{state} (not editable)")]).is_some();
+    has("Unavailable") && has("Committed")
 }
 
 /// Returns whether one of a column's first cells passes a test.
@@ -212,76 +403,4 @@ fn sample(header: &SheetHeader<'_>, at: usize, test: impl Fn(&str) -> bool) -> b
 fn has_several_values(header: &SheetHeader<'_>, at: usize) -> bool {
     let mut rows = header.rows().filter(|row| !row.cell(at).is_empty());
     rows.next().is_some_and(|first| rows.any(|row| row.cell(at) != first.cell(at)))
-}
-
-fn flag(field: &str, header: &SheetHeader<'_>, at: usize) -> String {
-    format!("--column {field}={}", shell_word(header.record.cell(at)))
-}
-
-/// Quotes text from a header for a shell, on one line.
-fn shell_word(text: &str) -> String {
-    shell_quote(&text.split_whitespace().collect::<Vec<_>>().join(" "))
-}
-
-/// A sign that the number in a column of quantities is only a placeholder.
-struct PlaceholderSign {
-    quantity: &'static str,
-    /// Columns that must each have one of the values.
-    conditions: &'static [(&'static str, &'static [&'static str])],
-    meaning: &'static str,
-}
-
-const UNTRACKED: &str = "the shop does not track this stock";
-static SIGNS: [PlaceholderSign; 4] = [
-    PlaceholderSign {
-        quantity: "Variant Inventory Qty",
-        conditions: &[("Variant Inventory Tracker", &[""])],
-        meaning: UNTRACKED,
-    },
-    PlaceholderSign {
-        quantity: "Inventory quantity",
-        conditions: &[("Inventory tracker", &[""])],
-        meaning: UNTRACKED,
-    },
-    PlaceholderSign {
-        quantity: "qty",
-        conditions: &[("product_type", &["configurable", "bundle", "grouped"])],
-        meaning: "the stock is in the rows of this product's parts or variants",
-    },
-    PlaceholderSign {
-        quantity: "qty",
-        conditions: &[("manage_stock", &["0"]), ("use_config_manage_stock", &["0"])],
-        meaning: UNTRACKED,
-    },
-];
-
-/// The signs that one file can show, each with the positions of its conditions' columns.
-pub(super) struct Placeholders(Vec<(&'static PlaceholderSign, Vec<usize>)>);
-
-impl Placeholders {
-    pub(super) fn of(header: &SheetHeader<'_>, kind: SheetKind) -> Placeholders {
-        let record = &header.record;
-        let quantity = header.position(kind.quantity()).map_or("", |at| record.cell(at));
-        let signs = SIGNS.iter().filter(|sign| is_named(quantity, sign.quantity));
-        let located = signs.filter_map(|sign| {
-            let positions = sign.conditions.iter().map(|(name, _)| record.position(name));
-            Some((sign, positions.collect::<Option<_>>()?))
-        });
-        Placeholders(located.collect())
-    }
-
-    /// Refuses a row whose quantity is a placeholder, in a sentence without its subject.
-    pub(super) fn check(&self, row: &CsvRecord<'_>) -> Result<(), String> {
-        for (sign, positions) in &self.0 {
-            let mut conditions = sign.conditions.iter().zip(positions);
-            // A spreadsheet may have saved the flag 0 as `0.0`.
-            let cell = |at| if signed(row.cell(at)) == Ok(0) { "0" } else { row.cell(at) };
-            if conditions.all(|((_, values), at)| values.contains(&cell(*at))) {
-                let (column, cell) = (sign.conditions[0].0, row.cell(positions[0]));
-                let value = if cell.is_empty() { "empty".to_owned() } else { excerpt(cell) };
-                return Err(format!("is no stock: {column:?} is {value}, so {}", sign.meaning));
-            }
-        }
-        Ok(())
-    }
 }

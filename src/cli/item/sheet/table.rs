@@ -1,5 +1,6 @@
 //! Reads any CSV file with named columns, in the encodings, layouts and limits of a stock list.
 
+use std::borrow::Cow;
 use std::path::Path;
 
 use super::cells::{self, excerpt};
@@ -141,6 +142,12 @@ impl TableRow<'_> {
             Some(at) => SheetError::in_cell(self.number(), at, Some(column), message),
             None => SheetError::new(Some(self.number()), format!("`{column}` {rule}")),
         }
+    }
+
+    /// Returns a cell as [`SheetHeader::number_text`] does. A missing column is empty.
+    pub(super) fn number_text(&self, column: &str) -> Result<Cow<'_, str>, String> {
+        let at = self.header.position(column);
+        at.map_or(Ok("".into()), |at| self.header.number_text(&self.record, at))
     }
 
     pub(super) fn cell(&self, column: &str) -> Option<&str> {

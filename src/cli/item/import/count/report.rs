@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::cli::CliError;
+use crate::cli::item::import::largest::LargestChanges;
 use crate::cli::item::import::row::FieldChange;
 use crate::cli::item::import::{ReportedRow, describe, if_any, print_ending};
 use crate::cli::item::sheet::count::CountRow;
@@ -23,6 +24,9 @@ pub(super) enum CountOutcome {
         /// The unshipped units of an item that had never been counted.
         #[serde(skip)]
         earlier_sales: u64,
+        /// The total less the shipped units, which stands for the shelf before a first count.
+        #[serde(skip)]
+        assumed: i64,
     },
     /// The count confirms the item's figures.
     Unchanged,
@@ -59,6 +63,8 @@ pub(super) struct CountReport<'a> {
     notes: Vec<String>,
     /// All rows but those that are unchanged or already counted.
     rows: Vec<ReportedRow<'a, CountOutcome>>,
+    #[serde(skip_serializing_if = "LargestChanges::is_empty")]
+    largest_changes: LargestChanges<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     exit_code: u8,
@@ -80,6 +86,14 @@ impl<'a> CountReport<'a> {
 
     pub(super) fn add(&mut self, row: &'a CountRow, outcome: CountOutcome) {
         self.remaining -= 1;
+        if self.dry_run
+            && let CountOutcome::Counted { changes, assumed, .. } = &outcome
+        {
+            for FieldChange { field, from, to } in changes {
+                let units = (from.as_i64().unwrap_or(*assumed), to.as_i64().unwrap_or_default());
+                self.largest_changes.add(row.number, &row.item, field, units);
+            }
+        }
         match outcome {
             CountOutcome::Counted { .. } => self.counted += 1,
             CountOutcome::Unchanged => self.unchanged += 1,
@@ -178,6 +192,7 @@ impl<'a> CountReport<'a> {
             };
             row.print(verb, &detail, console);
         }
+        self.largest_changes.print(console);
         let CountReport { counted, unchanged, stale, unknown, refused, .. } = self;
         console.line(&format!(
             "{counted} {count}, {unchanged} unchanged{}, {stale} stale, {unknown} unknown, \

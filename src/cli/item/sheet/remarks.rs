@@ -1,0 +1,63 @@
+//! Collects the rows whose quantity deserves a second look, into one note for each cause.
+
+use std::collections::BTreeMap;
+
+use super::cells::excerpt;
+use crate::cli::output::format::{counted, listed};
+
+/// The most rows that one note names.
+const NAMED_ROWS_MAX: usize = 20;
+
+/// The causes, in the order of their notes. The gravest is last, nearest to the summary.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Remark {
+    Repeated,
+    NegativeAsZero,
+    OffSaleAsZero,
+    OffSale,
+    Barcode,
+}
+
+/// For each cause: the number of rows, and a description of the first ones by their numbers.
+#[derive(Default)]
+pub(super) struct Remarks(BTreeMap<Remark, (usize, BTreeMap<usize, String>)>);
+
+impl Remarks {
+    pub(super) fn add(&mut self, remark: Remark, row: usize, item: &str, units: i64) {
+        let (count, named) = self.0.entry(remark).or_default();
+        if named.insert(row, format!("row {row} ({}: {units})", excerpt(item))).is_none() {
+            *count += 1;
+        }
+        if named.len() > NAMED_ROWS_MAX {
+            named.pop_last();
+        }
+    }
+
+    pub(super) fn into_notes(self) -> impl Iterator<Item = String> {
+        self.0.into_iter().map(|(remark, (count, named))| {
+            let (finding, advice) = match remark {
+                Remark::Repeated => ("a repeated name is joined to its first row", ""),
+                Remark::NegativeAsZero => (
+                    "a negative total is read as 0",
+                    ". The shop still owes these units: take them off the next delivery, or \
+                     import the file again with --count --nothing-moved, which records the debt",
+                ),
+                Remark::OffSaleAsZero => ("a product that the shop does not sell gets 0 units", ""),
+                Remark::OffSale => (
+                    "a product that the shop does not sell goes on sale",
+                    ". --off-sale-as-zero gives such products 0 units",
+                ),
+                Remark::Barcode => (
+                    "a quantity looks like a barcode",
+                    ". It is read as a number of units. If it is wrong and this is no dry run, \
+                     correct the item at once",
+                ),
+            };
+            let more = match count - named.len() {
+                0 => String::new(),
+                rest => format!(" and {}", counted(rest, "more row")),
+            };
+            format!("{finding} in {}{more}{advice}", listed(named.values()))
+        })
+    }
+}
