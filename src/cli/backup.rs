@@ -25,7 +25,7 @@ use crate::server::offline::backup::{BackupFileError, BackupJob, FileFault};
     after_help = "Examples:
   holdfast backup --to /backup --keep 7d
   holdfast backup --to /backup --follow
-  holdfast backup --to - | gzip > holdfast.base.gz
+  (umask 077; holdfast backup --to - | gzip > holdfast.base.gz)
   holdfast backup verify /backup --max-age 26h
 
 Sales go on meanwhile. The first node of --url that can serve sends the whole cluster, so name a
@@ -48,7 +48,8 @@ pub(super) struct BackupArgs {
     #[arg(long, requires = "follow")]
     #[arg(value_name = "SPAN", default_value = "10s", value_parser = period)]
     every: Duration,
-    /// Afterwards, delete the files that no restore to a time within this span needs, such as 7d.
+    /// Afterwards, and when the disk is full, delete the files that no restore to a time within
+    /// this span needs, such as 7d.
     #[arg(long, value_name = "SPAN", value_parser = parse::span_ms)]
     keep: Option<u64>,
 }
@@ -68,6 +69,9 @@ impl From<BackupFileError> for CliError {
     fn from(error: BackupFileError) -> CliError {
         if error.fault == FileFault::Locked {
             return CliError::Unavailable(error.to_string());
+        }
+        if error.fault == FileFault::Full {
+            return CliError::Usage(format!("{error}: free some space"));
         }
         CliError::Usage(error.to_string())
     }

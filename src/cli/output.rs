@@ -6,6 +6,7 @@ pub(super) mod advice;
 pub(super) mod format;
 pub(super) mod progress;
 pub(super) mod prompt;
+pub(super) mod stdout;
 pub(super) mod width;
 
 use std::io::{IsTerminal, Write};

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::access::report_change;
 use super::json::JsonFields;
-use super::output::{cell, rows};
+use super::output::{cell, rows, stdout};
 use super::request::send;
 use super::{CliError, GlobalArgs};
 use crate::client::{CallError, path_segment};
@@ -20,7 +20,7 @@ const TOKENS: &str = "/admin/v1/tokens";
 pub(super) enum TokenVerb {
     /// Create a token and print it. It cannot be shown again.
     #[command(after_help = "Examples:
-  holdfast token create --tenant shop --scope sell --name checkout --days 365 > checkout.token
+  (umask 077; holdfast token create --tenant shop --scope sell --name till --days 365 > till.token)
   holdfast token create --all-tenants --scope read --name prometheus")]
     Create(NewToken),
     /// List the tokens, without their secrets.
@@ -34,7 +34,7 @@ pub(super) enum TokenVerb {
         /// The token's id, or the whole token.
         id: String,
     },
-    /// Activate a token that `holdfast recover` suspended.
+    /// Activate a token that `holdfast recover` or `holdfast restore` suspended.
     #[command(after_help = "Example:
   holdfast token resume 7k2m9q4x1c")]
     Resume {
@@ -117,6 +117,7 @@ impl NewToken {
         }
         let created = sent?.body;
         console.report(&created, || created.text("token").to_owned());
+        stdout::warn_if_public(console, "a token");
         console.message(&format!("created token {}; it cannot be shown again", created.text("id")));
         if !created.list("pending_nodes").is_empty() {
             console.message(&format!("not yet known to node {}", cell(&created["pending_nodes"])));

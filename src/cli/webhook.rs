@@ -5,6 +5,7 @@ use http::Method;
 use serde_json::json;
 
 use super::json::JsonFields;
+use super::output::stdout;
 use super::output::{prompt, rows};
 use super::request::{find, send};
 use super::{CliError, GlobalArgs};
@@ -16,8 +17,8 @@ const WEBHOOKS: &str = "/v1/webhooks";
 pub(super) enum WebhookVerb {
     /// Create or change a webhook, and print its secret.
     #[command(after_help = "Examples:
-  holdfast webhook set orders https://shop.example.com/holdfast --type hold.confirmed > secret
-  holdfast webhook set orders --rotate > secret
+  (umask 077; holdfast webhook set orders https://shop.example.com/in --type hold > secret)
+  (umask 077; holdfast webhook set orders --rotate > secret)
   holdfast webhook set orders --after oldest")]
     Set(WebhookArgs),
     /// List the webhooks with their lag and last status.
@@ -109,6 +110,7 @@ impl WebhookArgs {
             }
         })?;
         console.report(&hook, || hook.text("secret").to_owned());
+        stdout::warn_if_public(console, "the webhook's secret");
         console.message(&format!("webhook {} sends to {}", hook.text("name"), hook.text("url")));
         Ok(())
     }

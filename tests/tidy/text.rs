@@ -93,6 +93,24 @@ fn paths_of_a_machine(path: &str, text: &str) -> Vec<String> {
     faults
 }
 
+/// Returns the commands that send a secret to a file whose mode neither they nor the line before
+/// them have set.
+fn public_secrets(path: &str, text: &str) -> Vec<String> {
+    let sources = ["token create", "webhook set", "backup --to -", "--key >", "rand ", "urandom"];
+    let writes = |line: &str| {
+        let rest = sources.iter().find_map(|source| Some(&line[line.find(source)?..]));
+        let command = rest.and_then(|rest| rest.split('`').next()).unwrap_or_default();
+        command.split(" >").skip(1).any(|to| !to.trim_start().starts_with("/dev/null"))
+    };
+    let is_private = |line: &str| line.contains("umask 077") || line.contains("install -m 06");
+    let before = std::iter::once("").chain(text.lines());
+    let continues = |line: &str| line.ends_with('\\') || line.starts_with("install");
+    let public = text.lines().zip(before).filter(|(line, before)| {
+        writes(line) && !is_private(line) && !(continues(before) && is_private(before))
+    });
+    public.map(|(line, _)| format!("{path}: every user can read the file of `{line}`")).collect()
+}
+
 /// Returns the ids of the cases that a test file's header lists.
 fn cases(text: &str) -> impl Iterator<Item = &str> {
     text.lines()
@@ -163,6 +181,22 @@ fn place_on_one_machine_is_noticed() {
     assert_eq!(paths_of_a_machine("README.md", &format!("see {home}")).len(), 1);
     assert_eq!(paths_of_a_machine("README.md", &format!("cd \"{home}\"\n{home}")).len(), 2);
     assert_eq!(paths_of_a_machine("README.md", &format!("a.example{home} and $HOME/x")).len(), 0);
+}
+
+#[test]
+fn no_example_writes_a_secret_that_every_user_can_read() {
+    let is_read_by_users = |path: &str| {
+        path.ends_with(".md") || path.starts_with("packaging/") || path.starts_with("src/cli/")
+    };
+    assert_none(texts(is_read_by_users).iter().flat_map(|(path, text)| public_secrets(path, text)));
+}
+
+#[test]
+fn public_secret_is_noticed() {
+    let count = |text: &str| public_secrets("docs/a.md", text).len();
+    assert_eq!(count("holdfast token create > a\nholdfast backup --to - | gzip >b"), 2);
+    assert_eq!(count("(umask 077; holdfast token create > a)\nholdfast token create > b"), 1);
+    assert_eq!(count("install -m 0640 /dev/null a\nholdfast token create > a"), 0);
 }
 
 #[test]

@@ -13,13 +13,15 @@ use super::coverage;
 use super::nodes::{BackupNodes, FrameStream, StreamQuery, is_too_old};
 use crate::api::Timestamp;
 use crate::cli::output::format::{counted, listed, size};
-use crate::cli::output::{Console, progress};
+use crate::cli::output::{Console, progress, stdout};
 use crate::cli::serve::stop_signal;
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::backup::{BackupFrame, BackupMark};
 use crate::server::clock::WallClock;
 use crate::server::ledger::UnixMs;
-use crate::server::offline::backup::{BackupJob, BackupWriter, StoredFile};
+use crate::server::offline::backup::{
+    BackupFileError, BackupJob, BackupWriter, FileFault, StoredFile,
+};
 use crate::server::routing::uuid_hex;
 use crate::server::runtime::{self, Instant, now, sleep};
 
@@ -29,6 +31,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const UNCONFIRMED_MARKS_MAX: u32 = 5;
 /// The time between two deletions by a following job. Each lists the whole directory.
 const DELETION_INTERVAL: Duration = Duration::from_secs(600);
+
+const CHAIN_LOST: &str = "a base or a log that a restore needs is gone or cut";
 
 /// The state of a job.
 pub(super) struct BackupRun {
@@ -45,6 +49,8 @@ enum StreamEnd {
     /// The base of a job that does not follow is stored.
     Stored(Box<StoredFile>),
     Broken(String),
+    /// Earlier files are gone, so the log is of no use without a new base.
+    ChainLost,
 }
 
 impl BackupRun {
@@ -72,8 +78,10 @@ impl BackupRun {
         if let Some(done) = done {
             return done;
         }
-        if let Some(file) = last? {
-            self.announce(&writer, &file);
+        if let Some(file) = last?
+            && !self.announce_if_restorable(&mut writer, &file)?
+        {
+            return Err(CliError::file(dir, format!("{CHAIN_LOST}: take a new base")));
         }
         match self.job {
             BackupJob::Follow(_) => Ok(()),
@@ -103,13 +111,22 @@ impl BackupRun {
                 stream => stream?,
             };
             streams += 1;
-            let cause = match self.copy(&mut stream, writer).await? {
-                StreamEnd::Stored(file) => return self.conclude(writer, &file).await,
-                StreamEnd::Broken(cause) => cause,
+            let cause = match self.store(&mut stream, writer).await {
+                Ok(StreamEnd::Stored(file)) => return self.conclude(writer, &file).await,
+                Ok(StreamEnd::Broken(cause)) => cause,
+                Ok(StreamEnd::ChainLost) => {
+                    self.note(&format!("{}: {CHAIN_LOST}; making a new base", dir.display()));
+                    continue;
+                }
+                Err(error) if error.fault == FileFault::Full => {
+                    drop(stream);
+                    self.make_room(writer, &error)?;
+                    // No node has failed.
+                    streams -= usize::from(!follows);
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
             };
-            if let Some(file) = writer.finish()? {
-                self.announce(writer, &file);
-            }
             if !follows && streams >= self.nodes.count() {
                 return Err(CliError::Unavailable(format!("no file was written: {cause}")));
             }
@@ -140,11 +157,24 @@ impl BackupRun {
         self.nodes.open(&StreamQuery { after: None, ..query }).await
     }
 
+    /// Stores a stream, and at its end the log that it leaves unfinished.
+    async fn store(
+        &mut self,
+        stream: &mut FrameStream,
+        writer: &mut BackupWriter,
+    ) -> Result<StreamEnd, BackupFileError> {
+        let end = self.copy(stream, writer).await?;
+        match writer.finish()? {
+            Some(file) if !self.announce_if_restorable(writer, &file)? => Ok(StreamEnd::ChainLost),
+            Some(_) | None => Ok(end),
+        }
+    }
+
     async fn copy(
         &mut self,
         stream: &mut FrameStream,
         writer: &mut BackupWriter,
-    ) -> Result<StreamEnd, CliError> {
+    ) -> Result<StreamEnd, BackupFileError> {
         let mut unconfirmed = 0;
         loop {
             let frame = match stream.next_frame().await {
@@ -156,7 +186,9 @@ impl BackupRun {
                 if self.job == BackupJob::Base {
                     return Ok(StreamEnd::Stored(Box::new(file)));
                 }
-                self.announce(writer, &file);
+                if !self.announce_if_restorable(writer, &file)? {
+                    return Ok(StreamEnd::ChainLost);
+                }
                 if let Err(failure) = self.delete_old(writer) {
                     self.note(&failure.to_string());
                 }
@@ -195,6 +227,11 @@ impl BackupRun {
         }
         self.bar.finish_and_clear();
         self.console.message(&format!("{} with {}", size(stream.received_bytes()), coverage(&end)));
+        if stdout::is_discarded() {
+            self.note("stdout keeps nothing, so the nodes do not count this as a backup");
+            return Ok(());
+        }
+        stdout::warn_if_public(self.console, "every buyer and the cluster's key");
         self.report(cluster_id, &end).await
     }
 
@@ -214,6 +251,19 @@ impl BackupRun {
             self.bar.set_length(length.max(stream.received_bytes()));
             self.bar.set_position(stream.received_bytes());
         }
+    }
+
+    /// Announces a stored file, unless it continues files that are gone. Returns whether it has.
+    fn announce_if_restorable(
+        &self,
+        writer: &mut BackupWriter,
+        file: &StoredFile,
+    ) -> Result<bool, BackupFileError> {
+        let is_restorable = writer.check_chain()?;
+        if is_restorable {
+            self.announce(writer, file);
+        }
+        Ok(is_restorable)
     }
 
     /// Prints a stored file. A following job also tells the nodes, without waiting for them.
@@ -267,19 +317,44 @@ impl BackupRun {
 
     fn delete_old(&mut self, writer: &mut BackupWriter) -> Result<(), CliError> {
         let is_due = self.deleted_at.is_none_or(|at| now() >= at + DELETION_INTERVAL);
-        let Some(keep_ms) = self.keep_ms.filter(|_| is_due) else { return Ok(()) };
+        let Some(since) = self.kept_since().filter(|_| is_due) else { return Ok(()) };
         self.deleted_at = Some(now());
-        let since = UnixMs(WallClock::system().now().0.saturating_sub(keep_ms));
         let deleted =
             writer.refresh().and_then(|files| files.delete_older(since)).map_err(|error| {
                 CliError::Attention(format!("the backup is written, but old files remain: {error}"))
             })?;
-        if deleted > 0 {
+        self.announce_deleted(deleted, since);
+        Ok(())
+    }
+
+    /// Deletes the expired files of a full disk. Fails if there are none.
+    fn make_room(&self, writer: &mut BackupWriter, full: &BackupFileError) -> Result<(), CliError> {
+        let Some(since) = self.kept_since() else {
+            return Err(CliError::Usage(format!("{full}: free some space, or pass --keep")));
+        };
+        let deleted = writer.refresh()?.make_room(since)?;
+        if deleted == 0 {
+            return Err(CliError::Usage(format!(
+                "{full}, and a restore within the span of --keep needs them. The last whole base \
+                 always stays, so the disk needs room for two: enlarge it, or shorten --keep"
+            )));
+        }
+        self.note("the disk is full; making room and trying again");
+        self.announce_deleted(deleted, since);
+        Ok(())
+    }
+
+    /// Returns the earliest time to which a restore must stay possible, if `--keep` limits that.
+    fn kept_since(&self) -> Option<UnixMs> {
+        Some(UnixMs(WallClock::system().now().0.saturating_sub(self.keep_ms?)))
+    }
+
+    fn announce_deleted(&self, count: usize, since: UnixMs) {
+        if count > 0 {
             let text =
-                format!("deleted {} from before {}", counted(deleted, "file"), Timestamp(since.0));
+                format!("deleted {} from before {}", counted(count, "file"), Timestamp(since.0));
             self.bar.suspend(|| self.console.message(&text));
         }
-        Ok(())
     }
 
     fn note(&self, text: &str) {

@@ -10,6 +10,7 @@ use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::output::Console;
 use crate::cli::output::format::admitted_share;
+use crate::cli::output::stdout;
 use crate::cli::request::{item_path, send};
 use crate::client::{Client, path_segment};
 
@@ -65,6 +66,7 @@ impl DrawArgs {
         if self.key {
             let draw = send(client, Method::POST, &format!("{path}/key"), None).await?;
             console.report(&draw, || draw.text("key").to_owned());
+            stdout::warn_if_public(console, "the draw's key");
             return Ok(());
         }
         let draw = if let Some(value) = self.value {

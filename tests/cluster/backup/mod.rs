@@ -2,6 +2,7 @@
 
 mod destination;
 mod files;
+mod freshness;
 mod members;
 
 use std::fs::{self, File};

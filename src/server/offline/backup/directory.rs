@@ -248,9 +248,37 @@ impl BackupDirectory {
     ///
     /// A file cannot be deleted. Bases go first, so the remaining files are whole at any moment.
     pub fn delete_older(&self, since: UnixMs) -> Result<usize, BackupFileError> {
-        let ends = self.bases.iter().filter_map(|base| Some((base, base.end.as_ref().ok()?)));
-        let mut candidates = ends.filter(|(_, end)| end.to <= since && end.unconfirmed.is_empty());
-        let Some((base, kept)) = candidates.next_back() else { return Ok(0) };
+        self.bases_until(since).next().map_or(Ok(0), |(base, end)| self.delete_before(base, end))
+    }
+
+    /// As [`BackupDirectory::delete_older`], for a full disk: if the base that would stay is
+    /// damaged inside, the newest whole one before it stays too.
+    ///
+    /// # Errors
+    ///
+    /// A file cannot be read or deleted.
+    pub fn make_room(&self, since: UnixMs) -> Result<usize, BackupFileError> {
+        for (base, end) in self.bases_until(since) {
+            match self.delete_before(base, end) {
+                Err(error) if error.fault.is_damage() => {}
+                deleted => return deleted,
+            }
+        }
+        Ok(0)
+    }
+
+    /// Returns the bases that end by `time` and had every leader, the newest first.
+    fn bases_until(&self, time: UnixMs) -> impl Iterator<Item = (&FileSummary, &BackupMark)> {
+        let ends = self.bases.iter().rev().filter_map(|base| Some((base, base.end.as_ref().ok()?)));
+        ends.filter(move |(_, end)| end.to <= time && end.unconfirmed.is_empty())
+    }
+
+    /// Deletes the files that `base` replaces, after it has checked every byte of that base.
+    fn delete_before(
+        &self,
+        base: &FileSummary,
+        kept: &BackupMark,
+    ) -> Result<usize, BackupFileError> {
         let is_older = |file: &&FileSummary| {
             let is_reached = file.end.as_ref().is_ok_and(|end| kept.reaches(&end.indexes()));
             // A file with another name was put here by a person.

@@ -30,6 +30,9 @@ pub enum FileFault {
     /// The file system failed.
     #[error("{0}")]
     Io(String),
+    /// The disk has no room for the file.
+    #[error("the disk is full. The earlier files are whole")]
+    Full,
     /// The file was deleted after it was listed.
     #[error("there is no such file or directory")]
     Absent,

@@ -5,6 +5,7 @@
 //! and index, and entries that both have are skipped. Every file ends with a mark, is synced before
 //! it gets its name, and never changes afterwards.
 
+mod chain;
 mod directory;
 mod file;
 mod replay;

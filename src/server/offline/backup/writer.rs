@@ -9,7 +9,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::directory::file_name;
+use super::chain::FileChain;
+use super::directory::{covers, file_name};
 use super::{BackupDirectory, BackupFileError, FileFault};
 use crate::server::backup::{BackupFrame, BackupHead, BackupMark};
 use crate::server::ledger::{LogIndex, UnixMs};
@@ -63,6 +64,8 @@ pub struct BackupWriter {
     next: Option<(BackupHead, Option<UnixMs>)>,
     cluster_id: Option<[u8; 16]>,
     resume: Option<Vec<LogIndex>>,
+    /// The files that a restore to `resume` reads.
+    chain: FileChain,
     partial: Option<PartialFile>,
     /// The time in the newest log's name. Names keep their order if a clock goes back.
     last_named: Option<UnixMs>,
@@ -97,6 +100,7 @@ impl BackupWriter {
             next: None,
             cluster_id: directory.cluster().map(|(id, _)| id),
             resume: directory.resume_point(),
+            chain: FileChain::of(&directory),
             partial: None,
             last_named: directory.logs.last().and_then(|log| log.named_at),
             directory,
@@ -123,8 +127,26 @@ impl BackupWriter {
         self.directory = BackupDirectory::read(&self.directory.path)?;
         if self.next.is_none() {
             self.resume = self.directory.resume_point();
+            self.chain = FileChain::of(&self.directory);
         }
         Ok(&self.directory)
+    }
+
+    /// Returns whether the files that lead to the last stored one are still there. If they are not,
+    /// there is no resume point any more: only a new base makes the directory whole.
+    ///
+    /// # Errors
+    ///
+    /// As [`BackupDirectory::read`].
+    pub fn check_chain(&mut self) -> Result<bool, BackupFileError> {
+        if !self.chain.seems_whole() {
+            // Another job may have deleted the files after it had stored a newer base.
+            self.directory = BackupDirectory::read(&self.directory.path)?;
+            self.chain = FileChain::of(&self.directory);
+            let end = self.directory.resume_point();
+            self.resume.take_if(|own| end.is_none_or(|end| !covers(&end, own)));
+        }
+        Ok(self.resume.is_some())
     }
 
     /// Takes the next frame of a stream. Returns the file that it completes, if any.
@@ -210,6 +232,7 @@ impl BackupWriter {
         RealDisk.sync_dir(dir)?;
         self.last_named = if is_base { self.last_named } else { Some(UnixMs(named)) };
         self.resume = Some(end.indexes());
+        self.chain.push(&path, is_base, bytes);
         if let Some((head, began)) = &mut self.next {
             (head.after, head.page_bytes, *began) = (Some(end.indexes()), 0, Some(end.to));
         }
@@ -244,10 +267,5 @@ fn private_file(path: &Path) -> io::Result<File> {
 }
 
 fn write_fault(error: io::Error) -> FileFault {
-    if is_full(&error) {
-        let advice =
-            "the disk is full. The earlier files are whole: free some space, or pass --keep";
-        return FileFault::Io(advice.to_owned());
-    }
-    error.into()
+    if is_full(&error) { FileFault::Full } else { error.into() }
 }

@@ -126,6 +126,57 @@ async fn kill_or_full_disk_during_a_base_leaves_the_earlier_files_whole() {
     is_refused(&fleet, "backup verify cut.base", 1, &["cut.base", "cut off"]);
 }
 
+/// With a volume full of expired bases, `--keep` failed with the advice to pass `--keep`.
+#[tokio::test]
+async fn keep_makes_room_on_a_full_disk_and_never_deletes_the_last_whole_base() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    let Some(disk) = SmallDisk::mount(&fleet.dir().join("small"), 4) else {
+        skip("the right to mount a tmpfs");
+        return;
+    };
+    fleet.put_units("gig", 100).await;
+    let bases = || names_in(&fleet, "small/backup", ".base");
+    let path = |name: &String| fleet.dir().join("small/backup").join(name);
+    let fill_with_expired_bases = async || {
+        while bases().len() < 4 {
+            sell(&fleet, "gig", json!({"quantity": 1})).await;
+            exits(&fleet, "backup --to small/backup", 0);
+        }
+        disk.fill(0);
+        bases()
+    };
+    let old = fill_with_expired_bases().await;
+    is_refused(&fleet, "backup --to small/backup", 2, &["disk is full", "pass --keep"]);
+    is_refused(&fleet, "backup --to small/backup --keep 1h", 2, &["full", "shorten --keep"]);
+    assert_eq!(bases(), old);
+    let said = exits(&fleet, "backup --to small/backup --keep 1ms", 0).stderr;
+    assert!(said.contains("making room"), "{said}");
+    assert_eq!(verified_sales(&fleet, "small/backup"), 4);
+
+    // The newest base is damaged inside, so the one before it is the last whole one.
+    disk.free();
+    let old = fill_with_expired_bases().await;
+    let mut bytes = fs::read(path(&old[3])).expect("a base");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(path(&old[3]), bytes).expect("written");
+    let mut job =
+        Job::start(&fleet, "backup --to small/backup --follow --every 1s --keep 1ms --json");
+    job.catch_up().await;
+    drop(job);
+    assert_eq!(bases(), old[2..]);
+
+    fs::remove_file(path(&old[3])).expect("deleted");
+    for log in names_in(&fleet, "small/backup", ".log") {
+        fs::remove_file(path(&log)).expect("deleted");
+    }
+    disk.free();
+    disk.fill(0);
+    is_refused(&fleet, "backup --to small/backup --keep 1ms", 2, &["last whole base"]);
+    assert_eq!(bases(), old[2..3]);
+    exits(&fleet, "backup verify small/backup", 0);
+}
+
 #[tokio::test]
 async fn node_without_room_for_the_copy_of_a_checkpoint_refuses_a_base() {
     let mut fleet = Fleet::prepare(Plan::new(1, 1).set("log.ballast_bytes", 0));
