@@ -137,6 +137,29 @@ groups:
           summary: Renew the {{ $labels.port }} certificate of {{ $labels.instance }}.
           runbook_url: docs/operations.md#certificate-expiring
 
+      # Only ready nodes count: an empty one has no tokens, and a cut-off one has old ones.
+      - alert: HoldfastTokenExpiring
+        expr: |
+          max by (job) (
+            holdfast_tokens{state="expiring"} and on (job, instance) holdfast_ready == 1
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Replace the tokens of {{ $labels.job }} that expire soon.
+          runbook_url: docs/operations.md#token-expiring
+
+      - alert: HoldfastTokenRefused
+        expr: |
+          max by (job, state) (
+            holdfast_tokens{state=~"expired|suspended"} and on (job, instance) holdfast_ready == 1
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} has {{ $labels.state }} tokens, whose calls fail.
+          runbook_url: docs/operations.md#token-refused
+
       - alert: HoldfastAccessOpen
         expr: holdfast_access_open_on_public_address == 1
         for: 15m

@@ -7,6 +7,8 @@
 pub(super) mod discovery;
 mod memory;
 mod poll;
+mod shops;
+mod tables;
 pub(super) mod unknown_nodes;
 
 use std::collections::BTreeMap;
@@ -14,12 +16,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::json::JsonFields;
-use super::output::format::{alert_text, bar, listed, size, span};
-use super::output::{Console, cell, schema_range, table, width};
+use super::output::format::{alert_text, listed, span};
+use super::output::{Console, width};
 use super::{CliError, GlobalArgs};
 use crate::client::CallError;
 use crate::server::http::{is_about_quorum, silence};
@@ -36,7 +37,8 @@ use unknown_nodes::address_of;
   watch -n 2 holdfast status
 
 Exits 3 if a shard has no leader or is paused, or if no node of --url is serving.
-Exits 4 if all shards are serving but something needs attention.
+Exits 4 if all shards are serving but something needs attention, such as a suspended or expiring
+token, or a tenant whose items are all paused. A finding marked · may be intended, and exits 0.
 
 Node states: DOWN does not respond to this command, STALE has lost contact with leaders, EMPTY has
 lost its data, OTHER belongs to another cluster.")]
@@ -51,8 +53,6 @@ const VIEW_TIMEOUT_MS: u64 = 1_500;
 const VIEW_TIMEOUT: Duration = Duration::from_millis(VIEW_TIMEOUT_MS);
 /// The delay before the second poll: long enough for all nodes to exchange reports.
 const SECOND_POLL_DELAY: Duration = Duration::from_millis(1_200);
-/// The width of a bar, in columns.
-const BAR_WIDTH: usize = 8;
 
 impl Status {
     pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), CliError> {
@@ -70,7 +70,12 @@ impl Status {
             // If the second poll fails, keep the first result.
             seen = ClusterPoll::fetch(&global).await.unwrap_or(seen);
         }
-        let ClusterPoll { mut cluster, views, alerts, from_other_member } = seen;
+        let ClusterPoll { mut cluster, views, mut alerts, from_other_member } = seen;
+        if takes_part(&cluster) && unavailable_shards(&cluster).is_empty() {
+            let findings = shops::findings(&global, &cluster, from_other_member).await;
+            alerts.extend(findings.iter().cloned());
+            cluster["sale_findings"] = findings.into();
+        }
         if cluster.is_object() {
             cluster["views"] = views[1..].into();
         }
@@ -99,7 +104,7 @@ impl Status {
                 "these are nodes of TWO CLUSTERS: see above".to_owned(),
             ));
         }
-        match alerts.len() {
+        match alerts.iter().filter(|one| !shops::is_note(one)).count() {
             0 => Ok(()),
             1 => Err(CliError::Attention("one problem needs attention".to_owned())),
             more => Err(CliError::Attention(format!("{more} problems need attention"))),
@@ -180,13 +185,17 @@ fn show(console: Console, cluster: &Value, views: &[Value], alerts: &[Value]) {
     }
     console.line(&width::wrap(&head(cluster, views), 0, width::of_terminal()));
     if !cluster.list("nodes").is_empty() {
-        console.table(nodes(cluster, views));
+        console.table(tables::nodes(cluster, views));
     }
     if !cluster.list("shards").is_empty() {
-        console.table(shards(cluster, views));
+        console.table(tables::shards(cluster, views));
     }
     for one in alerts {
-        let mark = if one.text("severity") == "broken" { "✗" } else { "!" };
+        let mark = match one.text("severity") {
+            "broken" => "✗",
+            shops::NOTE => "·",
+            _ => "!",
+        };
         console.line(&alert_text(mark, one.text("what"), one.text("why"), one.text("act")));
     }
     if alerts.is_empty() && cluster.has("cluster_id") {
@@ -263,126 +272,6 @@ fn unknown_node_at<'a>(cluster: &'a Value, node: &Value) -> Option<&'a Value> {
         .find(|unknown_node| unknown_node["in_place_of"].as_u64() == Some(id))
 }
 
-fn nodes(cluster: &Value, views: &[Value]) -> Table {
-    let mut rows = table(&[
-        "node",
-        "name",
-        "state",
-        "version",
-        "schema",
-        "http",
-        "region",
-        "leads",
-        "lag",
-        "clock",
-        "disk free",
-        "sync",
-    ]);
-    for node in cluster.list("nodes") {
-        let view = view_of(views, node);
-        let state = match (view, unknown_node_at(cluster, node)) {
-            (Some(view), _) if view.has("stopped") => "STOPPED",
-            (Some(view), _) if is_stale(cluster, view) => "STALE",
-            (Some(_), _) => "up",
-            (None, Some(unknown_node)) if unknown_node.has("cluster_id") => "OTHER",
-            (None, Some(_)) => "EMPTY",
-            (None, None) => "DOWN",
-        };
-        let view = view.unwrap_or(&Value::Null);
-        let leads: Vec<String> = node.list("leads").iter().map(Value::to_string).collect();
-        let reports = views.iter().flat_map(|view| view.list("nodes"));
-        let reports = reports.filter(|other| other["id"] == node["id"]);
-        let lag = reports.filter_map(|other| other["lag"].as_u64()).max();
-        rows.add_row([
-            cell(&node["id"]),
-            cell(&view["name"]),
-            state.to_owned(),
-            cell(&view["version"]),
-            schema_range(&view["schema"]["reads"]),
-            cell(&node["http_addr"]),
-            cell(&node["region"]),
-            leads.join(" "),
-            lag.map(|lag| lag.to_string()).unwrap_or_default(),
-            clock(cluster, node),
-            free(&view["disk"]),
-            sync(&view["disk"]),
-        ]);
-    }
-    rows
-}
-
-/// Formats a node's clock offset from the node whose view is shown.
-fn clock(cluster: &Value, node: &Value) -> String {
-    let bound = cluster.pointer("/clock/offset_ms_max").and_then(Value::as_u64).unwrap_or(2_000);
-    let Some(ms) = node["clock_offset_ms"].as_i64() else { return String::new() };
-    format!("{} {ms:+} ms", bar(ms.unsigned_abs(), bound, BAR_WIDTH / 2))
-}
-
-/// Formats a disk's usage and free space.
-fn free(disk: &Value) -> String {
-    let of = |name: &str| disk[name].as_u64();
-    let (Some(free), Some(total)) = (of("free_bytes"), of("total_bytes")) else {
-        return String::new();
-    };
-    let suffix = match (of("waits_for_room_ms"), disk.has("full")) {
-        (Some(_), _) => " NO ROOM",
-        (None, true) => " FULL",
-        (None, false) => "",
-    };
-    format!("{} {}{suffix}", bar(total.saturating_sub(free), total, BAR_WIDTH), size(free))
-}
-
-/// Formats the log's median sync time, or its stall or failure.
-fn sync(disk: &Value) -> String {
-    if disk.has("log_failed") {
-        return "FAILED".to_owned();
-    }
-    let of = |name: &str| disk[name].as_u64();
-    let waiting = of("oldest_unsynced_ms").filter(|ms| *ms >= 100);
-    match (waiting, of("sync_p50_us")) {
-        (Some(ms), _) => format!("waits {}", span(ms)),
-        (None, Some(us)) => format!("{}.{:02} ms", us / 1_000, us % 1_000 / 10),
-        (None, None) => String::new(),
-    }
-}
-
-fn shards(cluster: &Value, views: &[Value]) -> Table {
-    let mut rows =
-        table(&["shard", "leader", "preferred", "quorum age", "applied", "checkpoint", "state"]);
-    for shard in cluster.list("shards") {
-        let id = shard["shard"].as_u64();
-        let leader = shard["leader"].as_u64();
-        // Prefer the leader's own view of its quorum.
-        let seen = views
-            .iter()
-            .find(|view| leader.is_some() && view["node"].as_u64() == leader)
-            .and_then(|view| view.list("shards").iter().find(|own| own["shard"].as_u64() == id))
-            .unwrap_or(shard);
-        let age = seen["quorum_age_ms"].as_u64();
-        let age = age.map(|ms| format!("{} {}", bar(ms, 300, BAR_WIDTH / 2), span(ms)));
-        let checkpoint = seen["checkpoint_age_ms"].as_u64().map(|ms| format!("{} ago", span(ms)));
-        rows.add_row([
-            id.map(|id| id.to_string()).unwrap_or_default(),
-            leader.map_or_else(|| "NONE".to_owned(), |leader| leader.to_string()),
-            preferred(leader, seen["preferred"].as_u64()),
-            age.unwrap_or_default(),
-            seen.get("applied").map(Value::to_string).unwrap_or_default(),
-            checkpoint.unwrap_or_default(),
-            outage(shard).unwrap_or_else(|| "grants".to_owned()),
-        ]);
-    }
-    rows
-}
-
-/// Formats a shard's preferred leader, with a mark if it is not leading.
-fn preferred(leader: Option<u64>, preferred: Option<u64>) -> String {
-    match preferred {
-        Some(node) if leader == Some(node) => node.to_string(),
-        Some(node) => format!("{node} ←"),
-        None => String::new(),
-    }
-}
-
 /// Returns the reason why a shard cannot grant, if any.
 fn outage(shard: &Value) -> Option<String> {
     if !shard.has("leader") {
@@ -412,6 +301,7 @@ fn warning(what: &str, why: &str, act: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use super::tables::{nodes, preferred, shards};
     use super::*;
 
     fn cluster() -> Value {

@@ -351,6 +351,58 @@ tests:
       - {alertname: HoldfastCertificateExpiring, eval_time: 29m, exp_alerts: *expiring}
       - {alertname: HoldfastCertificateExpiring, eval_time: 30m, exp_alerts: []}
 
+  - name: an expiring token fires once for its cluster, until the ready nodes know of its end
+    interval: 1m
+    input_series:
+      - series: holdfast_tokens{job="holdfast",instance="a",state="expiring"}
+        values: 0 1x9 0x5
+      - series: holdfast_tokens{job="holdfast",instance="a",state="active"}
+        values: 3x16
+      - series: holdfast_ready{job="holdfast",instance="a"}
+        values: 1x16
+      # This node is cut off before the token is revoked.
+      - series: holdfast_tokens{job="holdfast",instance="b",state="expiring"}
+        values: 0 1x15
+      - series: holdfast_ready{job="holdfast",instance="b"}
+        values: 1x7 0x8
+    alert_rule_test:
+      - {alertname: HoldfastTokenExpiring, eval_time: 5m, exp_alerts: []}
+      - alertname: HoldfastTokenExpiring
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: Replace the tokens of holdfast that expire soon.
+              runbook_url: docs/operations.md#token-expiring
+      - {alertname: HoldfastTokenExpiring, eval_time: 11m, exp_alerts: []}
+      - {alertname: HoldfastTokenRefused, eval_time: 10m, exp_alerts: []}
+
+  - name: suspended tokens fire until they are resumed, and then an expired one does
+    interval: 1m
+    input_series:
+      - series: holdfast_tokens{job="holdfast",instance="a",state="suspended"}
+        values: 2x6 0x13
+      - series: holdfast_tokens{job="holdfast",instance="a",state="expired"}
+        values: 0x9 1x10
+      - series: holdfast_ready{job="holdfast",instance="a"}
+        values: 1x20
+    alert_rule_test:
+      - alertname: HoldfastTokenRefused
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, state: suspended}
+            exp_annotations:
+              summary: Cluster holdfast has suspended tokens, whose calls fail.
+              runbook_url: docs/operations.md#token-refused
+      - {alertname: HoldfastTokenRefused, eval_time: 7m, exp_alerts: []}
+      - alertname: HoldfastTokenRefused
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, state: expired}
+            exp_annotations:
+              summary: Cluster holdfast has expired tokens, whose calls fail.
+              runbook_url: docs/operations.md#token-refused
+
   - name: open access fires until tokens are required
     interval: 1m
     input_series:

@@ -328,6 +328,11 @@ impl AccessControl {
         }
     }
 
+    /// Returns every stored token, in the order of the ids.
+    pub(crate) fn tokens(&self) -> Vec<Arc<TokenRecord>> {
+        self.table.read().tokens.values().cloned().collect()
+    }
+
     /// Returns a tenant that has limits or a token.
     pub(crate) fn tenant(&self, name: &str) -> Option<Arc<Tenant>> {
         self.table.read().tenants.get(name).cloned()

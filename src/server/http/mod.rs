@@ -39,6 +39,7 @@ pub(crate) use events::bodies::encode_event;
 pub(crate) use health::alerts::{is_about_quorum, silence};
 pub(crate) use health::lifecycle::ServiceStage;
 pub(crate) use health::reasons as unready;
+pub(crate) use health::tenants::TENANTS_SHOWN_MAX;
 pub(crate) use items::links::OTHER_STOCK;
 pub(crate) use items::overview::NAMED_ITEMS_MAX;
 pub(crate) use items::{EXTENDS_MAX, METADATA_BYTES_MAX};

@@ -4,6 +4,7 @@ mod destination;
 mod files;
 mod freshness;
 mod members;
+mod status;
 
 use std::fs::{self, File};
 use std::path::PathBuf;

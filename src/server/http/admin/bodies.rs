@@ -4,6 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api;
+use crate::server::http::health::tenants::TenantHealth;
 use crate::server::ledger::access::AccessMark;
 
 /// The cluster as one node sees it (`GET /admin/v1/cluster`).
@@ -66,6 +67,9 @@ pub(crate) struct ClusterBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub memory_limit_bytes: Option<u64>,
+    /// The first 32 tenants that have items, by name; absent if there is none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tenants: Vec<TenantHealth>,
     /// The reason why the node has stopped serving.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

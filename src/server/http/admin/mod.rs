@@ -38,6 +38,12 @@ pub(super) fn own_view(state: &HttpState) -> ClusterBody {
     let status = state.node.status();
     let mut cluster = view(state, &status);
     cluster.troubles.extend(health::certificates::alerts(state, &status));
+    // A removed node's copy of these records is out of date.
+    if status.stopped.is_none() {
+        cluster.troubles.extend(health::tokens::alerts(&state.access));
+        cluster.troubles.extend(alerts::stopped_webhooks(&state.gateway.webhook_progress()));
+        cluster.tenants = health::tenants::survey(state);
+    }
     cluster
 }
 
@@ -85,6 +91,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         backup_age_ms: backup_age.map(|age| age.as_millis() as u64),
         memory_resident_bytes: memory.map(|memory| memory.resident_bytes),
         memory_limit_bytes: memory.map(|memory| memory.limit_bytes),
+        tenants: Vec::new(),
         stopped: status.stopped.clone(),
         open_on_public_address: state.access.is_open_on_public_address(),
     }

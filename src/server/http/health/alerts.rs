@@ -6,9 +6,11 @@ use super::BEHIND_ENTRIES_MAX;
 use crate::api::{Severity, Trouble};
 use crate::server::http::health;
 use crate::server::ledger::PauseReason;
+use crate::server::ledger::webhooks::WebhookProgress;
 use crate::server::routing::MemberSpec;
 use crate::server::service::{Abstention, NodeStatus};
 use crate::server::shard::{Role, ShardStatus};
+use crate::server::webhook::WebhookState;
 
 /// The command that shows a node's recent log output.
 const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
@@ -35,7 +37,7 @@ fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> Troub
     Trouble { severity: Severity::Broken, what, why: why.into(), act: act.into() }
 }
 
-fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
+pub(super) fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
     Trouble { severity: Severity::Warning, ..broken(what, why, act) }
 }
 
@@ -75,6 +77,14 @@ pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Ve
     found.extend(pause_alerts(status));
     found.sort_by_key(|one| std::cmp::Reverse(one.severity));
     found
+}
+
+/// Reports webhooks that wait for an operator, as all do after a restore.
+pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<Trouble> {
+    let count = hooks.iter().filter(|hook| WebhookState::of(hook) == WebhookState::Stopped).count();
+    let why = "their receivers learn of no sale";
+    let act = "for each tenant: holdfast webhook list; docs/webhooks.md explains each reason";
+    (count > 0).then(|| warning(format!("webhooks have stopped: {count}"), why, act))
 }
 
 fn disk_alerts(status: &NodeStatus) -> Vec<Trouble> {
@@ -209,6 +219,13 @@ fn replica_alerts(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
             format!("{name}: {why}"),
             "diverged replicas would give different answers, so this one has stopped serving",
             "keep all data directories, and compare GET /admin/v1/digest across all nodes",
+        ));
+    }
+    if shard.figures.invariant_broken > 0 {
+        found.push(broken(
+            format!("{name}: items are paused because their units do not add up"),
+            "those items sell nothing until an operator has checked; the others go on",
+            "keep all data directories, and run for each tenant: holdfast audit",
         ));
     }
     if let Some(why) = &shard.checkpoint_trouble {

@@ -16,7 +16,7 @@ use prometheus_client::encoding::prometheus_text;
 use self::counters::{DURATION_BOUNDS_MICROS, HttpCounters, STATUSES};
 use self::families::Scrape;
 use super::admin::failures_tolerated;
-use super::health::{self, memory::MemoryUse};
+use super::health::{self, memory::MemoryUse, tokens::TokenHealth};
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
@@ -122,6 +122,11 @@ fn access_metrics(m: &mut Scrape, access: &AccessControl) {
     m.flag("access_required", "Whether calls need a token", access.is_required());
     m.flag("access_current", "Whether the node accepts changes by token", report.is_current);
     m.gauge("access_revision", "Applied changes of mode, tokens and tenants", report.applied);
+    let tokens = health::tokens::survey(access);
+    let count = |health| tokens.iter().filter(|(own, _)| *own == health).count() as u64;
+    m.by("state", &TokenHealth::ALL.map(|health| (health.word(), count(health))), |m, count| {
+        m.gauge("tokens", "Tokens that are neither revoked nor expired and replaced", *count);
+    });
     let help = "Administrative calls that were logged but not stored in shard 0";
     m.counter("access_actions_dropped", help, access.audit.dropped());
 }

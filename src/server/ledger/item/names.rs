@@ -102,6 +102,12 @@ impl ItemNames {
         items.into_iter().flatten().map(|(name, key)| (&**name, *key))
     }
 
+    /// Iterates over the tenants that have items, in order.
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = &str> {
+        let used = self.tenants.iter().filter(|(_, items)| items.values().next().is_some());
+        used.map(|(tenant, _)| &**tenant)
+    }
+
     pub(crate) fn values(&self) -> impl Iterator<Item = &ItemKey> {
         self.tenants.values().flat_map(SmallMap::values)
     }

@@ -24,6 +24,11 @@ pub(crate) struct CatalogFigures {
 }
 
 impl Ledger {
+    /// Iterates over the tenants that have items here, in order.
+    pub(crate) fn tenants_with_items(&self) -> impl Iterator<Item = &str> {
+        self.names.tenants()
+    }
+
     /// Visits the next items at home here whose names begin with `prefix`. Spread items and bundles
     /// come without figures, because those depend on other shards. Returns the `after` of the next
     /// step, unless this one was the last.

@@ -30,6 +30,22 @@ impl Gateway {
         self.read_local(ROSTER_SHARD, |ledger| ledger.access().tenants())
     }
 
+    /// Returns the first `limit` tenants that have items, each with the most holds that one shard
+    /// remembers for it.
+    pub(crate) fn tenants_with_items(&self, limit: usize) -> Vec<(String, u64)> {
+        let read = |ledger: &Ledger| {
+            let names = ledger.tenants_with_items().take(limit);
+            Vec::from_iter(names.map(|name| (name.to_owned(), ledger.remembered_holds(name))))
+        };
+        let mut tenants = BTreeMap::new();
+        let shards = self.node.shards().into_iter();
+        for (name, holds) in shards.filter_map(|shard| self.read_local(shard, read)).flatten() {
+            let most = tenants.entry(name).or_insert(0);
+            *most = holds.max(*most);
+        }
+        tenants.into_iter().take(limit).collect()
+    }
+
     /// Returns up to `limit` audited actions numbered below `before`, newest first.
     pub(crate) fn actions(&self, before: u64, limit: usize) -> Option<Vec<(u64, ActionRecord)>> {
         self.read_local(ROSTER_SHARD, |ledger| {

@@ -95,6 +95,7 @@ impl Twins {
     fn compare_tenant(&self, tenant: &str) {
         self.compare_query(Query::Items { tenant: tenant.into(), after: None, limit: 100 });
         self.compare_query(Query::SoldOut { tenant: tenant.into(), after: None, limit: 100 });
+        self.agree(tenant, |it| it.tenants_with_items().any(|name| name == tenant));
         let pass = NameRef { tenant, item: "Pass" };
         self.agree(tenant, |it| (it.bundles_at_home(tenant), it.includes_of(pass)));
         self.agree(tenant, |it| {

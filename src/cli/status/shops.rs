@@ -1,0 +1,163 @@
+//! Finds the reasons why a tenant cannot sell although every shard serves.
+//!
+//! A tenant may stop its own sale on purpose, and scripts wait for `status` before they restart the
+//! next node. So a finding changes the exit code only if it stops the command's own tenant, or all.
+
+use futures_util::{StreamExt, stream};
+use serde_json::{Value, json};
+
+use super::{VIEW_TIMEOUT, VIEW_TIMEOUT_MS, warning};
+use crate::api::UNITS_MAX;
+use crate::cli::GlobalArgs;
+use crate::cli::json::JsonFields;
+use crate::cli::members::serving_only;
+use crate::cli::output::advice::shell_quote;
+use crate::cli::output::escape_controls;
+use crate::cli::output::format::{counted, listed};
+use crate::client::CallError;
+use crate::server::http::TENANTS_SHOWN_MAX;
+
+/// The severity of a finding that leaves the exit code alone.
+pub(super) const NOTE: &str = "note";
+/// The most paused items that a finding names.
+const NAMED_MAX: usize = 5;
+/// The tenants whose items are counted at the same time.
+const CONCURRENCY: usize = 8;
+
+pub(super) fn is_note(finding: &Value) -> bool {
+    finding["severity"] == NOTE
+}
+
+fn as_note(mut finding: Value) -> Value {
+    finding["severity"] = NOTE.into();
+    finding
+}
+
+/// One tenant's sale.
+struct TenantSale {
+    /// The tenant's entry in a node's view. An older node has none.
+    health: Value,
+    name: String,
+    is_own: bool,
+    catalog: Result<Value, CallError>,
+}
+
+/// Examines the tenants in a view, and the command's own one. `is_url_down` says that no node of
+/// `--url` serves.
+pub(super) async fn findings(
+    global: &GlobalArgs,
+    cluster: &Value,
+    is_url_down: bool,
+) -> Vec<Value> {
+    if cluster.list("nodes").is_empty() {
+        return Vec::new();
+    }
+    let mut global = serving_only(global).await.with_timeout_ms(VIEW_TIMEOUT_MS);
+    if is_url_down {
+        global.url = vec![global.credentials.url_of(cluster.text("http_addr"))];
+    }
+    // A silent node must not use up the time, so the one whose view is shown comes first.
+    global.url.sort_by_key(|url| !url.trim_end_matches('/').ends_with(cluster.text("http_addr")));
+    let own = match &global.tenant {
+        Some(name) => name.clone(),
+        None => read(&global, "/v1/self").await.unwrap_or_default().text("tenant").to_owned(),
+    };
+    let mut tenants = cluster.list("tenants").to_vec();
+    if !own.is_empty() && tenants.iter().all(|one| one["tenant"] != own.as_str()) {
+        tenants.push(json!({ "tenant": own }));
+    }
+    let shops = stream::iter(tenants).map(|health| TenantSale::read(&global, health, &own));
+    let mut shops: Vec<TenantSale> = shops.buffered(CONCURRENCY).collect().await;
+    shops.retain(|shop| shop.catalog.is_err() || shop.count("all") > 0);
+    let is_partial = cluster.list("tenants").len() >= TENANTS_SHOWN_MAX;
+    let sells_nothing = !is_partial && shops.iter().all(TenantSale::is_stopped);
+    let of = |shop: &TenantSale| {
+        let counts = shop.is_own || sells_nothing;
+        shop.findings().into_iter().map(move |one| if counts { one } else { as_note(one) })
+    };
+    let mut found: Vec<Value> = shops.iter().flat_map(of).collect();
+    if is_partial {
+        let what = format!("only the first {TENANTS_SHOWN_MAX} tenants were examined");
+        let act = "holdfast status --tenant NAME";
+        found.push(as_note(warning(&what, "another one may have paused items", act)));
+    }
+    found.sort_by_key(is_note);
+    found
+}
+
+async fn read(global: &GlobalArgs, path: &str) -> Result<Value, CallError> {
+    Ok(global.impatient_client(&global.url, VIEW_TIMEOUT)?.get(path).await?.body)
+}
+
+impl TenantSale {
+    async fn read(global: &GlobalArgs, health: Value, own: &str) -> TenantSale {
+        let name = health.text("tenant").to_owned();
+        let global = GlobalArgs { tenant: Some(name.clone()), ..global.clone() };
+        // With this `low`, every item on sale counts as low or as sold out.
+        let path = format!("/v1/catalog?filter=paused&limit={NAMED_MAX}&low={UNITS_MAX}");
+        let catalog = match read(&global, &path).await {
+            // The node's build has no catalogue.
+            Err(CallError::Refused(problem)) if problem.status == 404 => Ok(Value::Null),
+            catalog => catalog,
+        };
+        TenantSale { health, is_own: name == own, name, catalog }
+    }
+
+    fn count(&self, filter: &str) -> u64 {
+        self.catalog.as_ref().map_or(0, |catalog| catalog["matches"].count(filter))
+    }
+
+    fn has_nothing_on_sale(&self) -> bool {
+        self.catalog.is_ok() && self.count("low") == 0 && self.count("sold_out") == 0
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.has_nothing_on_sale() || self.health.has("at_holds_limit")
+    }
+
+    fn findings(&self) -> Vec<Value> {
+        let flag = format!("--tenant {}", shell_quote(&self.name));
+        let finding = |what: &str, why: &str, act: &str| {
+            warning(&escape_controls(&format!("tenant {}: {what}", self.name)), why, act)
+        };
+        let mut found = Vec::new();
+        if self.health.has("at_holds_limit") {
+            let why = "a shard refuses its new holds with 429, until it has forgotten old ones";
+            let act = format!("holdfast tenant set {} --holds MORE", shell_quote(&self.name));
+            found.push(finding("its limit of holds is reached", why, &act));
+        }
+        if self.health.has("lacks_seller") {
+            let why = "tokens are required, so only an operator token can place holds";
+            let act = format!("holdfast token create {flag} --scope sell --name NAME");
+            found.push(as_note(finding("no valid token has the scope `sell`", why, &act)));
+        }
+        let list = format!("holdfast item list {flag}");
+        let (all, paused) = (counted(self.count("all") as usize, "item"), self.count("paused"));
+        match &self.catalog {
+            Err(error) => {
+                let what = "its items could not be counted";
+                found.push(as_note(finding(what, &error.to_string(), &list)));
+            }
+            Ok(catalog) if paused > 0 => {
+                let names = catalog.list("items").iter().map(|one| one["stock"].text("item"));
+                let more = if paused > NAMED_MAX as u64 { ", …" } else { "" };
+                let what = format!("{paused} of {all} paused: {}{more}", listed(names));
+                let why = "a paused item grants no hold. A restore or a recovery pauses all items";
+                let act = format!(
+                    "holdfast item resume ITEM {flag}; after a restore, first settle what it has \
+                     listed, then use --from DIR.resume.csv"
+                );
+                found.push(match self.has_nothing_on_sale() {
+                    true => finding(&format!("nothing is on sale, with {what}"), why, &act),
+                    false => as_note(finding(&what, why, &act)),
+                });
+            }
+            Ok(_) if self.has_nothing_on_sale() => {
+                let why = "every item is closed, or outside its sale window";
+                found.push(as_note(finding(&format!("nothing is on sale, of {all}"), why, &list)));
+            }
+            Ok(_) => {}
+        }
+        found
+    }
+}
