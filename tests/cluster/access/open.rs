@@ -41,6 +41,7 @@ async fn open_node_on_a_public_address_warns_and_otherwise_works_as_before() {
     assert_eq!(early.gets(409, &fleet, 1).await.body["reason"], "schema-version");
     assert!(!fleet.data_dir(1).join("access").exists());
     assert!(fleet.stderr_of(1).contains("holdfast access require"));
+    run(&fleet, "item resume ticket");
     assert!(run(&fleet, "status").stdout.contains("requires no token"));
     assert_eq!(fleet.metrics(1).await.sum("holdfast_access_open_on_public_address", &[]), 1.0);
 }
