@@ -38,7 +38,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any, Concatenate, Literal, ParamSpec, TypedDict, TypeVar, cast
 from urllib.parse import SplitResult, quote, urlsplit
@@ -452,6 +452,8 @@ class _Attempt:
     status: int = 0
     etag: str | None = None
     retry_after_s: int | None = None
+    # The index of the node that was tried; `None` if the request never left the queue.
+    node: int | None = None
 
     def refusal(self) -> Refused:
         return Refused(self.slug or "unavailable", self.detail, self.body, self.retry_after_s)
@@ -461,6 +463,10 @@ class _Attempt:
         if self.slug == "not-replaceable":
             return self.body.get("reason") not in _MAY_BECOME_REPLACEABLE
         return self.slug in _FINAL
+
+    def lacks_token(self) -> bool:
+        """Returns whether a node lacks the token. One that has lost its disk lacks every token."""
+        return self.slug == "unauthenticated" and self.body.get("reason") == "unknown"
 
     def limits_every_node(self) -> bool:
         """Returns whether a 429 names a limit that another node would apply too."""
@@ -476,13 +482,32 @@ class _Call:
     body: Json | None = None
     key: str | None = None
     if_match: str | None = None
+    # The call finds out what an earlier request did.
+    is_urgent: bool = False
+    # The time until which the node may hold its answer back.
+    wait_ends: float | None = None
 
     def data(self) -> bytes | None:
         return None if self.body is None else json.dumps(self.body, separators=(",", ":")).encode()
 
 
-# Makes one attempt, which must end by the given time.
-_Sender = Callable[[float], Awaitable[_Attempt]]
+@dataclass(frozen=True)
+class _Turn:
+    """The times and the rank of one attempt."""
+
+    # The end of the call.
+    deadline: float
+    # A request that is still queued at this time is not sent: its answer might come too late.
+    send_by: float
+    # The attempt settles an earlier one, and so goes before new calls.
+    is_urgent: bool
+    # The nodes that cannot serve the call.
+    avoid: frozenset[int] = frozenset()
+
+
+# Makes one attempt.
+_Sender = Callable[[_Turn], Awaitable[_Attempt]]
+_UNSENT = _Attempt("retry", "not sent: earlier requests of this client are still unanswered")
 
 
 @dataclass(eq=False)
@@ -491,7 +516,7 @@ class _Queued:
 
     operation: Json
     call: _Call
-    until: float
+    turn: _Turn
     taken: bool = False
     # `None` tells the caller to send the call alone.
     result: _Attempt | None = _Attempt("unanswered", "the batch was interrupted")
@@ -802,6 +827,10 @@ class _BaseClient(ABC):
         """Waits until `_send_batch` has sent `own`. Returns false if it never will."""
 
     @abstractmethod
+    def _slot(self, call: _Call, turn: _Turn) -> AbstractAsyncContextManager[bool]:
+        """Waits for room among the requests in flight. Gives false if there is none in time."""
+
+    @abstractmethod
     async def _sleep(self, seconds: float) -> None: ...
 
     async def place(
@@ -893,7 +922,8 @@ class _BaseClient(ABC):
             return last.refusal()
 
         path = f"/v1/receipts/{_segment('key', key)}/void"
-        void, _ = await self._call(_Call("POST", path, scope | {"item": item}, key), deadline)
+        voiding = _Call("POST", path, scope | {"item": item}, key, is_urgent=True)
+        void, _ = await self._call(voiding, deadline)
         if void.kind == "ok" and (found := void.body.get("hold")):
             live = {"held", "sold"} | ({"waiting"} if "wait_ms" in body else set())
             if (is_cart or found.get("line_count")) and found["state"] in live | {"returned"}:
@@ -1296,37 +1326,50 @@ class _BaseClient(ABC):
 
     async def _read_hold(self, hold: Json, deadline: float) -> Json | None:
         read, _ = await self._call(
-            _Call("GET", f"/v1/holds/{_segment('id', hold['id'])}"), deadline
+            _Call("GET", f"/v1/holds/{_segment('id', hold['id'])}", is_urgent=True), deadline
         )
         return read.body if read.kind == "ok" else None
 
     async def _call(self, call: _Call, deadline: float) -> tuple[_Attempt, bool]:
         poll = _LONG_POLL.fullmatch(call.path)
-        if not poll:
-            idempotent = call.method == "GET" or call.key is not None
-            return await self._retry(lambda until: self._send(call, until), deadline, idempotent)
-        wait = int(poll[2]) / 1000
-        wait_ends = time.monotonic() + wait
-
-        async def attempt(until: float) -> _Attempt:
-            # A retry waits only for the rest of the time.
-            left = max(wait_ends - time.monotonic(), 0)
-            path = f"{poll[1]}{round(left * 1000)}{poll[3]}"
-            return await self._send(replace(call, path=path), until + left)
-
-        return await self._retry(attempt, deadline + wait)
+        if wait := int(poll[2]) / 1000 if poll else 0:
+            call = replace(call, wait_ends=time.monotonic() + wait)
+        idempotent = call.method == "GET" or call.key is not None
+        sender = self._sender(call, None)
+        return await self._retry(sender, deadline + wait, idempotent, call.is_urgent)
 
     async def _retry(
-        self, attempt: _Sender, deadline: float, idempotent: bool = True
+        self, attempt: _Sender, deadline: float, idempotent: bool = True, is_urgent: bool = False
     ) -> tuple[_Attempt, bool]:
         """Returns the last attempt, and whether any attempt went unanswered."""
         last, doubt, pause = _Attempt("retry", "no time was left for an attempt"), False, 0.01
         nodes_left = len(self._nodes)
-        while (now := time.monotonic()) + 0.002 < deadline:
-            last = await attempt(min(deadline, now + self._attempt_timeout))
+        token_refusal: _Attempt | None = None
+        avoid: set[int] = set()
+        # The nodes whose last attempt says nothing about the token.
+        silent: set[int] = set()
+        time_to_answer = min((deadline - time.monotonic()) / 4, self._attempt_timeout)
+        while time.monotonic() + 0.002 < deadline:
+            # A call that is in doubt loses nothing by a late attempt.
+            send_by = deadline if doubt or is_urgent else deadline - time_to_answer
+            last = await attempt(_Turn(deadline, send_by, doubt or is_urgent, frozenset(avoid)))
             doubt = doubt or last.kind == "unanswered"
-            if last.kind in ("ok", "refused") or (doubt and not idempotent):
+            if doubt and not idempotent:
                 break
+            if last.node is None:
+                if time.monotonic() + 0.002 >= send_by:
+                    break
+            elif last.lacks_token():
+                token_refusal = last
+                avoid.add(last.node)
+            elif last.kind in ("ok", "refused"):
+                break
+            elif "type" in last.body and last.body.get("reason") != "access-stale":
+                silent.discard(last.node)
+            else:
+                silent.add(last.node)
+            if token_refusal and len(avoid | silent) == len(self._nodes):
+                return token_refusal, doubt
             wait = 0.5 if last.back_off else 0
             if last.retry_after_s and time.monotonic() + last.retry_after_s >= deadline:
                 nodes_left -= 1
@@ -1343,51 +1386,66 @@ class _BaseClient(ABC):
     def _sender(self, call: _Call, operation: Json | None) -> _Sender:
         """Returns a function that makes one attempt. In a batch, the call is `operation`."""
         if operation is None or len(json.dumps(operation)) > _BATCHED_BYTES_MAX:
-            return lambda until: self._send(call, until)
-        return lambda until: self._submit(_Queued(operation, call, until))
+            return lambda turn: self._send(call, turn)
+        return lambda turn: self._submit(_Queued(operation, call, turn))
 
     async def _submit(self, own: _Queued) -> _Attempt:
+        if own.turn.avoid:
+            return await self._send(own.call, own.turn)
         if not await self._join_batch(own):
-            return _Attempt("retry", "earlier requests are still unanswered")
-        return own.result or await self._send(own.call, own.until)
+            return _UNSENT
+        return own.result or await self._send(own.call, own.turn)
 
     async def _send_batch(self, batch: list[_Queued]) -> None:
         """Makes one attempt for all operations, and gives each its result."""
         if len(batch) == 1:
-            batch[0].result = await self._send(batch[0].call, batch[0].until)
+            batch[0].result = await self._send(batch[0].call, batch[0].turn)
             return
         call = _Call("POST", "/v1/holds:batch", {"operations": [p.operation for p in batch]})
-        node, until = self._current, min(p.until for p in batch)
-        whole = await self._send(call, until)
-        if whole.kind != "ok":
+        turn = _Turn(
+            min(queued.turn.deadline for queued in batch),
+            min(queued.turn.send_by for queued in batch),
+            any(queued.turn.is_urgent for queued in batch),
+        )
+        whole = await self._send(call, turn)
+        if whole.kind != "ok" or whole.node is None:
             for queued in batch:
                 # A body limit or a proxy's list of routes may let single calls pass.
                 queued.result = None if whole.kind == "refused" else whole
             return
-        results = [
-            _classify(r["status"], r.get("problem") or r.get("hold"), r.get("replayed", False))
-            for r in whole.body.get("results", [])
-        ]
-        self._leave_if_failing(node, results)
-        for queued, result in zip(batch, results, strict=False):
+        for queued, r in zip(batch, whole.body.get("results", []), strict=False):
+            body, replayed = r.get("problem") or r.get("hold"), r.get("replayed", False)
+            result = self._leave_if_failing(whole.node, _classify(r["status"], body, replayed))
             # Only the answer to a single call has `Retry-After`.
             queued.result = None if result.slug == "too-many-requests" else result
 
-    async def _send(self, call: _Call, until: float) -> _Attempt:
-        left_ms = int((until - time.monotonic()) * 1000)
-        headers = self._headers | {"holdfast-deadline-ms": str(min(max(left_ms, 1), 30_000))}
-        if call.key is not None:
-            headers["idempotency-key"] = call.key
-        if call.if_match is not None:
-            headers["if-match"] = call.if_match
-        node = self._current
-        attempt = await self._transmit(node, call, headers, until)
-        self._leave_if_failing(node, [attempt])
-        return attempt
+    async def _send(self, call: _Call, turn: _Turn) -> _Attempt:
+        """Makes one attempt. Its time begins, and its node is chosen, when it leaves the queue."""
+        async with self._slot(call, turn) as has_slot:
+            if not has_slot:
+                return _UNSENT
+            now, node = time.monotonic(), self._current
+            until = min(turn.deadline, now + self._attempt_timeout)
+            if call.wait_ends is not None:
+                # A retry waits only for the rest of the time.
+                wait = max(call.wait_ends - now, 0)
+                path = _LONG_POLL.sub(rf"\g<1>{round(wait * 1000)}\g<3>", call.path)
+                call, until = replace(call, path=path), until + wait
+            left_ms = min(max(int((until - now) * 1000), 1), 30_000)
+            headers = self._headers | {"holdfast-deadline-ms": str(left_ms)}
+            if call.key is not None:
+                headers["idempotency-key"] = call.key
+            if call.if_match is not None:
+                headers["if-match"] = call.if_match
+            while node in turn.avoid:
+                node = (node + 1) % len(self._nodes)
+            return self._leave_if_failing(node, await self._transmit(node, call, headers, until))
 
-    def _leave_if_failing(self, node: int, attempts: Sequence[_Attempt]) -> None:
-        if any(it.kind in ("retry", "unanswered") for it in attempts) and self._current == node:
+    def _leave_if_failing(self, node: int, attempt: _Attempt) -> _Attempt:
+        is_failing = attempt.kind in ("retry", "unanswered") or attempt.lacks_token()
+        if is_failing and self._current == node:
             self._current = (node + 1) % len(self._nodes)
+        return replace(attempt, node=node)
 
 
 class _BaseEvents(ABC):
@@ -1461,7 +1519,7 @@ class _ProcessState:
         with self.lock:
             while self.idle[node]:
                 since, connection = self.idle[node].pop()
-                if time.monotonic() - since < _IDLE_SECONDS:
+                if time.monotonic() - since < _IDLE_SECONDS and _is_open(connection.sock):
                     return connection
                 connection.close()
         return None
@@ -1479,6 +1537,17 @@ class _ProcessState:
         """
         self.pid = None
         self.close_idle()
+
+
+def _is_open(idle: socket.socket) -> bool:
+    """Returns false if the node has closed a connection. A request on it would be in doubt."""
+    try:
+        idle.setblocking(False)
+        # The method of a TLS socket takes no flags.
+        socket.socket.recv(idle, 1, socket.MSG_PEEK)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def _abandon_all() -> None:
@@ -1524,6 +1593,10 @@ class _SocketClient(_BaseClient):
                 # The method of a TLS socket would discard state that the reading thread uses.
                 socket.socket.shutdown(self._last_socket, socket.SHUT_RDWR)
 
+    def _slot(self, call: _Call, turn: _Turn) -> AbstractAsyncContextManager[bool]:
+        # Each thread has at most one request in flight.
+        return nullcontext(True)
+
     async def _sleep(self, seconds: float) -> None:
         # A signal handler may call `interrupt`, which therefore cannot use a `threading.Event`.
         end = time.monotonic() + seconds
@@ -1540,7 +1613,7 @@ class _SocketClient(_BaseClient):
             try:
                 has_turn = state.lock.wait_for(
                     lambda: own.taken or state.in_flight < _BATCHES_IN_FLIGHT,
-                    own.until - time.monotonic(),
+                    min(own.turn.send_by - time.monotonic(), _ATTEMPT_SECONDS_MAX),
                 )
             finally:
                 if not own.taken:

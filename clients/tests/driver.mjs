@@ -2,8 +2,8 @@
 import { json } from "node:stream/consumers";
 import { Client, HoldfastError } from "holdfast-client";
 
-const { nodes, tenant, timeout_ms: timeoutMs, calls } = await json(process.stdin);
-const client = new Client(nodes, { tenant, timeoutMs, attemptTimeoutMs: timeoutMs / 3 });
+const { nodes, tenant, token, timeout_ms: timeoutMs, calls } = await json(process.stdin);
+const client = new Client(nodes, { tenant, token, timeoutMs, attemptTimeoutMs: timeoutMs / 3 });
 // Node.js loads `fetch` at its first use, which must not count against a short timeout.
 await fetch("data:,");
 const camelCase = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());

@@ -16,6 +16,7 @@ from holdfast import Client, Hold, HoldfastError, Item, Section, Stock
 job = json.load(sys.stdin)
 timeout = job["timeout_ms"] / 1000
 settings = {"tenant": job["tenant"], "timeout": timeout, "attempt_timeout": timeout / 3}
+settings["token"] = job.get("token")
 
 
 def begin(client, call):

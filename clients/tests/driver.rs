@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast::client::{
-    CallError, Changed, Client, ClientConfig, Hold, HoldDetails, HoldOrder, HoldState, Joining,
-    ListedHold, NewHold, Placing, Problem, ReturnOrder, Selection, SoldUnits, Step, StockReport,
-    StockRow,
+    CallError, Changed, Client, ClientConfig, Credentials, Hold, HoldDetails, HoldOrder, HoldState,
+    Joining, ListedHold, NewHold, Placing, Problem, ReturnOrder, Selection, SoldUnits, Step,
+    StockReport, StockRow,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 struct Job {
     nodes: Vec<String>,
     tenant: String,
+    token: Option<String>,
     timeout_ms: u64,
     calls: Vec<Call>,
 }
@@ -122,7 +123,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     config.tenant = Some(job.tenant);
     config.operation_within = Duration::from_millis(job.timeout_ms);
     config.attempt_within = config.operation_within / 3;
-    let client = Client::new(config)?;
+    let credentials = job.token.map(|token| Credentials::default().token(&token)).transpose()?;
+    let client = Client::with_credentials(config, credentials.unwrap_or_default())?;
     let results = join_all(job.calls.iter().map(|call| run(&client, call))).await;
     println!("{}", json!(results));
     Ok(())

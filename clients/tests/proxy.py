@@ -35,8 +35,12 @@ class Proxy(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests, self.reads, self.late, self.lock = [], [], [], threading.Lock()
         self.stalled, self.resume = threading.Semaphore(0), threading.Event()
-        self.read_script = read_script
+        self.read_script, self.connections = read_script, 0
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
+
+    def verify_request(self, *_):
+        self.connections += 1
+        return True
 
     def __exit__(self, *_):
         self.shutdown()

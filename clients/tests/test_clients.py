@@ -74,11 +74,11 @@ class Shop:
             return hold
         return None
 
-    def run(self, language, urls, calls, timeout_ms=60_000):
+    def run(self, language, urls, calls, timeout_ms=60_000, token=None):
         job = {"nodes": urls, "tenant": self.tenant, "timeout_ms": timeout_ms, "calls": calls}
         source = "clients/python/package" if language == "asyncio" else "clients/python"
         env = os.environ | {"PYTHONPATH": str(ROOT / source)}
-        job = json.dumps(job).encode()
+        job = json.dumps(job | ({"token": token} if token else {})).encode()
         output = subprocess.check_output(DRIVERS[language], input=job, env=env, timeout=300)
         return json.loads(output)
 

@@ -312,6 +312,8 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** Bounds one attempt. Defaults to 2,000. */
   attemptTimeoutMs?: number;
+  /** Bounds the requests in flight, apart from waits for events. Defaults to 128. */
+  inFlightMax?: number;
 }
 
 export interface Conditional {
@@ -349,6 +351,12 @@ export class HoldfastError extends Error {
 const BATCH_MAX = 500;
 /** A larger operation travels alone, so that it cannot push a batch over a node's body limit. */
 const BATCHED_CHARS_MAX = 2_000;
+/** Each request in flight takes a connection. More of them only lengthen the queues in the node. */
+const IN_FLIGHT_MAX = 128;
+/** Waits for events are counted apart, because each keeps its connection for seconds. */
+const LONG_POLLS_MAX = 256;
+/** A longer timer would fire at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
 const STOCK_ITEMS_MAX = 100;
 /** Many proxies refuse a request line above 8 KiB. */
 const QUERY_CHARS_MAX = 7_000;
@@ -372,7 +380,11 @@ const FINAL = [
 const MAY_BECOME_REPLACEABLE = ["waiting", "not-sold"];
 /** Error codes which prove that no request was sent. */
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
-/** So do the codes of a failed TLS handshake. */
+/** So does any error of these system calls. */
+const BEFORE_SENDING = ["connect", "getaddrinfo"];
+/** The process or the machine has no free file descriptor, which is not the node's fault. */
+const NO_DESCRIPTOR = ["EMFILE", "ENFILE"];
+/** The codes of a failed TLS handshake, before which no request is sent. */
 const TLS_REFUSED = /CERT|^UNABLE_TO_VERIFY_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
 const LONG_POLL = /^(\/v1\/events\?(?:.*&)?wait_ms=)(\d{1,5})(&.*|)$/;
 const LONE_SURROGATE = /\p{Surrogate}/u;
@@ -401,6 +413,20 @@ interface Attempt {
   status: number;
   etag?: string | undefined;
   retryAfterS?: number | undefined;
+  /** The index of the node that was tried; absent if the request never left the queue. */
+  node?: number;
+}
+
+/** The times and the rank of one attempt. */
+interface Turn {
+  /** The end of the call. */
+  deadline: number;
+  /** A request that is still queued at this time is not sent: its answer might come too late. */
+  sendBy: number;
+  /** The attempt settles an earlier one, and so goes before new calls. */
+  isUrgent: boolean;
+  /** The nodes that cannot serve the call. */
+  avoid: ReadonlySet<number>;
 }
 
 /** The last attempt of a call, and whether any attempt went unanswered. */
@@ -418,15 +444,17 @@ interface Call {
   /** The change may be repeated although it has no key. */
   repeatable?: boolean;
   signal?: AbortSignal | undefined;
-  /** The time for which the node may hold its answer back. */
-  waitMs?: number;
+  /** The call finds out what an earlier request did. */
+  isUrgent?: boolean;
+  /** The time until which the node may hold its answer back. */
+  waitEnds?: number;
 }
 
 /** One attempt to place or to ship, waiting to be sent alone or in a batch. */
 interface Queued {
   operation: Json;
   call: Call;
-  until: number;
+  turn: Turn;
   resolve: (result: Attempt | Promise<Attempt>) => void;
 }
 
@@ -493,6 +521,21 @@ function isFinal({ slug, body }: Attempt): boolean {
 /** Returns whether a 429 names a limit that another node would apply too. */
 function limitsEveryNode({ body }: Attempt): boolean {
   return "type" in body && body.reason !== "tenant" && body.reason !== "in-flight";
+}
+
+/** Returns whether a node lacks the token. One that has lost its disk lacks every token. */
+function lacksToken({ slug, body }: Attempt): boolean {
+  return slug === "unauthenticated" && body.reason === "unknown";
+}
+
+/** Returns whether the cause of a failed `fetch` proves that no request was sent. */
+function provesUnsent(cause: Json): boolean {
+  // A name with several addresses gives an error for each.
+  if (Array.isArray(cause.errors) && cause.errors.length > 0) {
+    return cause.errors.every((each) => provesUnsent(asObject(each) ?? {}));
+  }
+  const [code, syscall] = [asText(cause.code), asText(cause.syscall)];
+  return NOT_SENT.includes(code) || BEFORE_SENDING.includes(syscall) || TLS_REFUSED.test(code);
 }
 
 /** Returns whether a returned cart may have a sold line. A held line is about to be sold. */
@@ -764,7 +807,7 @@ function condition(options: Json): string | undefined {
 
 /** Runs `task` after `ms`, or as soon as `signal` aborts. Returns a function that cancels it. */
 function schedule(task: () => void, ms: number, signal?: AbortSignal): () => void {
-  const timer = setTimeout(run, signal?.aborted ? 0 : ms);
+  const timer = setTimeout(run, signal?.aborted ? 0 : Math.min(ms, TIMER_MS_MAX));
   signal?.addEventListener("abort", run);
   function cancel(): void {
     clearTimeout(timer);
@@ -787,18 +830,76 @@ function soon(task: () => void): void {
   (setImmediate ?? queueMicrotask)(task);
 }
 
+/** A queue whose members may also leave early. Every step takes constant time. */
+class WaitingLine<T> {
+  readonly members = new Set<T>();
+  // The iterator of a set sees later members, as long as it never reaches the end.
+  readonly #front = this.members.values();
+
+  shift(): T | undefined {
+    if (this.members.size === 0) return undefined;
+    const first = this.#front.next().value as T;
+    this.members.delete(first);
+    return first;
+  }
+}
+
+/** A bound on the requests in flight. Further ones wait in order, the urgent ones first. */
+class Slots {
+  #free: number;
+  readonly #urgent = new WaitingLine<() => boolean>();
+  readonly #others = new WaitingLine<() => boolean>();
+
+  constructor(count: number) {
+    this.#free = count;
+  }
+
+  /** Resolves to whether a slot was taken before `sendBy`, and before `signal` aborted. */
+  take({ sendBy, isUrgent }: Turn, signal?: AbortSignal): boolean | Promise<boolean> {
+    if (this.#free > 0) {
+      this.#free--;
+      return true;
+    }
+    const { members } = isUrgent ? this.#urgent : this.#others;
+    return new Promise((resolve) => {
+      const leave = (): void => {
+        members.delete(offer);
+        resolve(false);
+      };
+      const cancel = schedule(leave, sendBy - performance.now(), signal);
+      const offer = (): boolean => {
+        cancel();
+        // In a busy process the timer is late.
+        const isInTime = performance.now() < sendBy;
+        resolve(isInTime);
+        return isInTime;
+      };
+      members.add(offer);
+    });
+  }
+
+  release(): void {
+    for (let offer; (offer = this.#urgent.shift() ?? this.#others.shift()); ) {
+      if (offer()) return;
+    }
+    this.#free++;
+  }
+}
+
 /** A connection to one cluster. Use one for the whole process. */
 export class Client {
   readonly #nodes: string[];
   readonly #headers: Record<string, string> = { "content-type": "application/json" };
   readonly #timeoutMs: number;
   readonly #attemptTimeoutMs: number;
+  readonly #requests: Slots;
+  readonly #longPolls = new Slots(LONG_POLLS_MAX);
   #current = 0;
   #queue: Queued[] = [];
 
   /** Throws a `RangeError` or a `TypeError` for a malformed address or option. */
   constructor(nodes: string | readonly string[], options: ClientOptions = {}) {
-    rejectMisspelt(options, ["token", "tenant", "timeoutMs", "attemptTimeoutMs"]);
+    rejectMisspelt(options, ["token", "tenant", "timeoutMs", "attemptTimeoutMs", "inFlightMax"]);
     const urls = typeof nodes === "string" ? nodes.split(",") : nodes;
     this.#nodes = urls.map((url) => url.trim().replace(/\/$/, ""));
     const all = (scheme: RegExp): boolean =>
@@ -814,6 +915,9 @@ export class Client {
     }
     this.#timeoutMs = checkTimeout("timeoutMs", options.timeoutMs ?? 10_000);
     this.#attemptTimeoutMs = checkTimeout("attemptTimeoutMs", options.attemptTimeoutMs ?? 2_000);
+    const inFlightMax = checkInteger("inFlightMax", options.inFlightMax ?? IN_FLIGHT_MAX);
+    if (inFlightMax < 1) throw new RangeError(wrong("inFlightMax", "above 0", inFlightMax));
+    this.#requests = new Slots(inFlightMax);
   }
 
   /** Sets units aside. Placements from one turn of the event loop travel as one batch. */
@@ -853,8 +957,8 @@ export class Client {
     const voidPath = `/v1/receipts/${segment("key", checkHeader("key", key))}/void`;
     const operation = { op: "place", key, item: scope.item, ...body };
     // An older node refuses a cart in a batch.
-    const send = (until: number): Promise<Attempt> =>
-      isCart ? this.#send(call, until) : this.#submit(operation, call, until);
+    const send = (turn: Turn): Promise<Attempt> =>
+      isCart ? this.#send(call, turn) : this.#submit(operation, call, turn);
     const deadline = performance.now() + this.#timeoutMs;
     const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
     const early = earlyRefusal(body);
@@ -869,7 +973,7 @@ export class Client {
       return refusal(last);
     }
 
-    const voiding = { method: "POST", path: voidPath, body: scope, key };
+    const voiding = { method: "POST", path: voidPath, body: scope, key, isUrgent: true };
     const { last: receipt } = await this.#call(voiding, deadline);
     if (receipt.kind === "ok" && receipt.body.hold) {
       let hold = receipt.body.hold as Hold;
@@ -927,7 +1031,7 @@ export class Client {
     const call = { method: "POST", path: `/v1/holds/${segment("holdId", holdId)}/ship`, body };
     const operation = { op: "ship", hold: checkId("holdId", holdId), ...body };
     const deadline = performance.now() + this.#timeoutMs;
-    const attempts = await this.#retry((until) => this.#submit(operation, call, until), deadline);
+    const attempts = await this.#retry((turn) => this.#submit(operation, call, turn), deadline);
     return this.#changed(call, "ship", attempts, deadline);
   }
 
@@ -1319,39 +1423,54 @@ export class Client {
   }
 
   async #readHold({ id }: Hold, deadline: number): Promise<Hold | undefined> {
-    const call = { method: "GET", path: `/v1/holds/${segment("id", id)}` };
+    const call = { method: "GET", path: `/v1/holds/${segment("id", id)}`, isUrgent: true };
     const { last } = await this.#call(call, deadline);
     return last.kind === "ok" ? (last.body as unknown as Hold) : undefined;
   }
 
   #call(call: Call, deadline = performance.now() + this.#timeoutMs): Promise<Attempts> {
-    const [, head, wait, tail] = LONG_POLL.exec(call.path) ?? [];
-    if (wait === undefined) {
-      const idempotent = call.repeatable ?? (call.method === "GET" || call.key !== undefined);
-      return this.#retry((until) => this.#send(call, until), deadline, idempotent);
-    }
-    const waitEnds = performance.now() + Number(wait);
-    const send = (until: number): Promise<Attempt> => {
-      // A retry waits only for the rest of the time.
-      const waitMs = Math.max(Math.round(waitEnds - performance.now()), 0);
-      return this.#send({ ...call, path: `${head}${waitMs}${tail}`, waitMs }, until);
-    };
-    return this.#retry(send, deadline + Number(wait), true, call.signal);
+    const waitMs = Number(LONG_POLL.exec(call.path)?.[2] ?? 0);
+    const sent = waitMs > 0 ? { ...call, waitEnds: performance.now() + waitMs } : call;
+    const repeatable = call.repeatable ?? (call.method === "GET" || call.key !== undefined);
+    const send = (turn: Turn): Promise<Attempt> => this.#send(sent, turn);
+    return this.#retry(send, deadline + waitMs, { ...call, repeatable });
   }
 
   async #retry(
-    send: (until: number) => Promise<Attempt>,
+    send: (turn: Turn) => Promise<Attempt>,
     deadline: number,
-    idempotent = true,
-    signal?: AbortSignal,
+    { repeatable = true, isUrgent = false, signal }: Partial<Call> = {},
   ): Promise<Attempts> {
     let last = attempt("retry", "no time was left for an attempt");
     let doubt = false;
     let nodesLeft = this.#nodes.length;
+    let tokenRefusal: Attempt | undefined;
+    const avoid = new Set<number>();
+    // The nodes whose last attempt says nothing about the token.
+    const silent = new Set<number>();
+    const quarter = (deadline - performance.now()) / 4;
+    const timeToAnswer = Math.min(quarter, this.#attemptTimeoutMs, DEADLINE_MS_MAX);
     for (let pause = 10; performance.now() + 2 < deadline; pause = Math.min(pause * 2, 500)) {
-      last = await send(Math.min(deadline, performance.now() + this.#attemptTimeoutMs));
+      // A call that is in doubt loses nothing by a late attempt.
+      const sendBy = doubt || isUrgent ? deadline : deadline - timeToAnswer;
+      last = await send({ deadline, sendBy, isUrgent: doubt || isUrgent, avoid });
       doubt ||= last.kind === "unanswered";
-      if (last.kind === "ok" || last.kind === "refused" || (doubt && !idempotent)) break;
+      if (doubt && !repeatable) break;
+      if (last.node === undefined) {
+        if (performance.now() + 2 >= sendBy) break;
+      } else if (lacksToken(last)) {
+        tokenRefusal = last;
+        avoid.add(last.node);
+      } else if (last.kind === "ok" || last.kind === "refused") {
+        break;
+      } else if ("type" in last.body && last.body.reason !== "access-stale") {
+        silent.delete(last.node);
+      } else {
+        silent.add(last.node);
+      }
+      if (tokenRefusal && this.#nodes.every((_, at) => avoid.has(at) || silent.has(at))) {
+        return { last: tokenRefusal, doubt };
+      }
       const left = Math.max(deadline - performance.now(), 0);
       const limitMs = (last.retryAfterS ?? 0) * 1_000;
       let wait = last.backOff ? 500 : 0;
@@ -1367,10 +1486,11 @@ export class Client {
     return { last, doubt };
   }
 
-  #submit(operation: Json, call: Call, until: number): Promise<Attempt> {
-    if (JSON.stringify(operation).length > BATCHED_CHARS_MAX) return this.#send(call, until);
+  #submit(operation: Json, call: Call, turn: Turn): Promise<Attempt> {
+    const isAlone = turn.avoid.size > 0 || JSON.stringify(operation).length > BATCHED_CHARS_MAX;
+    if (isAlone) return this.#send(call, turn);
     return new Promise((resolve) => {
-      if (this.#queue.push({ operation, call, until, resolve }) > 1) return;
+      if (this.#queue.push({ operation, call, turn, resolve }) > 1) return;
       soon(() => {
         const queue = this.#queue;
         this.#queue = [];
@@ -1382,33 +1502,56 @@ export class Client {
   }
 
   async #sendBatch(batch: Queued[]): Promise<void> {
-    const node = this.#current;
     const operations = batch.map(({ operation }) => operation);
     const call = { method: "POST", path: "/v1/holds:batch", body: { operations } };
-    const until = Math.min(...batch.map((queued) => queued.until));
-    const whole = batch.length > 1 ? await this.#send(call, until) : undefined;
+    const turn = {
+      deadline: Math.min(...batch.map(({ turn }) => turn.deadline)),
+      sendBy: Math.min(...batch.map(({ turn }) => turn.sendBy)),
+      isUrgent: batch.some(({ turn }) => turn.isUrgent),
+      avoid: new Set<number>(),
+    };
+    const whole = batch.length > 1 ? await this.#send(call, turn) : undefined;
     for (const [at, queued] of batch.entries()) {
       if (whole === undefined || whole.kind === "refused") {
         // A body limit or a proxy's list of routes may let single calls pass.
-        queued.resolve(this.#send(queued.call, queued.until));
-      } else if (whole.kind === "ok") {
+        queued.resolve(this.#send(queued.call, queued.turn));
+      } else if (whole.kind === "ok" && whole.node !== undefined) {
         const own = asObject(asObject(whole.body.results)?.[at]) ?? { status: 200 };
-        const result = classify(Number(own.status), own.problem ?? own.hold, own.replayed === true);
-        this.#leaveIfFailing(node, result);
+        const answer = classify(Number(own.status), own.problem ?? own.hold, own.replayed === true);
+        const result = this.#leaveIfFailing(whole.node, answer);
         // Only the answer to a single call has `Retry-After`.
         const isLimited = result.slug === "too-many-requests";
-        queued.resolve(isLimited ? this.#send(queued.call, queued.until) : result);
+        queued.resolve(isLimited ? this.#send(queued.call, queued.turn) : result);
       } else {
         queued.resolve(whole);
       }
     }
   }
 
-  async #send(call: Call, until: number): Promise<Attempt> {
-    const { method, path, body, key, ifMatch, waitMs = 0 } = call;
-    const node = this.#current;
-    const url = this.#nodes[node] ?? "";
-    const left = Math.min(Math.max(Math.floor(until - performance.now()), 1), DEADLINE_MS_MAX);
+  /** Makes one attempt. Its time begins, and its node is chosen, when it leaves the queue. */
+  async #send(call: Call, turn: Turn): Promise<Attempt> {
+    const slots = call.waitEnds === undefined ? this.#requests : this.#longPolls;
+    const taking = slots.take(turn, call.signal);
+    if (taking !== true && !(await taking)) {
+      return attempt("retry", "not sent: earlier requests of this client are still unanswered");
+    }
+    try {
+      let node = this.#current;
+      while (turn.avoid.has(node)) node = (node + 1) % this.#nodes.length;
+      return await this.#transmit(node, call, turn.deadline);
+    } finally {
+      slots.release();
+    }
+  }
+
+  async #transmit(node: number, call: Call, deadline: number): Promise<Attempt> {
+    const { method, body, key, ifMatch, waitEnds } = call;
+    const [url = "", now] = [this.#nodes[node], performance.now()];
+    // A retry waits only for the rest of the time.
+    const waitMs = Math.max(Math.round((waitEnds ?? now) - now), 0);
+    const path = call.path.replace(LONG_POLL, (_, head, __, tail) => `${head}${waitMs}${tail}`);
+    const time = Math.min(deadline - now, this.#attemptTimeoutMs, DEADLINE_MS_MAX);
+    const left = Math.max(Math.floor(time), 1);
     const headers = new Headers({ ...this.#headers, "holdfast-deadline-ms": String(left) });
     if (key !== undefined) headers.set("idempotency-key", key);
     if (ifMatch !== undefined) headers.set("if-match", ifMatch);
@@ -1425,19 +1568,19 @@ export class Client {
       return this.#leaveIfFailing(node, result);
     } catch (error) {
       const cause = asObject(asObject(error)?.cause ?? error) ?? {};
-      const code = asText(cause.code);
-      const unsent = NOT_SENT.includes(code) || TLS_REFUSED.test(code);
-      const detail = `${url}: ${asText(cause.message) || code}`;
-      return this.#leaveIfFailing(node, attempt(unsent ? "retry" : "unanswered", detail));
+      const detail = `${url}: ${asText(cause.message) || asText(cause.code)}`;
+      const kind = provesUnsent(cause) ? "retry" : "unanswered";
+      // Another node would need a new connection too, while this one's may soon be free.
+      if (NO_DESCRIPTOR.includes(asText(cause.code))) return attempt(kind, detail, { node });
+      return this.#leaveIfFailing(node, attempt(kind, detail));
     } finally {
       cancel();
     }
   }
 
   #leaveIfFailing(node: number, result: Attempt): Attempt {
-    if (this.#current === node && (result.kind === "retry" || result.kind === "unanswered")) {
-      this.#current = (node + 1) % this.#nodes.length;
-    }
-    return result;
+    const isFailing = result.kind === "retry" || result.kind === "unanswered" || lacksToken(result);
+    if (this.#current === node && isFailing) this.#current = (node + 1) % this.#nodes.length;
+    return { ...result, node };
   }
 }

@@ -44,7 +44,7 @@ impl CredentialArgs {
     }
 
     fn read(&self) -> Result<Credentials, CallError> {
-        let mut credentials = Credentials::default().asking_every_node();
+        let mut credentials = Credentials::default();
         if let Some(file) = self.ca.as_deref().filter(|file| *file != Path::new("system")) {
             credentials = credentials.ca_file(file)?;
         }

@@ -289,6 +289,16 @@ async fn every_attempt_tells_the_time_that_is_left_and_one_absolute_deadline() {
 }
 
 #[tokio::test]
+async fn attempt_that_ends_before_it_has_a_connection_is_not_unknown() {
+    // The listener never answers the TLS handshake.
+    let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+    let client = client_of(&[format!("https://{}", silent.local_addr().expect("an address"))]);
+    let until = now() + Duration::from_millis(300);
+    let sent = client.send(Method::POST, "/v1/items/x/pause", None::<&()>, Some("k"), until).await;
+    assert!(matches!(sent, Err(CallError::Unavailable(_))), "{sent:?}");
+}
+
+#[tokio::test]
 async fn a_silent_cluster_costs_no_more_than_the_deadline() {
     let server = Scripted::start((0..100).map(|_| Step::Silence).collect());
     let begun = now();

@@ -8,7 +8,9 @@ from __future__ import annotations
 import asyncio
 import math
 import time
+from collections import deque
 from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from itertools import islice
 from typing import Any
 
@@ -28,6 +30,7 @@ from . import (
     _BaseEvents,
     _Call,
     _Queued,
+    _Turn,
 )
 
 try:
@@ -42,8 +45,43 @@ except ModuleNotFoundError as error:
 
 __all__ = ["AsyncClient", "AsyncEvents"]
 
-# Further calls wait for a connection, so that a burst of tasks cannot use up the file descriptors.
-_CONNECTIONS_PER_NODE = 256
+# Further requests wait, so that a burst of tasks cannot use up the file descriptors. Waits for
+# events are counted apart, because each keeps its connection for seconds.
+_IN_FLIGHT_MAX = 256
+
+
+class _Slots:
+    """A bound on the requests in flight. Further ones wait in order, the urgent ones first."""
+
+    def __init__(self) -> None:
+        self._free = _IN_FLIGHT_MAX
+        self._urgent: deque[asyncio.Future[None]] = deque()
+        self._others: deque[asyncio.Future[None]] = deque()
+
+    @asynccontextmanager
+    async def take(self, turn: _Turn) -> AsyncIterator[bool]:
+        """Gives whether a slot was taken before the turn's `send_by`."""
+        offer: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        try:
+            if self._free:
+                self._free -= 1
+                offer.set_result(None)
+                yield True
+            else:
+                (self._urgent if turn.is_urgent else self._others).append(offer)
+                await asyncio.wait([offer], timeout=turn.send_by - time.monotonic())
+                yield offer.done() and time.monotonic() < turn.send_by
+        finally:
+            # An offer that cannot be cancelled has been given a slot.
+            if not offer.cancel():
+                self._release()
+
+    def _release(self) -> None:
+        while line := self._urgent or self._others:
+            if not (offer := line.popleft()).cancelled():
+                offer.set_result(None)
+                return
+        self._free += 1
 
 
 class _Broken(Exception):
@@ -77,6 +115,7 @@ class AsyncClient(_BaseClient):
         self._loop: asyncio.AbstractEventLoop | None = None
         self._queue: dict[_Queued, asyncio.Future[None]] = {}
         self._senders: set[asyncio.Task[None]] = set()
+        self._requests, self._long_polls = _Slots(), _Slots()
 
     def events(
         self,
@@ -114,7 +153,6 @@ class AsyncClient(_BaseClient):
             connector = aiohttp.TCPConnector(
                 ssl=self._tls or True,
                 limit=0,
-                limit_per_host=_CONNECTIONS_PER_NODE,
                 keepalive_timeout=_IDLE_SECONDS,
             )
             self._session = aiohttp.ClientSession(
@@ -132,6 +170,11 @@ class AsyncClient(_BaseClient):
             )
         return self._session
 
+    def _slot(self, call: _Call, turn: _Turn) -> AbstractAsyncContextManager[bool]:
+        # In the wrong loop, this raises before the call joins the queue.
+        self._own_session()
+        return (self._requests if call.wait_ends is None else self._long_polls).take(turn)
+
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
@@ -145,7 +188,7 @@ class AsyncClient(_BaseClient):
             self._senders.add(sender)
             sender.add_done_callback(self._senders.discard)
         try:
-            await asyncio.wait([sent], timeout=own.until - time.monotonic())
+            await asyncio.wait([sent], timeout=own.turn.send_by - time.monotonic())
         finally:
             is_unsent = self._queue.pop(own, None) is not None
         if not is_unsent:

@@ -33,8 +33,6 @@ const TOKEN_BYTES_MAX: usize = 4_096;
 pub struct Credentials {
     /// The value of the `Authorization` header, marked as sensitive.
     pub(crate) authorization: Option<HeaderValue>,
-    /// Whether a token that one node does not know is offered to the others.
-    pub(crate) asks_every_node: bool,
     tls: Option<Arc<rustls::ClientConfig>>,
 }
 
@@ -82,14 +80,6 @@ impl Credentials {
             .and_then(|file| file.take(2 * TOKEN_BYTES_MAX as u64).read_to_end(&mut bytes))
             .map_err(|error| invalid(error.to_string()))?;
         self.token(&String::from_utf8_lossy(&bytes)).map_err(|error| invalid(error.to_string()))
-    }
-
-    /// Goes on at the next node if one does not know the token. An empty or removed node says so
-    /// on the operators' routes, and each node may have an operator token of its own.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn asking_every_node(self) -> Credentials {
-        Credentials { asks_every_node: true, ..self }
     }
 
     /// Trusts only the authorities in this PEM text, instead of the system's.

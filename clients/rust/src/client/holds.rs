@@ -363,6 +363,7 @@ impl Client {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
         let body = VoidBody { item, buyer, region };
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
+        let request = ClientRequest { is_void: true, ..request };
         // A void is idempotent, so the first response is final.
         match self.retry(&request, deadline).await.result {
             Err(CallError::Refused(problem)) if problem.slug == "key-voided" => Ok(None),

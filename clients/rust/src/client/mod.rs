@@ -36,6 +36,7 @@ mod request;
 mod retry;
 mod returned;
 mod sections;
+mod slots;
 mod stock;
 mod transport;
 mod waiting;
@@ -83,6 +84,7 @@ use batcher::CallBatcher;
 use encoding::to_json;
 use request::ClientRequest;
 use retry::RetryOutcome;
+use slots::RequestSlots;
 
 /// Longer timeouts, such as `Duration::MAX`, count as a year, so that no deadline overflows.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -178,6 +180,7 @@ struct ClientShared {
     transport: Arc<dyn Transport>,
     addresses: NodeAddresses,
     batcher: CallBatcher,
+    slots: RequestSlots,
     config: ClientConfig,
     credentials: Credentials,
     rng: ClientRng,
@@ -243,8 +246,9 @@ impl Client {
             transport::header(tenant)?;
         }
         let rng = ClientRng::new(config.seed);
-        let batcher = CallBatcher::new();
-        let shared = ClientShared { transport, addresses, batcher, config, credentials, rng };
+        let (batcher, slots) = (CallBatcher::new(), RequestSlots::new());
+        let shared =
+            ClientShared { transport, addresses, batcher, slots, config, credentials, rng };
         Ok(Client { shared: Arc::new(shared), is_batching: true })
     }
 

@@ -23,6 +23,8 @@ pub(super) struct ClientRequest {
     pub(super) if_match: Option<u64>,
     /// Set if the request is not idempotent. An unanswered attempt then ends the retries.
     pub(super) at_most_once: bool,
+    /// Set for the void of a key, which never waits behind new calls.
+    pub(super) is_void: bool,
 }
 
 impl ClientRequest {

@@ -10,10 +10,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, IF_MATCH, LOCATION};
 use http::{HeaderMap, HeaderValue, Method};
+use tokio::sync::SemaphorePermit;
 
 use super::batcher::{BatchOperation, Batched};
 use super::connector::TLS_REJECTED;
 use super::request::ClientRequest;
+use super::slots::Lane;
 use super::transport::header;
 use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
 use crate::api;
@@ -24,6 +26,8 @@ use crate::runtime::{Instant, now, sleep};
 const REDIRECTS_MAX: u32 = 3;
 /// The least remaining time that justifies another attempt.
 const ATTEMPT_FLOOR: Duration = Duration::from_millis(2);
+/// The failure of a request that found no slot in time.
+const NEVER_LEFT: &str = "not sent: earlier requests of this client are still unanswered";
 
 /// The ends of one attempt and of all attempts.
 #[derive(Debug, Clone, Copy)]
@@ -97,6 +101,14 @@ enum Attempt {
     Done(Result<Incoming, CallError>),
     Redirect(String),
     Failed(AttemptFailure),
+    /// The call found no batch, and must wait for a slot.
+    Crowded,
+}
+
+/// The place of an attempt among the requests in flight.
+enum Passage<'a> {
+    Batch(BatchOperation),
+    Alone(SemaphorePermit<'a>),
 }
 
 /// A failure after which another attempt may succeed.
@@ -136,16 +148,29 @@ impl Client {
         let (started, mut redirects, mut failures) = (now(), 0, 0_u32);
         let mut node = self.shared.addresses.first(request.route.as_deref());
         let mut state = RetryState::default();
-        loop {
-            let at = now();
-            if at + ATTEMPT_FLOOR > until {
+        while now() + ATTEMPT_FLOOR <= until {
+            let lane = Lane::of(request, state.unanswered);
+            let passage = if let Some(operation) = operation.take().filter(|_| self.is_batching) {
+                Passage::Batch(operation)
+            } else if let Some(slot) = self.shared.slots.try_take(lane) {
+                Passage::Alone(slot)
+            } else if let Some(slot) = Box::pin(self.queue(lane, started, until)).await {
+                // The node may have failed meanwhile.
+                if redirects == 0 {
+                    node = self.shared.addresses.first(request.route.as_deref());
+                }
+                Passage::Alone(slot)
+            } else {
+                NEVER_LEFT.clone_into(&mut state.last);
                 break;
-            }
+            };
+            let at = now();
             let request = request.after(if failures == 0 { Duration::ZERO } else { at - started });
             let attempt = until.min(at + config.attempt_within + request.wait());
             let deadline = AttemptDeadline { attempt, overall: until };
             state.problem = None;
-            let failure = match self.attempt(&request, operation.take(), &node, deadline).await {
+            let failure = match self.attempt(&request, passage, &node, deadline).await {
+                Attempt::Crowded => continue,
                 Attempt::Done(result) => {
                     return RetryOutcome { result, unanswered: state.unanswered, problem: None };
                 }
@@ -183,6 +208,23 @@ impl Client {
             failures += 1;
         }
         state.into_outcome(request)
+    }
+
+    /// Waits for a slot. A request with little time left would likely end unknown, so a call that
+    /// is not in doubt leaves the queue an attempt before its end, or a quarter of its time.
+    async fn queue(
+        &self,
+        lane: Lane,
+        started: Instant,
+        until: Instant,
+    ) -> Option<SemaphorePermit<'_>> {
+        let reserve = match lane {
+            Lane::Settling => ATTEMPT_FLOOR,
+            Lane::New | Lane::LongPoll => {
+                self.shared.config.attempt_within.min((until - started) / 4)
+            }
+        };
+        self.shared.slots.take(lane, until - reserve).await
     }
 
     /// Records a failure of `node`. Returns the least pause before the next attempt, or `None` if
@@ -245,9 +287,6 @@ impl Client {
     /// Notes a failed attempt at `node`. Returns the refusal of an unknown token once no node can
     /// accept it, or once all were asked and one that serves has refused it.
     fn refusal_of_token(&self, state: &mut RetryState, node: &str) -> Option<Problem> {
-        if !self.shared.credentials.asks_every_node {
-            return None;
-        }
         state.tried.insert(node.to_owned());
         let answer = state.unknown_token.as_ref()?;
         let asked = if answer.is_serving { &state.tried } else { &state.ruled_out };
@@ -272,7 +311,7 @@ impl Client {
     async fn attempt(
         &self,
         request: &ClientRequest,
-        operation: Option<BatchOperation>,
+        passage: Passage<'_>,
         node: &str,
         deadline: AttemptDeadline,
     ) -> Attempt {
@@ -282,26 +321,34 @@ impl Client {
         {
             return Attempt::Failed(failed);
         }
-        let batched = match operation.filter(|_| self.is_batching) {
-            Some(operation) => self.offer(request, operation, node, deadline).await,
-            None => Batched::Alone(None),
+        let (batched, slot) = match passage {
+            Passage::Batch(operation) => {
+                (self.offer(request, operation, node, deadline).await, None)
+            }
+            Passage::Alone(slot) => (Batched::Alone(None), Some(slot)),
         };
         let result = match batched {
             Batched::Sent(result) => result,
-            Batched::Alone(_permit) => match self.transmit(request, node, deadline) {
-                Ok(sending) => sending.await,
-                Err(invalid) => return Attempt::Done(Err(invalid)),
-            },
+            Batched::Alone(_permit) => {
+                let Some(_slot) = slot.or_else(|| self.shared.slots.try_take(Lane::New)) else {
+                    return Attempt::Crowded;
+                };
+                match self.transmit(request, node, deadline) {
+                    Ok(sending) => sending.await,
+                    Err(invalid) => return Attempt::Done(Err(invalid)),
+                }
+            }
         };
         Attempt::Failed(match result {
             Ok(answer) => match self.classify(request, node, answer) {
-                Attempt::Done(Err(CallError::Refused(problem)))
-                    if self.shared.credentials.asks_every_node && problem.is_unknown_token() =>
-                {
+                Attempt::Done(Err(CallError::Refused(problem))) if problem.is_unknown_token() => {
                     let answer = Box::pin(self.weigh(problem, node, deadline.attempt));
                     AttemptFailure::UnknownToken(answer.await)
                 }
-                attempt @ (Attempt::Done(_) | Attempt::Redirect(_) | Attempt::Failed(_)) => {
+                attempt @ (Attempt::Done(_)
+                | Attempt::Redirect(_)
+                | Attempt::Failed(_)
+                | Attempt::Crowded) => {
                     return attempt;
                 }
             },

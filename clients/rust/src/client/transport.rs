@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper_util::client::legacy::connect::capture_connection;
 
 use super::connector::{Connector, Pool};
 use super::{CallError, Credentials};
@@ -108,7 +109,11 @@ impl Tcp {
 
     /// Sends a request, and waits for the head of its response.
     pub(super) async fn start(&self, request: Outgoing) -> Result<UnreadResponse, Failure> {
-        self.pool.request(build(request)?).await.map_err(|e| {
+        self.request(build(request)?).await
+    }
+
+    async fn request(&self, request: BuiltRequest) -> Result<UnreadResponse, Failure> {
+        self.pool.request(request).await.map_err(|e| {
             if e.is_connect() {
                 Failure::NotSent(chain(&e))
             } else {
@@ -126,14 +131,22 @@ impl Transport for Tcp {
     ) -> BoxFuture<'static, Result<Incoming, Failure>> {
         let tcp = self.clone();
         Box::pin(async move {
-            let exchange = async { collect(tcp.start(request).await?).await };
-            let response = timeout_at(deadline, exchange).await;
-            response.map_err(|elapsed| Failure::Unanswered(elapsed.to_string()))?
+            let mut request = build(request)?;
+            let connection = capture_connection(&mut request);
+            let exchange = async { collect(tcp.request(request).await?).await };
+            timeout_at(deadline, exchange).await.map_err(|elapsed| {
+                // The pool notes the connection before it writes to it.
+                if connection.connection_metadata().is_some() {
+                    Failure::Unanswered(elapsed.to_string())
+                } else {
+                    Failure::NotSent(format!("no connection: {elapsed}"))
+                }
+            })?
         })
     }
 }
 
-fn build(request: Outgoing) -> Result<http::Request<Full<Bytes>>, Failure> {
+fn build(request: Outgoing) -> Result<BuiltRequest, Failure> {
     let mut built = http::Request::builder()
         .method(request.method)
         .uri(format!("{}{}", request.node, request.path))
@@ -143,6 +156,7 @@ fn build(request: Outgoing) -> Result<http::Request<Full<Bytes>>, Failure> {
     Ok(built)
 }
 
+type BuiltRequest = http::Request<Full<Bytes>>;
 type UnreadResponse = http::Response<hyper::body::Incoming>;
 
 /// Reads the whole body of a response.
