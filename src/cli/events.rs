@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::item::includes::parts_of;
 use super::json::JsonFields;
 use super::output::{Console, cell};
+use super::request::note_unknown_item;
 use super::serve::stop_signal;
 use super::{CliError, GlobalArgs, members};
 use crate::client::{CallError, Client, path_segment};
@@ -107,6 +108,11 @@ impl EventsArgs {
                 }
                 page => page?.body,
             };
+            if let Some(item) = self.item.as_ref().filter(|_| !has_connected)
+                && page.list("events").is_empty()
+            {
+                note_unknown_item(client, console, item).await;
+            }
             has_connected = true;
             let show = if console.is_json() { Value::to_string } else { line };
             let lines: String = page.list("events").iter().map(|it| show(it) + "\n").collect();

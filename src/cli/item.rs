@@ -4,11 +4,13 @@ mod adjustments;
 mod barcodes;
 mod create;
 mod draw;
+mod ending;
 mod export;
 mod import;
 pub(super) mod includes;
 mod layout;
 mod lookalikes;
+mod mode;
 mod resume;
 mod rules;
 pub(super) mod sections;
@@ -19,16 +21,13 @@ mod stock;
 mod waiting;
 
 use clap::{Args, Subcommand};
-use http::Method;
 use serde_json::{Map, Value};
 
-use super::json::JsonFields;
 use super::output::advice::shell_quote;
-use super::output::format::counted;
-use super::output::prompt;
-use super::request::{availability_path, edit, find, item_path, repeatable, send};
+use super::request::{edit_answered, find, item_path};
 use super::{CliError, GlobalArgs};
 use crate::client::{Answered, Client};
+use ending::Ending;
 use rules::RuleArgs;
 
 #[derive(Debug, Subcommand)]
@@ -156,7 +155,8 @@ hall.json:
     Resume(resume::ResumeArgs),
     /// Stop granting holds permanently. Open holds can still be confirmed.
     ///
-    /// A closed item cannot be reopened. To stop selling temporarily, use `pause`.
+    /// A closed item cannot be reopened. To stop selling temporarily, use `pause`. The command
+    /// first names the bundles, orders, holds, waits, draw and links that depend on the item.
     #[command(after_help = "Example:
   holdfast item close ticket-1")]
     Close {
@@ -167,6 +167,8 @@ hall.json:
         yes: bool,
     },
     /// Delete an item without open holds. Its sales are erased with it.
+    ///
+    /// The command first names the bundles, orders, draw and links that depend on the item.
     #[command(after_help = "Example:
   holdfast item delete ticket-1")]
     Delete {
@@ -175,8 +177,8 @@ hall.json:
         /// Delete only if the item still has this revision (from `item get`).
         #[arg(long, value_name = "REVISION")]
         if_match: Option<u64>,
-        /// Do not ask before sales are erased. There is no prompt without a terminal or with
-        /// --json.
+        /// Do not ask if something depends on the item. There is no prompt without a terminal or
+        /// with --json.
         #[arg(long, short)]
         yes: bool,
     },
@@ -242,36 +244,11 @@ fn concurrency_of(caller: Option<Answered>) -> usize {
 }
 
 impl ItemVerb {
-    /// Returns whether the verb may take long and shows its own progress.
+    /// Returns whether the verb may take long or ask a question, and shows its own progress.
     pub(super) fn shows_progress(&self) -> bool {
         matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_) | ItemVerb::Sections(_))
+            || matches!(self, ItemVerb::Close { .. } | ItemVerb::Delete { .. })
             || matches!(self, ItemVerb::Resume(resume) if resume.has_file())
-    }
-
-    /// Prompts for confirmation on a terminal before an item is closed or its sales are erased.
-    pub(super) async fn confirm(&self, global: &GlobalArgs) -> Result<(), CliError> {
-        let console = global.console();
-        if let ItemVerb::Close { named: ItemArg { item }, yes: false } = self {
-            let question = format!(
-                "Closing is final: the item never takes a hold again.\n\
-                 To stop selling for a while, use `holdfast item pause`.\nClose {item:?}?"
-            );
-            return prompt::confirm(console, &question);
-        }
-        if let ItemVerb::Delete { item, yes: false, .. } = self
-            && prompt::can_prompt(console)
-            && let Some(stock) = find(&global.client()?, &availability_path(item)).await?
-            && let sold @ 1.. = stock.count("sold")
-        {
-            let question = format!(
-                "{item:?} has {}. Deleting it erases its sales: they can no longer be\n\
-                 looked up or returned. To stop selling and keep them, use `holdfast item close`.\n\
-                 Delete {item:?}?",
-                counted(sold as usize, "sold unit")
-            );
-            return prompt::confirm(console, &question);
-        }
-        Ok(())
     }
 
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
@@ -298,15 +275,13 @@ impl ItemVerb {
             ItemVerb::Adjust(adjust) => adjust.run(&client, console).await?,
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,
             ItemVerb::Draw(draw) => return draw.run(&client, console).await,
-            ItemVerb::Pause(named) => named.post(&client, "/pause").await?,
+            ItemVerb::Pause(ItemArg { item }) => mode::set(&client, &item, "/pause").await?,
             ItemVerb::Resume(resume) => return Box::pin(resume.run(&client, &global)).await,
-            ItemVerb::Close { named, .. } => named.post(&client, "/close").await?,
-            ItemVerb::Delete { item, if_match: Some(revision), .. } => {
-                let path = item_path(&item, "");
-                repeatable(client.delete_if_match(&path, revision, client.deadline())).await??.body
+            ItemVerb::Close { named: ItemArg { item }, yes } => {
+                return Box::pin(Ending::Close.run(&item, yes, &global)).await;
             }
-            ItemVerb::Delete { item, if_match: None, .. } => {
-                send(&client, Method::DELETE, &item_path(&item, ""), None).await?
+            ItemVerb::Delete { item, if_match, yes } => {
+                return Box::pin(Ending::Delete { if_match }.run(&item, yes, &global)).await;
             }
             ItemVerb::Availability { item, linearizable, buckets } => {
                 let consistency = if linearizable { "linearizable" } else { "local" };
@@ -325,12 +300,6 @@ impl ItemVerb {
     }
 }
 
-impl ItemArg {
-    async fn post(self, client: &Client, tail: &str) -> Result<Value, CliError> {
-        send(client, Method::POST, &item_path(&self.item, tail), None).await
-    }
-}
-
 /// Applies the rules by read-modify-write, conditional on the item's revision.
 async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, CliError> {
     let with_rules = |current: &Value| {
@@ -338,7 +307,9 @@ async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Cli
         rules.write_into(&mut definition);
         definition.into()
     };
-    edit(client, &item_path(item, ""), &with_rules).await
+    let path = item_path(item, "");
+    let edit = async || edit_answered(client, &path, &with_rules).await;
+    Box::pin(mode::on_every_shard(client, edit().await?, edit)).await
 }
 
 /// Returns the fields of an item that `PUT` would reset if they were left out.

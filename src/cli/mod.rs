@@ -64,7 +64,7 @@ Exit codes:
   2  the command line or a file is invalid
   3  no node could act, or the outcome is unknown (stderr shows the key to retry with)
   4  done, but something needs attention (backup, cluster limits, doctor, link, recover, restore,
-     status)";
+     status), or stdout could not be written";
 
 /// How long a normally quick command waits before it prints a notice.
 const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
@@ -274,9 +274,12 @@ fn wants_json(arguments: &[OsString]) -> bool {
 
 /// Prints a usage error, or the requested help or version.
 fn reject_arguments(error: &clap::Error, is_json: bool) -> ExitCode {
-    // A closed pipe is not an error.
-    let _ = error.print();
-    if is_json && error.use_stderr() {
+    let printed = error.print();
+    if !error.use_stderr() {
+        output::note_written(printed);
+        return exit_code(output::check_written(), Console::new(false));
+    }
+    if is_json {
         let missing = error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
         let cause = usage_cause(error).filter(|_| !missing);
         let message =
@@ -294,8 +297,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Demo(demo) => block_on(demo.run(global)),
         CliVerb::Cluster(cluster) => block_on(cluster.run(global)),
         CliVerb::Item(item) if item.shows_progress() => block_on(item.run(global)),
-        CliVerb::Item(item) => block_on(item.confirm(&global))
-            .and_then(|()| block_on(with_wait_notice(console, item.run(global)))),
+        CliVerb::Item(item) => block_on(with_wait_notice(console, item.run(global))),
         CliVerb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
         CliVerb::Events(events) => block_on(events.run(global)),
         CliVerb::Sales(sales) => block_on(sales.run(global)),
@@ -320,6 +322,11 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Completions(completions) => completions.run(CommandLine::command(), console),
         CliVerb::Man(man) => man.run(CommandLine::command(), console),
     };
+    exit_code(done.and_then(|()| output::check_written()), console)
+}
+
+/// Reports a failure, and returns the exit code.
+fn exit_code(done: Result<(), CliError>, console: Console) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
@@ -330,10 +337,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
 }
 
 /// Runs a normally quick verb, and prints a notice on a terminal if it is slow.
-async fn with_wait_notice(
-    console: Console,
-    verb: impl Future<Output = Result<(), CliError>>,
-) -> Result<(), CliError> {
+async fn with_wait_notice<T>(console: Console, verb: impl Future<Output = T>) -> T {
     let mut verb = pin!(verb);
     tokio::select! {
         done = verb.as_mut() => return done,

@@ -1,6 +1,6 @@
 //! The output of all verbs: JSON or tables on stdout, messages on stderr.
 //!
-//! A closed pipe never causes a panic.
+//! A closed pipe never causes a panic. Any other failure of stdout ends in an exit code.
 
 pub(super) mod advice;
 pub(super) mod format;
@@ -10,6 +10,7 @@ pub(super) mod stdout;
 pub(super) mod width;
 
 use std::io::{IsTerminal, Write};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use comfy_table::{ContentArrangement, Table, presets};
@@ -19,6 +20,8 @@ use super::CliError;
 
 /// Whether stdout has been written to. A failure after data adds no second JSON object.
 static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
+/// The first failure of stdout, such as a full disk.
+static LOST_OUTPUT: OnceLock<std::io::Error> = OnceLock::new();
 
 /// Long cells wrap between words to keep a table this narrow, in columns.
 const WIDTH_MAX: u16 = 118;
@@ -95,8 +98,7 @@ impl Console {
     /// Prints text on stdout, in either format.
     pub(super) fn line(self, text: &str) {
         HAS_PRINTED.store(true, Ordering::Relaxed);
-        // A closed pipe (`| head`) is not an error.
-        let _ = writeln!(std::io::stdout().lock(), "{text}");
+        note_written(writeln!(std::io::stdout().lock(), "{text}"));
     }
 
     /// Prints a message on stderr.
@@ -115,6 +117,28 @@ impl Console {
         if self.json && !HAS_PRINTED.load(Ordering::Relaxed) {
             self.line(&as_json(failure).to_string());
         }
+    }
+}
+
+/// Remembers a failed write to stdout for [`check_written`].
+pub(super) fn note_written(written: std::io::Result<()>) {
+    if let Err(error) = written {
+        LOST_OUTPUT.get_or_init(|| error);
+    }
+}
+
+/// Returns the first failure of stdout, including a closed pipe.
+pub(super) fn lost_output() -> Option<&'static std::io::Error> {
+    LOST_OUTPUT.get()
+}
+
+/// Fails if output was lost. A closed pipe (`| head`) is not an error.
+pub(super) fn check_written() -> Result<(), CliError> {
+    match lost_output().filter(|error| error.kind() != std::io::ErrorKind::BrokenPipe) {
+        None => Ok(()),
+        Some(error) => Err(CliError::Attention(format!(
+            "the command is done, but its output is lost or incomplete: stdout: {error}"
+        ))),
     }
 }
 

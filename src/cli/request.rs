@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::CliError;
 use super::json::JsonFields;
-use super::output::list_in;
-use crate::client::{CallError, Client, path_segment};
+use super::output::{Console, list_in};
+use crate::client::{Answered, CallError, Client, path_segment};
 
 /// The most attempts of an [`edit`] while concurrent changes conflict with it.
 const EDIT_TRIES: usize = 20;
@@ -53,13 +53,22 @@ pub(super) async fn edit(
     path: &str,
     change: &dyn Fn(&Value) -> Value,
 ) -> Result<Value, CliError> {
+    Ok(edit_answered(client, path, change).await?.body)
+}
+
+/// As [`edit`], and returns the whole response.
+pub(super) async fn edit_answered(
+    client: &Client,
+    path: &str,
+    change: &dyn Fn(&Value) -> Value,
+) -> Result<Answered, CliError> {
     let attempts = async {
         for _ in 0..EDIT_TRIES {
             let live = client.get(path).await?.body;
             let (body, revision) = (change(&live), live.count("revision"));
             match client.put_if_match(path, &body, revision, client.deadline()).await {
                 Err(CallError::Refused(problem)) if problem.slug == "revision-mismatch" => {}
-                result => return Ok(result?.body),
+                result => return Ok(result?),
             }
         }
         let message = format!("{path} keeps changing concurrently: nothing was changed, try again");
@@ -71,6 +80,17 @@ pub(super) async fn edit(
 /// Reads a resource. Returns `None` if it does not exist.
 pub(super) async fn find(client: &Client, path: &str) -> Result<Option<Value>, CallError> {
     client.find(path).await
+}
+
+/// Says so if the item of a filter does not exist. That is no failure, because a deleted item has
+/// had events, and a future one will.
+pub(super) async fn note_unknown_item(client: &Client, console: Console, item: &str) {
+    if matches!(find(client, &item_path(item, "")).await, Ok(None)) {
+        console.message(&format!(
+            "warning: the tenant has no item {item:?}, so --item matches no new event until it is \
+             created. Check the name and --tenant"
+        ));
+    }
 }
 
 pub(super) fn item_path(item: &str, tail: &str) -> String {

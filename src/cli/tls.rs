@@ -17,6 +17,8 @@ use crate::server::tls::x509::Validity;
 
 /// The most names in one certificate, which has to fit into a handshake.
 const HOSTS_MAX: usize = 100;
+/// The names of a first certificate without `--host`.
+const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TlsVerb {
@@ -42,9 +44,9 @@ A running node loads changed files within seconds.")]
         /// The directory that `holdfast tls ca` created.
         ca_dir: PathBuf,
         /// Up to 100 names or IP addresses by which clients reach the node, separated by commas.
-        /// Include the host of `http.advertise`.
+        /// Include the host of `http.advertise`. Default: those of the certificate that --renew
+        /// replaces, or else localhost,127.0.0.1,::1.
         #[arg(long, value_delimiter = ',', value_parser = host)]
-        #[arg(default_value = "localhost,127.0.0.1,::1")]
         host: Vec<String>,
         /// The directory to write to.
         #[arg(long, value_name = "DIR")]
@@ -72,15 +74,21 @@ impl TlsVerb {
                 authority::create(&dir, validity)?;
                 (dir.join(CA_CERT), dir.join(CA_KEY), validity)
             }
-            TlsVerb::Node { ca_dir, host, to, days, renew } => {
+            TlsVerb::Node { ca_dir, mut host, to, days, renew } => {
                 let (cert, key) = (to.join(NODE_CERT), to.join(NODE_KEY));
+                if host.is_empty() {
+                    let local = || LOCAL_HOSTS.map(str::to_owned).into();
+                    host = authority::hosts_in(&to).unwrap_or_else(local);
+                }
                 if host.len() > HOSTS_MAX {
                     return Err(CliError::Usage(format!("--host takes at most {HOSTS_MAX} names")));
                 }
                 if !renew && (cert.exists() || key.exists()) {
                     return Err(CliError::file(&to, "pass --renew to replace its certificate"));
                 }
-                (cert, key, authority::issue(&ca_dir, &host, valid_for(days), &to)?)
+                let validity = authority::issue(&ca_dir, &host, valid_for(days), &to)?;
+                console.message(&format!("the certificate is valid for {}", host.join(", ")));
+                (cert, key, validity)
             }
         };
         let dir = cert.parent().unwrap_or(&cert);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::access::report_change;
 use super::json::JsonFields;
-use super::output::{cell, rows, stdout};
+use super::output::{cell, lost_output, rows, stdout};
 use super::request::send;
 use super::{CliError, GlobalArgs};
 use crate::client::{CallError, path_segment};
@@ -118,6 +118,13 @@ impl NewToken {
         let created = sent?.body;
         console.report(&created, || created.text("token").to_owned());
         stdout::warn_if_public(console, "a token");
+        if let Some(error) = lost_output() {
+            let id = created.text("id");
+            return Err(CliError::Attention(format!(
+                "token {id} was created, but could not be written: stdout: {error}\nIt cannot be \
+                 shown again: run `holdfast token revoke {id}`, and create another"
+            )));
+        }
         console.message(&format!("created token {}; it cannot be shown again", created.text("id")));
         if !created.list("pending_nodes").is_empty() {
             console.message(&format!("not yet known to node {}", cell(&created["pending_nodes"])));

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::json::JsonFields;
 use super::output::stdout;
 use super::output::{prompt, rows};
-use super::request::{find, send};
+use super::request::{find, note_unknown_item, send};
 use super::{CliError, GlobalArgs};
 use crate::client::path_segment;
 
@@ -112,6 +112,9 @@ impl WebhookArgs {
         console.report(&hook, || hook.text("secret").to_owned());
         stdout::warn_if_public(console, "the webhook's secret");
         console.message(&format!("webhook {} sends to {}", hook.text("name"), hook.text("url")));
+        if let Some(item) = &self.item {
+            note_unknown_item(&client, console, item).await;
+        }
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 mod client;
 mod count_sheet;
 mod dev;
+mod endings;
 mod hall;
 mod import;
 mod item_kinds;

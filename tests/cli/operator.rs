@@ -35,8 +35,12 @@ fn finished(output: &Output) -> (Option<i32>, String) {
 
 #[test]
 fn closing_an_item_asks_only_on_a_terminal() {
-    let server = || Scripted::start(vec![json(200, r#"{"item":"x","state":"closed"}"#)]);
-    let (code, text) = holdfast(&server().url(), &["item", "close", "x"]);
+    let shop_with_item = || {
+        let url = shop();
+        run(&url, "item create x --total 1", 0);
+        url
+    };
+    let (code, text) = holdfast(&shop_with_item(), &["item", "close", "x"]);
     assert!(code == Some(0) && !text.contains("[y/N]"), "{text}");
     for (flag, typed, closes) in [
         ("", "\n", false),
@@ -45,16 +49,16 @@ fn closing_an_item_asks_only_on_a_terminal() {
         ("-y", "", true),
         ("--json", "", true),
     ] {
-        let server = server();
-        let (code, text) = match on_terminal(&server.url(), &format!("item close x {flag}"), typed)
-        {
+        let url = shop_with_item();
+        let (code, text) = match on_terminal(&url, &format!("item close x {flag}"), typed) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 return println!("skipped: `script` is not installed");
             }
             ran => ran.expect("script runs"),
         };
         assert_eq!(text.contains("holdfast item pause"), flag.is_empty(), "{text}");
-        assert_eq!((code == Some(0), server.got().len()), (closes, usize::from(closes)), "{text}");
+        let is_closed = run(&url, "item get x", 0)["state"] == "closed";
+        assert_eq!((code == Some(0), is_closed), (closes, closes), "{text}");
     }
 }
 
@@ -83,7 +87,8 @@ fn deleting_sales_asks_only_on_a_terminal() {
             }
             ran => ran.expect("script runs"),
         };
-        assert_eq!(text.contains("has 70 sold units"), !typed.is_empty(), "{text}");
+        assert_eq!(text.contains("[y/N]"), !typed.is_empty(), "{text}");
+        assert_eq!(text.contains("has 70 sold units"), sold > 0, "{text}");
         assert_eq!(code == Some(0), deletes, "{text}");
         run(&url, &format!("item get {item}"), i32::from(deletes));
     }

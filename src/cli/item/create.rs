@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::barcodes::note_barcode;
 use super::includes::parts_of;
 use super::rules::RuleArgs;
-use super::{find, layout};
+use super::{find, layout, mode};
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::link::regions::links_of;
@@ -19,7 +19,6 @@ use crate::cli::output::{Console, cell};
 use crate::cli::parse::total_units;
 use crate::cli::request::{item_path, repeatable};
 use crate::client::{CallError, Client};
-use crate::server::collect::CollectTree;
 
 /// The JSON pointer of each rule in a definition, and its flag.
 const RULES: [(&str, &str); 10] = [
@@ -59,7 +58,7 @@ pub(in crate::cli) struct CreateArgs {
 impl CreateArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<Value, CliError> {
         note_barcode("--total", Some(self.total.cast_signed()), console);
-        let regions: Map<String, Value> = self.region.into_iter().collect_tree();
+        let regions = layout::by_name(self.region)?;
         let mut body = Map::new();
         body.insert("total".to_owned(), json!(self.total));
         body.extend(self.buckets.map(|buckets| ("buckets".to_owned(), json!(buckets))));
@@ -107,14 +106,17 @@ async fn create(
         }
         None => {}
     }
-    let made = client.send(Method::PUT, &path, Some(&requested), None, client.deadline());
-    let made = repeatable(made).await??;
+    let put = async || {
+        let sending = client.send(Method::PUT, &path, Some(&requested), None, client.deadline());
+        Ok::<_, CliError>(repeatable(sending).await??)
+    };
+    let made = put().await?;
     if made.status == 200 && !made.after_unanswered {
         console.message(&format!(
             "note: another client created {item} at the same time; your rules now apply"
         ));
     }
-    Ok(made.body)
+    Box::pin(mode::on_every_shard(client, made, put)).await
 }
 
 async fn has_sections(client: &Client, item: &str) -> Result<bool, CallError> {

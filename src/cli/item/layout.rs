@@ -7,15 +7,15 @@ use comfy_table::Table;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::ItemArg;
+use super::{ItemArg, mode};
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
+use crate::cli::output::advice::shell_quote;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, cell, members, rows, table};
 use crate::cli::parse::quantity;
 use crate::cli::request::{item_path, repeatable, with_key};
 use crate::client::Client;
-use crate::server::collect::CollectTree;
 use crate::server::runtime::{now, sleep};
 
 /// The interval between polls of a change in progress.
@@ -96,6 +96,18 @@ pub(in crate::cli) fn region(text: &str) -> Result<(String, Value), String> {
     Ok((name.to_owned(), Value::Object(region)))
 }
 
+/// Collects the regions of a command line. Refuses two different plans for one name.
+pub(super) fn by_name(regions: Vec<(String, Value)>) -> Result<Map<String, Value>, CliError> {
+    let mut all = Map::new();
+    for (name, plan) in regions {
+        if all.get(&name).is_some_and(|earlier| *earlier != plan) {
+            return Err(CliError::Usage(format!("the region {name:?} is given twice: keep one")));
+        }
+        all.insert(name, plan);
+    }
+    Ok(all)
+}
+
 impl LayoutVerb {
     pub(in crate::cli) async fn run(
         self,
@@ -116,10 +128,20 @@ impl LayoutVerb {
                 };
                 let key = key.unwrap_or_else(|| client.fresh_key());
                 let body = json!({"from": from, "to": to, "quantity": quantity});
-                let (tail, within) = (item_path(&item, "/transfers"), client.deadline());
-                let sent = client.send(Method::POST, &tail, Some(&body), Some(&key), within);
-                let moved = with_key(&key, sent).await??.body;
-                console.object(&moved);
+                let path = item_path(&item, "/transfers");
+                let post = async || {
+                    let within = client.deadline();
+                    let sent = client.send(Method::POST, &path, Some(&body), Some(&key), within);
+                    Ok(with_key(&key, sent).await??)
+                };
+                let moved = Box::pin(mode::on_every_shard(client, post().await?, post)).await;
+                console.object(&moved.map_err(|_| {
+                    CliError::Unavailable(format!(
+                        "the units have left bucket {from}, but bucket {to} cannot sell them yet. \
+                         They arrive by themselves. To check, run the same command with --key {}",
+                        shell_quote(&key)
+                    ))
+                })?);
                 console.message(&format!(
                     "moved {quantity} from bucket {from} to bucket {to} with key {key}; `sent` \
                      and `accepted` are running totals for this pair"
@@ -156,7 +178,7 @@ async fn change(
     let layout = read(client, item).await?;
     let no_revision = || CliError::Usage("the node's answer has no revision".to_owned());
     let revision = if_match.or(layout["revision"].as_u64()).ok_or_else(no_revision)?;
-    let regions: Map<String, Value> = set.into_iter().collect_tree();
+    let regions = by_name(set)?;
     let body = json!({ "regions": regions });
     let tail = if dry_run { "/layout?dry_run=true" } else { "/layout" };
     let path = item_path(item, tail);
@@ -167,7 +189,7 @@ async fn change(
     follow(client, item, &sent.body).await
 }
 
-/// Shows a change's progress until it completes or the command times out. Returns the layout.
+/// Shows a change's progress until it completes, and returns the layout. Fails at the timeout.
 async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, CliError> {
     let (number, version) = (layout.count("number"), layout.count("version"));
     let tail = item_path(item, &format!("/operations/{number}-{version}"));
@@ -179,11 +201,11 @@ async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Cl
         let done = steps.iter().filter(|step| step["done"] == json!(true)).count();
         indicator.set_message(format!("{done} of {} shards have the change", steps.len()));
         if operation["state"] == json!("done") {
-            break;
+            return read(client, item).await;
         }
         sleep(POLL_INTERVAL).await;
     }
-    read(client, item).await
+    Err(mode::not_on_every_shard())
 }
 
 /// Draws sold (█), held (▓) and free (░) units as a bar. `longest` units fill the width.

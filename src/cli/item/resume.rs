@@ -16,9 +16,10 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
+use super::mode::{self, REPEAT_PAUSE, STAYS_PAUSED};
 use super::sheet::table::{TableFormat, TableRow, read_table};
 use super::sheet::{Sheet, SheetError};
-use super::{CALLS_AT_ONCE, ItemArg, concurrency_of};
+use super::{CALLS_AT_ONCE, concurrency_of};
 use crate::cli::json::JsonFields;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, advice, escape_controls, progress};
@@ -28,8 +29,6 @@ use crate::client::{CallError, Client, Problem};
 use crate::server::http::NameRule;
 use crate::server::runtime::{now, sleep};
 
-/// The pause before asking again whether all shards have resumed an item.
-const REPEAT_PAUSE: Duration = Duration::from_millis(100);
 const FORMAT: TableFormat = TableFormat {
     required: &["item"],
     optional: &["tenant"],
@@ -108,7 +107,11 @@ impl ResumeArgs {
             return resume_file(&file, global).await;
         }
         let item = self.item.expect("the command line has an item or a file");
-        global.console().object(&ItemArg { item }.post(client, "/resume").await?);
+        let resumed = mode::set(client, &item, "/resume").await?;
+        if resumed.text("paused_reason") == "invariant" {
+            return Err(CliError::Broken(format!("{item:?} was not resumed: {STAYS_PAUSED}")));
+        }
+        global.console().object(&resumed);
         Ok(())
     }
 }
@@ -218,8 +221,7 @@ impl TenantCaller {
         }
         let outcome = match sent {
             Ok(answer) if answer.body.text("paused_reason") == "invariant" => {
-                let reason = "its units do not add up, so it stays paused: see `holdfast audit`";
-                ResumeOutcome::Refused(reason.to_owned())
+                ResumeOutcome::Refused(STAYS_PAUSED.to_owned())
             }
             Ok(answer) if answer.status == 202 => {
                 ResumeOutcome::Unknown("the change has not reached all its shards yet".to_owned())

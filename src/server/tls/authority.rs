@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::pem::PemFile;
 use super::port::verifier_for;
-use super::x509::Validity;
+use super::x509::{Validity, names_of};
 use super::{DAY_S, NODE_NAME, TlsError};
 use crate::server::whole_file::write_whole;
 
@@ -92,6 +92,14 @@ pub(crate) fn issue(
     write(to, NODE_KEY, &key.serialize_pem(), 0o600)?;
     write(to, NODE_CERT, &cert, 0o644)?;
     Ok(validity)
+}
+
+/// Returns the hosts of the node's certificate in `dir`, if it can be read and has any.
+pub(crate) fn hosts_in(dir: &Path) -> Option<Vec<String>> {
+    let certificates = PemFile::read(&dir.join(NODE_CERT)).ok()?.certificates().ok()?;
+    let mut hosts = names_of(certificates.first()?)?;
+    hosts.retain(|host| host != NODE_NAME);
+    Some(hosts).filter(|hosts| !hosts.is_empty())
 }
 
 /// Elections wait for handshakes, and ring's P-256 is much faster than its P-384.

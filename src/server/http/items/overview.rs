@@ -1,7 +1,7 @@
 //! `GET /v1/stock`: the stock of many items, from this node's replicas.
 //!
-//! The cost depends on the size of the page, not on the number of items. No request reaches another
-//! node, and the route works without a quorum.
+//! The cost depends on the size of the page, not on the number of items; `includes` visits all
+//! bundles. No request reaches another node, and the route works without a quorum.
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -21,7 +21,7 @@ use crate::server::service::LocalStock;
 /// The most `item` parameters of a request.
 pub(crate) const NAMED_ITEMS_MAX: usize = 100;
 /// The parameters that select a page. None goes with `item`.
-const PAGE_PARAMETERS: [&str; 4] = ["limit", "cursor", "prefix", "order"];
+const PAGE_PARAMETERS: [&str; 5] = ["limit", "cursor", "prefix", "order", "includes"];
 
 /// A page of items with their stock.
 #[derive(Serialize, ToSchema)]
@@ -40,6 +40,7 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (parameters, named) = (call.query_beside("item", &known)?, call.readings("item", &known)?);
     let (tenant, limit) = (call.tenant()?, parameters.limit()?);
     let (after, prefix) = (parameters.id("cursor")?, parameters.id("prefix")?);
+    let part = parameters.id("includes")?;
     // The route never waits, but refuses a malformed deadline like the others.
     call.deadline()?;
     let shards = state.all_shards()?;
@@ -53,11 +54,20 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
             let (after, prefix) = (after.as_deref(), prefix.as_deref().unwrap_or_default());
             // One extra name shows whether there is a next page.
             let wanted = limit as usize + 1;
-            state.gateway.item_names(tenant, prefix, after, wanted)
+            if let Some(part) = &part {
+                let bundles = state.gateway.bundles_with(tenant, part).into_iter();
+                let is_wanted = |it: &String| it.starts_with(prefix) && Some(it.as_str()) > after;
+                bundles.filter(is_wanted).take(wanted).collect()
+            } else {
+                state.gateway.item_names(tenant, prefix, after, wanted)
+            }
         }
         Some("busy") if after.is_some() || prefix.is_some() => {
             let detail = "`order=busy` returns one page, and takes neither `cursor` nor `prefix`.";
             return Err(HttpError::malformed(detail));
+        }
+        Some("busy") if part.is_some() => {
+            return Err(HttpError::malformed("`order=busy` takes no `includes`."));
         }
         Some("busy") => state.gateway.busiest_items(tenant, limit as usize),
         Some(_) => return Err(parameters.wrong("order", "`name` or `busy`")),

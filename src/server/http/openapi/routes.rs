@@ -162,11 +162,13 @@ pub(crate) fn list_stock() -> RouteDoc {
     let names = ArrayBuilder::new().items(unicode_name()).max_items(Some(NAMED_ITEMS_MAX));
     let named = "Only these items, each once, in this order. Unknown items are omitted. Takes no \
                  other parameter.";
+    let includes = "Only the bundles that have this item as a part. Not with `order=busy`.";
     RouteDoc::read("items", "Lists items with their stock, from this node's replicas")
         .with(query("item", names.into(), named))
         .with(limit())
         .with(cursor())
         .with(query("prefix", unicode_name(), "Filters by the beginning of the name."))
+        .with(query("includes", unicode_name(), includes))
         .with(query("order", one_of(&["name", "busy"]), order))
         .returns::<StockList>(200, "A page.")
 }

@@ -63,6 +63,18 @@ impl Gateway {
         self.merged(|ledger| ledger.bundles_at_home(tenant))
     }
 
+    /// Returns the names of a tenant's bundles that include `part`, in order.
+    pub(crate) fn bundles_with(&self, tenant: &str, part: &str) -> Vec<String> {
+        self.merged(|ledger| {
+            let mut names = ledger.bundles_at_home(tenant);
+            names.retain(|item| {
+                let parts = ledger.includes_of(NameRef { tenant, item }).unwrap_or_default();
+                parts.iter().any(|it| it.item == part)
+            });
+            names
+        })
+    }
+
     /// Returns whether another cluster can add units to an item.
     pub(crate) fn is_linked(&self, name: NameRef<'_>) -> bool {
         let (home, query) = (home_among(name, &self.node.shards()), Query::Links(name.owned()));

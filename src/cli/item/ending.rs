@@ -1,0 +1,277 @@
+//! `holdfast item close` and `delete`: says what the step stops, asks, and takes it.
+//!
+//! The survey only informs. If a part of it cannot be read, the command says so and goes on,
+//! because an operator may have to close an item during an outage.
+
+use std::collections::BTreeSet;
+
+use http::Method;
+use serde::Serialize;
+use serde_json::{Value, json};
+use unicode_normalization::UnicodeNormalization;
+
+use super::mode;
+use crate::api::LIST_LIMIT_MAX;
+use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::link::regions::links_of;
+use crate::cli::output::advice::shell_quote;
+use crate::cli::output::format::{counted, listed};
+use crate::cli::output::{Console, escape_controls, prompt};
+use crate::cli::request::{availability_path, for_each_listed, item_path, repeatable, send};
+use crate::cli::{CliError, GlobalArgs, with_wait_notice};
+use crate::client::{CallError, Client, path_segment};
+
+/// The most bundles and orders that a message names.
+const NAMED_MAX: usize = 10;
+/// The most pages of sales that are searched for unshipped orders.
+const SALE_PAGES_MAX: usize = 10;
+
+/// A step that cannot be undone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    Close,
+    Delete { if_match: Option<u64> },
+}
+
+/// Everything that depends on an item, and the member `affects` of the output with `--json`.
+#[derive(Debug, Default, Serialize)]
+struct Dependents {
+    /// The bundles that include the item.
+    bundles: BTreeSet<String>,
+    /// The items that this one includes.
+    parts: Vec<String>,
+    sold: u64,
+    /// Sold units that have not shipped.
+    unshipped: u64,
+    /// Some of their holds.
+    unshipped_orders: Vec<Value>,
+    held: u64,
+    waiting_holds: u64,
+    has_draw: bool,
+    has_sections: bool,
+    links: usize,
+    /// The free units of a linked item.
+    linked_units: u64,
+    /// The parts of the survey that could not be read.
+    unchecked: Vec<&'static str>,
+}
+
+impl Ending {
+    pub(super) async fn run(
+        self,
+        item: &str,
+        yes: bool,
+        global: &GlobalArgs,
+    ) -> Result<(), CliError> {
+        let (client, console) = (global.client()?, global.console());
+        let survey = with_wait_notice(console, Box::pin(Dependents::of(&client, item, console)));
+        let dependents = repeatable(survey).await??;
+        let effects = dependents.effects(self, &shell_quote(item));
+        let verb = if self == Ending::Close { "Closing" } else { "Deleting" };
+        if !effects.is_empty() {
+            let text = format!("{verb} {item:?}:\n- {}", effects.join("\n- "));
+            console.message(&escape_controls(&text));
+        }
+        let is_unsure = !dependents.unchecked.is_empty();
+        if !yes && (self == Ending::Close || !effects.is_empty() || is_unsure) {
+            prompt::confirm(console, &self.question(item))?;
+        }
+        let mut body = with_wait_notice(console, Box::pin(self.send(&client, item))).await?;
+        if console.is_json() && body.is_object() {
+            body["affects"] = json!(dependents);
+        }
+        console.object(&body);
+        Ok(())
+    }
+
+    fn question(self, item: &str) -> String {
+        match self {
+            Ending::Close => format!(
+                "Closing is final: the item never takes a hold again.\n\
+                 To stop selling for a while, use `holdfast item pause`.\nClose {item:?}?"
+            ),
+            Ending::Delete { .. } => format!(
+                "To stop selling and keep the sales, use `holdfast item close`.\nDelete {item:?}?"
+            ),
+        }
+    }
+
+    async fn send(self, client: &Client, item: &str) -> Result<Value, CliError> {
+        let path = item_path(item, "");
+        match self {
+            Ending::Close => mode::set(client, item, "/close").await,
+            Ending::Delete { if_match: None } => send(client, Method::DELETE, &path, None).await,
+            Ending::Delete { if_match: Some(revision) } => {
+                let deleting = client.delete_if_match(&path, revision, client.deadline());
+                Ok(repeatable(deleting).await??.body)
+            }
+        }
+    }
+}
+
+impl Dependents {
+    /// Surveys an item. Says on stderr which parts could not be read.
+    async fn of(client: &Client, item: &str, console: Console) -> Result<Dependents, CliError> {
+        let (stock_path, path) = (availability_path(item), item_path(item, ""));
+        let (stock, definition, bundles, links, orders) = tokio::join!(
+            client.get(&stock_path),
+            client.get(&path),
+            bundles_with(client, item),
+            links_of(client, item),
+            unshipped_orders(client, item),
+        );
+        let definition = match definition {
+            Err(CallError::Refused(problem)) if problem.status < 500 => {
+                return Err(CliError::Refused(problem));
+            }
+            read => read.map(|answer| answer.body).map_err(CliError::from),
+        };
+        let mut all = Dependents::default();
+        let stock = stock.map(|answer| answer.body).map_err(CliError::from);
+        let stock = all.checked("stock", stock, console);
+        let definition = all.checked("rules", definition, console);
+        let links = all.checked("links", links.map_err(CliError::from), console);
+        let parts = definition.list("includes").iter().map(|part| part.text("item").to_owned());
+        Ok(Dependents {
+            bundles: all.checked("bundles", bundles, console),
+            parts: parts.collect(),
+            sold: stock.count("sold"),
+            unshipped: stock.count("sold").saturating_sub(stock.count("shipped")),
+            unshipped_orders: all.checked("orders", orders.map_err(CliError::from), console),
+            held: stock.count("held"),
+            waiting_holds: stock.count("waiting_holds"),
+            has_draw: definition.has("draw"),
+            has_sections: stock.has("named_units"),
+            links: links.as_ref().map_or(0, |own| own.links.len()),
+            linked_units: links.map_or(0, |own| own.free),
+            unchecked: all.unchecked,
+        })
+    }
+
+    fn checked<T: Default>(
+        &mut self,
+        part: &'static str,
+        read: Result<T, CliError>,
+        console: Console,
+    ) -> T {
+        read.unwrap_or_else(|error| {
+            self.unchecked.push(part);
+            console.message(&format!("warning: the item's {part} could not be checked: {error}"));
+            T::default()
+        })
+    }
+
+    /// Returns one sentence for each thing that the step changes.
+    fn effects(&self, ending: Ending, item: &str) -> Vec<String> {
+        let units = |count: u64, kind: &str| counted(count as usize, &format!("{kind} unit"));
+        let either = |closed, deleted| if ending == Ending::Close { closed } else { deleted };
+        let mut all = Vec::new();
+        if !self.bundles.is_empty() {
+            let (count, names) = (counted(self.bundles.len(), "bundle"), some_of(&self.bundles));
+            all.push(format!("This stops the sale of {count} with the item as a part: {names}."));
+        }
+        if self.sold > 0 && ending != Ending::Close {
+            let sold = units(self.sold, "sold");
+            all.push(format!("It has {sold}. Its sales can no longer be looked up or returned."));
+            if !self.parts.is_empty() {
+                all.push(format!("The units of its parts stay sold: {}.", some_of(&self.parts)));
+            }
+        }
+        if self.unshipped > 0 {
+            let fate = either("They can still be shipped", "Their orders are erased");
+            all.push(format!(
+                "It has {} not yet shipped. {fate}:{}\n    all sales: holdfast hold list {item} \
+                 --state sold",
+                units(self.unshipped, "paid"),
+                String::from_iter(self.unshipped_orders.iter().map(order_line)),
+            ));
+        }
+        if self.held > 0 {
+            let fate = either("can still be confirmed", "prevent the deletion until they end");
+            all.push(format!("It has {}. Open holds {fate}.", units(self.held, "held")));
+        }
+        if self.waiting_holds > 0 {
+            let fate = either("All waits expire", "Waits prevent the deletion: close it first");
+            let waits = counted(self.waiting_holds as usize, "waiting hold");
+            all.push(format!("It has {waits}. {fate}."));
+        }
+        if self.has_draw {
+            let fate = either("becomes public", "is erased, so nobody can check the draw");
+            all.push(format!("Its draw ends. The key {fate}."));
+        }
+        if self.has_sections && ending != Ending::Close {
+            all.push(format!("Its plan is erased. Save it: holdfast item sections {item} --json"));
+        }
+        if self.links > 0 {
+            all.push(format!(
+                "It has {} to other clusters, which cannot sell its {} or those on their way to \
+                 it. Hand them over first: see `holdfast link --help`.",
+                counted(self.links, "link"),
+                units(self.linked_units, "free"),
+            ));
+        }
+        all
+    }
+}
+
+/// Returns the bundles that include `part`.
+async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, CliError> {
+    let mut names = BTreeSet::new();
+    let path = format!("/v1/stock?limit={LIST_LIMIT_MAX}&includes={}", path_segment(part));
+    let listed = for_each_listed(client, &path, async |row| {
+        names.insert(row.text("item").to_owned());
+        Ok(())
+    });
+    match listed.await {
+        // An older node lacks the parameter, so all definitions must be read.
+        Err(CliError::Refused(problem)) if problem.status == 400 => {}
+        listed => return listed.map(|()| names),
+    }
+    let part: String = part.nfc().collect();
+    for_each_listed(client, &format!("/v1/items?limit={LIST_LIMIT_MAX}"), async |item| {
+        if item.list("includes").iter().any(|it| it.text("item") == part) {
+            names.insert(item.text("item").to_owned());
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(names)
+}
+
+/// Returns up to [`NAMED_MAX`] sales with units that have not shipped.
+async fn unshipped_orders(client: &Client, item: &str) -> Result<Vec<Value>, CallError> {
+    let path = format!("/v1/holds?item={}&state=sold&limit={LIST_LIMIT_MAX}", path_segment(item));
+    let (mut orders, mut cursor) = (Vec::new(), String::new());
+    for _ in 0..SALE_PAGES_MAX {
+        let page = client.get(&format!("{path}{cursor}")).await?.body;
+        orders.extend(page.list("holds").iter().filter_map(|hold| {
+            let unshipped = hold.count("sold").saturating_sub(hold.count("shipped"));
+            let order = json!({"id": hold["id"], "unshipped": unshipped, "buyer": hold["buyer"],
+                "reference": hold["reference"]});
+            (unshipped > 0).then(|| without_nulls(order))
+        }));
+        match page["next_cursor"].as_str().filter(|_| orders.len() < NAMED_MAX) {
+            Some(next) => cursor = format!("&cursor={}", path_segment(next)),
+            None => break,
+        }
+    }
+    orders.truncate(NAMED_MAX);
+    Ok(orders)
+}
+
+fn order_line(order: &Value) -> String {
+    let known = |name| Some(format!(", {name} {:?}", order[name].as_str()?));
+    let details = String::from_iter(["buyer", "reference"].into_iter().filter_map(known));
+    let units = counted(order.count("unshipped") as usize, "unit");
+    format!("\n    {}: {units}{details}", order.text("id"))
+}
+
+/// Lists the first [`NAMED_MAX`] names, and counts the others.
+fn some_of<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let mut names = names.into_iter();
+    let first = listed(names.by_ref().take(NAMED_MAX).map(|name| format!("{name:?}")));
+    match names.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
