@@ -21,6 +21,9 @@ const SALES: &[&str] = &[
     "wait in the list",
     "offer",
     "hold with a draw",
+    "hold with a bundle",
+    "successor",
+    "ship",
 ];
 const VERBS_PER_ROUND: usize = 2;
 /// The most attempts to sell without an election.
@@ -98,7 +101,8 @@ impl MixedCluster {
             fleet.binary_on(node, Build::Released.binary());
         }
         fleet.unite().await;
-        let workload = Box::pin(Workload::start(fleet.all_http())).await;
+        let mut workload = Box::pin(Workload::start(fleet.all_http())).await;
+        workload.keep_stock().await;
         let first_indexes = std::array::from_fn(|_| vec![0; SHARDS.into()]);
         MixedCluster { fleet, workload, builds: [Build::Released; 3], first_indexes }
     }

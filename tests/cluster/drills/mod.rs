@@ -25,6 +25,7 @@ mod lifecycle;
 mod links;
 mod loading;
 mod membership;
+mod power_cuts;
 mod quorum;
 mod recover;
 mod restart;
