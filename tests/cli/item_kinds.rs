@@ -98,6 +98,7 @@ fn edit_that_has_no_single_meaning_is_refused_also_in_a_dry_run() {
         for flags in [&["--update", "--dry-run"][..], &["--update"]] {
             let report = import(&url, flags, edited(&url, item, column, "60"), 1);
             assert!(report["rows"][0]["reason"].to_string().contains(why), "{report}");
+            assert!(!notes(&report).contains("number of units"), "{report}");
         }
     }
     assert_eq!(run(&url, "item list", 0), before);

@@ -58,6 +58,7 @@ fn unavailable_and_committed_units_stay_off_sale_and_typed_figures_are_read() {
         ("Handle,SKU,COO,Unavailable,Committed,Available,On hand\nh,a,,1,2,7,10", "a=7"),
         ("Handle,SKU,COO,X,Y\nh,a,,3,-1", "a/X=3 a/Y=0"),
         ("SKU,On hand,Qty reserved,Reserved by,Damaged\na,10,3,Ann,1", "a=6"),
+        ("SKU,On hand,On hand（new）\na,10,4", "a=4"),
         ("SKU,Stock,Available\na,10,4", "a=4"),
         ("SKU,Location,Qty,Counted\na,X,10,4\na,Y,2,", "a/X=4 a/Y=2"),
         (

@@ -269,7 +269,7 @@ fn records(text: &str, delimiter: u8) -> impl Iterator<Item = CsvRecord<'_>> {
 
 /// Compares a header cell with a column's name, ignoring case, spaces and word separators.
 fn is_named(cell: &str, name: &str) -> bool {
-    let is_significant = |c: &char| !c.is_whitespace() && !"_-()*:".contains(*c);
+    let is_significant = |c: &char| !c.is_whitespace() && !"_-()（）*:".contains(*c);
     let cell = cells::trim(cell).chars().filter(is_significant).flat_map(char::to_lowercase);
     cell.eq(name.chars().filter(is_significant).flat_map(char::to_lowercase))
 }

@@ -60,7 +60,7 @@ pub(in crate::cli) fn read_list(
         let details = DETAIL_COLUMNS.map(|name| header.record.position(name));
         let is_export = !options.has_columns() && details.iter().all(Option::is_some);
         let shelf = std::array::from_fn(|at| details[at].filter(|_| is_export));
-        if !options.names("total") {
+        if !options.names("total") && !is_export {
             money::check(&header, |record| read_figures(&header, stock, record, &mut None), notes)?;
         }
         let column_of = |field: &str| COLUMNS.iter().find(|column| column.name == field);
