@@ -147,9 +147,10 @@ fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<()
         let rule = format!("must be empty or as in row {}, and so must `returns`", first.row);
         return Err(row.error("replaces", &rule));
     }
+    // A repeated row ships nothing more.
+    first.shipped += other.shipped.min(new.len() as u64);
     first.seats.extend(new);
     first.quantity = first.seats.len() as u64;
-    first.shipped = first.quantity.min(first.shipped + other.shipped);
     Ok(())
 }
 

@@ -136,7 +136,7 @@ impl HoldView {
     }
 
     /// Returns the number of a cart's lines that the request named.
-    pub(super) fn requested_lines(&self) -> usize {
+    pub(crate) fn requested_lines(&self) -> usize {
         let added = self.expansion().map_or(0, |added| added.lines.len());
         self.cart().map_or(0, |cart| cart.terms.sites.len().saturating_sub(added))
     }
@@ -155,7 +155,7 @@ impl HoldView {
     }
 
     /// Returns a cart's lines that were added for its own item, or for the line `of`.
-    pub(super) fn parts_of(&self, of: Option<u8>) -> Vec<PartSite> {
+    pub(crate) fn parts_of(&self, of: Option<u8>) -> Vec<PartSite> {
         let cart = self.expansion().zip(self.cart());
         cart.map(|(added, cart)| added.parts_of(of, &cart.terms.sites)).unwrap_or_default()
     }

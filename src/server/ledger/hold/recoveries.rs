@@ -5,9 +5,8 @@
 //! placement, so a lost id never matches a new hold.
 
 use crate::server::ledger::bucket::Bucket;
-use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::{
-    Batch, BucketRef, HoldId, HoldView, Ledger, LogIndex, NameRef, UnixMs,
+    Batch, BucketRef, HoldId, HoldView, ItemName, Ledger, LogIndex, UnixMs,
 };
 
 type KeyVisitor<'a> = dyn FnMut(&str, &dyn Fn() -> Option<HoldView>) + 'a;
@@ -35,14 +34,21 @@ impl Ledger {
         self.context.waives_sale_rules = true;
     }
 
-    /// Calls `visit` with the key of each held or sold hold of an item, and a way to get its view.
-    pub(crate) fn visit_keys(&self, name: NameRef<'_>, visit: &mut KeyVisitor<'_>) {
-        let Some((item, _)) = self.named(name) else { return };
-        for (at, record) in self.buckets_of(item).flat_map(Bucket::records) {
-            if matches!(record.status, RecordStatus::Held | RecordStatus::Sold) {
-                visit(record.key, &|| self.view_at(at).map(|view| *view));
-            }
+    /// Calls `visit` with the key of each hold of the shard, and a way to get its view.
+    pub(crate) fn visit_keys(&self, visit: &mut KeyVisitor<'_>) {
+        for (at, record) in self.buckets.values().flat_map(|bucket| bucket.records()) {
+            visit(record.key, &|| self.view_at(at).map(|view| *view));
         }
+    }
+
+    /// Returns the units that a hold of this shard was sold for, including those returned since.
+    pub(crate) fn confirmed_units(&self, hold: &HoldView) -> Option<u64> {
+        Some(self.hold(&hold.id, &hold.name.tenant).ok()?.record.confirmed)
+    }
+
+    /// Returns the name of a bucket's item, if this shard knows it.
+    pub(crate) fn name_at(&self, bucket: BucketRef) -> Option<ItemName> {
+        Some(self.live_item((bucket.home, bucket.item))?.record.name.clone())
     }
 
     /// Returns the id of a hold in a bucket.

@@ -65,7 +65,7 @@ pub(super) fn reconcile_shards(
     let mut sales = sales::confirm_held(ledgers, paid);
     let mut broken_carts = reconcile_carts(ledgers);
     let lost_returns = reconcile_returns(ledgers);
-    sales.find_lost(ledgers);
+    sales.find_lost(ledgers, &broken_carts);
     let stamp = latest_time(ledgers);
     for ledger in &mut *ledgers {
         ledger
@@ -78,8 +78,8 @@ pub(super) fn reconcile_shards(
         sales.place_lost(ledgers, &mut broken_carts);
     }
     let overdrawn = shelves::warnings(ledgers, &sales.overdrawn);
-    let sales = sales.into_report();
-    doubts.extend(sales.warnings().into_iter().chain(overdrawn));
+    let (sales, unrecorded) = sales.into_report();
+    doubts.extend(unrecorded.into_iter().chain(overdrawn));
     for cart in &broken_carts {
         doubts.extend(cart.missing.iter().map(|hold| cart_warning(cart, hold)));
     }

@@ -184,13 +184,18 @@ impl Twins {
         let stored = self.running.items.get(&(item.home, item.item)).expect("a listed item");
         let name = stored.record.name.borrowed();
         let bucket = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
+        self.agree(item, |it| it.name_at(bucket));
         self.agree(item, |it| (it.is_bucket_of(name, bucket), it.has_named_units(name, item.item)));
     }
 
     fn compare_hall(&self, name: NameRef<'_>) {
         self.agree(name, |it| {
             let mut keys = Vec::new();
-            it.visit_keys(name, &mut |key, view| keys.push((key.to_owned(), view())));
+            it.visit_keys(&mut |key, view| {
+                let hold = view().filter(|hold| hold.name.item == name.item);
+                keys.extend(hold.map(|hold| (key.to_owned(), it.confirmed_units(&hold), hold)));
+            });
+            keys.sort_by_key(|(.., hold)| hold.id);
             keys
         });
         self.agree(name, |it| {

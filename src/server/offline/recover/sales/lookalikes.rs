@@ -1,46 +1,162 @@
-//! Finds the sales that seem lost only because the file spells them differently.
+//! Finds the sales that seem lost only because the file spells them differently, or twice.
 //!
-//! A key counts within its buyer and region. An export that lacks one of them, or a spreadsheet
-//! that has dropped leading zeros, would make every known sale count twice.
+//! A key counts within its item, buyer and region. An export that lacks one of them, or a
+//! spreadsheet that has dropped leading zeros, would make every known sale count twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::PaidSale;
-use crate::server::ledger::{HoldId, HoldView, ItemName, Ledger};
+use super::orders::members_of;
+use super::{PaidSale, is_sold, region_of};
+use crate::server::ledger::cart::orphaned_lines;
+use crate::server::ledger::{HoldId, HoldState, HoldView, ItemName, Ledger, unquoted};
 
-/// Returns, by row, a hold on the sale's item that has nearly its key and buyer. Holds in `claimed`
-/// belong to other rows. Visits each hold of the sales' items once.
-pub(super) fn lookalikes<'a>(
+/// The items of all tenants, by their loose names.
+pub(super) struct ItemSpellings {
+    items: BTreeMap<String, BTreeSet<ItemName>>,
+    tenants: BTreeSet<String>,
+}
+
+impl ItemSpellings {
+    pub(super) fn of(ledgers: &[Ledger]) -> ItemSpellings {
+        let mut all = ItemSpellings { items: BTreeMap::new(), tenants: BTreeSet::new() };
+        for item in ledgers.iter().flat_map(Ledger::roll) {
+            all.tenants.insert(item.name.tenant.clone());
+            all.items.entry(loose(&item.name.item)).or_default().insert(item.name);
+        }
+        all
+    }
+
+    /// Returns the item of this name or, if there is none, the items that may be meant.
+    pub(super) fn meant_by(&self, name: &ItemName) -> Vec<&ItemName> {
+        let Some(similar) = self.items.get(&loose(&name.item)) else { return Vec::new() };
+        if let Some(exact) = similar.get(name) {
+            return vec![exact];
+        }
+        // A file without the column `tenant` gets the default one.
+        let is_open = name.tenant == "default" || !self.tenants.contains(&name.tenant);
+        similar.iter().filter(|it| is_open || it.tenant == name.tenant).collect()
+    }
+}
+
+/// A hold that a row may mean.
+#[derive(Clone)]
+pub(super) struct Lookalike {
+    /// The key of the hold, or of its cart.
+    pub(super) key: String,
+    /// The hold, or its cart.
+    pub(super) hold: HoldView,
+}
+
+/// The rows of one item and loose key, by their loose buyer.
+type RowsByBuyer = BTreeMap<Option<String>, Vec<usize>>;
+
+/// Returns, by row, a hold or cart that has the sale's item, and nearly its key and buyer. Holds in
+/// `claimed` belong to other rows, and carts in `paid` have a row. Visits each hold once.
+pub(super) fn lookalikes(
     ledgers: &[Ledger],
-    sales: impl Iterator<Item = &'a PaidSale>,
+    (sales, spellings): (&[&PaidSale], &ItemSpellings),
     claimed: &BTreeSet<HoldId>,
-) -> BTreeMap<usize, (String, HoldView)> {
-    let mut wanted: BTreeMap<&ItemName, BTreeMap<_, BTreeMap<_, Vec<usize>>>> = BTreeMap::new();
+    paid: &BTreeSet<HoldId>,
+) -> BTreeMap<usize, Lookalike> {
+    let mut wanted: BTreeMap<String, BTreeMap<&ItemName, RowsByBuyer>> = BTreeMap::new();
     for PaidSale { row, scope, .. } in sales {
-        let buyers = wanted.entry(&scope.name).or_default().entry(loose(&scope.key)).or_default();
-        buyers.entry(scope.buyer.as_deref().map(loose)).or_default().push(*row);
+        for name in spellings.meant_by(&scope.name) {
+            let buyers = wanted.entry(loose(&scope.key)).or_default().entry(name).or_default();
+            buyers.entry(scope.buyer.as_deref().map(loose)).or_default().push(*row);
+        }
     }
     let mut found = BTreeMap::new();
-    for (name, mut keys) in wanted {
-        for ledger in ledgers {
-            ledger.visit_keys(name.borrowed(), &mut |key, view| {
-                let Some(buyers) = keys.get_mut(&loose(key)) else { return };
-                let Some(hold) = view().filter(|hold| !claimed.contains(&hold.id)) else { return };
+    for ledger in ledgers.iter().filter(|_| !sales.is_empty()) {
+        ledger.visit_keys(&mut |key, view| {
+            let Some(items) = wanted.get_mut(&loose(key)) else { return };
+            let Some(hold) = view() else { return };
+            for name in unclaimed_items(ledgers, &hold, claimed, paid.contains(&hold.id)) {
+                let Some(buyers) = items.get_mut(&name) else { continue };
                 let rows: Vec<_> = match hold.buyer.as_deref().map(loose) {
                     Some(buyer) => {
                         [Some(buyer), None].iter().filter_map(|it| buyers.remove(it)).collect()
                     }
                     None => std::mem::take(buyers).into_values().collect(),
                 };
-                let entry = |row| (row, (key.to_owned(), hold.clone()));
+                let entry = |row| (row, Lookalike { key: key.to_owned(), hold: hold.clone() });
                 found.extend(rows.into_iter().flatten().map(entry));
-            });
-        }
+            }
+        });
     }
     found
 }
 
+/// Returns the items on which a hold or cart has, or will get, units that no row stands for. A cart
+/// counts even if it has ended, because a row that means it also means its lines.
+fn unclaimed_items(
+    ledgers: &[Ledger],
+    hold: &HoldView,
+    claimed: &BTreeSet<HoldId>,
+    is_paid: bool,
+) -> Vec<ItemName> {
+    let has_units = |hold: &HoldView| hold.state == HoldState::Held || is_sold(hold);
+    if hold.cart().is_none() {
+        let is_open = has_units(hold) && !claimed.contains(&hold.id);
+        return Vec::from_iter(is_open.then(|| hold.name.clone()));
+    }
+    let members = members_of(ledgers, hold).into_iter().filter(|member| !member.is_part);
+    let open = members.filter(|member| match &member.hold {
+        Some(own) if claimed.contains(&own.id) => false,
+        Some(own) => is_paid || member.line.is_none() || has_units(own),
+        None => !is_paid && has_units(hold),
+    });
+    open.filter_map(|member| member.name).collect()
+}
+
+/// Returns, by row, another row that each `lost` one repeats in another spelling. Of two lost rows,
+/// the later is the repetition.
+pub(super) fn repetitions(
+    ledgers: &[Ledger],
+    sales: &[PaidSale],
+    lost: &BTreeSet<usize>,
+) -> BTreeMap<usize, usize> {
+    let mut sorted: Vec<_> = sales.iter().collect();
+    sorted.sort_by_key(|sale| (lost.contains(&sale.row), sale.row));
+    let (mut exact, mut found) = (BTreeMap::new(), BTreeMap::new());
+    let mut similar: BTreeMap<_, BTreeMap<Option<String>, usize>> = BTreeMap::new();
+    for PaidSale { row, scope, quantity, seats, .. } in sorted {
+        let place = (&scope.name, region_of(ledgers, scope));
+        let same = *exact.entry((place, &scope.buyer, &scope.key)).or_insert(*row);
+        let buyers = similar.entry((place, loose(&scope.key), quantity, seats)).or_default();
+        let buyer = scope.buyer.as_deref().map(loose);
+        let like = match buyer {
+            Some(_) => buyers.get(&buyer).or_else(|| buyers.get(&None)),
+            None => buyers.values().next(),
+        };
+        let other = if same == *row { like.copied() } else { Some(same) };
+        found.extend(other.filter(|_| lost.contains(row)).map(|other| (*row, other)));
+        buyers.entry(buyer).or_insert(*row);
+    }
+    found
+}
+
+/// The sold lines whose cart is gone, by item and loose buyer. No key leads to them.
+pub(super) struct OrphanedLines(BTreeMap<ItemName, BTreeMap<String, HoldId>>);
+
+impl OrphanedLines {
+    pub(super) fn of(ledgers: &[Ledger]) -> OrphanedLines {
+        let mut lines: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for line in orphaned_lines(ledgers) {
+            let buyer = loose(line.buyer.as_deref().unwrap_or_default());
+            lines.entry(line.name).or_default().insert(buyer, line.id);
+        }
+        OrphanedLines(lines)
+    }
+
+    /// Returns a line on this item that may be this buyer's.
+    pub(super) fn find(&self, name: &ItemName, buyer: Option<&str>) -> Option<HoldId> {
+        let buyers = self.0.get(name)?;
+        buyer.map_or_else(|| buyers.values().next(), |buyer| buyers.get(&loose(buyer))).copied()
+    }
+}
+
 /// Removes what spreadsheets and exports add to a name or take from it.
 fn loose(name: &str) -> String {
-    name.trim_start_matches(['\'', '0']).to_lowercase()
+    let name = unquoted(name).unwrap_or(name);
+    name.strip_suffix(".0").unwrap_or(name).trim_start_matches(['\'', '#', '0']).to_lowercase()
 }

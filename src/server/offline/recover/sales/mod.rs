@@ -7,30 +7,33 @@
 //! | nothing, or an expired or waiting hold | `placing.rs` takes the units again |
 //! | a released hold or a voided key | listed: no later confirm can have succeeded |
 //!
-//! The lines of a cart have keys of their own, which the shop does not know. Sales with the buyer
-//! and key of a cart are therefore compared with that cart's lines. A bundle's row stands for its
-//! parts too.
+//! The law: every paid unit is recorded exactly once, or a row is listed and every item that it
+//! needs stays off sale. A row that could mean two things is therefore listed.
 
 mod bundles;
+mod comparison;
 mod lookalikes;
+mod orders;
 mod placing;
+mod report;
 mod shipments;
 mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128;
 
-use self::bundles::includes_of;
-use self::lookalikes::lookalikes;
+use self::comparison::{LineAddress, lacks_line};
+use self::lookalikes::ItemSpellings;
+use self::orders::{OrderCarts, without};
 use self::placing::SalePlacer;
+use self::report::RowResult;
+pub use self::report::{SalesReport, UnfitSale};
 use self::shipments::Shipment;
 pub use self::successors::SalePredecessor;
-use super::ItemWarning;
 use super::pause::apply_command;
 use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::{BrokenCart, orphaned_lines};
+use crate::server::ledger::cart::BrokenCart;
 use crate::server::ledger::seats::UnitIds;
 use crate::server::ledger::{
     Answer, Command, Confirm, FinishUnits, Found, Gathered, HoldId, HoldState, HoldView, ItemName,
@@ -60,60 +63,58 @@ pub struct PaidSale {
 impl PaidSale {
     /// Returns the key under which the sale is placed if another hold has its own.
     fn substitute_key(&self) -> String {
-        let text = format!("{} {} {:?}", self.scope.key, self.quantity, self.seats);
-        format!("paid-{:032x}", xxh3_128(text.as_bytes()))
+        paid_key(&format!("{} {} {:?}", self.scope.key, self.quantity, self.seats))
+    }
+
+    /// Returns whether an earlier recovery has sold these units under that key.
+    fn is_substituted(&self, ledgers: &[Ledger]) -> bool {
+        let scope = KeyScope { key: self.substitute_key(), ..self.scope.clone() };
+        hold_of(ledgers, &scope).is_some_and(|(_, hold)| is_sold(&hold))
     }
 }
 
-/// The number of sales with each result.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct SalesReport {
-    /// Sales that the ledger already had.
-    pub known: usize,
-    /// Sales whose holds were held.
-    pub confirmed: usize,
-    /// Sales whose units had to be taken again.
-    pub placed: usize,
-    /// Sales whose shipments had to be repeated.
-    pub shipped: usize,
-    /// The unpaid holds and carts that were released to free those units.
-    pub released: Vec<String>,
-    /// The sales that are not recorded, by row.
-    pub unfit: Vec<UnfitSale>,
+fn paid_key(text: &str) -> String {
+    format!("paid-{:032x}", xxh3_128(text.as_bytes()))
 }
 
-/// A sale that cannot be recorded.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct UnfitSale {
-    /// The row's number in its file.
-    pub row: usize,
-    /// The tenant.
-    pub tenant: String,
-    /// The item.
-    pub item: String,
-    /// The placement's key.
-    pub key: String,
-    /// The cause.
-    pub why: String,
-}
-
-/// The sales of one buyer and key: a single hold, or the parts of a cart.
+/// The sales of one buyer and key: a single hold, or the items of a cart.
 struct PaidOrder<'a> {
-    sales: Vec<&'a PaidSale>,
+    rows: Vec<&'a PaidSale>,
+    /// The rows that are not listed so far.
+    fitting: Vec<&'a PaidSale>,
     /// Whether the order had a hold that was not sold.
     was_unsold: bool,
 }
 
+/// Paid units that are still to be taken.
+struct LostSale {
+    sale: PaidSale,
+    /// The key to place them with, if they are a line that has no row.
+    key: Option<String>,
+    /// The lines of carts that the new sale stands in for.
+    replaces: Vec<LineAddress>,
+}
+
 /// The state of the work between the steps of a reconciliation.
-#[derive(Default)]
 pub(super) struct SalesWork<'a> {
+    sales: &'a [PaidSale],
+    by_row: BTreeMap<usize, &'a PaidSale>,
+    spellings: ItemSpellings,
     orders: Vec<PaidOrder<'a>>,
-    /// The units that are still to be taken, each with the ids of its order's carts.
-    lost: Vec<(PaidSale, Vec<String>)>,
-    /// The holds that rows have named exactly.
+    lost: Vec<LostSale>,
+    /// The holds that rows stand for.
     claimed: BTreeSet<HoldId>,
+    /// The row that leads to each paid cart, by the cart's id.
+    anchors: BTreeMap<String, &'a PaidSale>,
+    /// By row, the parts with which its bundles were placed.
+    placed_parts: BTreeMap<usize, Vec<ItemName>>,
+    /// The lines of carts for which another sale stands in.
+    repaired: BTreeSet<LineAddress>,
     /// By row.
     shipments: BTreeMap<usize, Shipment>,
+    outcomes: BTreeMap<usize, RowResult>,
+    /// The listed rows that may need each item.
+    withheld: BTreeMap<ItemName, BTreeSet<usize>>,
     /// The tracked items that had too little stock for their sales.
     pub(super) overdrawn: BTreeSet<ItemName>,
     report: SalesReport,
@@ -126,30 +127,44 @@ pub(super) fn confirm_held<'a>(ledgers: &mut [Ledger], sales: &'a [PaidSale]) ->
         let KeyScope { name, buyer, key, .. } = &sale.scope;
         orders.entry((&name.tenant, buyer, key)).or_default().push(sale);
     }
-    let mut work = SalesWork::default();
-    for sales in orders.into_values() {
-        let mut order = PaidOrder { sales: Vec::new(), was_unsold: false };
-        let (ended, live): (Vec<_>, Vec<_>) =
-            carts_of(ledgers, &sales).into_iter().partition(|it| it.state == HoldState::Released);
-        let live_parts = parts_of(ledgers, &live);
-        for sale in sales {
-            let is_in_live_cart = live_parts.iter().any(|part| part.name == sale.scope.name);
+    let mut work = SalesWork {
+        sales,
+        by_row: sales.iter().map(|sale| (sale.row, sale)).collect_tree(),
+        spellings: ItemSpellings::of(if sales.is_empty() { &[] } else { ledgers }),
+        orders: Vec::new(),
+        lost: Vec::new(),
+        claimed: BTreeSet::new(),
+        anchors: BTreeMap::new(),
+        placed_parts: BTreeMap::new(),
+        repaired: BTreeSet::new(),
+        shipments: BTreeMap::new(),
+        outcomes: BTreeMap::new(),
+        withheld: BTreeMap::new(),
+        overdrawn: BTreeSet::new(),
+        report: SalesReport::default(),
+    };
+    for rows in orders.into_values() {
+        let (mut fitting, mut was_unsold) = (Vec::new(), false);
+        let carts = OrderCarts::find(ledgers, &rows, &rows);
+        for &sale in &rows {
             let outcome = match receipt(ledgers, &sale.scope) {
                 Some((_, Receipt::Voided)) => Err("its key was voided".to_owned()),
+                Some((_, Receipt::Committed(_))) if sale.is_substituted(ledgers) => Ok(()),
                 Some((shard, Receipt::Committed(hold))) => {
-                    work.claimed.insert(hold.id);
-                    order.was_unsold |= !is_sold(&hold);
-                    confirm_if_held(ledgers, shard, &hold, sale)
+                    was_unsold |= !is_sold(&hold);
+                    confirm_if_held(ledgers, shard, &hold, (sale, &carts))
                 }
-                Some((_, Receipt::Unknown)) | None if ended.is_empty() || is_in_live_cart => Ok(()),
-                Some((_, Receipt::Unknown)) | None => Err("its cart was released".to_owned()),
+                Some((_, Receipt::Unknown)) | None if carts.has_released() => {
+                    Err("its cart was released".to_owned())
+                }
+                Some((_, Receipt::Unknown)) | None => Ok(()),
             };
             match outcome {
-                Ok(()) => order.sales.push(sale),
-                Err(why) => work.report.refuse(sale, why),
+                Ok(()) => fitting.push(sale),
+                Err(why) => work.refuse(ledgers, sale, why),
             }
         }
-        work.orders.push(order);
+        work.orders.push(PaidOrder { rows, fitting, was_unsold });
     }
     work
 }
@@ -158,7 +173,7 @@ fn confirm_if_held(
     ledgers: &mut [Ledger],
     shard: ShardId,
     hold: &HoldView,
-    sale: &PaidSale,
+    (sale, carts): (&PaidSale, &OrderCarts<'_>),
 ) -> Result<(), String> {
     match hold.state {
         HoldState::Released => Err(format!("its hold {} was released", hold.id)),
@@ -172,171 +187,63 @@ fn confirm_if_held(
             let whole = PaidSale { quantity: hold.quantity, seats: Vec::new(), ..sale.clone() };
             confirm(ledgers, shard, hold.id, &whole).map_err(describe)
         }
-        HoldState::Held => confirm(ledgers, shard, hold.id, sale).map_err(describe),
+        HoldState::Held => {
+            // The row also has the units of its order's lines on this item.
+            let lines = || carts.of_row(sale.row).filter_map(|line| line.hold.as_ref());
+            let seats: Vec<_> = lines().flat_map(seats_of).collect();
+            match without(sale, lines().map(|line| line.quantity).sum(), &seats) {
+                own if own.quantity == 0 => Ok(()),
+                own => confirm(ledgers, shard, hold.id, &own).map_err(describe),
+            }
+        }
         HoldState::Sold | HoldState::Returned | HoldState::Expired | HoldState::Waiting => Ok(()),
     }
 }
 
 impl SalesWork<'_> {
-    /// Finds the paid units that are not sold. Carts must be reconciled, and no time has passed.
-    pub(super) fn find_lost(&mut self, ledgers: &[Ledger]) {
-        if self.orders.is_empty() {
-            return;
-        }
-        let orphans = orphaned_lines(ledgers).into_iter();
-        let orphans = orphans.map(|line| ((line.name, line.buyer), line.id)).collect_tree();
-        for order in std::mem::take(&mut self.orders) {
-            self.compare(ledgers, &order, &orphans);
-        }
-        // A successor may take units of a predecessor that is sold again only now.
-        self.lost.sort_by_key(|(sale, _)| (sale.predecessor.is_some(), sale.row));
-        self.refuse_lookalikes(ledgers);
-    }
-
-    /// Lists the lost sales that resemble a known one, with the other lost rows of their orders.
-    fn refuse_lookalikes(&mut self, ledgers: &[Ledger]) {
-        let found = lookalikes(ledgers, self.lost.iter().map(|(sale, _)| sale), &self.claimed);
-        let order = |sale: &PaidSale| {
-            let KeyScope { name, buyer, key, .. } = sale.scope.clone();
-            (name.tenant, buyer, key)
-        };
-        let orders = self.lost.iter().filter_map(|(it, _)| Some((order(it), found.get(&it.row)?)));
-        let orders: BTreeMap<_, _> = orders.collect_tree();
-        self.lost.retain(|(sale, _)| {
-            let Some((key, hold)) = orders.get(&order(sale)) else { return true };
-            let buyer =
-                hold.buyer.as_ref().map_or("no buyer".to_owned(), |it| format!("buyer {it:?}"));
-            let why = format!(
-                "it looks like hold {} with key {key:?}, {buyer} and region {:?}. Spell the row \
-                 exactly like that, or add that hold's own row if it is another sale",
-                hold.id, hold.region
-            );
-            self.report.refuse(sale, why);
-            false
-        });
-    }
-
-    /// Compares one order with the ledgers. `orphans` has the sold lines without a cart, by item
-    /// and buyer.
-    fn compare(
-        &mut self,
-        ledgers: &[Ledger],
-        PaidOrder { sales, was_unsold }: &PaidOrder<'_>,
-        orphans: &BTreeMap<(ItemName, Option<String>), HoldId>,
-    ) {
-        let carts = carts_of(ledgers, sales);
-        let parts = parts_of(ledgers, &carts);
-        let cart_ids: Vec<String> = carts.iter().map(|cart| cart.id.to_string()).collect();
-        for sale in sales {
-            let KeyScope { name, buyer, .. } = &sale.scope;
-            let own = hold_of(ledgers, &sale.scope).filter(|(_, hold)| hold.cart().is_none());
-            let own = own.as_ref().map(|(_, hold)| &**hold);
-            let holds: Vec<_> = parts.iter().filter(|part| part.name == *name).chain(own).collect();
-            self.note_shipment(sale, &holds);
-            let sold = holds.iter().copied().filter(|hold| is_sold(hold));
-            let rest = sold.fold((*sale).clone(), without);
-            let included = includes_of(ledgers, name).iter().map(|part| &part.item);
-            let mut items = std::iter::once(&name.item)
-                .chain(included)
-                .map(|item| ItemName { tenant: name.tenant.clone(), item: item.clone() });
-            let orphan = items.find_map(|item| orphans.get(&(item, buyer.clone())));
-            let orphan = orphan.filter(|_| holds.is_empty());
-            match (own.filter(|hold| is_sold(hold)), orphan) {
-                _ if rest.quantity == 0 && *was_unsold => self.report.confirmed += 1,
-                _ if rest.quantity == 0 => self.report.known += 1,
-                (Some(hold), _) => {
-                    let why = format!("its key bought other units, in hold {}", hold.id);
-                    self.report.refuse(sale, why);
-                }
-                (None, Some(line)) => {
-                    let why = format!("it may be {line}, a sold line whose cart is gone");
-                    self.report.refuse(sale, why);
-                }
-                (None, None) => self.lost.push((rest, cart_ids.clone())),
-            }
-        }
-        // A cart is paid as a whole, even if the file has only the row of its own item.
-        let is_unlisted = |part: &&HoldView| sales.iter().all(|it| it.scope.name != part.name);
-        // The bundles of an unsold cart are placed again, and bring their own parts.
-        let is_lost =
-            |part: &&HoldView| !is_sold(part) && (!part.is_part() || carts.iter().all(is_sold));
-        for part in parts.iter().filter(is_lost).filter(is_unlisted) {
-            let (name, region) = (part.name.clone(), Some(part.region.clone()));
-            let scope = KeyScope { name, region, ..sales[0].scope.clone() };
-            let (row, quantity, seats) = (sales[0].row, part.quantity, seats_of(part).to_vec());
-            let sale = PaidSale { row, scope, quantity, seats, shipped: 0, predecessor: None };
-            self.lost.push((sale, cart_ids.clone()));
-        }
-    }
-
     /// Takes the units of the lost sales, and removes from `carts` the lines that this repairs.
     pub(super) fn place_lost(&mut self, ledgers: &mut [Ledger], carts: &mut Vec<BrokenCart>) {
         ledgers.iter_mut().for_each(Ledger::waive_sale_rules);
-        let (mut placer, mut repaired) = (SalePlacer::new(ledgers), BTreeSet::new());
-        for (sale, cart_ids) in std::mem::take(&mut self.lost) {
-            let placed = placer.place(&sale);
+        let mut placer = SalePlacer::new(ledgers);
+        for LostSale { sale, key, replaces } in std::mem::take(&mut self.lost) {
+            let is_row = key.is_none();
+            let placed = placer.place(&sale, key);
             let borrowers = placer.end_loans();
             match placed {
                 Ok(()) => {
                     self.overdrawn.extend(borrowers);
-                    self.note_placed(placer.ledgers, &sale);
-                    self.report.placed += 1;
-                    let item = Some(sale.scope.name.item);
-                    repaired.extend(cart_ids.into_iter().map(|cart| (cart, item.clone())));
+                    if is_row {
+                        self.note_placed(placer.ledgers, &sale);
+                    }
+                    self.settle(&sale, RowResult::Placed);
+                    self.repaired.extend(replaces);
                 }
-                Err(why) => self.report.refuse(&sale, why),
+                Err(why) => self.refuse(placer.ledgers, &sale, why),
             }
         }
         self.report.released = placer.released;
         self.ship_all(ledgers);
-        for BrokenCart { cart, missing, .. } in &mut *carts {
-            missing.retain(|hold| !repaired.contains(&(cart.clone(), hold.item.clone())));
+        for BrokenCart { tenant, cart, missing, .. } in &mut *carts {
+            missing.retain(|hold| !self.repaired.contains(&(cart.clone(), hold.line)));
+            let Some(&anchor) = self.anchors.get(cart) else { continue };
+            // A paid cart that is still incomplete must not pass for a success.
+            for hold in &*missing {
+                let name = hold.item.clone().map(|item| ItemName { tenant: tenant.clone(), item });
+                let is_listed = |name: ItemName| self.withheld.contains_key(&name);
+                let has_failed = || self.report.unfit.last().is_some_and(|it| it.row == anchor.row);
+                if !name.map_or_else(has_failed, is_listed) {
+                    self.refuse(ledgers, anchor, lacks_line(hold.line.unwrap_or_default()));
+                }
+            }
         }
         carts.retain(|cart| !cart.missing.is_empty());
     }
-
-    pub(super) fn into_report(mut self) -> SalesReport {
-        self.report.unfit.sort_by_key(|sale| sale.row);
-        self.report
-    }
 }
 
-impl SalesReport {
-    fn refuse(&mut self, sale: &PaidSale, why: String) {
-        let (ItemName { tenant, item }, key) = (sale.scope.name.clone(), sale.scope.key.clone());
-        self.unfit.push(UnfitSale { row: sale.row, tenant, item, key, why });
-    }
-
-    /// Returns a warning for each item with a sale that is not recorded.
-    pub(super) fn warnings(&self) -> Vec<ItemWarning> {
-        let mut counts: BTreeMap<ItemName, usize> = BTreeMap::new();
-        for UnfitSale { tenant, item, .. } in &self.unfit {
-            *counts.entry(ItemName { tenant: tenant.clone(), item: item.clone() }).or_default() +=
-                1;
-        }
-        let warn = |(name, count)| {
-            let why = format!(
-                "{count} of its paid sales could not be recorded. Take their units off sale, or \
-                 refund the buyers"
-            );
-            ItemWarning::new(&name, 0, why)
-        };
-        counts.into_iter().map(warn).collect()
-    }
-}
-
-/// Returns the part of a sale that a sold hold does not account for.
-fn without(mut sale: PaidSale, hold: &HoldView) -> PaidSale {
-    let named = sale.seats.len();
-    sale.seats.retain(|seat| !seats_of(hold).contains(seat));
-    // A hold no longer names the seats that it has given back, but the shop's row may.
-    let given_back = if named > 0 { hold.quantity - seats_of(hold).len() as u64 } else { 0 };
-    let accounted = if named > 0 { (named - sale.seats.len()) as u64 } else { hold.quantity };
-    sale.quantity = sale.quantity.saturating_sub(accounted);
-    if sale.quantity <= given_back {
-        (sale.quantity, sale.seats) = (0, Vec::new());
-    }
-    sale
+/// Returns the region that a placement with this scope has used, unless its item is unknown.
+fn region_of<'a>(ledgers: &'a [Ledger], scope: &'a KeyScope) -> Option<&'a str> {
+    let default = || ledgers.iter().find_map(|it| it.default_region(scope.name.borrowed()));
+    scope.region.as_deref().or_else(default)
 }
 
 fn is_sold(hold: &HoldView) -> bool {
@@ -359,19 +266,6 @@ fn receipt(ledgers: &[Ledger], scope: &KeyScope) -> Option<(ShardId, Receipt)> {
 fn hold_of(ledgers: &[Ledger], scope: &KeyScope) -> Option<(ShardId, Box<HoldView>)> {
     let (shard, Receipt::Committed(hold)) = receipt(ledgers, scope)? else { return None };
     Some((shard, hold))
-}
-
-/// Returns the carts of an order. Keys count within an item, so there may be several.
-fn carts_of(ledgers: &[Ledger], sales: &[&PaidSale]) -> Vec<HoldView> {
-    let holds = sales.iter().filter_map(|sale| hold_of(ledgers, &sale.scope));
-    holds.map(|(_, hold)| *hold).filter(|hold| hold.cart().is_some()).collect()
-}
-
-/// Returns the carts' own holds, and those of their lines that are not lost.
-fn parts_of(ledgers: &[Ledger], carts: &[HoldView]) -> Vec<HoldView> {
-    let lines = carts.iter().flat_map(HoldView::lines);
-    let lines = lines.filter_map(|it| ledgers.get(usize::from(it.site.shard.0))?.line_view(&it));
-    carts.iter().cloned().chain(lines.map(|line| *line)).collect()
 }
 
 /// Sells the paid units of a hold. An expired hold takes them again.

@@ -42,11 +42,13 @@ impl<'a> SalePlacer<'a> {
         self.loans.drain(..).rev().map(end).collect()
     }
 
-    /// Records a sale, or returns the reason why it does not fit.
-    pub(super) fn place(&mut self, sale: &PaidSale) -> Result<(), String> {
+    /// Records a sale, or returns the reason why it does not fit. `key` replaces the sale's own.
+    pub(super) fn place(&mut self, sale: &PaidSale, key: Option<String>) -> Result<(), String> {
         let (mut scope, name) = (sale.scope.clone(), &sale.scope.name);
         let (mut expired, includes) = (None, includes_of(self.ledgers, name).to_vec());
-        if let Some((shard, hold)) = hold_of(self.ledgers, &scope) {
+        if let Some(key) = key {
+            scope.key = key;
+        } else if let Some((shard, hold)) = hold_of(self.ledgers, &scope) {
             if hold.state == HoldState::Expired && hold.cart().is_none() && includes.is_empty() {
                 expired = Some(hold.id);
             } else {
@@ -136,7 +138,11 @@ impl<'a> SalePlacer<'a> {
         let shards = u16::try_from(self.ledgers.len()).unwrap_or(u16::MAX);
         let home = &self.ledgers[usize::from(home_shard(scope.name.borrowed(), shards).0)];
         let Found::Item(view) = home.run_query(&Query::Item(scope.name.clone())) else {
-            return Err("there is no such item: it was created later, or deleted".to_owned());
+            return Err(
+                "there is no such item: it is misspelt, was deleted, or was created later. \
+                        If it is a new bundle, keep its parts paused too"
+                    .to_owned(),
+            );
         };
         let bucket = view.owner(scope.region.as_deref(), scope.buyer.as_deref(), &scope.key);
         let region = scope.region.as_deref().unwrap_or_default();

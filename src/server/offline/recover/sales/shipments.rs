@@ -40,7 +40,7 @@ impl SalesWork<'_> {
         for shipment in std::mem::take(&mut self.shipments).into_values() {
             match shipment.repeat(ledgers) {
                 Ok(was_lost) => self.report.shipped += usize::from(was_lost),
-                Err(why) => self.report.refuse(&shipment.sale, why),
+                Err(why) => self.refuse(ledgers, &shipment.sale, why),
             }
         }
     }

@@ -273,7 +273,7 @@ fn known_sale_in_another_spelling_is_listed_instead_of_sold_again() {
         (vec![row(Some("'007"), "'0042")], ([0, 0, 0], vec![0])),
         // Another buyer may use the same key.
         (vec![row(Some("8"), "0042")], ([0, 0, 1], vec![])),
-        (vec![row(Some("007"), "0042"), row(Some("7"), "42")], ([1, 0, 1], vec![])),
+        (vec![row(Some("007"), "0042"), row(Some("7"), "42")], ([1, 0, 0], vec![1])),
     ] {
         let mut shop = Shop::plain(9);
         shop.sell(&row(Some("007"), "0042"));
@@ -329,7 +329,8 @@ fn cart_that_lost_a_line_without_a_row_is_listed() {
     let mut shop = Shop::plain(9);
     shop.cart("ann", 1);
     let found = shop.recover(&[place(0, "ann", 1)]);
-    assert_eq!((found.broken_carts.len(), &found.doubts[0].item), (1, &item(1).item));
+    assert_eq!((found.broken_carts.len(), counts(&found)), (1, ([0, 0, 0], vec![0])));
+    assert!(found.doubts.iter().any(|doubt| doubt.item == item(1).item));
 }
 
 #[test]
