@@ -12,7 +12,7 @@ use serde_json::json;
 
 pub(super) use self::sales::SalesArg;
 use self::survey::OldClusterSurvey;
-use super::output::format::{counted, listed};
+use super::output::format::listed;
 use super::output::prompt;
 use super::{CliError, GlobalArgs};
 use crate::server::collect::CollectTree;
@@ -33,8 +33,9 @@ point, or if the parent is not writable, that file is NEW_DIR/resume.csv.
 Both forms list the items that need a decision first, such as those of a cart that lost a line.
 All tokens are suspended: use the new node's operator token for `holdfast token resume`.
 
-The command first queries every address that the directories list, and refuses if the old cluster
-has or can form a majority. It cannot distinguish a partitioned node from a lost one: you must.
+The command first queries --url and every address that the directories list. It refuses if the old
+cluster has or can form a majority, or if a cluster runs that was recovered from it.
+It cannot distinguish a partitioned node from a lost one: you must.
 If the old cluster uses TLS or tokens, pass --ca and --token-file.
 
 Pass all surviving directories. If they are a majority, start those nodes instead.
@@ -127,11 +128,7 @@ impl Recover {
         if !left.doubts.is_empty() {
             console.message(&reminder(&left));
         }
-        if unfit > 0 {
-            let sales = counted(unfit, "paid sale");
-            return Err(CliError::Attention(format!("{sales} could not be recorded")));
-        }
-        Ok(())
+        outcome::require_recorded(unfit)
     }
 }
 

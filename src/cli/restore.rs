@@ -31,8 +31,9 @@ cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume
 point, or if the parent is not writable, that file is NEW_DIR/resume.csv.
 If a data directory survives, even a learner's, `holdfast recover` loses less.
 
-The command refuses while the old cluster sells, but cannot keep its nodes from returning: you
-must. If the old cluster uses TLS or tokens, pass --ca and --token-file.
+The command asks --url and the addresses in the backup. It refuses while the old cluster sells, or
+one that was restored from it, but cannot keep their nodes from returning: you must.
+If the old cluster uses TLS or tokens, pass --ca and --token-file.
 A copy made with --closed can never sell, so it may run beside the live cluster.
 
 Exits 4 without --to, and if an item needs a decision or a damaged file was passed over.")]
@@ -58,7 +59,7 @@ pub(super) struct RestoreArgs {
     /// Skip a damaged base, and stop before a damaged or missing log. Later changes are lost.
     #[arg(long)]
     damaged_log: bool,
-    /// Go on although a cluster that looks restored from this one runs at an old address.
+    /// Go on although a cluster that looks restored from this one runs at --url or an old address.
     #[arg(long, requires = "to")]
     again: bool,
     /// Skip the prompt about the old nodes. There is none without a terminal or with --json.
@@ -112,8 +113,11 @@ impl RestoreArgs {
         if !self.closed && !self.yes {
             prompt::confirm(console, "Are all nodes of the old cluster gone for good?")?;
         }
-        let doubts = recovery.left().doubts.len();
+        let (doubts, unfit) = (recovery.left().doubts.len(), recovery.sales().unfit.len());
         outcome::write(&global, report, recovery, (&to, overrides), self.closed).await?;
+        if self.closed {
+            outcome::require_recorded(unfit)?;
+        }
         match (doubts, has_damage) {
             (1.., _) if !self.closed => Err(CliError::Attention(format!(
                 "{} above must be settled before you resume the items concerned, which the resume \

@@ -104,6 +104,14 @@ pub(super) fn doubt_lines(doubts: &[ItemWarning]) -> Vec<String> {
     heading.into_iter().chain(doubts.iter().map(line)).collect()
 }
 
+/// Ends the command with exit code 4 if rows of `--sales` are not recorded.
+pub(in crate::cli) fn require_recorded(unfit: usize) -> Result<(), CliError> {
+    if unfit == 0 {
+        return Ok(());
+    }
+    Err(CliError::Attention(format!("{} could not be recorded", counted(unfit, "paid sale"))))
+}
+
 /// Adds the findings to the output for programs.
 pub(in crate::cli) fn add_findings(
     report: &mut Value,
@@ -131,7 +139,7 @@ pub(in crate::cli) async fn write(
     let resumable = (!is_closed).then(|| recovery.resumable());
     let (text, wall) = (resumable.as_deref().map(resume_text), WallClock::system());
     let spinner = progress::spinner("writing the new directory");
-    let (made, file) = recovery.write_with(to, &wall, overrides, text.as_deref()).await?;
+    let (made, file) = Box::pin(recovery.write_with(to, &wall, overrides, text.as_deref())).await?;
     drop(spinner);
     access_notes(&made.dir).iter().for_each(|note| global.console().message(note));
     print_made(global, report, &made, file, resumable.as_deref());

@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::{join_all, join4};
+use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::output::escape_controls;
 use crate::cli::output::format::listed;
 use crate::cli::status::discovery;
+use crate::cli::status::unknown_nodes::address_of;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Outgoing, Problem, Tcp, Transport};
 use crate::server::collect::CollectTree;
@@ -27,6 +28,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 #[serde(default)]
 struct NodeAnswer {
     cluster_id: Option<String>,
+    lineage: Option<String>,
     node: NodeId,
     stopped: Option<String>,
     shards: Vec<ShardAnswer>,
@@ -54,33 +56,42 @@ pub(in crate::cli) struct OldClusterSurvey {
     voters: BTreeSet<BTreeSet<NodeId>>,
     /// An address where a cluster runs that looks recovered from the same old one.
     successor: Option<String>,
-    /// An address where a node runs that did not accept this command's credentials.
+    /// An address where the cluster runs for which the directories were given up.
+    #[serde(skip)]
+    heir: Option<String>,
+    /// An address where a node runs whose cluster this command could not learn.
     #[serde(skip_serializing_if = "Option::is_none")]
     locked: Option<String>,
 }
 
 impl OldClusterSurvey {
-    /// Asks both ports of every member on record, and the members that those name.
+    /// Asks both ports of every member on record, the nodes of `--url`, and the members that any
+    /// node of the old cluster names.
     pub(in crate::cli) async fn take(
         recovery: &ClusterRecovery,
         global: &GlobalArgs,
     ) -> Result<OldClusterSurvey, CliError> {
-        let transport = Tcp::trusting(global.credentials.load(&[])?);
+        let transport = Tcp::trusting(global.credentials.load(&global.url)?);
         let (members, left) = (recovery.members(), recovery.left());
-        let urls: Vec<String> =
-            members.iter().map(|member| global.credentials.url_of(&member.http_addr)).collect();
-        let http = discovery::poll_members(
-            global,
-            Some(&left.cluster_id),
-            urls.clone(),
-            &[],
-            Duration::ZERO,
-        );
+        let recorded = members.iter().map(|member| global.credentials.url_of(&member.http_addr));
+        let urls: Vec<String> = global.url.iter().cloned().chain(recorded).collect();
+        let http = async {
+            let id = Some(left.cluster_id.as_str());
+            let http = discovery::poll_members(global, id, urls, &[], Duration::ZERO).await;
+            let clusterless = http.answers.iter().filter(|one| one.is_empty()).map(|one| &one.at);
+            let unclear = http.failures.keys().chain(clusterless);
+            let probes = unclear.map(|at| {
+                let is_given = |url: &&String| address_of(url) == at;
+                let given = global.url.iter().find(is_given).cloned();
+                probe(&transport, at.clone(), given.unwrap_or(global.credentials.url_of(at)))
+            });
+            let probes = join_all(probes).await;
+            (http, probes)
+        };
         let peers = members.iter().map(|member| recovery.peer_answers(member, PEER_TIMEOUT));
-        let loading = join_all(urls.iter().map(|url| is_loading(&transport, url)));
-        let locked = join_all(members.iter().map(|one| may_be_locked(&transport, &one.http_addr)));
-        let (http, peers, loading, locked) = join4(http, join_all(peers), loading, locked).await;
+        let ((http, probes), peers) = join(http, join_all(peers)).await;
         let mut survey = OldClusterSurvey::default();
+        survey.answers.extend(http.failures.into_keys().map(|at| (at, "no answer".to_owned())));
         for (member, answers) in members.iter().zip(peers) {
             let node = member.node;
             let answer = if answers { "runs" } else { "does not answer" };
@@ -88,25 +99,34 @@ impl OldClusterSurvey {
             survey.answers.insert(member.peer_addr.clone(), format!("node {node} {answer}"));
             survey.answers.insert(member.http_addr.clone(), format!("node {node} does not answer"));
         }
-        for (member, locked) in members.iter().zip(locked) {
-            let at = &member.http_addr;
-            if locked && http.answers.iter().all(|one| one.at != *at) {
-                survey.locked = Some(at.clone());
-                survey.answers.insert(at.clone(), "a node that this command cannot query".into());
-            }
-        }
-        for (member, _) in members.iter().zip(loading).filter(|(_, loading)| *loading) {
-            survey.running.insert(member.node);
-            survey.answers.insert(member.http_addr.clone(), "a node is loading its data".into());
-        }
+        let answered: BTreeSet<String> = http.answers.iter().map(|it| it.at.clone()).collect_tree();
         for one in http.answers {
-            survey.note(left, one.at, serde_json::from_value(one.view).unwrap_or_default());
+            let answer = serde_json::from_value(one.view).unwrap_or_default();
+            survey.note(left, &recovery.lineage(), one.at, answer);
+        }
+        for (at, presence) in probes {
+            let member = members.iter().find(|member| member.http_addr == at);
+            let text = match presence {
+                Presence::Loading => {
+                    match member {
+                        Some(member) => drop(survey.running.insert(member.node)),
+                        None => survey.locked = Some(at.clone()),
+                    }
+                    "a node is loading its data"
+                }
+                Presence::Node if !answered.contains(&at) => {
+                    survey.locked = Some(at.clone());
+                    "a node that this command cannot query"
+                }
+                Presence::Node | Presence::Nobody => continue,
+            };
+            survey.answers.insert(at, text.to_owned());
         }
         Ok(survey)
     }
 
-    fn note(&mut self, left: &RecoveryPlan, address: String, answer: NodeAnswer) {
-        let NodeAnswer { cluster_id, node, stopped, shards } = answer;
+    fn note(&mut self, left: &RecoveryPlan, own: &str, address: String, answer: NodeAnswer) {
+        let NodeAnswer { cluster_id, lineage, node, stopped, shards } = answer;
         let text = match (cluster_id, stopped) {
             (_, Some(why)) => format!("a node that takes no part: {why}"),
             (None, None) => "an empty node".to_owned(),
@@ -121,11 +141,16 @@ impl OldClusterSurvey {
                 format!("node {node} runs; {granting} of {all} shards grant")
             }
             (Some(id), None) => {
-                // A recovery keeps the shards and numbers its nodes above the old ones.
+                // An older build reports no lineage. A recovery keeps the shards and numbers its
+                // nodes above the old ones.
                 let is_later = |voter: &NodeId| left.members.iter().all(|old| *old < voter.0);
                 let mut voters = shards.iter().flat_map(|shard| &shard.voters).chain([&node]);
-                if shards.len() == left.shards.len() && voters.all(is_later) {
+                let looks_related = shards.len() == left.shards.len() && voters.all(is_later);
+                if lineage.map_or(looks_related, |lineage| lineage == own) {
                     self.successor = Some(address.clone());
+                }
+                if left.given_up.iter().any(|dir| dir.cluster_id.as_ref() == Some(&id)) {
+                    self.heir = Some(address.clone());
                 }
                 format!("node {node} of another cluster, {id}")
             }
@@ -167,15 +192,22 @@ impl OldClusterSurvey {
         if let Some(at) = &self.locked {
             return Some(format!(
                 "A node runs at {at} and may be selling this stock, but it could not be queried. \
-                 Pass its --ca and --token-file, or stop it"
+                 Pass its --ca and --token-file, wait until it has loaded its data, or stop it. If \
+                 it belongs to an unrelated cluster, name the old cluster's nodes in --url"
+            ));
+        }
+        if let Some(at) = &self.heir {
+            return Some(format!(
+                "The cluster at {at} was recovered from this one already and still runs, and a \
+                 second one would sell the same stock twice. Join it with `holdfast node add`"
             ));
         }
         // Marked directories have a refusal of their own, which names the new directory.
         let at = self.successor.as_ref().filter(|_| !consent.again && left.given_up.is_empty())?;
         Some(format!(
-            "The cluster at {at} seems to be recovered from this one already, and a second one \
-             would sell the same stock twice. Join it with `holdfast node add`. Only if it is \
-             unrelated, pass --again"
+            "The cluster at {at} seems to be restored or recovered from this one already, or to \
+             share its origin, and a second one would sell the same stock twice. Join it with \
+             `holdfast node add`. Only if it is unrelated or a closed copy, pass --again"
         ))
     }
 
@@ -199,20 +231,33 @@ impl OldClusterSurvey {
     }
 }
 
-/// Returns whether a node is starting at this address. It refuses every call under `/v1` at once,
-/// also one without a token.
-async fn is_loading(transport: &Tcp, url: &str) -> bool {
-    let answer = transport.send(Outgoing::get(url, "/v1/holds/none"), now() + PEER_TIMEOUT).await;
-    answer.is_ok_and(|answer| Problem::read(&answer).is_loading())
+/// The evidence at an address that has not named its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Presence {
+    Nobody,
+    /// A node answers, which a caller may need a CA or a token to query.
+    Node,
+    Loading,
 }
 
-/// Returns whether a node runs at this address that a caller may need a CA or a token to query.
-async fn may_be_locked(transport: &Tcp, http_addr: &str) -> bool {
-    let request = Outgoing::get(&format!("http://{http_addr}"), "/admin/v1/cluster");
-    let Ok(answer) = transport.send(request, now() + PEER_TIMEOUT).await else { return false };
-    let body = Problem::read(&answer);
-    body.members.contains_key("shards")
-        || (matches!(body.status, 401 | 403 | 421) && body.slug != "about:blank")
+/// Looks for a node without a token, by `url` and without TLS. A node answers a call under `/v1`
+/// with a problem of its own, also through a balancer that hides `/admin`.
+async fn probe(transport: &Tcp, at: String, url: String) -> (String, Presence) {
+    let ask = |url: &str| {
+        let sent = transport.send(Outgoing::get(url, "/v1/holds/none"), now() + PEER_TIMEOUT);
+        async move {
+            let Ok(answer) = sent.await else { return Presence::Nobody };
+            match Problem::read(&answer) {
+                problem if problem.is_loading() => Presence::Loading,
+                problem if problem.slug != "about:blank" => Presence::Node,
+                _ => Presence::Nobody,
+            }
+        }
+    };
+    let own = ask(&url);
+    let plain = ask(&format!("http://{at}"));
+    let (own, plain) = join(own, plain).await;
+    (at, own.max(plain))
 }
 
 #[cfg(test)]
@@ -272,8 +317,9 @@ mod tests {
         ] {
             let (mut survey, cluster_id) =
                 (OldClusterSurvey::default(), cluster.map(str::to_owned));
-            let answer = NodeAnswer { cluster_id, node: NodeId(node), stopped: None, shards };
-            survey.note(&left(), "h:2".to_owned(), answer);
+            let answer =
+                NodeAnswer { cluster_id, node: NodeId(node), shards, ..Default::default() };
+            survey.note(&left(), "ours", "h:2".to_owned(), answer);
             let objection = survey.objection(&left(), RecoverOverrides::default());
             assert_eq!(objection.is_some(), refused, "{survey:?}");
         }

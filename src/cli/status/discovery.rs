@@ -39,7 +39,7 @@ pub(super) fn members_of(credentials: &CredentialArgs, view: &Value) -> Vec<Stri
 pub(in crate::cli) struct MemberReplies {
     pub(in crate::cli) answers: Vec<NodeReply>,
     /// Why each other node gave no view, by `host:port`.
-    pub(super) failures: BTreeMap<String, CallError>,
+    pub(in crate::cli) failures: BTreeMap<String, CallError>,
 }
 
 /// Asks `urls`, then every further member that a node of this cluster names. Each address is asked

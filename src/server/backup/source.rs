@@ -190,6 +190,10 @@ impl BackupSource {
         self.parts.identity.cluster_id
     }
 
+    pub(crate) fn lineage(&self) -> [u8; 16] {
+        self.parts.identity.lineage()
+    }
+
     pub(super) fn shards(&self) -> &[ShardHandle] {
         self.parts.router.shards()
     }

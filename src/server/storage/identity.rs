@@ -10,6 +10,7 @@
 use std::io;
 use std::path::Path;
 
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::CheckpointOrigin;
@@ -139,6 +140,14 @@ impl Identity {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
         }
         Ok(sealed)
+    }
+
+    /// Returns a value that this cluster shares only with those restored or recovered from it, and
+    /// with its own ancestors. It does not reveal the key from which it is derived.
+    pub(crate) fn lineage(&self) -> [u8; 16] {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.settings.tag_key);
+        let tag = hmac::sign(&key, b"lineage");
+        std::array::from_fn(|at| tag.as_ref()[at])
     }
 
     /// Returns the origin that one shard's page databases must have.

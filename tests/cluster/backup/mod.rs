@@ -3,7 +3,9 @@
 mod destination;
 mod files;
 mod freshness;
+mod living;
 mod members;
+mod paid;
 mod status;
 
 use std::fs::{self, File};

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::access::{OPERATOR, batch, call, everywhere, id_of, place, prepare, run, secured, shop};
-use crate::harness::{Fleet, Plan, SOON, Sluices, holdfast, pass, wait_for};
+use crate::harness::{Fleet, Plan, SOON, Sluices, pass, wait_for};
 
 /// Polls a starting node without a token until it refuses. It must never serve the call.
 async fn assert_closed(fleet: &Fleet, node: usize) {
@@ -50,7 +50,7 @@ async fn required_cluster_is_closed_while_founding_joining_restarting_and_recove
 
     fleet.kill_all(&[1, 2]);
     let (old, new) = (fleet.data_dir(1).display().to_string(), format!("{dir}/new"));
-    let made = holdfast(&["recover", &old, "--to", &new, "--accept-loss", "--despite-majority"]);
+    let made = fleet.recover(&[&old, "--to", &new, "--accept-loss", "--despite-majority"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     fleet.set_on(1, "node.data_dir", new);
     fleet.start_node(1);

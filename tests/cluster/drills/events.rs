@@ -8,7 +8,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use self::consumer::Consumer;
-use crate::harness::{Fleet, Plan, SOON, holdfast, wait_for};
+use crate::harness::{Fleet, Plan, SOON, wait_for};
 
 fn plan(nodes: usize, shards: u16) -> Plan {
     Plan::new(nodes, shards).calm().set("checkpoint.interval_ms", 200)
@@ -160,7 +160,7 @@ async fn cursor_from_before_a_recovery_leads_to_a_snapshot() {
     fleet.kill_all(&[1, 2]);
     let [from, to] =
         [fleet.data_dir(3), fleet.dir().join("new")].map(|dir| dir.display().to_string());
-    let recovered = holdfast(&["recover", &from, "--to", &to, "--accept-loss"]);
+    let recovered = fleet.recover(&[&from, "--to", &to, "--accept-loss"]);
     assert_eq!(recovered.code, Some(0), "{}", recovered.output());
     fleet.set_on(3, "node.data_dir", &to);
     fleet.start_node(3);

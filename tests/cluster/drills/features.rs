@@ -103,7 +103,7 @@ async fn recover(fleet: &mut Fleet, cuts: [u16; 3]) -> Value {
     fleet.kill_all(&[1, 2, 3]);
     let [old, new] =
         [fleet.data_dir(SURVIVOR), fleet.dir().join("new")].map(|dir| dir.display().to_string());
-    let made = holdfast(&["recover", "--json", &old, "--to", &new, "--accept-loss"]);
+    let made = fleet.recover(&["--json", &old, "--to", &new, "--accept-loss"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     println!("{}", made.stderr);
     let report: Value = serde_json::from_str(&made.stdout).expect("JSON");

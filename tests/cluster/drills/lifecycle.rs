@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 use tokio::net::TcpStream;
 
-use crate::harness::{Answer, Caller, Fleet, Plan, SOON, holdfast, wait_for};
+use crate::harness::{Answer, Caller, Fleet, Plan, SOON, wait_for};
 
 const HOLDS: &str = "/v1/items/ticket/holds";
 
@@ -119,7 +119,7 @@ async fn recovery_counts_a_loading_node_as_running() {
     until_status(&fleet, "/livez", 200).await;
     let [from, to] =
         [fleet.data_dir(2), fleet.dir().join("new")].map(|dir| dir.display().to_string());
-    let refused = holdfast(&["recover", &from, "--to", &to, "--accept-loss"]);
+    let refused = fleet.recover(&[&from, "--to", &to, "--accept-loss"]);
     assert_eq!(refused.code, Some(2), "{}", refused.output());
     assert!(refused.stderr.contains("is loading its data"), "{}", refused.output());
 }

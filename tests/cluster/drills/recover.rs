@@ -74,18 +74,18 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     let all = fleet.running();
     let dir = fleet.data_dir(3).display().to_string();
     // Recovery refuses the directory of a running node.
-    let refused = holdfast(&["recover", &dir]);
+    let refused = fleet.recover(&[&dir]);
     assert_eq!(refused.code, Some(3), "{}", refused.output());
     fleet.kill_all(&all);
     let both = [1, 3].map(|id| fleet.data_dir(id).display().to_string());
-    let majority = holdfast(&["recover", &both[0], &both[1]]);
+    let majority = fleet.recover(&[&both[0], &both[1]]);
     assert_eq!(majority.code, Some(4), "{}", majority.output());
     assert!(majority.output().contains("2 of 3 nodes are here"), "{}", majority.output());
     for id in [1, 2] {
         fs::remove_dir_all(fleet.data_dir(id)).expect("destroyed");
     }
 
-    let printed = holdfast(&["recover", "--json", &dir]);
+    let printed = fleet.recover(&["--json", &dir]);
     println!("{}", printed.output());
     assert_eq!(printed.code, Some(4), "it writes nothing by itself: {}", printed.output());
     let left: Value = serde_json::from_str(&printed.stdout).expect("JSON");
@@ -93,9 +93,9 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     assert_eq!(left["left"]["doubts"], json!([]), "{left}");
     assert_eq!(left["broken_carts"], json!([]), "{left}");
     let new = fleet.dir().join("new").display().to_string();
-    let without = holdfast(&["recover", &dir, "--to", &new]);
+    let without = fleet.recover(&[&dir, "--to", &new]);
     assert_eq!(without.code, Some(2), "the loss has to be accepted: {}", without.output());
-    let made = holdfast(&["recover", "--json", &dir, "--to", &new, "--accept-loss"]);
+    let made = fleet.recover(&["--json", &dir, "--to", &new, "--accept-loss"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     let made: Value = serde_json::from_str(&made.stdout).expect("JSON");
     assert_ne!(made["made"]["cluster_id"], json!(old));
@@ -105,7 +105,7 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
 
     // The old directory is retired, so it cannot found a second cluster.
     let second = fleet.dir().join("second").display().to_string();
-    let refused = holdfast(&["recover", &dir, "--to", &second, "--accept-loss"]);
+    let refused = fleet.recover(&[&dir, "--to", &second, "--accept-loss"]);
     assert_eq!(refused.code, Some(2), "{}", refused.output());
     assert!(refused.output().contains(&new), "{}", refused.output());
     assert!(!fs::exists(&second).expect("looked at"));
@@ -196,7 +196,7 @@ async fn lost_line_is_listed_and_a_waiting_buyer_is_served_only_after_the_resume
 
     let [dir, new] =
         [fleet.data_dir(3), fleet.dir().join("new")].map(|it| it.display().to_string());
-    let made = holdfast(&["recover", "--json", &dir, "--to", &new, "--accept-loss"]);
+    let made = fleet.recover(&["--json", &dir, "--to", &new, "--accept-loss"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     let finding = format!("{seat} of tenant default: cart {paid} of buyer \"ann\"");
     assert!(made.stderr.contains(&finding), "{}", made.output());
@@ -254,10 +254,10 @@ async fn damaged_log_is_taken_up_to_the_damage_when_the_operator_says_so() {
     fs::write(&segment, bytes).expect("written");
     let dir = fleet.data_dir(3).display().to_string();
     let new = fleet.dir().join("new").display().to_string();
-    let refused = holdfast(&["recover", &dir]);
+    let refused = fleet.recover(&[&dir]);
     assert_eq!(refused.code, Some(2), "{}", refused.output());
     assert!(refused.output().contains("--damaged-log"), "{}", refused.output());
-    let made = holdfast(&["recover", &dir, "--damaged-log", "--to", &new, "--accept-loss"]);
+    let made = fleet.recover(&[&dir, "--damaged-log", "--to", &new, "--accept-loss"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     fleet.set_on(3, "node.data_dir", &new);
     serve_recovered(&mut fleet, 3).await;
@@ -277,37 +277,37 @@ async fn recovery_is_refused_until_the_old_cluster_is_really_lost() {
     fleet.settle().await;
     let [first, second] = [1, 2].map(|id| fleet.data_dir(id).display().to_string());
     let [new, other] = ["new", "other"].map(|name| fleet.dir().join(name).display().to_string());
-    let refusal = |dir: &str| {
-        let refused = holdfast(&["recover", dir, "--to", &other, "--accept-loss"]);
+    let refusal = |fleet: &Fleet, dir: &str| {
+        let refused = fleet.recover(&[dir, "--to", &other, "--accept-loss"]);
         assert_eq!(refused.code, Some(2), "{}", refused.output());
         assert!(!fs::exists(&other).expect("looked at"));
         assert!(!fs::exists(format!("{dir}/retired")).expect("looked at"));
         refused.stderr
     };
     fleet.kill(1);
-    let output = refusal(&first);
+    let output = refusal(&fleet, &first);
     assert!(output.contains("is alive"), "{output}");
     for address in [fleet.http(2), fleet.peer(2)] {
         assert!(output.contains(&format!("{address}: node 2 runs")), "{output}");
     }
-    let dry = holdfast(&["recover", &first]);
+    let dry = fleet.recover(&[&first]);
     assert!(dry.code == Some(4) && !dry.output().contains("--accept-loss"), "{}", dry.output());
 
     fleet.kill(3);
     wait_for("node 2 has lost its quorum", SOON, async || {
-        let output = refusal(&first);
+        let output = refusal(&fleet, &first);
         if output.contains("can form a majority") { Ok(()) } else { Err(output) }
     })
     .await;
 
     fleet.kill(2);
-    let made = holdfast(&["recover", &first, "--to", &new, "--accept-loss"]);
+    let made = fleet.recover(&[&first, "--to", &new, "--accept-loss"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     assert!(made.stderr.contains("all other nodes are gone for good"), "{}", made.output());
 
     // Another directory of the old cluster turns up later.
     fleet.set_on(1, "node.data_dir", &new);
     serve_recovered(&mut fleet, 1).await;
-    let output = refusal(&second);
+    let output = refusal(&fleet, &second);
     assert!(output.contains("recovered from this one already"), "{output}");
 }

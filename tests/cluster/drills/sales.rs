@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::{Dice, Fleet, Plan, SOON, command, holdfast, pass, rounds, seed, wait_for};
+use crate::harness::{Dice, Fleet, Plan, SOON, command, pass, rounds, seed, wait_for};
 use crate::sales::{Accountant, post, sell, sell_many};
 
 const ITEMS: [&str; 2] = ["spread", "plain"];
@@ -106,8 +106,7 @@ async fn export_goes_on_after_a_recovery_without_repeating_a_sale() {
     fleet.kill(1);
     let [from, to] =
         [fleet.data_dir(1), fleet.dir().join("new")].map(|it| it.display().to_string());
-    let recovered =
-        holdfast(&["recover", &from, "--to", &to, "--accept-loss", "--despite-majority"]);
+    let recovered = fleet.recover(&[&from, "--to", &to, "--accept-loss", "--despite-majority"]);
     assert_eq!(recovered.code, Some(0), "{}", recovered.output());
     fleet.set_on(1, "node.data_dir", &to);
     fleet.start_node(1);

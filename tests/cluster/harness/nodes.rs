@@ -78,6 +78,12 @@ impl Fleet {
         ended
     }
 
+    /// Runs `holdfast recover` with the fleet's nodes as `--url`, whose default is a fixed port.
+    pub(crate) fn recover(&self, arguments: &[&str]) -> super::Finished {
+        let urls: Vec<_> = self.ids().map(|id| self.url(id)).collect();
+        super::holdfast(&[&["recover", "--url", &urls.join(",")], arguments].concat())
+    }
+
     /// Starts a spare node with a token.
     pub(crate) async fn join(&mut self, id: usize, by: usize, token: &str) {
         let more = ["--join".to_owned(), self.url(by), "--token".to_owned(), token.to_owned()];

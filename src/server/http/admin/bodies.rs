@@ -15,6 +15,11 @@ pub(crate) struct ClusterBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cluster_id: Option<String>,
+    /// A value in hex that a restore or a recovery keeps, although it changes `cluster_id`.
+    /// Clusters with the same value have the same stock. Absent until the node runs its shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub lineage: Option<String>,
     /// The id of the answering node; 0 if it has none.
     pub node: u64,
     /// The node's configured name.

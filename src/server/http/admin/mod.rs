@@ -64,6 +64,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
     let memory = MemoryUse::read();
     ClusterBody {
         cluster_id: status.cluster_id.clone(),
+        lineage: state.node.backups().map(|it| crate::server::routing::uuid_hex(&it.lineage())),
         node: status.node.0,
         name: status.name.clone(),
         http_addr: status.http_addr.clone(),

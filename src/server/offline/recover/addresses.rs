@@ -13,7 +13,7 @@ use crate::server::node::process::threads;
 use crate::server::peer::{
     Address, Lane, LocalIdentity, MEMBER_NEEDS_TLS, PeerError, PeerId, PeerLimits,
 };
-use crate::server::routing::{MemberSpec, uuid_bytes};
+use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::server::storage::ReadOnlyDisk;
 use crate::server::{codec, runtime};
 
@@ -36,6 +36,11 @@ impl ClusterRecovery {
         let seats = seats
             .filter(|(_, seat)| !matches!(seat.role, RosterRole::Invited | RosterRole::Removed));
         listed.chain(seats.map(|(node, seat)| member_spec(*node, seat))).collect_tree()
+    }
+
+    /// Returns the `lineage` that the old cluster and all its relatives report.
+    pub(crate) fn lineage(&self) -> String {
+        uuid_hex(&self.old.identity.lineage())
     }
 
     /// Returns whether a member answers on its peer port. The request changes nothing, and is

@@ -26,8 +26,8 @@ const RESUME_FILE: &str = "resume.csv";
 /// The entries of a fresh file system, and of a node that has never had a cluster. They stay.
 const HARMLESS: [&str; 5] = ["lost+found", LOCK_FILE, "ballast", "ballast.tmp", "operator-token"];
 
-/// A locked directory in which no node can start before [`Destination::commit`].
-pub(super) struct Destination {
+/// A locked directory in which no node can start before [`NewDirectory::commit`].
+pub(super) struct NewDirectory {
     /// The absolute path as the operator gave it.
     given: PathBuf,
     /// The same without symbolic links.
@@ -64,9 +64,9 @@ pub(crate) fn require_empty(to: &Path) -> Result<(), RecoverError> {
     }))
 }
 
-impl Destination {
+impl NewDirectory {
     /// Creates or takes the directory at the absolute path `to`, and clears an interrupted attempt.
-    pub(super) fn claim(to: &Path) -> Result<Destination, RecoverError> {
+    pub(super) fn claim(to: &Path) -> Result<NewDirectory, RecoverError> {
         let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
         require_empty(to)?;
         let is_new = !to.exists();
@@ -80,7 +80,7 @@ impl Destination {
         require_empty(to)?;
         let given = if to.file_name().is_some() { to.to_owned() } else { dir.clone() };
         let claimed =
-            Destination { given, dir, ownership, is_new, had_lock, resume_file: None, _lock };
+            NewDirectory { given, dir, ownership, is_new, had_lock, resume_file: None, _lock };
         match claimed.begin() {
             Ok(()) => Ok(claimed),
             Err(error) => {

@@ -37,7 +37,7 @@ use std::io;
 use std::path::{Path, PathBuf, absolute};
 
 pub(crate) use self::addresses::members_in;
-use self::destination::Destination;
+use self::destination::NewDirectory;
 pub(crate) use self::destination::require_empty;
 use self::directory::write_new;
 pub use self::majority::Voters;
@@ -258,8 +258,8 @@ impl ClusterRecovery {
     }
 
     /// Writes the data directory of a new single-node cluster. The old directories are retired
-    /// before a node can start in it, so two clusters never sell the same stock. Ledger time advances to
-    /// `wall`, which makes the new hold ids differ from those of any other recovery.
+    /// before a node can start in it, so two clusters never sell the same stock. Ledger time
+    /// advances to `wall`, which makes the new hold ids differ from those of any other recovery.
     ///
     /// # Errors
     ///
@@ -275,7 +275,7 @@ impl ClusterRecovery {
         Ok(self.write_with(to, wall, overrides, None).await?.0)
     }
 
-    /// As [`ClusterRecovery::write`], with the text of a resume file. Also returns that file's path.
+    /// As [`ClusterRecovery::write`], with the text of a resume file. Also returns its path.
     pub(crate) async fn write_with(
         mut self,
         to: &Path,
@@ -314,7 +314,7 @@ impl ClusterRecovery {
         }
         roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
         let mark = access::secure(&mut self.ledgers, self.old.access).map_err(refusal)?;
-        let (mut destination, old) = (Destination::claim(to)?, self.old);
+        let (mut destination, old) = (NewDirectory::claim(to)?, self.old);
         let written = async {
             write_new(destination.path(), &identity, &spec, self.ledgers, old.term + 1).await?;
             if mark != Default::default() {
