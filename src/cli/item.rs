@@ -313,7 +313,7 @@ async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Cli
 }
 
 /// Returns the fields of an item that `PUT` would reset if they were left out.
-fn definition_of(item: &Value) -> Map<String, Value> {
+pub(super) fn definition_of(item: &Value) -> Map<String, Value> {
     let mut fields = item.as_object().cloned().unwrap_or_default();
     fields.retain(|name, value| DEFINITION.contains(&name.as_str()) && !value.is_null());
     fields

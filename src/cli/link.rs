@@ -3,7 +3,9 @@
 //! The command keeps no state. `server/ledger/link/` has the protocol and its safety argument.
 
 pub(super) mod regions;
-pub(super) mod run;
+pub(super) mod retire;
+mod run;
+pub(super) mod schedule;
 pub(super) mod survey;
 mod transfer;
 
@@ -15,13 +17,16 @@ use futures_util::{StreamExt, stream};
 use self::regions::LinkedRegions;
 use self::survey::LinkSurvey;
 use super::parse::total_units;
-use super::{CliError, GlobalArgs, serve};
+use super::{CliError, GlobalArgs, members, serve};
+use crate::client::Client;
 use crate::server::ledger::link::round::Levelling;
 
 /// The most items of one command. Each costs every region five reads a second.
 const LINKED_ITEMS_MAX: usize = 1_000;
-/// The most items that are read or changed at once.
+/// The most items that are read at once in one region, and the most that are changed.
 const CONCURRENCY: usize = 32;
+/// The default of `--low`, in free units.
+const LOW_DEFAULT: u64 = 20;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum LinkVerb {
@@ -30,6 +35,14 @@ pub(super) enum LinkVerb {
   holdfast link move regions.toml ticket --from eu --to us --quantity 50
   holdfast link move regions.toml ticket --from eu --to us --sent 350    # safe to repeat")]
     Move(transfer::MoveArgs),
+    /// Stop selling in one region, and move all its units to another.
+    #[command(after_help = "Example:
+  holdfast link retire regions.toml ticket shirt --from eu --to us
+
+The command ends each item's sale window in that region. Open holds can still be confirmed, and
+sales returned. It exits 4 while holds are open: run it again later. Do not close the items, because
+a closed item cannot send the units that come back to it.")]
+    Retire(retire::RetireArgs),
     /// Keep moving units to the regions that run low.
     #[command(after_help = "Examples:
   holdfast link run regions.toml ticket shirt --low 20 --keep 10
@@ -41,16 +54,17 @@ No sale waits for this command. Stop it at any time, or run it twice.")]
         target: LinkTarget,
         /// A region with fewer free units receives from the richest one. 0 only completes
         /// transfers.
-        #[arg(long, default_value_t = 20, value_name = "UNITS", value_parser = total_units)]
+        #[arg(long, default_value_t = LOW_DEFAULT, value_name = "UNITS", value_parser = total_units)]
         low: u64,
-        /// The free units that a region does not give away.
+        /// The free units that a region does not give away until its sale is over.
         #[arg(long, default_value_t = 10, value_name = "UNITS", value_parser = total_units)]
         keep: u64,
-        /// Run one round and show the result. Exits 0 if every region answered and none has a debt.
+        /// Run one round and show the result. Exits as `link status` does.
         #[arg(long)]
         once: bool,
     },
-    /// Show each region's stock and the units in transit; exits 4 for a debt.
+    /// Show each region's stock and the units in transit; exits 4 for a debt or for stranded
+    /// units.
     #[command(after_help = "Example:
   holdfast link status regions.toml ticket")]
     Status(LinkTarget),
@@ -68,14 +82,22 @@ pub(super) struct LinkTarget {
 }
 
 impl LinkTarget {
-    fn open(mut self, global: &GlobalArgs) -> Result<(LinkedRegions, Vec<String>), CliError> {
+    fn open(self, global: &GlobalArgs) -> Result<(LinkedRegions, Vec<String>), CliError> {
+        self.open_with(global, |_, _| ())
+    }
+
+    fn open_with(
+        mut self,
+        global: &GlobalArgs,
+        prepare: fn(&GlobalArgs, &Client),
+    ) -> Result<(LinkedRegions, Vec<String>), CliError> {
         self.items.sort();
         self.items.dedup();
         if self.items.len() > LINKED_ITEMS_MAX {
             let message = format!("name at most {LINKED_ITEMS_MAX} items, and run several links");
             return Err(CliError::Usage(message));
         }
-        Ok((LinkedRegions::from_file(&self.regions, global)?, self.items))
+        Ok((LinkedRegions::from_file_with(&self.regions, global, prepare)?, self.items))
     }
 }
 
@@ -84,25 +106,26 @@ impl LinkVerb {
         let console = global.console();
         match self {
             LinkVerb::Move(transfer) => transfer.run(&global).await,
+            LinkVerb::Retire(retire) => Box::pin(retire.run(&global)).await,
             LinkVerb::Status(target) => {
                 let (regions, items) = target.open(&global)?;
                 let surveys = stream::iter(&items).map(|item| LinkSurvey::read(&regions, item));
-                survey::report(console, &surveys.buffered(CONCURRENCY).collect::<Vec<_>>().await)
+                let surveys: Vec<_> = surveys.buffered(CONCURRENCY).collect().await;
+                survey::report(console, &surveys, Vec::new())
             }
             LinkVerb::Run { target, low, keep, once: true } => {
                 let (regions, items) = target.open(&global)?;
                 let levelling = Levelling { low, keep };
                 let surveys = stream::iter(&items).map(|it| run::once(&regions, it, levelling));
-                survey::report(console, &surveys.buffered(CONCURRENCY).collect::<Vec<_>>().await)
+                let surveys: Vec<_> = surveys.buffered(CONCURRENCY).collect().await;
+                regions.advise_backups(console);
+                survey::report(console, &surveys, Vec::new())
             }
             LinkVerb::Run { target, low, keep, once: false } => {
-                let patient = global.with_timeout_ms(global.timeout_ms.min(run::CALL_MS_MAX));
-                let (regions, items) = target.open(&patient)?;
-                run::check_regions(&regions, &items[0]).await?;
-                let rounds =
-                    run::for_ever(&regions, &items, Levelling { low, keep }, Some(console));
+                let (regions, items) = target.open_with(&global, members::keep_current)?;
+                let rounds = schedule::checked(&regions, &items, Levelling { low, keep }, console);
                 tokio::select! {
-                    () = rounds => Ok(()),
+                    failed = rounds => failed,
                     why = serve::stop_signal() => why.map(|why| console.message(why)),
                 }
             }

@@ -11,7 +11,7 @@ use super::{Demo, PAY};
 use crate::cli::hold::placed;
 use crate::cli::json::JsonFields;
 use crate::cli::link::regions::LinkedRegions;
-use crate::cli::link::run;
+use crate::cli::link::schedule;
 use crate::cli::link::survey::{self, LinkSurvey};
 use crate::cli::local_cluster::{HTTP_PORT_FIRST, LocalCluster, LocalSpec};
 use crate::cli::output::progress::spinner;
@@ -59,7 +59,8 @@ pub(super) async fn run(demo: Demo, global: &GlobalArgs) -> Result<(), CliError>
         regions.push((name.to_owned(), client));
         clusters.push(cluster);
     }
-    let mut sale = LinkedSale { global, regions: LinkedRegions(regions), item, steps: Vec::new() };
+    let mut sale =
+        LinkedSale { global, regions: LinkedRegions::new(regions), item, steps: Vec::new() };
     sale.show("Each region has its own cluster, and half of the stock.").await;
 
     let victim = victim.filter(|_| !demo.no_kill && demo.nodes >= 3);
@@ -94,7 +95,7 @@ pub(super) async fn run(demo: Demo, global: &GlobalArgs) -> Result<(), CliError>
 
 impl LinkedSale<'_> {
     fn client(&self, region: usize) -> &Client {
-        &self.regions.0[region].1
+        self.regions.client(region)
     }
 
     async fn show(&mut self, step: &str) {
@@ -145,7 +146,7 @@ impl LinkedSale<'_> {
         let items = std::slice::from_ref(&self.item);
         tokio::select! {
             sold = buying => sold,
-            () = run::for_ever(&self.regions, items, LEVELLING, None) => Ok(0),
+            () = schedule::for_ever(&self.regions, items, LEVELLING, None) => Ok(0),
         }
     }
 

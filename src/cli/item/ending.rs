@@ -205,7 +205,7 @@ impl Dependents {
         if self.links > 0 {
             all.push(format!(
                 "It has {} to other clusters, which cannot sell its {} or those on their way to \
-                 it. Hand them over first: see `holdfast link --help`.",
+                 it. To hand them over, use `holdfast link retire` instead.",
                 counted(self.links, "link"),
                 units(self.linked_units, "free"),
             ));

@@ -1,5 +1,6 @@
 //! The clusters of a link: their file, and the two calls that each of them gets.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,12 +10,15 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::survey::failure_in;
 use crate::cli::credentials::CredentialArgs;
 use crate::cli::json::read_input;
+use crate::cli::output::format::listed;
+use crate::cli::output::{Console, escape_controls};
 use crate::cli::request::item_path;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{CallError, Client};
-use crate::server::ledger::link::round::LinkCall;
+use crate::server::ledger::link::round::{LinkCall, LinkPurpose};
 use crate::server::ledger::link::{ItemLinks, LINKS_MAX, LinkCounter};
 
 /// How long a call retries a region whose ports are all closed.
@@ -36,12 +40,55 @@ enum RegionUrls {
     List(Vec<String>),
 }
 
-/// The name and the client of each region.
-pub(in crate::cli) struct LinkedRegions(pub(in crate::cli) Vec<(String, Client)>);
+pub(in crate::cli) struct LinkedRegions(Vec<LinkedRegion>);
+
+#[derive(Clone)]
+struct LinkedRegion {
+    name: String,
+    client: Client,
+    contact: RefCell<RegionContact>,
+    first_link: Cell<FirstLink>,
+}
+
+#[derive(Clone)]
+enum RegionContact {
+    Untried,
+    Answered,
+    /// A read has failed, and none was ever answered.
+    Silent(CallError),
+}
+
+/// Whether this command has given an item of a region its first link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FirstLink {
+    None,
+    Made,
+    Reported,
+}
 
 impl LinkedRegions {
+    /// Takes the name and the client of each region.
+    pub(in crate::cli) fn new(regions: Vec<(String, Client)>) -> LinkedRegions {
+        let region = |(name, client)| LinkedRegion {
+            name,
+            client,
+            contact: RefCell::new(RegionContact::Untried),
+            first_link: Cell::new(FirstLink::None),
+        };
+        LinkedRegions(regions.into_iter().map(region).collect())
+    }
+
     /// Reads a file of regions. Its paths are relative to its own directory.
     pub(super) fn from_file(file: &Path, global: &GlobalArgs) -> Result<LinkedRegions, CliError> {
+        LinkedRegions::from_file_with(file, global, |_, _| ())
+    }
+
+    /// As [`LinkedRegions::from_file`], and passes each region's options and client to `prepare`.
+    pub(super) fn from_file_with(
+        file: &Path,
+        global: &GlobalArgs,
+        prepare: fn(&GlobalArgs, &Client),
+    ) -> Result<LinkedRegions, CliError> {
         let entries: BTreeMap<String, RegionEntry> =
             toml::from_str(&read_input(file)?).map_err(|error| CliError::file(file, error))?;
         if !(2..=LINKS_MAX + 1).contains(&entries.len()) {
@@ -62,47 +109,135 @@ impl LinkedRegions {
             let tenant = entry.tenant.or(global.tenant.clone());
             let own = GlobalArgs { url, tenant, credentials, ..global.clone() };
             match own.impatient_client(&own.url, CLOSED_PORTS_PATIENCE) {
-                Ok(client) => Ok((name, client)),
+                Ok(client) => {
+                    prepare(&own, &client);
+                    Ok((name, client))
+                }
                 Err(error) => {
                     Err(CliError::file(file, format!("[{}]: {error}", name.escape_debug())))
                 }
             }
         };
-        entries.into_iter().map(connect).collect::<Result<_, _>>().map(LinkedRegions)
+        entries.into_iter().map(connect).collect::<Result<_, _>>().map(LinkedRegions::new)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
     }
 
     pub(super) fn name(&self, region: usize) -> &str {
-        &self.0[region].0
+        &self.0[region].name
     }
 
-    /// Reads an item in every region at once. Two regions with the same item both fail.
+    pub(in crate::cli) fn client(&self, region: usize) -> &Client {
+        &self.0[region].client
+    }
+
+    /// Returns the positions of `--from` and `--to`.
+    pub(super) fn pair(
+        &self,
+        file: &Path,
+        from: &str,
+        to: &str,
+    ) -> Result<(usize, usize), CliError> {
+        if from == to {
+            return Err(CliError::Usage("--from and --to must be different regions".to_owned()));
+        }
+        let find = |name: &str| {
+            self.0.iter().position(|region| region.name == name).ok_or_else(|| {
+                let known = listed(self.0.iter().map(|region| region.name.escape_debug()));
+                CliError::file(file, format!("has no region {name:?}, only {known}"))
+            })
+        };
+        Ok((find(from)?, find(to)?))
+    }
+
+    /// Returns two of the regions, in that order.
+    pub(super) fn only(&self, (first, second): (usize, usize)) -> LinkedRegions {
+        LinkedRegions(vec![self.0[first].clone(), self.0[second].clone()])
+    }
+
+    /// Fails if the file names one cluster twice, or a server that is no cluster.
+    pub(super) async fn check(&self, item: &str) -> Result<(), CliError> {
+        for (at, answer) in self.read(item).await.iter().enumerate() {
+            if let Err(failure @ CallError::Invalid(_)) = answer {
+                return Err(failure_in(item, self.name(at), failure));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads an item in every region at once. A region that has never answered costs a command one
+    /// timeout, whatever the number of its items.
     pub(super) async fn read(&self, item: &str) -> Vec<Result<ItemLinks, CallError>> {
-        let path = &item_path(item, "/links");
-        let read = async |client: &Client| parse(client.get(path).await?.body);
-        let answers = join_all(self.0.iter().map(|(_, client)| read(client))).await;
-        let check = |(at, answer): (usize, &Result<ItemLinks, CallError>)| {
-            let own = answer.clone()?;
-            let is_twin = |other: &usize| {
-                *other != at && answers[*other].as_ref().is_ok_and(|it| it.stock_id == own.stock_id)
-            };
-            match (0..answers.len()).find(is_twin) {
-                Some(twin) => Err(CallError::Invalid(format!(
+        let read = async |at: usize| {
+            let contact = self.0[at].contact.borrow().clone();
+            Some(match contact {
+                RegionContact::Silent(failure) => Err(failure),
+                RegionContact::Untried | RegionContact::Answered => self.read_in(at, item).await,
+            })
+        };
+        let mut answers = join_all((0..self.count()).map(read)).await;
+        self.fail_twins(&mut answers);
+        answers.into_iter().flatten().collect()
+    }
+
+    /// Reads an item in one region.
+    pub(super) async fn read_in(&self, at: usize, item: &str) -> Result<ItemLinks, CallError> {
+        let LinkedRegion { client, contact, .. } = &self.0[at];
+        let answer = client.get(&item_path(item, "/links")).await;
+        let is_untried = matches!(*contact.borrow(), RegionContact::Untried);
+        match &answer {
+            Err(failure @ CallError::Unavailable(_)) if is_untried => {
+                *contact.borrow_mut() = RegionContact::Silent(failure.clone());
+            }
+            Err(CallError::Unavailable(_)) => {}
+            Ok(_) | Err(_) => *contact.borrow_mut() = RegionContact::Answered,
+        }
+        parse(answer?.body)
+    }
+
+    /// Turns the answers of two regions with the same item into failures.
+    pub(super) fn fail_twins(&self, answers: &mut [Option<Result<ItemLinks, CallError>>]) {
+        let ids: Vec<_> =
+            answers.iter().map(|it| Some(it.as_ref()?.as_ref().ok()?.stock_id)).collect();
+        for (at, answer) in answers.iter_mut().enumerate() {
+            let is_twin =
+                |other: &usize| *other != at && ids[at].is_some() && ids[*other] == ids[at];
+            if let Some(twin) = (0..ids.len()).find(is_twin) {
+                *answer = Some(Err(CallError::Invalid(format!(
                     "it is the same cluster as {}, or a restored copy of it: correct the file",
                     self.name(twin)
-                ))),
-                None => Ok(own),
+                ))));
             }
-        };
-        answers.iter().enumerate().map(check).collect()
+        }
     }
 
     /// Raises one running total.
     pub(super) async fn call(&self, item: &str, call: LinkCall) -> Result<ItemLinks, CallError> {
         let (LinkCounter::Sent(units) | LinkCounter::Accepted(units)) = call.counter;
         let body = json!({"stock_id": call.stock_id, call.counter.field(): units});
-        let (client, path) = (&self.0[call.region].1, format!("/links/{}", call.peer_id));
-        let path = item_path(item, &path);
-        parse(client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await?.body)
+        let LinkedRegion { client, first_link, .. } = &self.0[call.region];
+        let path = item_path(item, &format!("/links/{}", call.peer_id));
+        let answer = client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await?;
+        let own = parse(answer.body)?;
+        let is_first = call.purpose == LinkPurpose::Introduce && own.links.len() == 1;
+        if is_first && first_link.get() == FirstLink::None {
+            first_link.set(FirstLink::Made);
+        }
+        Ok(own)
+    }
+
+    /// Asks once for a backup of each region in which this command has linked an item.
+    pub(super) fn advise_backups(&self, console: Console) {
+        for region in self.0.iter().filter(|it| it.first_link.get() == FirstLink::Made) {
+            region.first_link.set(FirstLink::Reported);
+            console.message(&escape_controls(&format!(
+                "note: {} has newly linked items, so take a backup of it now. An older backup does \
+                 not know of the link, and its restore would offer the sent units again",
+                region.name
+            )));
+        }
     }
 }
 

@@ -33,14 +33,14 @@ impl<'a> LinkSurvey<'a> {
         LinkSurvey { regions, item, answers, earlier }
     }
 
-    /// Describes a round in which a region failed, without waiting for that region again.
-    pub(super) fn after_failure(
+    /// Describes the regions as a round last saw them. That proves no debt.
+    pub(super) fn of_round(
         regions: &'a LinkedRegions,
         item: &'a str,
-        report: RoundReport,
+        report: &RoundReport,
     ) -> LinkSurvey<'a> {
         let changed = || CallError::Unavailable("its stock kept changing".to_owned());
-        let answers = report.round.regions().iter().cloned().zip(report.failures);
+        let answers = report.round.regions().iter().cloned().zip(report.failures.clone());
         let answers = answers.map(|(links, failure)| links.ok_or(failure.unwrap_or_else(changed)));
         LinkSurvey { regions, item, answers: answers.collect(), earlier: Vec::new() }
     }
@@ -48,6 +48,16 @@ impl<'a> LinkSurvey<'a> {
     fn known(&self) -> impl Iterator<Item = (&str, &ItemLinks)> {
         let answers = self.answers.iter().enumerate();
         answers.filter_map(|(at, links)| Some((self.regions.name(at), links.as_ref().ok()?)))
+    }
+
+    /// Returns the item of one region, if that region has answered.
+    pub(super) fn links_in(&self, region: usize) -> Option<&ItemLinks> {
+        self.answers[region].as_ref().ok()
+    }
+
+    /// Returns whether every region has answered, and no paused item is linked to another.
+    pub(super) fn has_every_peer(&self) -> bool {
+        self.answers.iter().all(Result::is_ok) && self.unknown_peers(true).is_empty()
     }
 
     fn debt_of(&self, own: &ItemLinks) -> u64 {
@@ -67,6 +77,26 @@ impl<'a> LinkSurvey<'a> {
             )))
         };
         self.known().filter_map(describe).collect()
+    }
+
+    /// Describes the free units of each closed item, while another region could sell them.
+    pub(super) fn stranded(&self) -> Vec<String> {
+        let is_wanted = self.known().any(|(_, it)| it.state == LinkState::Open);
+        let is_stranded = |(_, own): &(&str, &ItemLinks)| {
+            let is_linked = !own.links.is_empty() && self.debt_of(own) == 0;
+            is_wanted && is_linked && own.state == LinkState::Closed && own.free > 0
+        };
+        let describe = |(region, own): (&str, &ItemLinks)| {
+            let (item, free) = (self.item, own.free);
+            escape_controls(&format!(
+                "{item} is closed in {region} with {}, which no link can fetch. Unless {region} is \
+                 a drill's copy, run `holdfast item adjust {} --delta -{free}` there, and then \
+                 the same with `--delta {free}` in a region that sells",
+                counted(free as usize, "free unit"),
+                advice::shell_quote(item)
+            ))
+        };
+        self.known().filter(is_stranded).map(describe).collect()
     }
 
     /// Describes the links to items that no region of the file has, if every region has answered.
@@ -136,20 +166,26 @@ pub(in crate::cli) fn draw(survey: &Value) -> String {
     width::fit(table, width::of_terminal())
 }
 
-/// Prints the surveys. Fails with the first region that failed, or else with the debts.
-pub(super) fn report(console: Console, surveys: &[LinkSurvey<'_>]) -> Result<(), CliError> {
+/// Prints the surveys. Fails with the first region that failed, or else with the first of the
+/// command's `own_findings`, the debts and the stranded units.
+pub(super) fn report(
+    console: Console,
+    surveys: &[LinkSurvey<'_>],
+    own_findings: Vec<CliError>,
+) -> Result<(), CliError> {
     let items: Vec<_> = surveys.iter().map(LinkSurvey::to_json).collect();
     let text = || items.iter().map(draw).collect::<Vec<_>>().join("\n");
     console.report(&json!({ "items": items }), text);
     surveys.iter().flat_map(|it| it.unknown_peers(false)).for_each(|note| console.message(&note));
-    let debts = surveys.iter().flat_map(|it| [it.debts(), it.unknown_peers(true)].concat());
+    let debts =
+        surveys.iter().flat_map(|it| [it.debts(), it.unknown_peers(true), it.stranded()].concat());
     let debts = debts.map(CliError::Attention);
     let failures = surveys.iter().flat_map(|LinkSurvey { regions, item, answers, .. }| {
         let failures =
             answers.iter().enumerate().filter_map(|(at, it)| Some((at, it.as_ref().err()?)));
         failures.map(|(at, failure)| failure_in(item, regions.name(at), failure))
     });
-    let mut findings = failures.chain(debts);
+    let mut findings = failures.chain(own_findings).chain(debts);
     let first = findings.next();
     findings.for_each(|finding| console.message(&finding.to_string()));
     first.map_or(Ok(()), Err)

@@ -4,15 +4,17 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::LOW_DEFAULT;
 use super::regions::LinkedRegions;
 use super::run::RoundReport;
 use super::survey::{self, LinkSurvey, failure_in};
-use crate::cli::output::format::{counted, listed};
+use crate::cli::output::Console;
+use crate::cli::output::format::counted;
 use crate::cli::parse::quantity;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::CallError;
 use crate::server::ledger::link::round::{LinkCall, LinkPurpose};
-use crate::server::ledger::link::{LinkCounter, LinkState};
+use crate::server::ledger::link::{ItemLinks, LinkCounter, LinkState};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct MoveArgs {
@@ -38,11 +40,13 @@ pub(in crate::cli) struct MoveArgs {
 impl MoveArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
         let (console, item) = (global.console(), &self.item);
-        let pair = &self.pair(global)?;
+        let all = LinkedRegions::from_file(&self.regions, global)?;
+        let pair = &all.only(all.pair(&self.regions, &self.from, &self.to)?);
         let mut report = RoundReport::begin(pair, item, None).await;
         // The round links the items for good, so a move that cannot succeed ends before it.
         self.call(pair, &report)?;
         report.finish(pair, item).await;
+        pair.advise_backups(console);
         let call = self.call(pair, &report)?;
         let (LinkCounter::Sent(sent) | LinkCounter::Accepted(sent)) = call.counter;
         let again = format!("repeat it with --sent {sent} instead of a quantity");
@@ -67,24 +71,24 @@ impl MoveArgs {
                 &report.failures.swap_remove(call.peer).unwrap_or(changed),
             ));
         }
-        let moved = LinkSurvey::read(pair, item).await.to_json();
+        let moved = LinkSurvey::read(pair, item).await;
+        self.note_refill(&moved, console);
+        let moved = moved.to_json();
         console.report(&moved, || survey::draw(&moved));
         Ok(())
     }
 
-    /// Returns the donor and the receiver, in that order.
-    fn pair(&self, global: &GlobalArgs) -> Result<LinkedRegions, CliError> {
-        if self.from == self.to {
-            return Err(CliError::Usage("--from and --to must be different regions".to_owned()));
+    /// Warns that a link will refill a donor that was left low.
+    fn note_refill(&self, moved: &LinkSurvey<'_>, console: Console) {
+        let is_low = |donor: &ItemLinks| donor.state == LinkState::Open && donor.free < LOW_DEFAULT;
+        if moved.links_in(0).is_some_and(is_low) {
+            let MoveArgs { item, from, .. } = self;
+            console.message(&format!(
+                "note: {item:?} is still on sale in {from:?}, so a running link may send units \
+                 back, and closing the item would strand them. To stop selling there, use \
+                 `holdfast link retire`"
+            ));
         }
-        let LinkedRegions(all) = LinkedRegions::from_file(&self.regions, global)?;
-        let find = |name: &String| {
-            all.iter().find(|region| region.0 == *name).cloned().ok_or_else(|| {
-                let known = listed(all.iter().map(|(name, _)| name.escape_debug()));
-                CliError::file(&self.regions, format!("has no region {name:?}, only {known}"))
-            })
-        };
-        Ok(LinkedRegions(vec![find(&self.from)?, find(&self.to)?]))
     }
 
     /// Returns the call to the donor. It is exact once the pair has settled its earlier transfers.

@@ -8,15 +8,6 @@ use super::{Job, exits, has_age, is_refused, report_of};
 use crate::access::{OPERATOR, secured, shop, token};
 use crate::harness::{Fleet, Plan, SOON, wait_for};
 
-/// Waits until a job has printed these words.
-async fn prints(job: &mut Job, words: &str) {
-    wait_for(words, SOON, async || {
-        let output = job.so_far().output();
-        if output.contains(words) { Ok(()) } else { Err(output) }
-    })
-    .await;
-}
-
 /// An empty node knows no stored token. Its 401 ended both backup jobs beside two healthy nodes.
 #[tokio::test]
 async fn commands_pass_a_node_that_has_lost_its_disk_and_a_wrong_token_still_fails() {
@@ -58,7 +49,7 @@ async fn commands_pass_a_node_that_has_lost_its_disk_and_a_wrong_token_still_fai
     // While only the empty node answers, the token is not to blame.
     fleet.kill(2);
     is_refused(&fleet, "node list --token-file valid --timeout-ms 500", 3, &["not know the token"]);
-    prints(&mut job, "still trying").await;
+    job.prints("still trying").await;
     fleet.start_node(2);
     fleet.start_node(3);
     job.catch_up().await;
@@ -71,19 +62,19 @@ async fn jobs_go_on_when_every_node_of_their_url_is_replaced() {
     let url = format!("--url {}", fleet.url(1));
     let mut backup = Job::follow(&fleet, &url).await;
     let mut events = Job::start(&fleet, &format!("events --follow {url}"));
-    prints(&mut events, "before").await;
+    events.prints("before").await;
 
     let (operation, token) = fleet.begin("POST", "/admin/v1/nodes/1/replace").await;
     fleet.join(2, 1, &token.expect("a token")).await;
     fleet.done(operation).await;
     for job in [&mut backup, &mut events] {
-        prints(job, &format!("goes on at {}", fleet.url(2))).await;
+        job.prints(&format!("goes on at {}", fleet.url(2))).await;
     }
     fleet.kill(1);
 
     let body = json!({"quantity": 2, "buyer": "after"});
     assert_eq!(fleet.insist(2, "/v1/items/before/holds", "k", &body).await.status, 201);
-    prints(&mut events, "buyer=after").await;
+    events.prints("buyer=after").await;
     backup.catch_up().await;
     assert_eq!(report_of(&fleet, "backup verify backup", 0)["restores"]["held"], 2);
     wait_for("the new node knows of the backup", SOON, async || {

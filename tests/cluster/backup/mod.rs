@@ -144,6 +144,15 @@ impl Job {
         .await
     }
 
+    /// Waits until the command has printed these words.
+    pub(crate) async fn prints(&mut self, words: &str) {
+        wait_for(words, SOON, async || {
+            let output = self.so_far().output();
+            if output.contains(words) { Ok(()) } else { Err(output) }
+        })
+        .await;
+    }
+
     /// Waits for the command's end, checks its exit code, and returns its stderr.
     pub(crate) async fn exits(mut self, code: i32) -> String {
         let finished = wait_for("the job ends", SOON, async || {

@@ -87,7 +87,8 @@ impl LinkRound {
 
     /// Takes a call's answer, or `None` if the call was refused or not answered.
     pub fn answered(&mut self, call: LinkCall, answer: Option<ItemLinks>) {
-        if call.purpose == LinkPurpose::Level {
+        // After a donor's failure, another donor may supply the receiver.
+        if call.purpose == LinkPurpose::Level && answer.is_some() {
             self.supplied.push(call.peer);
         }
         let Some(region) = self.regions.get_mut(call.region) else { return };
@@ -99,6 +100,20 @@ impl LinkRound {
             return links.for_each(|link| link.sent = sent);
         }
         *region = answer;
+    }
+
+    /// Takes a newer read of a region, or `None` if it has failed. A failed region does not return.
+    pub fn refresh(&mut self, region: usize, links: Option<ItemLinks>) {
+        if let Some(known) = self.regions.get_mut(region).filter(|known| known.is_some()) {
+            *known = links;
+        }
+    }
+
+    /// Returns the call that sends all free units of one region to another, if it can send any.
+    pub fn send_all(&self, from: usize, to: usize) -> Option<LinkCall> {
+        let find = |region: usize| self.known().find(|(at, _)| *at == region);
+        let donor = find(from).filter(|(_, donor)| donor.state != LinkState::Closed)?;
+        send(LinkPurpose::Level, donor, find(to)?, donor.1.free)
     }
 
     fn known(&self) -> impl Iterator<Item = RegionRef<'_>> {
@@ -122,9 +137,13 @@ impl LinkRound {
         let transfers = self.known().filter(is_short).filter_map(|receiver| {
             let sells =
                 |(_, it): &RegionRef<'_>| matches!(it.state, LinkState::Open | LinkState::Over);
-            let donor = self.peers_of(receiver).filter(sells).max_by_key(|(_, it)| it.free)?;
+            // A region whose sale is over has no use for its units: it gives first, and keeps none.
+            let has_leftovers = |it: &ItemLinks| it.state == LinkState::Over && it.free > 0;
+            let donors = self.peers_of(receiver).filter(sells);
+            let donor = donors.max_by_key(|(_, it)| (has_leftovers(it), it.free))?;
             let half = donor.1.free.saturating_sub(receiver.1.free) / 2;
-            let units = half.min(donor.1.free.saturating_sub(keep));
+            let spare = half.min(donor.1.free.saturating_sub(keep));
+            let units = if has_leftovers(donor.1) { donor.1.free } else { spare };
             let units = units.min(stock.div_ceil(TRANSFER_PARTS));
             Some((receiver.1.free, send(LinkPurpose::Level, donor, receiver, units)?))
         });

@@ -153,8 +153,8 @@ fn sold_out_is_not_final_and_arriving_units_serve_the_waiting_list() {
     assert_eq!(shard.stock(), (0, 3, 0));
 }
 
-/// Returns the donor, the receiver and the units of a round's first transfer.
-fn first_transfer(regions: &[(LinkState, u64)], sold: u64) -> Option<(usize, usize, u64)> {
+/// Begins a round of linked regions with these states and free units.
+fn round_of(regions: &[(LinkState, u64)], sold: u64) -> LinkRound {
     let ids = (0..regions.len() as u64).map(StockId);
     let region = |(stock_id, &(state, free)): (StockId, &(LinkState, u64))| {
         let links = ids.clone().map(|peer| PeerLink { peer, sent: 0, accepted: 0 }).collect();
@@ -162,7 +162,12 @@ fn first_transfer(regions: &[(LinkState, u64)], sold: u64) -> Option<(usize, usi
         Some(ItemLinks { stock_id, state, total, free, held: 0, sold, links, obstacle })
     };
     let regions = ids.clone().zip(regions).map(region).collect();
-    let call = LinkRound::new(regions, Some(Levelling { low: 20, keep: 10 })).next_call()?;
+    LinkRound::new(regions, Some(Levelling { low: 20, keep: 10 }))
+}
+
+/// Returns the donor, the receiver and the units of a round's first transfer.
+fn first_transfer(regions: &[(LinkState, u64)], sold: u64) -> Option<(usize, usize, u64)> {
+    let call = round_of(regions, sold).next_call()?;
     assert_eq!(call.purpose, LinkPurpose::Level);
     Some((call.region, call.peer, call.units))
 }
@@ -178,9 +183,22 @@ fn richest_region_sends_half_the_difference_within_its_bounds() {
     assert_eq!(first_transfer(&[(Open, 0), (Open, 1_000)], 0), Some((1, 0, 50)));
     assert_eq!(first_transfer(&[(Open, 0), (Open, 13)], 900), Some((1, 0, 3)));
     assert_eq!(first_transfer(&[(Open, 0), (Open, 10)], 900), None);
-    assert_eq!(first_transfer(&[(Open, 0), (Over, 40)], 900), Some((1, 0, 20)));
+    assert_eq!(first_transfer(&[(Open, 0), (Over, 40)], 900), Some((1, 0, 40)));
+    assert_eq!(first_transfer(&[(Open, 19), (Over, 1), (Open, 90)], 900), Some((1, 0, 1)));
     for state in [Over, Paused, Closed] {
         assert_eq!(first_transfer(&[(state, 0), (Open, 40)], 900), None);
     }
     assert_eq!(first_transfer(&[(Open, 0), (Paused, 40), (Closed, 40)], 900), None);
+}
+
+/// A richest region that answered reads and failed every call kept all others from giving.
+#[test]
+fn next_richest_region_gives_when_the_richest_fails() {
+    let mut round = round_of(&[0, 90, 60].map(|free| (LinkState::Open, free)), 900);
+    for donor in [1, 2] {
+        let call = round.next_call().expect("a transfer");
+        assert_eq!((call.region, call.peer), (donor, 0));
+        round.answered(call, None);
+    }
+    assert_eq!(round.next_call(), None);
 }

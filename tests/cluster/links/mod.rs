@@ -1,5 +1,10 @@
 //! `holdfast link` between two real clusters, and where a link meets other features.
 
+mod members;
+mod restores;
+mod retirement;
+mod silence;
+
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -46,8 +51,9 @@ async fn move_changes_both_totals_once_and_leaves_the_histories_alone() {
     let [eu, us] = pair([100, 0]).await;
     is_refused(&eu, &format!("{MOVE} --quantity 101"), 1, &["only 100 free units"]);
     assert_eq!(each(&eu, "status", 0, "links"), json!([[], []]));
-    assert!(exits(&eu, &format!("{MOVE} --quantity 30"), 0).stderr.contains("--sent 30"));
-    exits(&eu, &format!("{MOVE} --sent 30"), 0);
+    let first = ["--sent 30", "eu has newly linked items", "us has newly linked items"];
+    is_refused(&eu, &format!("{MOVE} --quantity 30"), 0, &first);
+    assert!(!exits(&eu, &format!("{MOVE} --sent 30"), 0).stderr.contains("backup"));
     exits(&eu, &format!("{MOVE} --quantity 5"), 0);
     is_refused(&eu, &format!("{MOVE} --quantity 66"), 1, &["only 65 free units"]);
     assert_eq!(each(&eu, "status", 0, "total"), json!([65, 35]));
@@ -76,7 +82,7 @@ async fn move_changes_both_totals_once_and_leaves_the_histories_alone() {
     exits(&eu, "item adjust ticket --delta 1", 0);
     exits(&us, "item close ticket", 0);
     is_refused(&eu, &format!("{MOVE} --quantity 1"), 1, &["closed"]);
-    assert_eq!(each(&eu, "status", 0, "total"), json!([66, 35]));
+    assert_eq!(each(&eu, "status", 4, "total"), json!([66, 35]));
 }
 
 #[tokio::test]
