@@ -169,7 +169,8 @@ impl Client {
             let attempt = until.min(at + config.attempt_within + request.wait());
             let deadline = AttemptDeadline { attempt, overall: until };
             state.problem = None;
-            let failure = match self.attempt(&request, passage, &node, deadline).await {
+            // Boxed, because every future that makes a call contains this one.
+            let failure = match Box::pin(self.attempt(&request, passage, &node, deadline)).await {
                 Attempt::Crowded => continue,
                 Attempt::Done(result) => {
                     return RetryOutcome { result, unanswered: state.unanswered, problem: None };
