@@ -54,7 +54,8 @@ No sale waits for this command. Stop it at any time, or run it twice.")]
         target: LinkTarget,
         /// A region with fewer free units receives from the richest one. 0 only completes
         /// transfers.
-        #[arg(long, default_value_t = LOW_DEFAULT, value_name = "UNITS", value_parser = total_units)]
+        #[arg(long, value_name = "UNITS", value_parser = total_units)]
+        #[arg(default_value_t = LOW_DEFAULT)]
         low: u64,
         /// The free units that a region does not give away until its sale is over.
         #[arg(long, default_value_t = 10, value_name = "UNITS", value_parser = total_units)]

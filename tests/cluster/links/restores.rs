@@ -306,7 +306,8 @@ async fn no_unit_is_sold_twice_or_lost(fates: [RegionFate; 2], donors: &[usize])
     // The shop repeats its releases. The restore may have released the hold for a paid sale.
     let releases = cases.iter().zip(&created).map(|(case, (_, hold))| {
         let (fleet, id) = (&fleets[case.donor], hold["id"].as_str().expect("an id"));
-        async move { fleet.insist(1, &format!("/v1/holds/{id}/release"), "again", &json!({})).await }
+        let path = format!("/v1/holds/{id}/release");
+        async move { fleet.insist(1, &path, "again", &json!({})).await }
     });
     stream::iter(releases).buffer_unordered(16).count().await;
     passes_with_exact_stock(eu, &all, &unrecorded);

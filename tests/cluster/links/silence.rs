@@ -58,6 +58,7 @@ async fn other_regions_trade_while_the_richest_is_silent() {
     assert!(link.so_far().stdout.contains("asia -> us  sent 1"));
     far.freeze(1);
     us_is_refilled(&near, "falls silent").await;
+    assert!(!link.so_far().stderr.contains(" in asia: "), "the link has waited for a timeout");
     drop(link);
     let _link = Job::start(&near, &run);
     us_is_refilled(&near, "silent from the start").await;
