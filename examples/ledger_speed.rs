@@ -287,6 +287,7 @@ fn ends(shard: &mut Shard, ids: &[HoldId]) {
                 quantity: None,
                 reacquire: false,
                 reference: None,
+                units: None,
             })
         };
         let answers = shard.entry(&mut clock, some.iter().map(confirm).collect());

@@ -151,13 +151,20 @@ impl Warehouse {
                 quantity: None,
                 reacquire: true,
                 reference: None,
+                units: None,
             }),
-            (_, 0) => Command::Return(Return { hold, tenant, key, quantity: Some(1) }),
+            (_, 0) => Command::Return(Return {
+                hold,
+                tenant,
+                key,
+                quantity: Some(1),
+                ..Return::default()
+            }),
             (_, 1) if self.shelf > 0 && self.dice.chance(40) => {
                 self.shelf -= 1;
-                let returned = Return { hold, tenant, key, quantity: Some(1) };
+                let returned = Return { hold, tenant, key, quantity: Some(1), ..Return::default() };
                 let options = ReturnOptions { write_off: true, ..ReturnOptions::default() };
-                self.one(Command::ReturnWith(ReturnWith { returned, units: None, options }));
+                self.one(Command::Return(Return { options, ..returned }));
                 self.orders[at].sold -= 1;
                 return;
             }

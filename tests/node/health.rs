@@ -402,6 +402,7 @@ async fn a_full_disk_sheds_placements_until_there_is_room_again() {
     let shed = cluster.ask(0, Statement::from(placing("during", 600_000))).await;
     assert_eq!(shed, Outcome::Overloaded);
     let confirm = Command::Confirm(holdfast::server::ledger::Confirm {
+        units: None,
         hold: hold.id,
         tenant: "default".to_owned(),
         key: "paid".to_owned(),

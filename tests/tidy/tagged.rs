@@ -22,7 +22,7 @@ const ROOTS: [(&str, &[&str]); 13] = [
     ("events/form.rs", &[]),
     ("events/reader.rs", &[]),
     ("events/recorder.rs", &["HoldFacts", "ItemView"]),
-    ("frozen/codec.rs", &["Command", "Answer", "Query", "Found"]),
+    ("frozen/codec.rs", &["Command", "FormerCommand", "Answer", "Query", "Found"]),
     ("item/adjustments.rs", &["CountReceipt"]),
     ("item/pages.rs", &["Definition"]),
     ("link/pages.rs", &["PeerLink"]),
@@ -147,7 +147,9 @@ fn shapes<'a>(files: impl IntoIterator<Item = &'a Source>) -> BTreeMap<String, S
                 (it.ident.to_string(), Some(&it.generics))
             } else if let Item::Enum(it) = &item {
                 shape.add_options(&it.ident.to_string(), &it.attrs);
-                shape.add_variants(&it.ident.to_string(), &it.variants);
+                // The codec reads these as further variants of `Command`.
+                let owner = it.ident.to_string().replace("FormerCommand", "Command");
+                shape.add_variants(&owner, &it.variants);
                 (it.ident.to_string(), Some(&it.generics))
             } else if let Item::Type(it) = &item {
                 shape.visit_type(&it.ty);
@@ -185,7 +187,9 @@ fn stored_names(shapes: &BTreeMap<String, Shape>, roots: &[&str]) -> Names {
                 unknown.push(format!("`{name}` is neither a type of the ledger nor in `FOREIGN`"));
                 continue;
             };
-            names.extend(shape.names.clone());
+            for (owner, own) in shape.names.clone() {
+                names.entry(owner).or_default().extend(own);
+            }
             open.extend(shape.parts.iter().map(String::as_str));
         }
     }

@@ -16,6 +16,7 @@
 //! | 4 | budgets in entries (`entry/rules.rs`); `buyer_required`; deletion at a revision |
 //! | 5 | tokens and tenants, webhooks, seats, carts, waiting lists, draws |
 //! | 6 | tagged values; shipments, counts, replacements, bundles, seats on request |
+//! | 7 | lasting keys of returns, returns after shipment, successors, paid sales, movements |
 
 use std::fmt;
 
@@ -31,7 +32,7 @@ impl SchemaVersion {
     /// The active version until the first upgrade.
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
-    pub const NEWEST: SchemaVersion = SchemaVersion(6);
+    pub const NEWEST: SchemaVersion = SchemaVersion(7);
     /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
     pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.
@@ -52,6 +53,8 @@ impl SchemaVersion {
     pub(crate) const FIFTH: SchemaVersion = SchemaVersion(5);
     /// The first with tagged values, shipments, counts, replacements and bundles.
     pub(crate) const SIXTH: SchemaVersion = SchemaVersion(6);
+    /// The first with returns after shipment, an item's retention, and paid sales.
+    pub(crate) const SEVENTH: SchemaVersion = SchemaVersion(7);
 
     /// Returns the message for a feature `what` that needs a newer version than this active one.
     /// `since` describes the consequence of using the feature too early.

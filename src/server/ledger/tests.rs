@@ -75,7 +75,7 @@ macro_rules! into_commands {
 }
 
 into_commands! {
-    SetAccess RecordActions SetWebhook RemoveWebhook WebhookReached SetSection FinishUnits DrawValue
+    SetAccess RecordActions SetWebhook RemoveWebhook WebhookReached SetSection DrawValue
     SetMark
 }
 
@@ -155,7 +155,15 @@ fn place(buyer: &str, key: &str, quantity: u64) -> Command {
 
 fn confirm(hold: HoldId, key: &str, quantity: Option<u64>, reacquire: bool) -> Command {
     let (tenant, key) = ("t".into(), key.into());
-    Command::Confirm(Confirm { hold, tenant, key, quantity, reacquire, reference: None })
+    Command::Confirm(Confirm {
+        hold,
+        tenant,
+        key,
+        quantity,
+        reacquire,
+        reference: None,
+        units: None,
+    })
 }
 
 fn release(hold: HoldId, key: &str) -> Command {
@@ -269,7 +277,13 @@ fn random_command(random: &mut Random, holds: &[HoldId]) -> Command {
             confirm(hold, &key, quantity, reacquire)
         }
         13 | 14 => release(hold, &key),
-        15 => Command::Return(Return { hold, tenant, key, quantity: some(random) }),
+        15 => Command::Return(Return {
+            hold,
+            tenant,
+            key,
+            quantity: some(random),
+            ..Return::default()
+        }),
         16 => Command::Void(Void {
             scope: KeyScope {
                 name: name(),

@@ -421,7 +421,15 @@ fn buyer_whom_a_draw_has_not_admitted_cannot_reacquire() {
         let found = group.replica().read().ledger.run_query(&receipt);
         let Found::Receipt(Receipt::Committed(hold)) = found else { panic!("{found:?}") };
         let (hold, tenant, key) = (hold.id, hold.name.tenant, "pay".to_owned());
-        let again = Confirm { hold, tenant, key, quantity: None, reacquire: true, reference: None };
+        let again = Confirm {
+            hold,
+            tenant,
+            key,
+            quantity: None,
+            reacquire: true,
+            reference: None,
+            units: None,
+        };
         for at in 0..3 {
             let reply = cluster.serve(at, Command::Confirm(again.clone()).into(), LONG).await;
             let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else {

@@ -61,9 +61,10 @@ fn step(rng: &mut SmallRng, holds: &[HoldId]) -> Option<Command> {
             quantity: None,
             reacquire: rng.random_bool(0.5),
             reference: None,
+            units: None,
         }),
         2 => Command::Release(Release { hold, tenant, key, reason: None }),
-        _ => Command::Return(Return { hold, tenant, key, quantity: Some(1) }),
+        _ => Command::Return(Return { hold, tenant, key, quantity: Some(1), ..Return::default() }),
     })
 }
 

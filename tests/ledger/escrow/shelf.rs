@@ -438,6 +438,7 @@ impl Shelf {
                 quantity: None,
                 reacquire: false,
                 reference: None,
+                units: None,
             }),
             Step::Expire => Command::Advance,
             Step::Send { to, units, if_sent, acked } => Command::SendStock(SendStock {

@@ -15,7 +15,12 @@ impl World {
             line.values.get(word).map(|name| self.hold(&named(*name))).transpose()
         };
         let quantity = line.number_or("back", 1)?;
-        let returns = hold("returns")?.map(|hold| ReturnedUnits { hold, quantity, units: None });
+        let returns = hold("returns")?.map(|hold| ReturnedUnits {
+            hold,
+            quantity,
+            units: None,
+            ..ReturnedUnits::default()
+        });
         Ok(PlaceOptions {
             wait_ms: line.number("wait")?,
             replaces: hold("replaces")?,

@@ -439,6 +439,7 @@ impl World {
                 quantity: line.number("qty")?,
                 reacquire: line.flag("reacquire"),
                 reference: line.text("ref"),
+                units: None,
             }),
             "release" => {
                 let (hold, reason) = (self.hold(line)?, line.text("reason"));
@@ -446,7 +447,7 @@ impl World {
             }
             "return" => {
                 let (hold, quantity) = (self.hold(line)?, line.number("qty")?);
-                Command::Return(Return { hold, tenant, key, quantity })
+                Command::Return(Return { hold, tenant, key, quantity, ..Return::default() })
             }
             "ship" | "count" | "write_off" => self.shelf(line, key)?,
             "void" => Command::Void(Void { scope: World::scope(line)? }),

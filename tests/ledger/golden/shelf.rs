@@ -21,9 +21,9 @@ impl World {
             }),
             _ => {
                 let (hold, quantity) = (self.hold(line)?, line.number("qty")?);
-                let returned = Return { hold, tenant, key, quantity };
+                let returned = Return { hold, tenant, key, quantity, ..Return::default() };
                 let options = ReturnOptions { write_off: true, ..ReturnOptions::default() };
-                Command::ReturnWith(ReturnWith { returned, units: None, options })
+                Command::Return(Return { options, ..returned })
             }
         })
     }

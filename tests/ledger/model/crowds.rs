@@ -66,7 +66,7 @@ impl Crowd {
 fn confirm(hold: HoldId) -> Command {
     let (tenant, key) = ("t".into(), "c".into());
     let (quantity, reacquire, reference) = (None, false, None);
-    Command::Confirm(Confirm { hold, tenant, key, quantity, reacquire, reference })
+    Command::Confirm(Confirm { hold, tenant, key, quantity, reacquire, reference, units: None })
 }
 
 fn holds(answers: &[Answer]) -> Vec<HoldId> {

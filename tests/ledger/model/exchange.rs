@@ -246,10 +246,18 @@ impl Exchange {
         let command = match how % 4 {
             0 | 1 => {
                 let (quantity, reacquire, reference) = (None, how.is_multiple_of(8), None);
-                Command::Confirm(Confirm { hold, tenant, key, quantity, reacquire, reference })
+                Command::Confirm(Confirm {
+                    hold,
+                    tenant,
+                    key,
+                    quantity,
+                    reacquire,
+                    reference,
+                    units: None,
+                })
             }
             2 => Command::Release(Release { hold, tenant, key, reason: None }),
-            _ => Command::Return(Return { hold, tenant, key, quantity: None }),
+            _ => Command::Return(Return { hold, tenant, key, quantity: None, ..Return::default() }),
         };
         self.ask(shard, command);
     }

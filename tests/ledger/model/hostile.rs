@@ -167,14 +167,22 @@ fn command() -> BoxedStrategy<Command> {
     });
     let confirm = (tenant(), text(), some(), any::<bool>(), region()).prop_map(
         move |(tenant, key, quantity, reacquire, reference)| {
-            Command::Confirm(Confirm { hold, tenant, key, quantity, reacquire, reference })
+            Command::Confirm(Confirm {
+                hold,
+                tenant,
+                key,
+                quantity,
+                reacquire,
+                reference,
+                units: None,
+            })
         },
     );
     let release = (tenant(), text(), region()).prop_map(move |(tenant, key, reason)| {
         Command::Release(Release { hold, tenant, key, reason })
     });
     let back = (tenant(), text(), some()).prop_map(move |(tenant, key, quantity)| {
-        Command::Return(Return { hold, tenant, key, quantity })
+        Command::Return(Return { hold, tenant, key, quantity, ..Return::default() })
     });
     let void = (item_name(), region(), buyer(), text()).prop_map(|(name, region, buyer, key)| {
         Command::Void(Void { scope: KeyScope { name, region, buyer, key } })

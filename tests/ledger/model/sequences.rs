@@ -210,12 +210,19 @@ impl World {
                     quantity,
                     reacquire,
                     reference: None,
+                    units: None,
                 })
             }
             58..=67 => Command::Release(Release { hold, tenant, key: few('r'), reason: None }),
             68..=74 => {
                 let quantity = pick[3].is_multiple_of(2).then(|| u64::from(pick[3] % 5) + 1);
-                Command::Return(Return { hold, tenant, key: few('b'), quantity })
+                Command::Return(Return {
+                    hold,
+                    tenant,
+                    key: few('b'),
+                    quantity,
+                    ..Return::default()
+                })
             }
             75 => Command::Void(Void { scope: KeyScope { name, region: None, buyer, key } }),
             76..=81 => Command::Adjust(self.adjust(pick, name)),

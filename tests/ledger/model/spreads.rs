@@ -290,7 +290,15 @@ impl World {
         if b % 3 == 0 {
             let expected = self.now().end(bucket, &key, State::Sold);
             let (quantity, reference) = (None, None);
-            let confirm = Confirm { hold, tenant, key: op, quantity, reacquire: false, reference };
+            let confirm = Confirm {
+                hold,
+                tenant,
+                key: op,
+                quantity,
+                reacquire: false,
+                reference,
+                units: None,
+            };
             self.ask(shard, Command::Confirm(confirm), &expected);
         } else {
             let expected = self.now().end(bucket, &key, State::Released);

@@ -56,7 +56,7 @@ impl ResultBody {
             status: result.status.as_u16(),
             commit: positions.commit(origin.commit).map(|at| at.to_string()),
             replayed: result.replayed,
-            hold: result.hold.map(|hold| HoldBody::with_lines(*hold, lines, positions)),
+            hold: result.into_body(lines, positions),
             ..ResultBody::default()
         }
     }

@@ -6,6 +6,7 @@ use futures_util::{StreamExt, stream};
 
 use super::PendingResult;
 use crate::server::http::carts;
+use crate::server::http::problem::HttpError;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::raft::PackedPlaces;
@@ -42,4 +43,26 @@ pub(super) async fn place_all(
         let was_sent = pending[at].has_reply();
         pending[at] = PendingResult::Cart { was_sent, result: Some(Box::new(result)) };
     }
+}
+
+/// Completes the shipments with `lines` and the returns of parts. Returns the failures, each with
+/// the index of its reply.
+pub(super) async fn complete_all(
+    state: &HttpState,
+    pending: &[PendingResult],
+    replies: &mut [Reply],
+    deadline: Instant,
+) -> Vec<(usize, HttpError)> {
+    let (sent, mut work) = (pending.iter().filter(|one| one.has_reply()), Vec::new());
+    for (at, (one, reply)) in sent.zip(replies).enumerate() {
+        if let PendingResult::Other(_, Some(subject)) = one
+            && subject.continues_after(reply)
+        {
+            work.push(async move {
+                Some((at, Box::pin(subject.complete(state, reply, deadline)).await.err()?))
+            });
+        }
+    }
+    let failures: Vec<_> = stream::iter(work).buffer_unordered(CARTS_AT_ONCE).collect().await;
+    failures.into_iter().flatten().collect()
 }

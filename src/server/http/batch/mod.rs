@@ -17,7 +17,7 @@ use self::bodies::ResultBody;
 use self::grant_writer::GrantWriter;
 use super::carts::order;
 use super::holds::shortage;
-use super::holds::transitions::Conclusion;
+use super::holds::transitions::{Conclusion, Subject};
 use super::holds::{
     HoldAction, HoldResult, PlaceFields, classify, keys, receipts, transition_command, transitions,
 };
@@ -57,7 +57,7 @@ pub(super) fn charge(
     batch: Option<&ParsedBatch>,
 ) -> Result<Option<InFlightPermit>, HttpError> {
     let is_finish = |operation: &ParsedOperation| match operation {
-        ParsedOperation::Other(action, _) => {
+        ParsedOperation::Other(action, ..) => {
             !matches!(action, HoldAction::Return | HoldAction::Ship)
         }
         ParsedOperation::Place | ParsedOperation::Cart(_) | ParsedOperation::Invalid(_) => false,
@@ -131,12 +131,11 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
                 let place = next.next().expect("one was packed for each place");
                 (PackedCommand::Place(place), PendingResult::Place)
             }
-            ParsedOperation::Other(action, command) => {
+            ParsedOperation::Other(action, command, subject) => {
                 if let Command::Void(void) = &*command {
                     voids.push((requests.len(), void.scope.clone()));
                 }
-                let pending = PendingResult::Other(action, transitions::subject_of(&command));
-                (packed(*command), pending)
+                (packed(*command), PendingResult::Other(action, subject))
             }
             ParsedOperation::Cart(order) => {
                 orders.push((pending.len(), *order));
@@ -165,6 +164,9 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
         replies.insert(*at, Reply { outcome: Outcome::Late, commit: None, leader: None });
     }
     complete_voids(state, voids, &mut replies, &mut failed, deadline).await;
+    if !is_plain {
+        failed.extend(Box::pin(carts::complete_all(state, &pending, &mut replies, deadline)).await);
+    }
     if !failed.is_empty() {
         let sent = pending.iter_mut().filter(|one| one.has_reply());
         for (at, one) in sent.enumerate() {
@@ -240,15 +242,14 @@ pub(super) enum ParsedOperation {
     Place,
     /// A placement with `lines`.
     Cart(Box<CartOrder>),
-    Other(HoldAction, Box<Command>),
+    Other(HoldAction, Box<Command>, Option<Box<Subject>>),
     Invalid(Box<HttpError>),
 }
 
 /// The state that is needed to write an operation's result.
 enum PendingResult {
     Place,
-    /// Carries the result of [`transitions::subject_of`].
-    Other(HoldAction, Option<Box<Command>>),
+    Other(HoldAction, Option<Box<Subject>>),
     /// The failure replaces the reply.
     Failed(HoldAction, Box<HttpError>),
     /// A cart, with its result once it is placed. One on a bundle was first sent without lines.
@@ -304,9 +305,7 @@ async fn results(
                 placement_result(state, place, reply, deadline).await
             }
             PendingResult::Other(action, subject) => {
-                let decided =
-                    transitions::conclude(state, action, subject.as_deref(), reply(), deadline);
-                result_of(action, decided.await.map(|it| (it.answer, it.origin)))
+                transition_result(state, action, subject.as_deref(), reply(), deadline).await
             }
             PendingResult::Failed(action, failure) => {
                 reply();
@@ -385,7 +384,8 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         fields.ignore_unread();
         None
     };
-    Ok(ParsedOperation::Other(action, Box::new(finish(fields, has_key, command)?)))
+    let subject = command.as_ref().and_then(|command| Subject::read(command, &mut fields));
+    Ok(ParsedOperation::Other(action, Box::new(finish(fields, has_key, command)?), subject))
 }
 
 /// Ends the reading of an operation. If only the key is missing, that has its own problem type.
@@ -418,6 +418,19 @@ async fn placement_result(
         }
     }
     result_of(HoldAction::Place, decided)
+}
+
+async fn transition_result(
+    state: &HttpState,
+    action: HoldAction,
+    subject: Option<&Subject>,
+    reply: Reply,
+    deadline: Instant,
+) -> Result<(HoldResult, Origin), HttpError> {
+    let decided = transitions::conclude(state, action, subject, reply, deadline).await;
+    let (mut done, origin) = result_of(action, decided.map(|it| (it.answer, it.origin)))?;
+    done.leaves_lines = subject.is_some_and(|it| it.leaves_lines(&done));
+    Ok((done, origin))
 }
 
 fn result_of(

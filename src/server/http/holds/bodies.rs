@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use crate::api::{ReceiptState, Timestamp};
 use crate::server::http::access::positions::{Position, Positions};
 use crate::server::http::response::time;
-use crate::server::ledger::{HoldState, HoldView};
+use crate::server::ledger::{HoldFacts, HoldState, HoldView};
 
 /// The state of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -72,6 +72,10 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     replaces: Option<String>,
+    /// The id of the latest hold that named this one in `replaces` or `returns`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    replaced_by: Option<String>,
     /// For a line: the id of its cart.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -95,8 +99,9 @@ pub(crate) struct HoldBody {
     /// True until a return of this bundle or whole cart has reached all its lines.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     returning: bool,
-    #[doc = "The indexes of the cart's lines that have kept units in such a return: shipped units, \
-             forgotten sales, or units of a spread item that were not to be restocked."]
+    #[doc = "The indexes of the cart's lines that have kept units in such a return: shipped or \
+             exchanged units, forgotten sales, or units of a spread item that were not to be \
+             restocked."]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false, max_items = 32)]
     stayed_sold: Vec<usize>,
@@ -120,16 +125,24 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String, format = DateTime)]
     offered_at: Option<Timestamp>,
-    /// The sold units that have shipped; absent while there are none.
+    /// The units that have shipped, including those that came back; absent while there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     shipped: Option<u64>,
+    /// The shipped units that were returned; absent while there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    came_back: Option<u64>,
+    #[doc = "True in the answer to a shipment that left out the hold's lines or parts. Ship them \
+             too, or a count takes their units for missing."]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lines_not_shipped: bool,
 }
 
 impl HoldBody {
     pub(crate) fn new(mut view: HoldView, positions: Positions) -> HoldBody {
-        let (note, shipped, facts) = (view.note.clone(), view.shipped(), view.facts.take());
-        let mut body = HoldBody::basic(view, shipped, positions);
+        let (note, facts) = (view.note.clone(), view.facts.take());
+        let mut body = HoldBody::basic(view, facts.as_deref(), positions);
         if body.state == HoldStateName::Released {
             body.release_reason = note;
         } else {
@@ -137,7 +150,6 @@ impl HoldBody {
         }
         if let Some(facts) = facts {
             body.cart = facts.line.map(|line| line.cart.to_string());
-            body.replaces = facts.replaces.map(|id| id.to_string());
             body.gathering = facts.is_gathering;
             body.line_count = facts.cart.as_ref().map(|cart| cart.terms.sites.len());
             body.wait_ms = facts.wait.map(|wait| wait.wait_ms);
@@ -154,11 +166,9 @@ impl HoldBody {
 
     /// Returns the short form of a hold inside a problem. A waiting hold is `held` there, so that
     /// every problem decodes as [`crate::api::Problem`].
-    pub(crate) fn in_problem(view: HoldView) -> HoldBody {
-        let shipped = view.shipped();
-        let replaces = view.facts.as_ref().and_then(|facts| facts.replaces);
-        let mut body = HoldBody::basic(view, shipped, Positions::Hidden);
-        body.replaces = replaces.map(|id| id.to_string());
+    pub(crate) fn in_problem(mut view: HoldView) -> HoldBody {
+        let facts = view.facts.take();
+        let mut body = HoldBody::basic(view, facts.as_deref(), Positions::Hidden);
         if body.state == HoldStateName::Waiting {
             body.state = HoldStateName::Held;
         }
@@ -174,11 +184,17 @@ impl HoldBody {
         let show = |hold| HoldBody::new(hold, positions);
         let mut body = show(view);
         body.lines = lines.map(|lines| lines.into_iter().map(show).collect());
+        // A line that is a bundle passes a return on by itself.
+        for line in body.lines.iter().flatten() {
+            body.returning |= line.returning;
+            body.stayed_sold.extend(&line.stayed_sold);
+        }
+        body.stayed_sold.sort_unstable();
         body
     }
 
-    /// Returns a hold without its note and its other facts.
-    fn basic(view: HoldView, shipped: u64, positions: Positions) -> HoldBody {
+    /// Returns a hold without its note, and with only the facts that a problem shows.
+    fn basic(view: HoldView, facts: Option<&HoldFacts>, positions: Positions) -> HoldBody {
         let left_ms = view.expires_at.0.saturating_sub(view.now.0);
         let (state, expires_in_ms) = match view.state {
             HoldState::Waiting => (HoldStateName::Waiting, left_ms),
@@ -206,7 +222,8 @@ impl HoldBody {
             reference,
             confirm_reference: None,
             release_reason: None,
-            replaces: None,
+            replaces: facts.and_then(|it| it.replaces).map(|id| id.to_string()),
+            replaced_by: facts.and_then(|it| it.replaced_by).map(|id| id.to_string()),
             cart: None,
             gathering: false,
             line_count: None,
@@ -219,7 +236,9 @@ impl HoldBody {
             ahead: None,
             wait_ms: None,
             offered_at: None,
-            shipped: Some(shipped).filter(|units| *units > 0),
+            shipped: facts.map(|it| it.shipped).filter(|units| *units > 0),
+            came_back: facts.map(|it| it.came_back).filter(|units| *units > 0),
+            lines_not_shipped: false,
         }
     }
 }
@@ -242,7 +261,8 @@ impl Serialize for HoldBody {
 pub(crate) struct HoldPage {
     /// An item's holds in the order of their ids, or a buyer's in the order of their items.
     pub holds: Vec<HoldBody>,
-    /// The cursor of the next page; absent on the last. Without `item`, an empty page may have one.
+    #[doc = "The cursor of the next page; absent on the last. Without `item`, or with `unshipped`, \
+             an empty page may have one."]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_cursor: Option<String>,

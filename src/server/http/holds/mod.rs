@@ -2,10 +2,10 @@
 
 pub(super) mod bodies;
 pub(super) mod keys;
-mod of_buyer;
 pub(super) mod receipts;
 pub(super) mod replacements;
 pub(super) mod requests;
+mod search;
 pub(super) mod shortage;
 pub(super) mod transitions;
 
@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use axum::http::StatusCode;
 
 use self::bodies::{HoldBody, HoldPage};
-use self::transitions::Conclusion;
+use self::transitions::{Conclusion, Subject};
 use super::carts;
 use super::items::spread;
 use super::problem::refusals::require_held;
@@ -25,6 +25,7 @@ use super::response::{self, HandlerResult};
 use super::seats::{self, choice};
 use super::state::HttpState;
 use crate::api::UNITS_MAX;
+use crate::server::http::access::positions::Positions;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
@@ -63,13 +64,35 @@ pub(crate) struct HoldResult {
     /// Absent for a key that was voided before it made a hold.
     pub hold: Option<Box<HoldView>>,
     pub replayed: bool,
+    /// Whether the operation is a shipment that has left out lines or parts.
+    pub leaves_lines: bool,
+}
+
+impl HoldResult {
+    /// Returns the body of the hold. `lines` are those of a cart, if they were read.
+    pub(crate) fn into_body(
+        self,
+        lines: Option<Vec<HoldView>>,
+        positions: Positions,
+    ) -> Option<HoldBody> {
+        let is_open = |line: &HoldView| line.unshipped() > 0;
+        let is_left = self.leaves_lines && lines.as_ref().is_none_or(|it| it.iter().any(is_open));
+        let mut body = HoldBody::with_lines(*self.hold?, lines, positions);
+        body.lines_not_shipped = is_left;
+        Some(body)
+    }
 }
 
 /// Classifies an answer as success or failure. A replay shows the hold's current state, so it can
 /// fail if the hold has ended since.
 pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult, HttpError> {
     if let (HoldAction::Void, &Answer::Voided { replayed }) = (action, &answer) {
-        return Ok(HoldResult { status: StatusCode::OK, hold: None, replayed });
+        return Ok(HoldResult {
+            status: StatusCode::OK,
+            hold: None,
+            replayed,
+            leaves_lines: false,
+        });
     }
     let Answer::Hold { hold, replayed } = answer else {
         return Err(HttpError::unexpected(&answer));
@@ -78,7 +101,12 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
     let replayed = replayed && action != HoldAction::Void;
     let hold = match (action, hold.state) {
         (HoldAction::Confirm, HoldState::Sold) => hold,
-        (HoldAction::Confirm, HoldState::Returned) if hold.is_returned_cart() => hold,
+        (HoldAction::Confirm, HoldState::Returned)
+            if hold.is_returned_cart() || hold.is_exchanged() =>
+        {
+            hold
+        }
+        (HoldAction::Place, HoldState::Sold) if !replayed => hold,
         (HoldAction::Confirm, HoldState::Held | HoldState::Waiting) => {
             return Err(HttpError::unexpected(&hold));
         }
@@ -91,7 +119,7 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
         true if !replayed => StatusCode::CREATED,
         true | false => StatusCode::OK,
     };
-    Ok(HoldResult { status, hold: Some(hold), replayed })
+    Ok(HoldResult { status, hold: Some(hold), replayed, leaves_lines: false })
 }
 
 /// The fields of a placement, borrowed from the request body.
@@ -124,6 +152,7 @@ impl<'a> PlaceFields<'a> {
             replaces: None,
             returns: None,
             bundle: None,
+            confirm: false,
         };
         replacements::read(fields, &mut options);
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
@@ -157,15 +186,10 @@ pub(crate) fn transition_command(
             Command::Extend(Extend { hold, tenant, key, ttl_ms: fields.ttl("ttl_ms") })
         }
         HoldAction::Confirm => {
-            let confirm = Confirm {
-                hold,
-                tenant,
-                key,
-                quantity: fields.units("quantity"),
-                reacquire: fields.flag("reacquire"),
-                reference: fields.text("reference", NOTE_BYTES_MAX).map(Cow::into_owned),
-            };
-            choice::confirm(confirm, fields)
+            let (mut quantity, reacquire) = (fields.units("quantity"), fields.flag("reacquire"));
+            let reference = fields.text("reference", NOTE_BYTES_MAX).map(Cow::into_owned);
+            let units = choice::units(fields, &mut quantity);
+            Command::Confirm(Confirm { hold, tenant, key, quantity, reacquire, reference, units })
         }
         HoldAction::Release => Command::Release(Release {
             hold,
@@ -174,10 +198,14 @@ pub(crate) fn transition_command(
             reason: fields.text("reason", NOTE_BYTES_MAX).map(Cow::into_owned),
         }),
         HoldAction::Return => {
-            let quantity = fields.units("quantity");
-            let write_off = fields.boolean("restock") == Some(false);
-            let options = ReturnOptions { write_off, lines: fields.flag("lines") };
-            choice::give_back(Return { hold, tenant, key, quantity }, options, fields)
+            let mut quantity = fields.units("quantity");
+            let options = ReturnOptions {
+                write_off: fields.boolean("restock") == Some(false),
+                lines: fields.flag("lines"),
+                after_shipment: fields.flag("after_shipment"),
+            };
+            let (units, is_orphan) = (choice::units(fields, &mut quantity), false);
+            Command::Return(Return { hold, tenant, key, quantity, units, options, is_orphan })
         }
         HoldAction::Ship => {
             Command::Ship(Ship { hold, tenant, shipped: fields.integer("shipped", 0, UNITS_MAX) })
@@ -229,10 +257,13 @@ pub(crate) async fn transition(
     let mut fields = call.optional_fields()?;
     let hold = call.hold()?;
     let command = transition_command(action, &mut fields, hold, tenant, key);
+    let subject = Subject::read(&command, &mut fields);
     fields.finish()?;
-    let subject = transitions::subject_of(&command);
-    let reply = state.submit(call, command).await?;
+    let mut reply = state.submit(call, command).await?;
     let deadline = call.deadline()?;
+    if let Some(subject) = subject.as_deref().filter(|it| it.continues_after(&reply)) {
+        Box::pin(subject.complete(state, &mut reply, deadline)).await?;
+    }
     let Conclusion { mut answer, origin, mut lines } =
         transitions::conclude(state, action, subject.as_deref(), reply, deadline).await?;
     let has_time =
@@ -240,7 +271,9 @@ pub(crate) async fn transition(
     if lines.is_none() && has_time {
         lines = state.gateway.settle_answer(&answer, deadline).await;
     }
-    respond(call, action, answer, lines, &origin)
+    let mut done = classify(action, answer).map_err(|failure| failure.with_origin(origin))?;
+    done.leaves_lines = subject.is_some_and(|it| it.leaves_lines(&done));
+    write(call, done, lines, &origin)
 }
 
 pub(super) fn respond(
@@ -251,13 +284,23 @@ pub(super) fn respond(
     origin: &Origin,
 ) -> HandlerResult {
     let done = classify(action, answer).map_err(|failure| failure.with_origin(*origin))?;
-    let Some(hold) = done.hold else { return Err(HttpError::unexpected(&done)) };
-    let body = HoldBody::with_lines(*hold, lines, call.positions());
-    let mut response = response::json(done.status, &body, origin);
-    if matches!(done.status, StatusCode::CREATED | StatusCode::ACCEPTED) {
+    write(call, done, lines, origin)
+}
+
+fn write(
+    call: &HttpCall,
+    done: HoldResult,
+    lines: Option<Vec<HoldView>>,
+    origin: &Origin,
+) -> HandlerResult {
+    let HoldResult { status, replayed, .. } = done;
+    let body = done.into_body(lines, call.positions());
+    let body = body.ok_or_else(|| HttpError::unexpected(&status))?;
+    let mut response = response::json(status, &body, origin);
+    if matches!(status, StatusCode::CREATED | StatusCode::ACCEPTED) {
         response::set_location(&mut response, format!("/v1/holds/{}", body.id));
     }
-    response::mark_replayed(&mut response, done.replayed);
+    response::mark_replayed(&mut response, replayed);
     Ok(response)
 }
 
@@ -279,14 +322,14 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 /// The query parameters of `GET /v1/holds`.
-const LIST_PARAMETERS: [&str; 7] =
-    ["item", "buyer", "state", "unit", "limit", "cursor", "consistency"];
+const LIST_PARAMETERS: [&str; 8] =
+    ["item", "buyer", "state", "unit", "unshipped", "limit", "cursor", "consistency"];
 
 /// `GET /v1/holds`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&LIST_PARAMETERS)?;
-    if parameters.text("item").is_none() {
-        return of_buyer::list(state, call, &parameters).await;
+    if parameters.text("item").is_none() || parameters.flag("unshipped")? {
+        return search::list(state, call, &parameters).await;
     }
     let (page, origin) = match call.literal_query(&LIST_PARAMETERS) {
         None => page(state, call, &parameters).await?,

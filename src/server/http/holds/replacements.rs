@@ -26,7 +26,13 @@ pub(super) fn read(fields: &mut Fields<'_>, options: &mut PlaceOptions) {
         return;
     }
     options.replaces = hold_id(fields, "replaces");
+    let has_returns = fields.has("returns");
     options.returns = fields.object("returns", returned_units).flatten().map(Box::new);
+    options.confirm = fields.flag("confirm");
+    if options.confirm && !has_returns {
+        let rule = "needs `returns`: confirm any other hold after its payment";
+        fields.reject("confirm", BrokenRule::Predicate(rule.into()));
+    }
     if options.replaces.is_some() && options.returns.is_some() {
         let rule = "cannot be combined with `replaces`: a placement has one predecessor";
         fields.reject("returns", BrokenRule::Predicate(rule.into()));
@@ -60,7 +66,9 @@ fn returned_units(fields: &mut Fields<'_>) -> Option<ReturnedUnits> {
     }
     let mut quantity = fields.units("quantity");
     let units = choice::units(fields, &mut quantity);
-    Some(ReturnedUnits { hold: hold?, quantity: quantity?, units })
+    let write_off = fields.boolean("restock") == Some(false);
+    let after_shipment = fields.flag("after_shipment");
+    Some(ReturnedUnits { hold: hold?, quantity: quantity?, units, write_off, after_shipment })
 }
 
 pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpError {
@@ -73,7 +81,8 @@ pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpEr
         }
         ReplaceObstacle::Waiting => "is waiting and has no units. Release it, and wait again",
         ReplaceObstacle::InCart => {
-            "is a cart, a bundle or a line. Release or return it, and place a new one"
+            "is a cart, a bundle or a line. Release or return it, and place a new one. From schema \
+             version 7 on, `returns` takes a sold cart or line that is no bundle and no part"
         }
         ReplaceObstacle::OtherItem => {
             "is for another item. Place the new hold first, then release or return the old one"

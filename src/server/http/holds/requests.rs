@@ -65,6 +65,8 @@ placement! {
         replaces: Option<String>,
         /// Sold units of this item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
+        /// True sells the successor of `returns` in the same step. Needs schema version 7.
+        confirm: Option<bool>,
         /// Further holds, placed all or none. Needs `buyer` and schema version 5. The parts of
         /// bundles are added by the server, and count towards the 32.
         #[schema(max_items = 32)]
@@ -94,6 +96,10 @@ struct ReturnedRequest {
     /// The named units; required for a part of a hold whose units have names.
     #[schema(min_items = 1, max_items = 64)]
     units: Option<Vec<String>>,
+    /// False keeps the units off sale, so the successor needs others. Needs schema version 7.
+    restock: Option<bool>,
+    /// True takes back shipped units instead of unshipped ones. Needs schema version 7.
+    after_shipment: Option<bool>,
 }
 
 fn named_units() -> RefOr<Schema> {
@@ -137,6 +143,8 @@ pub(crate) struct ReturnRequest {
     restock: Option<bool>,
     /// True returns a whole cart: all unshipped units of it and of its lines.
     lines: Option<bool>,
+    /// True takes back shipped units instead, by default all. Needs schema version 7.
+    after_shipment: Option<bool>,
 }
 
 /// Records that sold units have left (`POST /v1/holds/{id}/ship`).
@@ -147,6 +155,8 @@ pub(crate) struct ShipRequest {
     /// The hold's units that have shipped so far; by default all that are sold. It never falls.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     shipped: Option<u64>,
+    /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
+    lines: Option<bool>,
 }
 
 /// Up to 1,000 independent operations (`POST /v1/holds:batch`).
@@ -202,6 +212,8 @@ enum OperationRequest {
         replaces: Option<String>,
         /// Sold units of this item, which are returned in the same step.
         returns: Option<ReturnedRequest>,
+        /// True sells the successor of `returns` in the same step. Needs schema version 7.
+        confirm: Option<bool>,
         /// Further holds, placed all or none. Needs `buyer`.
         #[schema(max_items = 32)]
         lines: Option<Vec<LineRequest>>,
@@ -255,6 +267,8 @@ enum OperationRequest {
         restock: Option<bool>,
         /// True returns a whole cart: all unshipped units of it and of its lines.
         lines: Option<bool>,
+        /// True takes back shipped units instead, by default all. Needs schema version 7.
+        after_shipment: Option<bool>,
     },
     /// Voids a placing key permanently.
     Void {
@@ -273,5 +287,7 @@ enum OperationRequest {
         hold: String,
         /// The hold's units that have shipped so far; by default all that are sold.
         shipped: Option<u64>,
+        /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
+        lines: Option<bool>,
     },
 }

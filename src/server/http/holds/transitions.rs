@@ -2,19 +2,83 @@
 //!
 //! The answers to logged entries never change, so the ledger's misleading ones are corrected here.
 
-use super::HoldAction;
 use super::shortage;
+use super::{HoldAction, HoldResult};
 use crate::server::http::problem::{HttpError, Origin, holds, map_answer};
+use crate::server::http::request::fields::Fields;
 use crate::server::http::state::HttpState;
-use crate::server::ledger::{Answer, Command, Extend, HoldView, Refusal};
+use crate::server::ledger::{
+    Answer, Command, Confirm, Extend, HoldId, HoldView, Refusal, Return, SchemaVersion,
+};
 use crate::server::runtime::Instant;
-use crate::server::service::{StockRequest, may_be_sold};
-use crate::server::shard::{Outcome, Reply};
+use crate::server::service::{ShipReach, StockRequest};
+use crate::server::shard::{Consistency, Outcome, Reply};
 
-/// Returns a copy of the command if [`conclude`] needs it.
-pub(crate) fn subject_of(command: &Command) -> Option<Box<Command>> {
-    let is_needed = command.reacquisition().is_some() || matches!(command, Command::Extend(_));
-    is_needed.then(|| Box::new(command.clone()))
+/// The part of an operation that is needed after the ledger's reply.
+#[derive(Debug)]
+pub(crate) enum Subject {
+    Extend(Extend),
+    Reacquire(Confirm),
+    Return(Return),
+    Ship(ShipReach),
+}
+
+impl Subject {
+    /// Returns the subject of a command, and reads the fields that are not for the ledger.
+    pub(crate) fn read(command: &Command, fields: &mut Fields<'_>) -> Option<Box<Subject>> {
+        Some(Box::new(if let Command::Extend(extend) = command {
+            Subject::Extend(extend.clone())
+        } else if let Command::Return(returned) = command {
+            Subject::Return(returned.clone())
+        } else if let Command::Ship(ship) = command {
+            Subject::Ship(match (fields.flag("lines"), ship.shipped) {
+                (false, _) => ShipReach::Own,
+                (true, Some(_)) => ShipReach::Parts,
+                (true, None) => ShipReach::Whole,
+            })
+        } else {
+            Subject::Reacquire(command.reacquisition()?.clone())
+        }))
+    }
+
+    /// Returns whether the operation needs [`Subject::complete`].
+    pub(crate) fn continues_after(&self, reply: &Reply) -> bool {
+        matches!(self, Subject::Ship(ShipReach::Parts | ShipReach::Whole))
+            || refusing_cart(reply).is_some()
+    }
+
+    /// Ships a hold's lines, or returns an orphan, and replaces the reply by the final one.
+    pub(crate) async fn complete(
+        &self,
+        state: &HttpState,
+        reply: &mut Reply,
+        deadline: Instant,
+    ) -> Result<(), HttpError> {
+        if let Subject::Ship(reach) = self {
+            state.gateway.ship_lines(reply, *reach, deadline).await;
+        } else if let (Subject::Return(returned), Some(cart)) = (self, refusing_cart(reply))
+            && state.gateway.is_orphan(returned, cart, deadline).await?
+        {
+            let feature = "the return of a part whose bundle is gone";
+            state.require_schema(feature, SchemaVersion::SEVENTH, deadline).await?;
+            let orphan = Command::Return(Return { is_orphan: true, ..returned.clone() });
+            *reply = state.gateway.forward(orphan.into(), Consistency::Leader, deadline).await;
+        }
+        Ok(())
+    }
+
+    /// Returns [`HoldResult::leaves_lines`].
+    pub(crate) fn leaves_lines(&self, done: &HoldResult) -> bool {
+        matches!((self, &done.hold), (Subject::Ship(reach), Some(it)) if reach.leaves_lines_of(it))
+    }
+}
+
+/// Returns the cart of a part whose own return the reply refuses.
+fn refusing_cart(reply: &Reply) -> Option<HoldId> {
+    let Outcome::Answered(Answer::Refused(Refusal::PartOfBundle { cart })) = reply.outcome else {
+        return None;
+    };
+    Some(cart)
 }
 
 /// The answer to an operation on a hold.
@@ -29,17 +93,17 @@ pub(crate) struct Conclusion {
 pub(crate) async fn conclude(
     state: &HttpState,
     action: HoldAction,
-    subject: Option<&Command>,
+    subject: Option<&Subject>,
     mut reply: Reply,
     deadline: Instant,
 ) -> Result<Conclusion, HttpError> {
     let (origin, mut lines) = (Origin::of(&reply), None);
     if let Outcome::Answered(answer) = &mut reply.outcome {
         if let Answer::Refused(Refusal::HoldReleased { hold }) = answer
-            && hold.is_returned_cart()
+            && (hold.is_returned_cart() || hold.is_exchanged())
         {
             lines = Box::pin(state.gateway.settle_lines(hold, deadline)).await;
-            if may_be_sold(lines.as_deref()) {
+            if hold.may_be_sold(lines.as_deref()) {
                 let hold = hold.clone();
                 *answer = match action == HoldAction::Confirm {
                     true => Answer::Hold { hold, replayed: true },
@@ -52,14 +116,14 @@ pub(crate) async fn conclude(
             return Err(holds::not_sold_yet((**hold).clone()).with_origin(origin));
         } else if let Answer::Refused(Refusal::Invalid { field, rule }) = answer
             && field == "key"
-            && let Some(Command::Extend(extend)) = subject
+            && let Some(Subject::Extend(extend)) = subject
             && let Some(exact) = extension_rule(state, extend, origin)
         {
             *rule = exact;
         }
     }
     let mut result = map_answer(reply);
-    if let (Some(Command::Confirm(confirm)), Err(failure)) = (subject, &mut result)
+    if let (Some(Subject::Reacquire(confirm)), Err(failure)) = (subject, &mut result)
         && shortage::needs_review(state, StockRequest::Reacquire(confirm), failure)
     {
         let deadline = shortage::review_deadline(deadline);

@@ -58,6 +58,11 @@ pub(crate) struct ItemRequest {
              added while no unit is held or sold. Needs schema version 6."]
     #[schema(nullable = false, max_items = 32)]
     includes: Option<Vec<IncludedItem>>,
+    #[doc = "How long the item's sales are remembered and can be returned, in ms, if that is \
+             longer than the cluster's retention. Without it the item keeps its value; 0 removes \
+             that. Needs schema version 7."]
+    #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
+    sold_retention_ms: Option<u64>,
 }
 
 /// An item.
@@ -113,6 +118,10 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_items = 32)]
     includes: Option<Vec<IncludedItem>>,
+    /// The least time for which the item's sales are remembered, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    sold_retention_ms: Option<u64>,
     /// After a change of a tracked item: the units that have shipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -143,7 +152,7 @@ impl From<ItemView> for ItemBody {
             (false, Mode::Closed) => (ItemState::Closed, None),
         };
         let definition = view.definition;
-        let ItemSettings { draw, waiting, includes } = definition.settings;
+        let ItemSettings { draw, waiting, includes, sold_retention_ms } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
                 (name, RegionSpec { quota, floor, buckets })
@@ -176,6 +185,7 @@ impl From<ItemView> for ItemBody {
             draw: draw.map(|draw| DrawSource { source: draw.source }),
             waiting: waiting.map(WaitingList::from),
             includes: includes.map(|parts| parts.into_iter().map(IncludedItem::from).collect()),
+            sold_retention_ms,
             metadata: definition.metadata,
             layout: Layout { home_shard: view.home.0, buckets: buckets.collect() },
             created_at: time(view.created_at),

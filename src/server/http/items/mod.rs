@@ -82,6 +82,10 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         let since = SchemaVersion::BUYER_REQUIRED;
         state.require_schema("`buyer_required`", since, call.deadline()?).await?;
     }
+    if definition.settings.sold_retention_ms.is_some() {
+        let since = SchemaVersion::SEVENTH;
+        state.require_schema("`sold_retention_ms`", since, call.deadline()?).await?;
+    }
     state.require_storable(&[&name.item], call.deadline()?).await?;
     if definition.settings.draw.is_some() {
         Box::pin(draw::check_addition(state, call, &name)).await?;

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use super::{bundles, draw};
 use crate::server::http::request::fields::Fields;
+use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
 use crate::server::ledger::{ItemSettings, WaitingRules};
 
 pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
@@ -12,6 +13,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
         draw: fields.object("draw", draw::read_rules),
         waiting: fields.object("waiting", read_waiting),
         includes: bundles::read(fields),
+        sold_retention_ms: fields.integer("sold_retention_ms", 0, SOLD_RETENTION_MS_MAX),
     }
 }
 

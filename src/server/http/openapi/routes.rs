@@ -192,10 +192,14 @@ pub(crate) fn list_holds() -> RouteDoc {
     let states = one_of(&["waiting", "held", "sold", "released", "expired", "returned"]);
     let buyer = "Filters by buyer. Without `item`, lists the buyer's holds of all items: follow \
                  `next_cursor` until it is absent, also after an empty page.";
-    RouteDoc::read("holds", "Lists an item's holds, or a buyer's")
-        .with(query("item", unicode_name(), "The item. Required without `buyer`, and with `unit`."))
+    let unshipped = "Lists only the sales with units to send, of `item` or of all items. Follow \
+                     `next_cursor` until it is absent, also after an empty page.";
+    let item = "The item. Required without `buyer` or `unshipped`, and with `unit`.";
+    RouteDoc::read("holds", "Lists an item's holds, a buyer's, or the unshipped sales")
+        .with(query("item", unicode_name(), item))
         .with(query("buyer", unicode_name(), buyer))
         .with(query("state", states, "Filters by state."))
+        .with(query("unshipped", one_of(&["true", "false"]), unshipped))
         .with(query("unit", unicode_name(), "Finds the hold that has this named unit now."))
         .paged()
         .returns::<HoldPage>(200, "A page.")

@@ -25,7 +25,8 @@ pub(crate) const PART_OF_CART: ProblemType = ProblemType {
     retry_same_key: false,
     explanation: "A line is extended, confirmed and released with its cart. Send the call to the \
                   hold that `cart` names. Only a return or a shipment acts on a line, and a part \
-                  of a bundle is returned only with its bundle. Nothing was changed.",
+                  of a bundle is returned only with its bundle, while that is remembered. Nothing \
+                  was changed.",
 };
 
 pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
@@ -34,16 +35,15 @@ pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
     title: "The units have shipped.",
     retryable: false,
     retry_same_key: false,
-    explanation: "Only unshipped units can be returned or passed on, because shipping is final. \
-                  When a parcel of counted units comes back fit for sale, add them with a `delta`. \
-                  Nothing was changed.",
+    explanation: "A plain return or exchange takes only unshipped units. When a parcel has come \
+                  back, send the call with `\"after_shipment\": true`. Nothing was changed.",
 };
 
 pub(super) fn shipped(hold: HoldView) -> HttpError {
-    let (sold, shipped) = (hold.sold, hold.shipped());
+    let (sold, shipped) = (hold.sold, hold.sold.saturating_sub(hold.unshipped()));
     let detail = format!(
-        "Units sold: {sold}, shipped: {shipped}. Only unshipped units can be returned. When a \
-         parcel of counted units comes back fit for sale, add them with a `delta`."
+        "Units sold: {sold}, shipped: {shipped}. A plain return takes only unshipped units. When a \
+         parcel has come back, return its units with `\"after_shipment\": true`."
     );
     ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into()
 }

@@ -83,6 +83,9 @@ fn failure_of(refused: Refusal) -> HttpError {
         }
         Refusal::HoldExpired { hold } => hold_problem(K::HoldExpired, hold),
         Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
+        Refusal::HoldReleased { hold } if hold.is_exchanged() => {
+            hold_problem(K::HoldConfirmed, hold)
+        }
         Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
         Refusal::NotSold { hold } => hold_problem(K::HoldNotSold, hold),
         Refusal::ExtendBudgetSpent { extends_used, latest } => budget_spent(extends_used, latest),
@@ -245,6 +248,11 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
         HoldState::Sold => {
             "The hold is sold. To bring its units back to stock, POST to …/return.".to_owned()
         }
+        HoldState::Returned if hold.is_exchanged() => {
+            "The hold was sold, and units of it were exchanged: keep the payment. `replaced_by` \
+             names the hold to ship or return instead."
+                .to_owned()
+        }
         HoldState::Returned if kind == K::HoldConfirmed => {
             "The cart is sold. Its own units were returned, but not all its lines: read the cart \
              to see them. `\"lines\": true` returns their unshipped units."
@@ -266,6 +274,7 @@ pub(crate) fn require_held(hold: Box<HoldView>) -> Result<Box<HoldView>, HttpErr
     let kind = match hold.state {
         HoldState::Held | HoldState::Waiting => return Ok(hold),
         HoldState::Sold => K::HoldConfirmed,
+        HoldState::Returned if hold.is_exchanged() => K::HoldConfirmed,
         HoldState::Expired => K::HoldExpired,
         HoldState::Released | HoldState::Returned => K::HoldReleased,
     };

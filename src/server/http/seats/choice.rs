@@ -8,7 +8,6 @@ use crate::server::http::request::json::Json;
 use crate::server::http::request::names::NameRule;
 use crate::server::ledger::seats::plan::NAME_BYTES_MAX;
 use crate::server::ledger::seats::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
-use crate::server::ledger::{Command, Confirm, FinishUnits, Return, ReturnOptions, ReturnWith};
 
 const NEEDS_QUOTES: &str = "must be a string: write the number in quotes";
 
@@ -29,29 +28,6 @@ pub(crate) fn read(fields: &mut Fields<'_>, quantity: &mut Option<u64>) -> Optio
         fields.reject("units", BrokenRule::Predicate(rule.into()));
     }
     Some(UnitChoice::Best(Box::new(filter)))
-}
-
-/// Returns the command for a confirm, which may name `units`.
-pub(crate) fn confirm(mut confirm: Confirm, fields: &mut Fields<'_>) -> Command {
-    match units(fields, &mut confirm.quantity) {
-        Some(ids) => Command::FinishUnits(FinishUnits::Confirm(confirm, ids)),
-        None => Command::Confirm(confirm),
-    }
-}
-
-/// Returns the command for a return, which may name `units`.
-pub(crate) fn give_back(
-    mut returned: Return,
-    options: ReturnOptions,
-    fields: &mut Fields<'_>,
-) -> Command {
-    match units(fields, &mut returned.quantity) {
-        units if options != ReturnOptions::default() => {
-            Command::ReturnWith(ReturnWith { returned, units, options })
-        }
-        Some(ids) => Command::FinishUnits(FinishUnits::Return(returned, ids)),
-        None => Command::Return(returned),
-    }
 }
 
 /// Reads `units`, which supply a missing `quantity`.

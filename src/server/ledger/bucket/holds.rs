@@ -27,7 +27,9 @@ pub(in crate::server::ledger) struct BucketHolds {
     pub(in crate::server::ledger) sales: SmallMap<u64, u64>,
     /// The records in `sales` that have unshipped units.
     pub(in crate::server::ledger) unshipped: SmallMap<u64, u64>,
-    /// The units that the records have shipped.
+    /// The records that are kept for a retry, by hour of placement and end of that time.
+    pub(in crate::server::ledger) kept_until: SmallMap<(u64, u64), u64>,
+    /// The units that the records have shipped, and that have not come back.
     pub(in crate::server::ledger) shipped: u64,
     /// The slots at which forgetting resumes, for receipts and for sales. Only an optimisation.
     pub(in crate::server::ledger) forget_slot: [u16; 2],
@@ -45,6 +47,7 @@ impl Empty for BucketHolds {
         generations: SmallMap::new(),
         sales: SmallMap::new(),
         unshipped: SmallMap::new(),
+        kept_until: SmallMap::new(),
         shipped: 0,
         forget_slot: [0; 2],
         forget_at: None,

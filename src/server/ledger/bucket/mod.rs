@@ -351,6 +351,7 @@ impl Bucket {
         let mark = HoldMark::of(&record);
         let (keys, cart) = (OperationKeys::of(&record), CartShare::of(&record));
         record.parts = parts.map_or(record.parts, OwnedParts::borrowed);
+        record.make_room();
         change(&mut record);
         record.note = note.or(record.note);
         if let Some(events) = &mut context.events {
@@ -422,10 +423,16 @@ impl Bucket {
     }
 
     /// Forgets a sold hold's receipts and keeps its sale.
-    pub(super) fn compact(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
+    pub(super) fn compact(
+        &mut self,
+        slot: u16,
+        sequence: u64,
+        keeps_returns: bool,
+        context: &mut LedgerContext,
+    ) {
         let Some(record) = self.record(slot, sequence) else { return };
         let hour = record.placed_at / HOUR_MS;
-        self.update(slot, sequence, None, context, |record| record.compact());
+        self.update(slot, sequence, None, context, |record| record.compact(keeps_returns));
         self.leave_generation(false, hour);
         let records = self.holds.sales.or_default(hour);
         *records = records.saturating_add(1);

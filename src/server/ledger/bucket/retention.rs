@@ -5,13 +5,17 @@
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
+
 use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use super::{Bucket, HOUR_MS};
 use crate::server::ledger::compact::SmallMap;
 use crate::server::ledger::context::{LedgerContext, reschedule};
+use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::page::{PageId, PageKind};
 use crate::server::ledger::record::RecordStatus;
+use crate::server::ledger::record::parts::{PartTag, RecordPart};
 use crate::server::ledger::{BucketRef, Ledger, UnixMs};
 use crate::server::planted::{Fault, planted};
 
@@ -26,6 +30,17 @@ struct Retention {
     erase_after: u64,
     /// Whether a returned cart is kept like a sale, because its lines may be sold.
     keeps_carts: bool,
+    /// Whether every returned hold is kept like a sale, and each sale keeps its returns' keys.
+    keeps_returns: bool,
+}
+
+/// The record part of a sale that shipped or came back near the end of its retention. Its hour of
+/// placement is kept until this ledger time, so that a retry of the call still finds it.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(in crate::server::ledger) struct KeptUntil(pub(in crate::server::ledger) u64);
+
+impl RecordPart for KeptUntil {
+    const TAG: PartTag = PartTag::KeptUntil;
 }
 
 impl Retention {
@@ -83,12 +98,22 @@ impl Ledger {
             let retention = self.retention_of((key.home, key.item), sold_ms);
             let bucket = self.buckets.get(key).filter(|_| !retention.retired)?;
             let is_over = |(hour, _): &(&u64, &u64)| {
-                retention.over(**hour, true) <= now.0 && !bucket.keeps(**hour, true, &self.context)
+                bucket.end_of(**hour, true, retention, &self.context).is_some_and(|at| at <= now.0)
             };
             let hours = bucket.holds.sales.iter().take_while(is_over);
             Some(hours.map(|(_, sales)| *sales).fold(0, u64::saturating_add))
         };
         self.context.forget.iter().filter_map(of_bucket).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the part that a sale needs to outlive a change by one retention of receipts.
+    pub(in crate::server::ledger) fn kept_for_retry(
+        &self,
+        hold: &HoldRef<'_>,
+    ) -> Option<KeptUntil> {
+        let until = self.now().0.saturating_add(self.context.settings.receipt_retention_ms);
+        let end = self.retention(hold.location.item).over(hold.record.placed_at / HOUR_MS, true);
+        (self.has_v7_rules() && end < until).then_some(KeptUntil(until))
     }
 
     fn retention(&self, item: ItemKey) -> Retention {
@@ -102,7 +127,8 @@ impl Ledger {
             record.map_or((0, true, 0), |it| (it.lifetime_ms_ever, it.retired, it.erase_after.0));
         // Only its hold says that a named unit is sold, so such a sale is never forgotten.
         let keeps_sales = self.hall(item).is_some() && !planted(Fault::SoldSeatsForgotten);
-        let sold_ms = if keeps_sales { u64::MAX } else { sold_ms };
+        let own_ms = record.and_then(|it| it.definition.terms.settings.sold_retention_ms);
+        let sold_ms = if keeps_sales { u64::MAX } else { sold_ms.max(own_ms.unwrap_or(0)) };
         let longer = settings.receipt_retention_ms.max(sold_ms);
         let kept_ms =
             if planted(Fault::ReceiptsForgotten) { 0 } else { settings.receipt_retention_ms };
@@ -112,6 +138,7 @@ impl Ledger {
             retired,
             erase_after,
             keeps_carts: self.has_v6_rules(),
+            keeps_returns: self.has_v7_rules(),
         }
     }
 
@@ -147,8 +174,7 @@ impl Ledger {
     fn time_to_forget(&self, key: BucketRef) -> Option<u64> {
         let (retention, bucket) = (self.retention((key.home, key.item)), self.buckets.get(&key)?);
         let first = |generations: &SmallMap<u64, u64>, compacted| {
-            let hour = *generations.first_key()?;
-            (!bucket.keeps(hour, compacted, &self.context)).then(|| retention.over(hour, compacted))
+            bucket.end_of(*generations.first_key()?, compacted, retention, &self.context)
         };
         let receipts = first(&bucket.holds.generations, false);
         let sales = first(&bucket.holds.sales, true);
@@ -200,9 +226,20 @@ impl Bucket {
         self.holds.generations.is_empty() && self.holds.sales.is_empty()
     }
 
-    /// Returns whether a generation must be kept beyond its retention.
-    fn keeps(&self, hour: u64, compacted: bool, context: &LedgerContext) -> bool {
-        context.carts.keeps(self.key, hour) || (compacted && self.keeps_sales_of(hour))
+    /// Returns the moment from which a generation is forgotten, unless it must be kept.
+    fn end_of(
+        &self,
+        hour: u64,
+        compacted: bool,
+        retention: Retention,
+        context: &LedgerContext,
+    ) -> Option<u64> {
+        if context.carts.keeps(self.key, hour) || (compacted && self.keeps_sales_of(hour)) {
+            return None;
+        }
+        let latest = self.holds.kept_until.range((hour, 0)..=(hour, u64::MAX)).next_back();
+        let kept_until = latest.filter(|_| compacted).map_or(0, |((_, until), _)| *until);
+        Some(retention.over(hour, compacted).max(kept_until))
     }
 
     /// Forgets up to `budget` records of generations that are over; returns how many.
@@ -220,7 +257,7 @@ impl Bucket {
                     if compacted { &self.holds.sales } else { &self.holds.generations };
                 let Some(hour) = generations.first_key().copied() else { break };
                 let is_kept =
-                    retention.over(hour, compacted) > now || self.keeps(hour, compacted, context);
+                    self.end_of(hour, compacted, retention, context).is_none_or(|at| at > now);
                 if !retention.retired && is_kept {
                     break;
                 }
@@ -270,11 +307,12 @@ impl Bucket {
         if status.is_live() {
             self.sweep(slot, sequence, context);
         }
-        let has_sold_lines = status == RecordStatus::Returned
-            && retention.keeps_carts
-            && self.record(slot, sequence).is_some_and(|record| record.may_have_sold_lines());
-        if (status == RecordStatus::Sold || has_sold_lines) && !compacted && !retention.retired {
-            self.compact(slot, sequence, context);
+        let has_sold_lines =
+            || self.record(slot, sequence).is_some_and(|record| record.may_have_sold_lines());
+        let is_kept_return = status == RecordStatus::Returned
+            && (retention.keeps_returns || (retention.keeps_carts && has_sold_lines()));
+        if (status == RecordStatus::Sold || is_kept_return) && !compacted && !retention.retired {
+            self.compact(slot, sequence, retention.keeps_returns, context);
         } else {
             self.forget(slot, sequence, context);
         }

@@ -36,8 +36,17 @@ impl Slots {
         &mut self.used[at].1
     }
 
+    /// Returns the sequence that a slot's next record gets.
+    pub(in crate::server::ledger) fn next_sequence(&self, number: u16) -> u64 {
+        self.get(number).map_or_else(|| self.floor(number), |slot| slot.next)
+    }
+
+    fn floor(&self, number: u16) -> u64 {
+        self.floors.get(&number).copied().unwrap_or(1)
+    }
+
     fn insert(&mut self, at: usize, number: u16) -> usize {
-        let next = self.floors.get(&number).copied().unwrap_or(1);
+        let next = self.floor(number);
         self.used.insert(at, (number, Box::new(HoldSlot::starting_at(next))));
         self.greatest = self.greatest.max(number);
         at

@@ -14,6 +14,7 @@ use super::{CartPart, CartRole, LINES_MAX, LineSite};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::item::{ItemKey, StoredItem};
+use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::page::value;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
@@ -23,8 +24,8 @@ use crate::server::planted::{Fault, planted};
 
 /// The most units of one part in one unit of a bundle. A record stores that number in five bytes.
 pub(crate) const PART_UNITS_MAX: u64 = 1_000_000;
-/// The most bytes of record parts at a placement. The rest of the 1,000 is for those that a
-/// shipment and a return add.
+/// The most bytes of record parts at a placement. The rest of the 1,100 is for those that
+/// shipments, returns and exchanges add.
 const PLACED_PARTS_BYTES_MAX: usize = 920;
 
 /// An item that a bundle includes.
@@ -111,13 +112,18 @@ pub(crate) struct BundleFacts {
     pub(super) expansion: Option<Expansion>,
     pub(super) line: Option<BundleLine>,
     pub(super) returns: Option<ReturnDebt>,
+    /// The hold's returns after shipment.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) came_back: ReturnTotals,
 }
 
 impl BundleFacts {
     pub(in crate::server::ledger) fn of(record: &HoldRecord<'_>) -> Option<Box<BundleFacts>> {
         let parts = record.parts;
-        let facts = BundleFacts { expansion: parts.get(), line: parts.get(), returns: parts.get() };
-        (facts != BundleFacts::default()).then(|| Box::new(facts))
+        let (expansion, line, returns) = (parts.get(), parts.get(), parts.get());
+        let facts = BundleFacts { expansion, line, returns, ..BundleFacts::default() };
+        (facts != BundleFacts::default())
+            .then(|| Box::new(BundleFacts { came_back: record.came_back_totals(), ..facts }))
     }
 
     /// Returns whether the hold is a line that was added for a bundle.
@@ -166,6 +172,11 @@ impl HoldRecord<'_> {
     pub(super) fn has_requested_lines(&self) -> bool {
         let added = self.parts.get::<Expansion>().map_or(0, |added| added.lines.len());
         self.parts.get::<CartPart>().is_some_and(|cart| cart.terms.sites.len() > added)
+    }
+
+    /// Returns whether the record is a hold on a bundle, or on a part of one.
+    pub(in crate::server::ledger) fn is_bundled(&self) -> bool {
+        self.has_bundle_parts() || self.parts.has::<BundleLine>()
     }
 
     /// Returns whether the record is a hold on a bundle, as its item was when it was placed.

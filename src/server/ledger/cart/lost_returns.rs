@@ -1,11 +1,11 @@
 //! Brings bundles and their parts into agreement after `holdfast recover`, in which either may
 //! have lost a return that the other has.
 
+use super::RecordAddress;
 use super::bundle::{BundleLine, PartSite};
 use super::returns::{ReturnDebt, ReturnTotals};
-use super::{LineRef, RecordAddress};
 use crate::server::ledger::record::HoldRecord;
-use crate::server::ledger::{Command, HoldView, Ledger, Return, ReturnOptions, ReturnWith};
+use crate::server::ledger::{Command, HoldView, Ledger, Return, ReturnOptions, Ship};
 
 /// A return that a bundle's shard has lost, and that a part proves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,33 +41,51 @@ fn find(ledgers: &[Ledger], is_wanted: fn(&HoldRecord<'_>) -> bool) -> Vec<(usiz
 
 fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Option<LostReturn> {
     let hold = ledgers[shard].view_at(at)?;
-    let known = hold.bundle()?.returns.unwrap_or_default().owed.own;
-    let seen = hold.bundle_parts().into_iter().filter_map(|part| seen_by(ledgers, &hold, part));
-    let proven = seen.fold(known, |most, seen| most.with(seen, u64::max));
-    let lost = Some(proven.with(known, u64::saturating_sub)).filter(|lost| lost.units() > 0)?;
-    for (units, write_off) in [(lost.written_off, true), (lost.restocked, false)] {
-        if units > 0 {
-            let key = format!("holdfast recover {} {write_off}", proven.units());
-            let tenant = hold.name.tenant.clone();
-            let returned = Return { hold: hold.id, tenant, key, quantity: Some(units) };
-            let options = ReturnOptions { write_off, lines: false };
-            let command = Command::ReturnWith(ReturnWith { returned, units: None, options });
-            ledgers[shard].decide_now(command);
+    let (facts, tenant, mut lost_units) = (hold.bundle()?, &hold.name.tenant, 0_u64);
+    let unshipped = facts.returns.unwrap_or_default().owed.own;
+    for (known, after_shipment) in [(unshipped, false), (facts.came_back, true)] {
+        let parts = hold.bundle_parts().into_iter();
+        let seen = parts.filter_map(|part| seen_by(ledgers, &hold, part, after_shipment));
+        let proven = seen.fold(known, |most, seen| most.with(seen, u64::max));
+        if after_shipment && proven.units() > hold.shipped() {
+            // Named units ship together.
+            let shipped = hold.facts.as_ref()?.units.is_none().then_some(proven.units());
+            let ship = Ship { hold: hold.id, tenant: tenant.clone(), shipped };
+            ledgers[shard].decide_now(Command::Ship(ship));
+        }
+        for (units, write_off) in proven.with(known, u64::saturating_sub).by_write_off() {
+            lost_units = lost_units.saturating_add(units);
+            ledgers[shard].decide_now(Command::Return(Return {
+                hold: hold.id,
+                tenant: tenant.clone(),
+                key: format!("holdfast recover {} {write_off} {after_shipment}", proven.units()),
+                quantity: Some(units),
+                options: ReturnOptions { write_off, lines: false, after_shipment },
+                ..Return::default()
+            }));
         }
     }
-    let after = *ledgers[shard].view_at(at).filter(|after| after.sold > 0)?;
-    Some(LostReturn { units: lost.units(), is_repeated: after.sold < hold.sold, hold: after })
+    let after = *ledgers[shard].view_at(at).filter(|after| lost_units > 0 && after.sold > 0)?;
+    Some(LostReturn { units: lost_units, is_repeated: after.sold < hold.sold, hold: after })
 }
 
-/// Returns the totals, in units of the bundle, that one of its parts has received.
-fn seen_by(ledgers: &[Ledger], bundle: &HoldView, part: PartSite) -> Option<ReturnTotals> {
-    let line = line_view(ledgers, &bundle.line_of(part))?;
-    let Some(BundleLine::Part(seen)) = line.bundle()?.line else { return None };
+/// Returns one pair of totals, in units of the bundle, that one of its parts has received.
+fn seen_by(
+    ledgers: &[Ledger],
+    bundle: &HoldView,
+    part: PartSite,
+    after_shipment: bool,
+) -> Option<ReturnTotals> {
+    let ledger = ledgers.get(usize::from(part.site.shard.0))?;
+    let record = ledger.line_hold(&bundle.line_of(part))?.record;
+    let Some(BundleLine::Part(unshipped)) = record.parts.get() else { return None };
+    let seen = match after_shipment {
+        // Only an orphan has receipts. Its parcel proves nothing about the other parts.
+        true if record.operations.len() > 0 => return None,
+        true => record.came_back_totals(),
+        false => unshipped,
+    };
     Some(seen.scaled(part.each, |units, each| units.checked_div(each).unwrap_or(0)))
-}
-
-fn line_view(ledgers: &[Ledger], line: &LineRef) -> Option<Box<HoldView>> {
-    ledgers.get(usize::from(line.site.shard.0))?.line_view(line)
 }
 
 fn deliver(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Option<()> {

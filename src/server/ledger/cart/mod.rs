@@ -149,10 +149,12 @@ impl HoldView {
         self.facts.as_ref().is_some_and(|facts| facts.is_gathering)
     }
 
-    /// Returns whether the hold is a cart whose own units were all returned. Its requested lines
-    /// may still be sold.
+    /// Returns whether the hold is a cart whose own units were all returned. Its requested lines,
+    /// or parts that had shipped, may still be sold.
     pub(crate) fn is_returned_cart(&self) -> bool {
-        self.state == HoldState::Returned && self.requested_lines() > 0
+        let has_kept = || self.bundle().is_some_and(|facts| !facts.stayed_sold().is_empty());
+        self.state == HoldState::Returned
+            && (self.requested_lines() > 0 || (self.cart().is_some() && has_kept()))
     }
 
     /// Returns a cart's lines, in the order of the request.

@@ -58,8 +58,7 @@ fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Ve
     Some(if lines.iter().any(|line| is_sold(line)) {
         let gathered =
             Command::Gathered(Gathered { cart: hold, tenant: tenant.clone(), has_all: true });
-        let confirm =
-            Confirm { hold, tenant, key, quantity: None, reacquire: false, reference: note };
+        let confirm = Confirm { hold, tenant, key, reference: note, ..Confirm::default() };
         vec![gathered, Command::Confirm(confirm)]
     } else {
         vec![Command::Release(Release { hold, tenant, key, reason: note })]

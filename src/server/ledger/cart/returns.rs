@@ -10,17 +10,19 @@
 //! The hold's leader repeats steps 2 and 3, and keeps the hold until then. A line always
 //! acknowledges, even if it can return nothing. A line that is a bundle passes its returns on in
 //! the same way. Only it knows how many of its units have shipped, and so must keep their parts.
+//!
+//! The units of a bundle that come back after shipment are a second pair of running totals.
 
 use serde::{Deserialize, Serialize};
 
 use super::bundle::{BundleFacts, BundleLine, PartSite};
 use super::{LINES_MAX, LinePart, LineRef, line_key};
-use crate::server::ledger::hold::transitions::{HoldEffect, HoldRef, Transition};
-use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
-use crate::server::ledger::record::{HoldRecord, OperationReceipt, RecordStatus};
+use crate::server::ledger::record::parts::{PartTag, RecordPart};
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::validate::{Checked, refuse};
 use crate::server::ledger::{
-    Answer, Command, HoldId, HoldView, LinesReturned, Refusal, ReturnLine, ReturnOptions, ShardId,
+    Answer, Command, HoldId, HoldState, HoldView, LinesReturned, PartParcels, Refusal, ReturnLine,
+    ReturnOptions, ShardId,
 };
 
 /// Running totals of returned units. Neither ever falls.
@@ -38,6 +40,11 @@ impl ReturnTotals {
 
     pub(crate) fn units(self) -> u64 {
         self.restocked.saturating_add(self.written_off)
+    }
+
+    /// Iterates over the totals above zero, each with whether it is written off.
+    pub(crate) fn by_write_off(self) -> impl Iterator<Item = (u64, bool)> {
+        [(self.written_off, true), (self.restocked, false)].into_iter().filter(|it| it.0 > 0)
     }
 
     /// Combines each total with its counterpart.
@@ -106,54 +113,43 @@ impl HoldRecord<'_> {
         self.has_requested_lines() || has_kept
     }
 
-    /// Adds the debt of a return to `parts`, which are the hold's parts after it if they change.
-    /// `whole` is that of [`OwedReturns`].
-    pub(in crate::server::ledger) fn owe_returns(
+    /// Returns the hold's debt after a return of its own `units`, if lines must hear of it.
+    pub(in crate::server::ledger) fn debt_after(
         &self,
-        parts: Option<OwnedParts>,
-        returned: ReturnTotals,
-        whole: Option<bool>,
-    ) -> Option<OwnedParts> {
+        units: ReturnTotals,
+        options: ReturnOptions,
+    ) -> Option<ReturnDebt> {
         let before = self.parts.get::<ReturnDebt>().unwrap_or_default();
-        let mut owed = before.owed;
-        if self.has_bundle_parts() {
-            owed.own = owed.own.with(returned, u64::saturating_add);
+        let (mut owed, is_bundle) = (before.owed, self.has_bundle_parts());
+        if is_bundle && !options.after_shipment {
+            owed.own = owed.own.with(units, u64::saturating_add);
         }
-        if self.has_requested_lines() {
-            owed.whole = owed.whole.or(whole);
+        if options.lines && self.has_requested_lines() {
+            owed.whole = owed.whole.or(Some(options.write_off));
         }
-        if owed == before.owed {
-            return parts;
-        }
-        let debt = ReturnDebt { owed, is_delivered: false, ..before };
-        Some(parts.as_ref().map_or(self.parts, OwnedParts::borrowed).with(&debt))
+        let is_new = owed != before.owed || (is_bundle && options.after_shipment);
+        is_new.then_some(ReturnDebt { owed, is_delivered: false, ..before })
     }
 
     /// Refuses a return that only the line's bundle or cart can make.
-    pub(super) fn check_own_return(&self, options: ReturnOptions) -> Checked<()> {
+    pub(in crate::server::ledger) fn check_own_return(
+        &self,
+        options: ReturnOptions,
+        is_orphan: bool,
+    ) -> Checked<()> {
         let Some(LinePart { cart, .. }) = self.parts.get() else { return Ok(()) };
         if matches!(self.parts.get(), Some(BundleLine::Part(_))) {
-            return refuse(Refusal::PartOfBundle { cart });
+            return if is_orphan { Ok(()) } else { refuse(Refusal::PartOfBundle { cart }) };
         }
         if options.lines { refuse(Refusal::PartOfCart { cart }) } else { Ok(()) }
     }
-}
 
-impl HoldRef<'_> {
-    /// Plans the return of a whole cart whose own units have all come back or shipped. Returns
-    /// `None` for any other return.
-    pub(in crate::server::ledger) fn return_only_lines(
-        &self,
-        operation: OperationReceipt,
-        options: ReturnOptions,
-    ) -> Option<Transition> {
-        let is_sold = matches!(self.record.status, RecordStatus::Sold | RecordStatus::Returned);
-        if !options.lines || !is_sold || self.record.unshipped() > 0 {
-            return None;
-        }
-        let parts =
-            self.record.owe_returns(None, ReturnTotals::default(), Some(options.write_off))?;
-        Some(Transition { parts: Some(parts), ..self.change(operation, HoldEffect::Nothing) })
+    /// Returns whether these options return a cart whose own units have all come back or shipped.
+    pub(in crate::server::ledger) fn returns_only_lines(&self, options: ReturnOptions) -> bool {
+        options.lines
+            && matches!(self.status, RecordStatus::Sold | RecordStatus::Returned)
+            && self.unshipped() == 0
+            && self.debt_after(ReturnTotals::default(), options).is_some()
     }
 }
 
@@ -172,7 +168,9 @@ impl ReturnLine {
         let Answer::Hold { hold, .. } = answer else {
             return (*answer == Answer::Noted).then_some(LineReceipt::Absent);
         };
-        let has_kept = hold.sold > hold.quantity.saturating_sub(self.totals.units());
+        let returned = self.totals.units().saturating_add(self.parcels.came_back.units());
+        // The successor of an exchange is outside the cart, so the return does not reach it.
+        let has_kept = hold.sold > hold.quantity.saturating_sub(returned) || hold.is_exchanged();
         Some(if has_kept { LineReceipt::StayedSold } else { LineReceipt::Returned })
     }
 }
@@ -185,9 +183,26 @@ pub(crate) struct ReturnDelivery {
     hold: HoldId,
     tenant: String,
     owed: OwedReturns,
+    came_back: u64,
 }
 
 impl HoldView {
+    /// Returns whether the buyer of a returned cart or bundle may still have some of its units.
+    /// `lines` are those that exist, or `None` if a shard did not answer.
+    pub(crate) fn may_be_sold(&self, lines: Option<&[HoldView]>) -> bool {
+        let Some(lines) = lines else { return true };
+        // An unshipped part stays sold only for a write-off that its item cannot make.
+        let is_sold = |line: &HoldView| match line.is_part() {
+            true => line.sold > line.unshipped(),
+            false => line.state == HoldState::Sold || line.is_exchanged(),
+        };
+        // A line's item may forget its sales before the cart's does.
+        let lacks_line = lines.iter().filter(|it| !it.is_part()).count() < self.requested_lines();
+        let debt = self.bundle().and_then(|facts| facts.returns).unwrap_or_default();
+        let is_all_back = debt.owed.whole.is_some() && debt.is_delivered && debt.stayed_sold == 0;
+        self.is_exchanged() || lines.iter().any(is_sold) || (lacks_line && !is_all_back)
+    }
+
     /// Returns the delivery of the hold's returns, unless every line has acknowledged them.
     pub(crate) fn owed_returns(&self) -> Option<ReturnDelivery> {
         self.bundle().filter(|facts| facts.is_returning()).and_then(|_| self.all_returns())
@@ -195,19 +210,26 @@ impl HoldView {
 
     /// Returns the delivery of all returns that the hold has ever passed on.
     pub(super) fn all_returns(&self) -> Option<ReturnDelivery> {
-        let owed = self.bundle()?.returns?.owed;
+        let (owed, came_back) = (self.bundle()?.returns?.owed, self.bundle()?.came_back);
         let mut lines = Vec::new();
         if let Some(is_written_off) = owed.whole {
             let totals = ReturnTotals::of(u64::MAX, is_written_off);
             let mut requested = self.lines();
             requested.truncate(self.requested_lines());
-            lines.extend(requested.into_iter().map(|line| ReturnLine { line, totals }).enumerate());
+            let message = |line| ReturnLine { line, totals, parcels: PartParcels::default() };
+            lines.extend(requested.into_iter().map(message).enumerate());
         }
-        for part in self.bundle_parts().into_iter().filter(|_| owed.own.units() > 0) {
-            let totals = owed.own.scaled(part.each, u64::saturating_mul);
-            lines.push((usize::from(part.line), ReturnLine { line: self.line_of(part), totals }));
+        let shipped = if came_back.units() > 0 { self.shipped() } else { 0 };
+        for part in self.bundle_parts().into_iter().filter(|_| owed.own.units() > 0 || shipped > 0)
+        {
+            let [totals, came_back] =
+                [owed.own, came_back].map(|it| it.scaled(part.each, u64::saturating_mul));
+            let parcels = PartParcels { shipped: shipped.saturating_mul(part.each), came_back };
+            let line = self.line_of(part);
+            lines.push((usize::from(part.line), ReturnLine { line, totals, parcels }));
         }
-        Some(ReturnDelivery { lines, hold: self.id, tenant: self.name.tenant.clone(), owed })
+        let tenant = self.name.tenant.clone();
+        Some(ReturnDelivery { lines, hold: self.id, tenant, owed, came_back: came_back.units() })
     }
 
     /// Identifies the line that holds one of this hold's [`HoldView::bundle_parts`].
@@ -242,7 +264,15 @@ impl ReturnDelivery {
                 LineReceipt::Absent => absent |= bit_of(*line),
             }
         }
-        let (hold, tenant, owed) = (self.hold, self.tenant.clone(), self.owed);
-        Some(Command::LinesReturned(LinesReturned { hold, tenant, owed, stayed_sold, absent }))
+        let ReturnDelivery { hold, owed, came_back, .. } = *self;
+        let tenant = self.tenant.clone();
+        Some(Command::LinesReturned(LinesReturned {
+            hold,
+            tenant,
+            owed,
+            came_back,
+            stayed_sold,
+            absent,
+        }))
     }
 }

@@ -121,11 +121,9 @@ impl Ledger {
             // The hold is older than `includes`, and would be sold without the parts.
             return self.ended(hold);
         }
-        if record.parts.is_empty() {
+        // `returns.rs` has the rules of returns.
+        if record.parts.is_empty() || matches!(arguments, HoldOperation::Return { .. }) {
             return Ok(());
-        }
-        if let HoldOperation::Return { options, .. } = arguments {
-            return record.check_own_return(options);
         }
         if let Some(LinePart { cart, .. }) = record.parts.get() {
             return refuse(Refusal::PartOfCart { cart });
@@ -184,6 +182,13 @@ impl Ledger {
         if let Some(bucket) = self.buckets.get_mut(&at.0) {
             bucket.update_with(at.1, at.2, None, parts, &mut self.context, |_| {});
         }
+    }
+
+    pub(in crate::server::ledger) fn sell_at(&mut self, at: RecordAddress) -> Answer {
+        self.change_at(at, None, |record| {
+            record.status = RecordStatus::Sold;
+            (record.sold, record.confirmed) = (record.quantity, record.quantity);
+        })
     }
 
     pub(in crate::server::ledger) fn release_at(&mut self, at: RecordAddress) -> Answer {

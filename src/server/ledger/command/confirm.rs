@@ -5,9 +5,10 @@ use crate::server::ledger::hold::buyer_limit::check_buyer;
 use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
 use crate::server::ledger::key::hashes::optional_text;
 use crate::server::ledger::record::{HoldOperation, RecordStatus};
+use crate::server::ledger::seats::UnitIds;
 
 /// Turns held units into sold ones.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Confirm {
     /// The hold.
     pub hold: HoldId,
@@ -21,18 +22,24 @@ pub struct Confirm {
     pub reacquire: bool,
     /// The caller's reference, ≤ 128 bytes.
     pub reference: Option<String>,
+    /// The units by name. `quantity` must be their number.
+    pub units: Option<UnitIds>,
 }
 
 impl Command {
     /// Returns the command if it is a confirm that may take stock again and names no units.
     pub(crate) fn reacquisition(&self) -> Option<&Confirm> {
         let Command::Confirm(confirm) = self else { return None };
-        confirm.reacquire.then_some(confirm)
+        (confirm.reacquire && confirm.units.is_none()).then_some(confirm)
     }
 }
 
 impl Handler for Confirm {
     type Plan = Transition;
+
+    fn since(confirm: &Self) -> SchemaVersion {
+        if confirm.units.is_some() { SchemaVersion::FIFTH } else { SchemaVersion::FIRST }
+    }
 
     fn destination(confirm: &Self) -> Destination<'_> {
         Destination::of_hold(&confirm.hold)
@@ -43,7 +50,10 @@ impl Handler for Confirm {
     }
 
     fn check(confirm: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        Self::plan(confirm, None, ledger)
+        let Confirm { hold, tenant, key, quantity, units, .. } = confirm;
+        let plan = |named| Self::plan(confirm, named, ledger);
+        let Some(ids) = units else { return plan(None) };
+        ledger.plan_named(&ledger.hold(hold, tenant)?, key, (ids, *quantity), |it| plan(Some(it)))
     }
 
     fn demand(plan: &Self::Plan) -> Demand {
@@ -57,7 +67,7 @@ impl Handler for Confirm {
 
 impl Confirm {
     /// Checks the command. `named` selects units by their bits in the hold's list.
-    pub(super) fn plan(confirm: &Self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
+    fn plan(confirm: &Self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
         if let Some(quantity) = confirm.quantity {
             validate::quantity("quantity", quantity)?;
         }

@@ -57,8 +57,9 @@ impl Handler for Define {
             DefinePlan::Change(key) => {
                 if let Some(item) = ledger.touch_item(key) {
                     item.revise_copies();
+                    let definition = define.definition_for(item);
+                    ledger.redefine(key, &definition);
                 }
-                ledger.redefine(key, &define.definition);
                 ledger.answer_item(key, false, false)
             }
             DefinePlan::Create(regions) => {
@@ -66,6 +67,17 @@ impl Handler for Define {
                 ledger.answer_item(key, true, false)
             }
         }
+    }
+}
+
+impl Define {
+    /// Returns the new definition of an existing item. A caller that does not know of the item's
+    /// retention must not make it forget its sales.
+    fn definition_for(&self, item: &StoredItem) -> Definition {
+        let mut definition = self.definition.clone();
+        let retention = &mut definition.settings.sold_retention_ms;
+        *retention = retention.or(item.settings().sold_retention_ms);
+        definition
     }
 }
 
@@ -110,7 +122,7 @@ impl Ledger {
         if !define.regions.is_empty() && define.regions != home.plans.to_tree() {
             return infeasible("regions", Obstacle::FixedRegions);
         }
-        if StoredDefinition::new(define.definition.clone()) == record.definition {
+        if StoredDefinition::new(define.definition_for(item)) == record.definition {
             return self.item_unchanged(key);
         }
         self.check_settings(define, found, record.layout.len())?;

@@ -3,7 +3,6 @@
 use super::prelude::*;
 use crate::server::ledger::cart::{LineRef, is_line_key};
 use crate::server::ledger::hold::grant::KeyLocation;
-use crate::server::ledger::record::RecordStatus;
 
 /// Sells or releases a held line. Voids the key of a line that was not placed, because its
 /// placement may still arrive. Answers like [`ReadLine`].
@@ -41,14 +40,7 @@ impl Handler for EndLine {
             return Answer::Noted;
         };
         let at = (location.bucket, location.slot, sequence);
-        let answer = if end.is_sold {
-            ledger.change_at(at, None, |record| {
-                record.status = RecordStatus::Sold;
-                (record.sold, record.confirmed) = (record.quantity, record.quantity);
-            })
-        } else {
-            ledger.release_at(at)
-        };
+        let answer = if end.is_sold { ledger.sell_at(at) } else { ledger.release_at(at) };
         ledger.schedule_forgetting(location.bucket);
         answer
     }

@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 use crate::server::ledger::cart::{OwedReturns, RecordAddress, ReturnDebt};
+use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::parts::OwnedParts;
 
 /// Ends a hold's debt, unless a later return has raised it. Answers with the hold.
@@ -11,6 +12,9 @@ pub struct LinesReturned {
     pub(crate) tenant: String,
     /// The returns that were delivered.
     pub(crate) owed: OwedReturns,
+    /// The hold's shipped units that had come back by then.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) came_back: u64,
     /// One bit for each line that has kept units.
     pub(crate) stayed_sold: u32,
     /// One bit for each line that was not found.
@@ -20,6 +24,10 @@ pub struct LinesReturned {
 impl Handler for LinesReturned {
     type Plan = (RecordAddress, OwnedParts);
 
+    fn since(returned: &Self) -> SchemaVersion {
+        if returned.came_back > 0 { SchemaVersion::SEVENTH } else { SchemaVersion::SIXTH }
+    }
+
     fn destination(returned: &Self) -> Destination<'_> {
         Destination::of_hold(&returned.hold)
     }
@@ -27,7 +35,9 @@ impl Handler for LinesReturned {
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let hold = ledger.hold(&returned.hold, &returned.tenant)?;
         let is_open = |debt: &ReturnDebt| {
-            !debt.is_delivered && (debt.owed == returned.owed || planted(Fault::LateReturnReceipt))
+            let is_all =
+                debt.owed == returned.owed && hold.record.came_back() == returned.came_back;
+            !debt.is_delivered && (is_all || planted(Fault::LateReturnReceipt))
         };
         let Some(debt) = hold.record.parts.get().filter(is_open) else {
             return ledger.already_done(&hold);

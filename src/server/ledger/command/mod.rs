@@ -28,7 +28,6 @@ mod erase_copy;
 #[cfg(test)]
 mod example;
 mod extend;
-mod finish_units;
 mod gathered;
 mod irregular;
 mod lines_ended;
@@ -48,7 +47,6 @@ mod remove_webhook;
 mod retire;
 mod return_line;
 mod return_units;
-mod return_with;
 mod scope;
 mod send_stock;
 mod set_access;
@@ -71,12 +69,11 @@ pub(crate) use self::example::SetLabel;
 pub use self::{
     accept_stock::*, adjust::*, batch::*, configure::*, confirm::*, copy_answered::*, count::*,
     define::*, define_spread::*, delete_at_revision::*, delete_begin::*, draw_value::*,
-    end_line::*, erase_copy::*, extend::*, finish_units::*, gathered::*, irregular::*,
-    lines_ended::*, lower_begin::*, lower_commit::*, open_bucket::*, place::*, read_line::*,
-    record_actions::*, release::*, remove_webhook::*, retire::*, return_units::*, return_with::*,
-    scope::*, send_stock::*, set_access::*, set_layout::*, set_mark::*, set_mode::*, set_roster::*,
-    set_schema::*, set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*,
-    webhook_reached::*,
+    end_line::*, erase_copy::*, extend::*, gathered::*, irregular::*, lines_ended::*,
+    lower_begin::*, lower_commit::*, open_bucket::*, place::*, read_line::*, record_actions::*,
+    release::*, remove_webhook::*, retire::*, return_units::*, scope::*, send_stock::*,
+    set_access::*, set_layout::*, set_mark::*, set_mode::*, set_roster::*, set_schema::*,
+    set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*, webhook_reached::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
 pub use self::{lines_returned::*, return_line::*, set_limits::*, set_link::*};
@@ -261,8 +258,6 @@ commands! {
     5 WebhookReached(WebhookReached),
     /// Adds or changes a section of named units (home shard).
     5 SetSection(SetSection),
-    /// Confirms or returns named units.
-    5 FinishUnits(FinishUnits),
     /// Ends a cart's gathering.
     5 Gathered(Gathered),
     /// Ends a line as its cart has ended.
@@ -279,8 +274,6 @@ commands! {
     6 Ship(Ship),
     /// Reports an item's shelf or sets its allowance (home shard).
     6 Count(Count),
-    /// Returns sold units, with options.
-    6 ReturnWith(ReturnWith),
     /// Returns units of a line with its bundle or its whole cart.
     6 ReturnLine(ReturnLine),
     /// Records that a hold's lines have acknowledged its returns.

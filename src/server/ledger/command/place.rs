@@ -154,8 +154,9 @@ impl Ledger {
     }
 
     fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
-        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _, bundle: _ } =
+        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns, bundle: _, confirm } =
             place.options;
+        require(!confirm || returns.is_some(), "confirm", "needs `returns`")?;
         validate::quantity("quantity", place.quantity)?;
         validate::reference("reference", place.reference)?;
         if place.ttl_ms == Some(0) {
@@ -212,7 +213,7 @@ impl Ledger {
 
     /// Answers a known key with the current state of its hold.
     fn replay<T>(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<T> {
-        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _, bundle: _ } =
+        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _, bundle: _, confirm: _ } =
             place.options;
         let record = &hold.record;
         let status = record.status_at(self.context.now.0);
@@ -243,15 +244,20 @@ impl Ledger {
             plan = self.check_place(place, hashes);
         }
         match plan {
-            Ok(plan) => self.insert_hold(place, hashes, &plan),
+            Ok(plan) => {
+                let insert = |ledger: &mut Ledger| ledger.insert_hold(place, hashes, &plan);
+                match &plan.succession {
+                    Some(succession) => {
+                        self.replace(succession, place.options, hashes.slot, insert)
+                    }
+                    None => insert(self),
+                }
+            }
             Err(answer) => *answer,
         }
     }
 
     fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
-        if let Some(succession) = &plan.succession {
-            self.end_predecessor(succession);
-        }
         let fits_extensions = self.has_v6_rules();
         let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;

@@ -1,8 +1,10 @@
 //! Returns units of a line because its bundle or its whole cart was returned.
 
 use super::prelude::*;
+use super::ship::ShipPlan;
 use crate::server::ledger::cart::{BundleLine, LineRef, RecordAddress, ReturnTotals, is_line_key};
-use crate::server::ledger::hold::transitions::HoldRef;
+use crate::server::ledger::hold::transitions::{HoldEffect, HoldRef};
+use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
 
@@ -12,11 +14,31 @@ use crate::server::ledger::record::parts::OwnedParts;
 pub struct ReturnLine {
     pub(crate) line: LineRef,
     pub(crate) totals: ReturnTotals,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) parcels: PartParcels,
 }
+
+/// A part's share of its bundle's shipments. Empty until a parcel has come back.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartParcels {
+    /// The running total of shipments. The part's own [`Ship`] may be late, or never come.
+    pub(crate) shipped: u64,
+    pub(crate) came_back: ReturnTotals,
+}
+
+/// The returns after shipment, in their order.
+const PARCELS: [ReturnOptions; 2] = [
+    ReturnOptions { write_off: true, lines: false, after_shipment: true },
+    ReturnOptions { write_off: false, lines: false, after_shipment: true },
+];
 
 impl Handler for ReturnLine {
     /// `None` if the line is absent. As for [`EndLine`], only an entry may conclude that.
     type Plan = Option<RecordAddress>;
+
+    fn since(returned: &Self) -> SchemaVersion {
+        if is_default(&returned.parcels) { SchemaVersion::SIXTH } else { SchemaVersion::SEVENTH }
+    }
 
     fn destination(returned: &Self) -> Destination<'_> {
         Destination::Shard(returned.line.site.shard)
@@ -28,7 +50,11 @@ impl Handler for ReturnLine {
         let is_valid = is_line_key(&line.key) && validate::is_wide_name(&line.buyer);
         require(is_valid, "line", "is malformed")?;
         let Some(hold) = ledger.line_hold(line) else { return Ok(None) };
-        if hold.record.status != RecordStatus::Held && returned.change_of(&hold).is_none() {
+        let is_done = hold.record.status != RecordStatus::Held
+            && returned.shipment_of(&hold, ledger).is_none()
+            && returned.change_of(&hold, ledger).is_none()
+            && PARCELS.iter().all(|options| returned.parcel_of(&hold, *options, ledger).is_none());
+        if is_done {
             return answer_now(ledger.answer_line(line));
         }
         Ok(Some(hold.address()))
@@ -38,18 +64,63 @@ impl Handler for ReturnLine {
         let Some(at) = at else { return Answer::Noted };
         // The return proves the sale, whose own message may still be on its way.
         EndLine::execute(&EndLine { line: returned.line.clone(), is_sold: true }, ledger);
-        let change = ledger.line_hold(&returned.line).and_then(|hold| returned.change_of(&hold));
+        let line = &returned.line;
+        if let Some(plan) = ledger.line_hold(line).and_then(|it| returned.shipment_of(&it, ledger))
+        {
+            ledger.record_shipment(plan);
+        }
+        let change = ledger.line_hold(line).and_then(|hold| returned.change_of(&hold, ledger));
         if let Some((units, parts)) = change {
-            ledger.take_back(at, units, parts.as_ref());
-            ledger.schedule_forgetting(at.0);
+            for (units, write_off) in units.by_write_off() {
+                let options = ReturnOptions { write_off, ..ReturnOptions::default() };
+                ledger.return_at(at, units, options, parts.as_ref());
+            }
+            if units.units() == 0 {
+                ledger.set_parts(at, parts.as_ref());
+                ledger.schedule_forgetting(at.0);
+            }
+        }
+        for options in PARCELS {
+            let hold = ledger.line_hold(line);
+            if let Some((units, parts)) =
+                hold.and_then(|it| returned.parcel_of(&it, options, ledger))
+            {
+                ledger.return_at(at, units, options, parts.as_ref());
+            }
         }
         ledger.answer_line(&returned.line)
     }
 }
 
 impl ReturnLine {
-    /// Returns the units that a line gives back and its new parts, unless nothing changes.
-    fn change_of(&self, hold: &HoldRef<'_>) -> Option<(ReturnTotals, Option<OwnedParts>)> {
+    /// Plans the shipment that a part has not heard of.
+    fn shipment_of(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<ShipPlan> {
+        let shipped = self.parcels.shipped.min(hold.record.shippable());
+        (shipped > hold.record.shipped()).then(|| ledger.plan_shipment(hold, shipped))
+    }
+
+    /// Returns the shipped units that a part gives back with these options, and its new parts.
+    fn parcel_of(
+        &self,
+        hold: &HoldRef<'_>,
+        options: ReturnOptions,
+        ledger: &Ledger,
+    ) -> Option<(u64, Option<OwnedParts>)> {
+        let due = self.parcels.came_back.with(hold.record.came_back_totals(), u64::saturating_sub);
+        let due = if options.write_off { due.written_off } else { due.restocked };
+        let units = Some(due.min(hold.record.with_buyer())).filter(|units| *units > 0)?;
+        ledger.check_returnable(hold, units, options).ok()?;
+        let (seats, totals) =
+            (hold.return_units(units, None).ok()?, ReturnTotals::of(units, options.write_off));
+        Some((units, ledger.parts_after_return(hold, seats, totals, options)))
+    }
+
+    /// Returns the unshipped units that a line gives back and its new parts, if either changes.
+    fn change_of(
+        &self,
+        hold: &HoldRef<'_>,
+        ledger: &Ledger,
+    ) -> Option<(ReturnTotals, Option<OwnedParts>)> {
         let record = Some(hold.record).filter(|record| record.status == RecordStatus::Sold)?;
         let (seen, is_part) = match record.parts.get() {
             Some(BundleLine::Part(seen)) => (seen, true),
@@ -64,17 +135,18 @@ impl ReturnLine {
             restocked: due.restocked.min(record.unshipped().saturating_sub(damaged)),
             written_off: if hold.item.check_write_off().is_ok() { damaged } else { 0 },
         };
-        if is_part {
-            let parts = record.parts.with(&BundleLine::Part(seen.with(self.totals, u64::max)));
-            return (due.units() > 0).then_some((units, Some(parts)));
-        }
-        let seats = hold.return_units(units.units(), None).ok().filter(|_| units.units() > 0)?;
-        Some((units, record.owe_returns(seats, units, None)))
+        let parts = if is_part {
+            let totals = Some(seen.with(self.totals, u64::max)).filter(|_| due.units() > 0)?;
+            Some(record.parts.with(&BundleLine::Part(totals)))
+        } else {
+            hold.return_units(units.units(), None).ok().filter(|_| units.units() > 0)?
+        };
+        Some((units, ledger.parts_after_return(hold, parts, units, ReturnOptions::default())))
     }
 }
 
 impl Ledger {
-    fn line_hold(&self, line: &LineRef) -> Option<HoldRef<'_>> {
+    pub(in crate::server::ledger) fn line_hold(&self, line: &LineRef) -> Option<HoldRef<'_>> {
         let location = self.locate_line(line)?;
         let (item, bucket) = (self.items.get(&location.item)?, self.buckets.get(&location.bucket)?);
         let sequence = location.sequence?;
@@ -83,23 +155,17 @@ impl Ledger {
     }
 
     /// Returns sold units without leaving a receipt.
-    fn take_back(&mut self, at: RecordAddress, units: ReturnTotals, parts: Option<&OwnedParts>) {
-        let give_back = |ledger: &mut Ledger, units: u64| {
+    fn return_at(
+        &mut self,
+        at: RecordAddress,
+        units: u64,
+        options: ReturnOptions,
+        parts: Option<&OwnedParts>,
+    ) {
+        self.take_back(at, options, |ledger| {
             ledger.change_at(at, parts, |record| {
-                record.sold = record.sold.saturating_sub(units);
-                if record.sold == 0 {
-                    record.status = RecordStatus::Returned;
-                }
+                HoldEffect::Return { units }.on(record);
             })
-        };
-        if units.written_off > 0 {
-            self.without_restock(at, |ledger| give_back(ledger, units.written_off));
-        }
-        if units.restocked > 0 {
-            give_back(self, units.restocked);
-        }
-        if units.units() == 0 {
-            self.set_parts(at, parts);
-        }
+        });
     }
 }

@@ -1,12 +1,14 @@
-//! Returns sold units that have not shipped.
+//! Returns sold units, before or after their shipment. `hold/take_back.rs` has the effect.
 
 use super::prelude::*;
 use crate::server::ledger::cart::ReturnTotals;
 use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
+use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OPERATIONS_MAX, RecordStatus};
+use crate::server::ledger::seats::UnitIds;
 
 /// Brings sold units back to stock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Return {
     /// The hold.
     pub hold: HoldId,
@@ -14,12 +16,45 @@ pub struct Return {
     pub tenant: String,
     /// The idempotency key, scope (tenant, hold, key).
     pub key: String,
-    /// Units; all that are sold and not shipped when absent.
+    /// Units; when absent, all that a return with these options can take.
     pub quantity: Option<u64>,
+    /// The units by name. `quantity` must be their number.
+    pub units: Option<UnitIds>,
+    #[serde(default)]
+    pub options: ReturnOptions,
+    /// Whether the sender has found that the hold is a part which no bundle can return any more.
+    #[serde(default)]
+    pub is_orphan: bool,
+}
+
+/// The options of a return. Its receipt stores them as bits (`record/encoding.rs`).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReturnOptions {
+    /// Whether the units stay off sale.
+    pub write_off: bool,
+    /// Whether a cart's lines come back with it.
+    pub lines: bool,
+    /// Whether the return takes shipped units instead of unshipped ones.
+    #[serde(skip_serializing_if = "is_default")]
+    pub after_shipment: bool,
 }
 
 impl Handler for Return {
     type Plan = Transition;
+
+    fn since(returned: &Self) -> SchemaVersion {
+        let ReturnOptions { write_off, lines, after_shipment } = returned.options;
+        if after_shipment || returned.is_orphan {
+            SchemaVersion::SEVENTH
+        } else if write_off || lines {
+            SchemaVersion::SIXTH
+        } else if returned.units.is_some() {
+            SchemaVersion::FIFTH
+        } else {
+            SchemaVersion::FIRST
+        }
+    }
 
     fn destination(returned: &Self) -> Destination<'_> {
         Destination::of_hold(&returned.hold)
@@ -30,54 +65,61 @@ impl Handler for Return {
     }
 
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        Self::plan(returned, None, ReturnOptions::default(), ledger)
+        let Return { hold, tenant, key, quantity, units, options, .. } = returned;
+        let rule = "cannot be combined with `quantity` or `units`: it returns the whole cart";
+        require(!options.lines || quantity.is_none(), "lines", rule)?;
+        let rule = "cannot be combined with `after_shipment`: return each line that is in the \
+                    parcel, in one batch. A bundle's parts come back without `lines`";
+        require(!(options.lines && options.after_shipment), "lines", rule)?;
+        let plan = |named| returned.plan(named, ledger);
+        let Some(ids) = units else { return plan(None) };
+        ledger.plan_named(&ledger.hold(hold, tenant)?, key, (ids, *quantity), |it| plan(Some(it)))
     }
 
-    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.transition(plan, None)
+    fn apply(returned: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.take_back(plan.at, returned.options, |ledger| ledger.transition(plan, None))
     }
 }
 
 impl Return {
     /// Checks the command. `named` selects units by their bits in the hold's list.
-    pub(super) fn plan(
-        returned: &Self,
-        named: Option<u64>,
-        options: ReturnOptions,
-        ledger: &Ledger,
-    ) -> Checked<Transition> {
-        if let Some(quantity) = returned.quantity {
+    fn plan(&self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
+        let Return { quantity, options, is_orphan, .. } = *self;
+        if let Some(quantity) = quantity {
             validate::quantity("quantity", quantity)?;
         }
-        let arguments = HoldOperation::Return { quantity: returned.quantity.unwrap_or(0), options };
-        let (hold, operation) =
-            ledger.operation(&returned.hold, &returned.tenant, &returned.key, arguments)?;
-        if let Some(change) = hold.return_only_lines(operation, options) {
-            return Ok(change);
-        }
+        let arguments = HoldOperation::Return { quantity: quantity.unwrap_or(0), options };
+        let (hold, operation) = ledger.operation(&self.hold, &self.tenant, &self.key, arguments)?;
         let record = hold.record;
+        record.check_own_return(options, is_orphan)?;
+        if record.returns_only_lines(options) {
+            let parts = ledger.parts_after_return(&hold, None, ReturnTotals::default(), options);
+            return Ok(Transition { parts, ..hold.change(operation, HoldEffect::Nothing) });
+        }
         if record.status_at(ledger.context.now.0) != RecordStatus::Sold {
             return ledger.ended(&hold);
         }
-        let unshipped = record.unshipped();
-        let units = returned.quantity.unwrap_or(unshipped);
+        let all = record.returnable(options);
+        let units = quantity.unwrap_or(all);
         if units > record.sold {
             return infeasible("quantity", Obstacle::Sold(record.sold));
         }
-        if unshipped == 0 || units > unshipped {
-            return refuse(Refusal::HoldShipped { hold: ledger.view_of(&hold) });
-        }
-        if options.write_off {
-            hold.item.check_write_off()?;
-        }
-        let check_room = |record: HoldRecord<'_>| {
-            let has_room = units == unshipped || record.receipts_used() < OPERATIONS_MAX;
+        ledger.check_returnable(&hold, units, options)?;
+        // A bundle that has outlived its cart would take a share of the rest once more.
+        let rule = "must be left out: without its bundle, a part comes back whole";
+        require(!is_orphan || units == all, "quantity", rule)?;
+        // The retry of a return without a receipt must find nothing to take. Units never become
+        // unshipped again, but the next parcel may have left.
+        let is_last = units == if options.after_shipment { record.sold } else { all };
+        let check_room = |mut record: HoldRecord<'_>| {
+            record.make_room();
+            let has_room = is_last || record.receipts_used() < OPERATIONS_MAX;
             require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")
         };
         check_room(record)?;
-        let totals = ReturnTotals::of(units, options.write_off);
-        let whole = options.lines.then_some(options.write_off);
-        let parts = record.owe_returns(hold.return_units(units, named)?, totals, whole);
+        let (seats, totals) =
+            (hold.return_units(units, named)?, ReturnTotals::of(units, options.write_off));
+        let parts = ledger.parts_after_return(&hold, seats, totals, options);
         if let Some(parts) = &parts {
             check_room(HoldRecord { parts: parts.borrowed(), ..record })?;
         }

@@ -5,6 +5,7 @@
 
 use super::prelude::*;
 use crate::server::ledger::cart::RecordAddress;
+use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::shelf::shipments::Shipped;
@@ -19,8 +20,11 @@ pub struct Ship {
     pub shipped: Option<u64>,
 }
 
+/// A record and its new parts.
+pub(super) type ShipPlan = (RecordAddress, OwnedParts);
+
 impl Handler for Ship {
-    type Plan = (RecordAddress, OwnedParts);
+    type Plan = ShipPlan;
 
     fn destination(ship: &Self) -> Destination<'_> {
         Destination::of_hold(&ship.hold)
@@ -30,23 +34,42 @@ impl Handler for Ship {
         validate::name("tenant", &ship.tenant)?;
         let hold = ledger.hold(&ship.hold, &ship.tenant)?;
         let record = hold.record;
-        if record.status_at(ledger.context.now.0) != RecordStatus::Sold {
+        // The report of a parcel may be repeated after that parcel has come back.
+        if record.status != RecordStatus::Sold && record.came_back() == 0 {
             return ledger.ended(&hold);
         }
-        let shipped = ship.shipped.unwrap_or(record.sold);
-        if shipped > record.sold {
-            return infeasible("shipped", Obstacle::Sold(record.sold));
+        let all = record.shippable();
+        let shipped = ship.shipped.unwrap_or(all);
+        if shipped > all {
+            return infeasible("shipped", Obstacle::Sold(all));
         }
         if shipped == record.shipped() || (shipped < record.shipped() && !planted(Fault::ShipFalls))
         {
             return ledger.already_done(&hold);
         }
-        let is_whole = hold.bucket.hall.is_none() || shipped == record.sold;
+        let is_whole = hold.bucket.hall.is_none() || shipped == all;
         require(is_whole, "shipped", "must be all sold units: named units ship together")?;
-        Ok((hold.address(), record.parts.with(&Shipped(shipped))))
+        Ok(ledger.plan_shipment(&hold, shipped))
     }
 
-    fn apply(_: &Self, (at, parts): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.change_at(at, Some(&parts), |_| {})
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        ledger.record_shipment(plan)
+    }
+}
+
+impl Ledger {
+    /// Plans a sold hold's new running total.
+    pub(super) fn plan_shipment(&self, hold: &HoldRef<'_>, shipped: u64) -> ShipPlan {
+        let mut parts = hold.record.parts.with(&Shipped(shipped));
+        if let Some(until) = self.kept_for_retry(hold) {
+            parts.set(&until);
+        }
+        (hold.address(), parts)
+    }
+
+    pub(super) fn record_shipment(&mut self, (at, parts): ShipPlan) -> Answer {
+        let answer = self.change_at(at, Some(&parts), |_| {});
+        self.schedule_forgetting(at.0);
+        answer
     }
 }

@@ -22,6 +22,13 @@
 //! | extension of a cart | ignores its lines | refused while a line on this shard is paused |
 //! | a new draw | refused while any record is left | refused after any hold, even a forgotten one |
 //! | index of the last change of an item | not stored | stored (`last_change.rs`) |
+//!
+//! | | up to version 6 | version 7 |
+//! |---|---|---|
+//! | receipts of returns, and a returned hold | forgotten like all receipts | kept like a sale |
+//! | a sale that has just shipped or come back | forgotten on time | kept for a retry |
+//! | `returns` of a line or a cart | refused | an exchange |
+//! | a predecessor | does not know its successor | names the latest one |
 
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +83,13 @@ impl Ledger {
     #[inline]
     pub fn has_v6_rules(&self) -> bool {
         *self.rules_version.get() >= SchemaVersion::SIXTH
+    }
+
+    /// Returns whether this shard has switched to the rules of schema version 7.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_v7_rules(&self) -> bool {
+        *self.rules_version.get() >= SchemaVersion::SEVENTH
     }
 
     /// Sets the rules and the budget for the entry that is about to be applied.

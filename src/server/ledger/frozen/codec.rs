@@ -15,6 +15,7 @@ use serde::de::{self, DeserializeSeed, EnumAccess, IntoDeserializer, VariantAcce
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
 use super::Freeze;
+use super::sale::FormerCommand;
 use crate::server::ledger as engine;
 
 /// The variant number of a tagged value. No old enum has it.
@@ -28,13 +29,18 @@ type TaggedWriter<'a> = rmp_serde::Serializer<
 /// Implements the serde traits. `#[serde(remote = "Self")]` has made the derived code, which is
 /// that of the tagged form, into inherent functions.
 macro_rules! encodings {
-    ($($name:ident)*) => {$(
+    ($($name:ident $(or $former:ident)?,)*) => {$(
         impl Serialize for engine::$name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 if let Some(old) = self.clone().exactly() {
                     return old.serialize(serializer);
                 }
-                let bytes = write_tagged(&|out| engine::$name::serialize(self, out));
+                let bytes = write_tagged(&|out| {
+                    $(if let Some(former) = $former::of(self) {
+                        return former.serialize(out);
+                    })?
+                    engine::$name::serialize(self, out)
+                });
                 let bytes = Bytes::from(bytes.map_err(ser::Error::custom)?);
                 serializer.serialize_newtype_variant(stringify!($name), TAGGED, "Tagged", &bytes)
             }
@@ -51,16 +57,29 @@ macro_rules! encodings {
 
         impl engine::$name {
             /// Decodes the tagged form from exactly these bytes.
-            pub(crate) fn from_tagged(mut bytes: &[u8]) -> Result<Self, String> {
-                let mut reader = rmp_serde::Deserializer::new(&mut bytes);
-                let value = Self::deserialize(&mut reader).map_err(|error| error.to_string())?;
-                if bytes.is_empty() { Ok(value) } else { Err("bytes follow the value".to_owned()) }
+            pub(crate) fn from_tagged(bytes: &[u8]) -> Result<Self, String> {
+                read_tagged(bytes, |reader| Self::deserialize(reader))$(.or_else(|error| {
+                    let former = read_tagged(bytes, |reader| $former::deserialize(reader));
+                    former.map(Self::from).or(Err(error))
+                }))?
             }
         }
     )*};
 }
 
-encodings!(Command Answer Query Found);
+encodings!(Command or FormerCommand, Answer, Query, Found,);
+
+type TaggedReader<'a> = rmp_serde::Deserializer<rmp_serde::decode::ReadReader<&'a [u8]>>;
+
+/// Decodes a tagged value from exactly these bytes.
+fn read_tagged<T>(
+    bytes: &[u8],
+    read: fn(&mut TaggedReader<'_>) -> Result<T, rmp_serde::decode::Error>,
+) -> Result<T, String> {
+    let mut reader = rmp_serde::Deserializer::new(bytes);
+    let value = read(&mut reader).map_err(|error| error.to_string())?;
+    if reader.get_ref().is_empty() { Ok(value) } else { Err("bytes follow the value".to_owned()) }
+}
 
 type WriteResult<T> = Result<T, rmp_serde::encode::Error>;
 

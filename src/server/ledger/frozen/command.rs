@@ -7,17 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use super::packing::{marked, unmarked};
 use super::{
-    Configure, Define, DefineSpread, Freeze, LAST, OpenBucket, Place, PlaceRef, Placement,
-    envelope, unfreeze,
+    Configure, Confirm, Define, DefineSpread, Freeze, LAST, OpenBucket, Place, PlaceRef, Placement,
+    Return, envelope, unfreeze,
 };
 use crate::server::ledger::command::{
     DeleteAbort, DeleteBegin, DeleteCommit, Handler, LowerAbort, MoveStock,
 };
 use crate::server::ledger::{
-    self as engine, AcceptStock, Adjust, Confirm, CopyAnswered, Delete, DeleteAtRevision,
-    EraseCopy, Extend, Irregular, ItemName, ItemNumber, LowerBegin, LowerCommit, LowerEnd, Refusal,
-    Release, Retire, Return, SchemaVersion, Scope, SendStock, SetLayout, SetMode, SetRoster,
-    SetSchema, SettleStock, Void,
+    self as engine, AcceptStock, Adjust, CopyAnswered, Delete, DeleteAtRevision, EraseCopy, Extend,
+    Irregular, ItemName, ItemNumber, LowerBegin, LowerCommit, LowerEnd, Refusal, Release, Retire,
+    SchemaVersion, Scope, SendStock, SetLayout, SetMode, SetRoster, SetSchema, SettleStock, Void,
 };
 
 /// A command that owns its strings.
@@ -126,6 +125,8 @@ macro_rules! variants {
                     CommandOf::Place(place) => place.asked().scope(),
                     CommandOf::Define(define) => Scope::Item(define.name.borrowed()),
                     CommandOf::OpenBucket(it) => envelope::scope(it).unwrap_or(Scope::State),
+                    CommandOf::Confirm(Confirm { hold, key, .. })
+                    | CommandOf::Return(Return { hold, key, .. }) => Scope::Hold { hold, key },
                     $(CommandOf::$shared(it) => $shared::scope(it),)*
                     _ => Scope::State,
                 }
@@ -142,6 +143,8 @@ macro_rules! variants {
                 Command::Place(place) => New::Place(place.asked().read(|place| place.owned())),
                 Command::Advance => New::Advance,
                 Command::OpenBucket(it) if envelope::is_in(&it) => envelope::open(&it)?,
+                Command::Confirm(it) => New::Confirm(it.into()),
+                Command::Return(it) => New::Return(it.into()),
                 Command::Define(it) => New::Define(it.into()),
                 Command::DefineSpread(it) => New::DefineSpread(it.into()),
                 Command::OpenBucket(it) => New::OpenBucket(it.into()),
@@ -163,6 +166,10 @@ macro_rules! variants {
                 match self {
                     Self::Place(place) => Command::Place(place.freeze(is_exact)),
                     Self::Advance => Command::Advance,
+                    Self::Confirm(engine::Confirm { units: Some(_), .. })
+                    | Self::Return(engine::Return { units: Some(_), .. }) => {
+                        envelope::seal(&self).map_or(Command::Advance, Command::OpenBucket)
+                    }
                     $(Self::$shared(it) => Command::$shared(it),)*
                     $(Self::$converted(it) => Command::$converted(it.freeze(is_exact)),)*
                     Self::DeleteAtRevision(DeleteAtRevision { name, revision }) => {
@@ -179,10 +186,10 @@ macro_rules! variants {
 }
 
 variants! {
-    shared: Adjust SetMode Retire Extend Confirm Release Return Void SendStock AcceptStock
+    shared: Adjust SetMode Retire Extend Release Void SendStock AcceptStock
         SettleStock SetLayout CopyAnswered EraseCopy LowerBegin LowerCommit LowerAbort DeleteBegin
         DeleteAbort DeleteCommit MoveStock SetRoster SetSchema;
-    converted: Define DefineSpread OpenBucket Configure
+    converted: Define DefineSpread OpenBucket Configure Confirm Return
 }
 
 impl<P> CommandOf<P> {

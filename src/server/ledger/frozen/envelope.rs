@@ -16,6 +16,7 @@
 use serde::Serialize;
 
 use super::packing::{pack, unpack, unpack_exactly};
+use super::sale::FinishUnits;
 use super::section::{SectionReply, SetSection};
 use super::{Answer, Definition, Freeze, HoldView, LAST, OpenBucket, unfreeze};
 use crate::server::collect::CollectTree;
@@ -37,8 +38,9 @@ const HOME: u16 = 2;
 const OWNER: u16 = 3;
 const BUCKET: u16 = 4;
 
-/// The kind of the one command that the engine has in another form.
+// The kinds of the commands that the engine has in another form.
 const SET_SECTION: u16 = 30;
+const FINISH_UNITS: u16 = 31;
 
 /// Generates the code that lists the commands, from their kinds.
 macro_rules! kinds {
@@ -50,6 +52,7 @@ macro_rules! kinds {
                 (SET_SECTION, Some(payload)) => {
                     unpack::<SetSection>(payload).map(|old| Command::SetSection(old.into()))
                 }
+                (FINISH_UNITS, Some(payload)) => unpack::<FinishUnits>(payload).map(Command::from),
                 _ => {
                     let rule = "is not known to this version of Holdfast";
                     return Err(Refusal::invalid("command", rule));
@@ -64,6 +67,9 @@ macro_rules! kinds {
             let (kind, payload) = match command {
                 $(Command::$variant(it) => ($kind, pack(it)),)*
                 Command::SetSection(it) => (SET_SECTION, pack(&SetSection::from(it.clone()))),
+                Command::Confirm(_) | Command::Return(_) => {
+                    (FINISH_UNITS, pack(&FinishUnits::of(command)?))
+                }
                 _ => return None,
             };
             Some(envelope(kind, command.destination(), payload))
@@ -90,7 +96,6 @@ kinds! {
     20 SetWebhook,
     21 RemoveWebhook,
     22 WebhookReached,
-    31 FinishUnits,
     40 Gathered,
     41 EndLine,
     42 LinesEnded,

@@ -41,6 +41,7 @@ mod packing;
 mod place;
 mod query;
 mod refusal;
+mod sale;
 mod section;
 #[cfg(test)]
 pub(super) mod tests;
@@ -55,6 +56,7 @@ pub use self::item::{Configure, Define, DefineSpread, Definition, ItemView, Open
 pub use self::place::{Place, PlaceRef, Placement};
 pub use self::query::{Duty, Found, Query, Receipt};
 pub use self::refusal::Refusal;
+pub use self::sale::{Confirm, Return};
 use super::SchemaVersion;
 
 /// The last schema version whose values all have an old form.

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::replace::Predecessor;
+use super::replace::{Predecessor, Successor};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{BundleFacts, CartPart, LinePart};
+use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::{HoldId, HoldWait, Ledger, SchemaVersion};
 
@@ -28,6 +29,12 @@ pub struct HoldFacts {
     /// The hold whose units the placement gave back.
     pub replaces: Option<HoldId>,
     pub(crate) bundle: Option<Box<BundleFacts>>,
+    /// The shipped units that were returned.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) came_back: u64,
+    /// The latest placement that gave back units of this hold.
+    #[serde(skip_serializing_if = "is_default")]
+    pub replaced_by: Option<HoldId>,
 }
 
 impl HoldFacts {
@@ -45,8 +52,12 @@ impl HoldFacts {
             shipped,
             replaces,
             bundle,
+            came_back,
+            replaced_by,
         } = self;
-        if *shipped > 0 || replaces.is_some() || bundle.is_some() {
+        if *came_back > 0 || replaced_by.is_some() {
+            SchemaVersion::SEVENTH
+        } else if *shipped > 0 || replaces.is_some() || bundle.is_some() {
             SchemaVersion::SIXTH
         } else {
             SchemaVersion::FIFTH
@@ -67,6 +78,8 @@ impl Ledger {
         let mut facts = HoldFacts { cart, is_gathering, line, ahead, wait, ..HoldFacts::default() };
         facts.shipped = record.shipped();
         facts.replaces = record.parts.get::<Predecessor>().map(|it| it.hold);
+        facts.came_back = record.came_back();
+        facts.replaced_by = record.parts.get().map(|Successor(id)| id);
         facts.bundle = BundleFacts::of(record);
         bucket.describe_units(record, &mut facts);
         facts

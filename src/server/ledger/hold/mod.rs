@@ -7,5 +7,6 @@ pub(super) mod id;
 pub(super) mod options;
 pub(super) mod recoveries;
 pub(super) mod replace;
+mod take_back;
 pub(super) mod transitions;
 pub(super) mod view;

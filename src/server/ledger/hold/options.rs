@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::server::ledger::cart::{BundleRole, CartRole};
+use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{HoldId, ReturnedUnits, SchemaVersion};
 
@@ -21,6 +22,9 @@ pub struct PlaceOptions {
     pub returns: Option<Box<ReturnedUnits>>,
     /// The role in a cart that has a bundle.
     pub bundle: Option<Box<BundleRole>>,
+    /// Whether the successor of `returns` is sold at once.
+    #[serde(skip_serializing_if = "is_default")]
+    pub confirm: bool,
 }
 
 impl PlaceOptions {
@@ -34,6 +38,7 @@ impl PlaceOptions {
             replaces: None,
             returns: None,
             bundle: None,
+            confirm: false,
         }
     }
 
@@ -52,8 +57,10 @@ impl PlaceOptions {
     #[inline]
     pub(crate) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
-        let PlaceOptions { choice, wait_ms, cart, replaces, returns, bundle } = self;
-        if replaces.is_some() || returns.is_some() || bundle.is_some() {
+        let PlaceOptions { choice, wait_ms, cart, replaces, returns, bundle, confirm } = self;
+        if *confirm || returns.as_ref().is_some_and(|it| it.write_off || it.after_shipment) {
+            SchemaVersion::SEVENTH
+        } else if replaces.is_some() || returns.is_some() || bundle.is_some() {
             SchemaVersion::SIXTH
         } else if choice.is_some() || wait_ms.is_some() || cart.is_some() {
             SchemaVersion::FIFTH

@@ -9,39 +9,59 @@
 //! | expired, in `replaces` | nothing: its units are free already | starts now |
 //! | sold, in `returns` | the units named | starts now |
 //!
-//! The predecessor gets no receipt. The successor is the receipt for both halves.
+//! The predecessor gets no receipt. The successor is the receipt for both halves. The successor
+//! of a cart or a line is outside that cart.
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::grant::KeyLocation;
 use super::transitions::{HoldEffect, HoldRef};
 use crate::server::ledger::bucket::Bucket;
-use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
+use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress, ReturnTotals};
 use crate::server::ledger::item::StoredItem;
+use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::seats::UnitIds;
 use crate::server::ledger::validate::{self, Checked, check_retry, infeasible, refuse, require};
 use crate::server::ledger::{
-    Answer, Demand, HoldId, HoldRules, Ledger, Obstacle, PlaceOptions, PlacePlan, PlaceRef, Refusal,
+    Answer, Demand, HoldId, HoldRules, Ledger, Obstacle, PlaceOptions, PlacePlan, PlaceRef,
+    Refusal, ReturnOptions,
 };
 use crate::server::planted::{Fault, planted};
 
 /// The sold units that a placement gives back.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReturnedUnits {
     pub hold: HoldId,
     pub quantity: u64,
     /// The units by name. `quantity` must be their number.
     pub units: Option<UnitIds>,
+    /// Whether the units stay off sale, so that the successor needs others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub write_off: bool,
+    /// Whether the units have shipped.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub after_shipment: bool,
 }
 
 impl ReturnedUnits {
+    fn options(&self) -> ReturnOptions {
+        let ReturnedUnits { write_off, after_shipment, .. } = *self;
+        ReturnOptions { write_off, after_shipment, lines: false }
+    }
+
     /// Returns [`Predecessor::request`]. The order of the names does not matter.
-    fn fingerprint(&self) -> u64 {
+    fn fingerprint(&self, confirm: bool) -> u64 {
         let mut names: Vec<&str> = self.units.iter().flat_map(UnitIds::iter).collect();
         names.sort_unstable();
-        xxhash_rust::xxh3::xxh3_64_with_seed(names.join("\n").as_bytes(), self.quantity).max(1)
+        let hash = xxh3_64_with_seed(names.join("\n").as_bytes(), self.quantity);
+        match [self.write_off, self.after_shipment, confirm].map(u8::from) {
+            // The records of version 6 have this hash.
+            [0, 0, 0] => hash.max(1),
+            options => xxh3_64_with_seed(&options, hash).max(1),
+        }
     }
 }
 
@@ -55,7 +75,7 @@ pub enum ReplaceObstacle {
     /// The hold was released, returned or replaced.
     Ended,
     Waiting,
-    /// The hold is a cart or a line.
+    /// The hold is a bundle or a part, or `replaces` names a cart or a line.
     InCart,
     OtherItem,
     /// The successor is for another region, or for a buyer whom another bucket may own.
@@ -95,6 +115,14 @@ impl RecordPart for Predecessor {
     const TAG: PartTag = PartTag::Predecessor;
 }
 
+/// The record part of a predecessor: its latest successor.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Successor(pub(crate) HoldId);
+
+impl RecordPart for Successor {
+    const TAG: PartTag = PartTag::Successor;
+}
+
 /// The checked change of a predecessor.
 #[derive(Debug)]
 pub(crate) struct Succession {
@@ -132,7 +160,8 @@ impl HoldRecord<'_> {
         options: &PlaceOptions,
     ) -> Checked<()> {
         let known = self.parts.get::<Predecessor>().map(|it| (it.hold, it.request));
-        let returned = options.returns.as_ref().map(|it| (it.hold, it.fingerprint()));
+        let returned =
+            options.returns.as_ref().map(|it| (it.hold, it.fingerprint(options.confirm)));
         check_retry((returned != known.filter(|it| it.1 != 0)).then_some("returns"))?;
         let replaced = known.filter(|it| it.1 == 0).map(|it| it.0);
         check_retry((options.replaces != replaced).then_some("replaces"))
@@ -172,8 +201,10 @@ impl Ledger {
             plan.parts = seats.into_parts(bucket, now)?;
         }
         // Without a buyer, each hold is limited by its own quantity.
-        let keeps_buyer = place.buyer == old.record.buyer && (place.buyer.is_some() || extra == 0);
-        let counted = if keeps_buyer { extra } else { place.quantity };
+        let more =
+            options.returns.as_ref().map_or(extra, |it| place.quantity.saturating_sub(it.quantity));
+        let keeps_buyer = place.buyer == old.record.buyer && (place.buyer.is_some() || more == 0);
+        let counted = if keeps_buyer { more } else { place.quantity };
         let limit = item.rules.limit.filter(|_| counted > 0);
         let buyer = self.check_allowance(location, bucket, place.buyer, limit, counted)?;
         let free = if extra > 0 { self.check_extra_stock(location, bucket, extra)? } else { 0 };
@@ -183,7 +214,7 @@ impl Ledger {
         plan.parts.set(&Predecessor {
             hold: id,
             held_since: if is_live { old.record.held_since() } else { now },
-            request: options.returns.as_ref().map_or(0, |it| it.fingerprint()),
+            request: options.returns.as_ref().map_or(0, |it| it.fingerprint(options.confirm)),
         });
         plan.succession = Some(Box::new(succession));
         Ok(plan)
@@ -215,7 +246,10 @@ impl Ledger {
         }
         // An expired hold may be older than its item's `includes`. Its successor would lack parts.
         let parts = old.record.parts;
-        if parts.has::<CartPart>() || parts.has::<LinePart>() || old.item.is_bundle() {
+        let is_in_cart = parts.has::<CartPart>() || parts.has::<LinePart>();
+        let may_leave =
+            place.options.returns.is_some() && self.has_v7_rules() && !old.record.is_bundled();
+        if (is_in_cart && !may_leave) || old.item.is_bundle() {
             return ReplaceObstacle::InCart.refuse(id);
         }
         Ok(old)
@@ -259,10 +293,10 @@ impl Ledger {
         if named.is_none() && units > record.sold {
             return infeasible("returns.quantity", Obstacle::Sold(record.sold));
         }
-        let parts = old.return_units(units, named).map_err(within_returns)?;
-        if units > record.unshipped() {
-            return refuse(Refusal::HoldShipped { hold: self.view_of(old) });
-        }
+        let seats = old.return_units(units, named).map_err(within_returns)?;
+        self.check_returnable(old, units, returned.options()).map_err(within_returns)?;
+        let totals = ReturnTotals::of(units, returned.write_off);
+        let parts = self.parts_after_return(old, seats, totals, returned.options());
         let effect = HoldEffect::Return { units };
         Ok(Succession { at: old.address(), effect, parts, budget: None })
     }
@@ -273,7 +307,9 @@ impl Ledger {
         let now = if planted(Fault::DueHoldCredited) { 0 } else { self.context.now.0 };
         match (old.record.status_at(now), &options.returns) {
             (RecordStatus::Held, None) => old.record.quantity,
-            (RecordStatus::Sold, Some(returned)) => returned.quantity.min(old.record.sold),
+            (RecordStatus::Sold, Some(returned)) if !returned.write_off => {
+                returned.quantity.min(old.record.sold)
+            }
             (_, None | Some(_)) => 0,
         }
     }
@@ -286,11 +322,36 @@ impl Ledger {
         self.check_stock(at, bucket, extra)
     }
 
-    /// Applies the first half of a replacement. The caller inserts the successor next.
-    pub(in crate::server::ledger) fn end_predecessor(&mut self, succession: &Succession) {
+    /// Applies a replacement. `insert` adds the successor as the next record of `slot`.
+    pub(in crate::server::ledger) fn replace(
+        &mut self,
+        succession: &Succession,
+        options: &PlaceOptions,
+        slot: u16,
+        insert: impl FnOnce(&mut Ledger) -> Answer,
+    ) -> Answer {
+        let key = succession.at.0;
+        let Some(bucket) = self.buckets.get(&key) else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let sequence = bucket.holds.slots.next_sequence(slot);
+        let successor = self.id_of(bucket, slot, sequence, self.now().0);
+        let returned = options.returns.as_ref().map(|it| it.options()).unwrap_or_default();
+        self.take_back(succession.at, returned, |ledger| {
+            ledger.end_predecessor(succession, successor);
+            let held = insert(ledger);
+            if options.confirm { ledger.sell_at((key, slot, sequence)) } else { held }
+        })
+    }
+
+    fn end_predecessor(&mut self, succession: &Succession, successor: HoldId) {
         let Succession { at: (key, slot, sequence), effect, parts, .. } = succession;
+        let (mut parts, names_successor) = (parts.clone(), self.has_v7_rules());
         let Ledger { buckets, context, .. } = self;
         let Some(bucket) = buckets.get_mut(key) else { return };
+        if names_successor && let Some(record) = bucket.record(*slot, *sequence) {
+            record.parts.amend(&mut parts, &Successor(successor));
+        }
         if bucket.record(*slot, *sequence).is_some_and(|record| record.is_due(context.now.0)) {
             bucket.sweep(*slot, *sequence, context);
         }

@@ -14,7 +14,8 @@ use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::record::{
     HoldOperation, HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus,
 };
-use crate::server::ledger::validate::{Checked, answer_now, check_retry, refuse};
+use crate::server::ledger::seats::UnitIds;
+use crate::server::ledger::validate::{Checked, answer_now, check_retry, invalid, refuse};
 use crate::server::ledger::{
     Answer, BucketRef, Demand, HoldId, HoldView, Ledger, Refusal, validate,
 };
@@ -142,6 +143,26 @@ impl Ledger {
         Ok((hold, OperationReceipt { key, arguments, units: 0 }))
     }
 
+    /// Checks an operation on named units of a hold. `plan` gets their bits in the hold's list.
+    pub(in crate::server::ledger) fn plan_named(
+        &self,
+        hold: &HoldRef<'_>,
+        key: &str,
+        (ids, quantity): (&UnitIds, Option<u64>),
+        plan: impl FnOnce(u64) -> Checked<Transition>,
+    ) -> Checked<Transition> {
+        let (named, kept) = hold.unit_bits(ids, quantity.unwrap_or(0))?;
+        let units = (xxhash_rust::xxh3::xxh3_64(&named.to_le_bytes()) as u32).max(1);
+        let (_, known) = self.known_operation(&hold.record, key);
+        check_retry(known.filter(|it| it.units != 0 && it.units != units).map(|_| "units"))?;
+        let mut change = plan(named)?;
+        if change.replayed && kept & !named != 0 {
+            return invalid("units", "must be the units that the hold was confirmed for");
+        }
+        change.operation.units = units;
+        Ok(change)
+    }
+
     /// Answers a retry according to the hold's current state.
     fn replayed<T>(&self, hold: &HoldRef<'_>, arguments: &HoldOperation) -> Checked<T> {
         let status = hold.record.status_at(self.context.now.0);
@@ -227,10 +248,6 @@ impl Ledger {
             }
             record.remember(operation);
         });
-        if change.parts.is_some() {
-            // A return that lines must acknowledge keeps its record.
-            self.schedule_forgetting(key);
-        }
         let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
         Answer::Hold { hold, replayed: change.replayed }
     }
@@ -238,7 +255,7 @@ impl Ledger {
 
 impl HoldEffect {
     /// Applies the effect. Returns whether the record changed.
-    pub(super) fn on(self, record: &mut HoldRecord<'_>) -> bool {
+    pub(in crate::server::ledger) fn on(self, record: &mut HoldRecord<'_>) -> bool {
         match self {
             HoldEffect::Nothing => return false,
             HoldEffect::Extend { expires_at } => {

@@ -103,6 +103,26 @@ impl HoldView {
         self.facts.as_ref().map_or(0, |facts| facts.shipped)
     }
 
+    /// Returns the shipped units that were returned.
+    pub fn came_back(&self) -> u64 {
+        self.facts.as_ref().map_or(0, |facts| facts.came_back)
+    }
+
+    /// Returns the sold units that have not left.
+    pub fn unshipped(&self) -> u64 {
+        self.sold.saturating_add(self.came_back()).saturating_sub(self.shipped())
+    }
+
+    /// Returns the hold's latest successor.
+    pub fn replaced_by(&self) -> Option<HoldId> {
+        self.facts.as_ref()?.replaced_by
+    }
+
+    /// Returns whether the hold was sold, and its payment has bought a successor.
+    pub(crate) fn is_exchanged(&self) -> bool {
+        matches!(self.state, HoldState::Sold | HoldState::Returned) && self.replaced_by().is_some()
+    }
+
     /// Returns whether the hold joined a waiting list, and has got no units from it.
     pub(crate) fn lacks_offer(&self) -> bool {
         let wait = self.facts.as_ref().and_then(|facts| facts.wait);

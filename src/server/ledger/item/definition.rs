@@ -94,10 +94,12 @@ impl Definition {
             buyer_required,
             opens_at: _,
             closes_at: _,
-            settings: ItemSettings { draw, waiting, includes },
+            settings: ItemSettings { draw, waiting, includes, sold_retention_ms },
             metadata: _,
         } = self;
-        if includes.is_some() {
+        if sold_retention_ms.is_some() {
+            SchemaVersion::SEVENTH
+        } else if includes.is_some() {
             SchemaVersion::SIXTH
         } else if draw.is_some() || waiting.is_some() {
             SchemaVersion::FIFTH
@@ -120,6 +122,7 @@ pub(crate) struct StoredDefinition {
 impl StoredDefinition {
     pub(crate) fn new(mut definition: Definition) -> StoredDefinition {
         definition.settings.includes.take_if(|parts| parts.is_empty());
+        definition.settings.sold_retention_ms.take_if(|ms| *ms == 0);
         let metadata = std::mem::take(&mut definition.metadata).into_iter().collect();
         StoredDefinition { terms: Arc::new(definition), metadata }
     }

@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ItemKey, StoredItem};
+use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
 use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::draw::DrawRules;
-use crate::server::ledger::validate::Checked;
+use crate::server::ledger::validate::{Checked, require};
 use crate::server::ledger::{Define, Ledger, WaitingRules};
 
 /// An item's optional features.
@@ -17,6 +18,10 @@ pub struct ItemSettings {
     /// The parts of a bundle. An empty list makes a bundle an ordinary item, and is not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub includes: Option<Vec<BundlePart>>,
+    /// The least time for which sales are remembered, in ms. A [`Define`] without it keeps the
+    /// item's value. Zero removes that, and is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sold_retention_ms: Option<u64>,
 }
 
 impl ItemSettings {
@@ -41,7 +46,9 @@ impl Ledger {
         buckets: usize,
     ) -> Checked<()> {
         let definition = &define.definition;
-        let ItemSettings { draw, waiting, includes: _ } = &definition.settings;
+        let ItemSettings { draw, waiting, includes: _, sold_retention_ms } = &definition.settings;
+        let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
+        require(fits, "sold_retention_ms", "must be at most 3,660 days")?;
         self.check_includes(define, existing)?;
         self.check_draw(draw.as_ref(), definition, existing)?;
         if let Some(waiting) = waiting {

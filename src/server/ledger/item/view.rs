@@ -74,7 +74,8 @@ impl ItemView {
     /// Returns the first schema version whose nodes can read the view. A field that only a later
     /// version sets must raise it. See `frozen/codec.rs`.
     pub(in crate::server::ledger) fn since(&self) -> SchemaVersion {
-        if self.shelf.is_some() { SchemaVersion::SIXTH } else { self.definition.since() }
+        let of_shelf = self.shelf.map_or(SchemaVersion::FIRST, |_| SchemaVersion::SIXTH);
+        self.definition.since().max(of_shelf)
     }
 }
 

@@ -7,25 +7,25 @@
 use crate::server::ledger::item::adjustments::RecordedChange;
 use crate::server::ledger::item::{AdjustmentRecord, StoredItem};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt};
-use crate::server::ledger::{Adjust, Change, Ledger};
+use crate::server::ledger::{Adjust, Change, Ledger, ReturnOptions};
 
 /// Receipts store an absent number as zero.
 fn or_default(value: u64, default: u64) -> u64 {
     if value == 0 { default } else { value }
 }
 
-/// Returns the units that were sold just before the operation `known`, or zero if the receipts
-/// of earlier returns are forgotten.
-fn sold_before(record: &HoldRecord<'_>, known: &OperationReceipt) -> u64 {
-    if record.compacted {
-        return 0;
-    }
+/// Returns the units that a return with `options` could take just before the operation `known`.
+fn returnable_before(
+    record: &HoldRecord<'_>,
+    known: &OperationReceipt,
+    ReturnOptions { after_shipment, .. }: ReturnOptions,
+) -> u64 {
+    let shipped = record.shipped();
+    let all = if after_shipment { shipped } else { record.confirmed.saturating_sub(shipped) };
     let earlier = record.operations.iter().take_while(|other| other.key != known.key);
-    earlier.fold(record.confirmed, |sold, other| match other.arguments {
-        HoldOperation::Return { quantity, .. } => sold.saturating_sub(quantity),
-        HoldOperation::Extend { .. }
-        | HoldOperation::Confirm { .. }
-        | HoldOperation::Release { .. } => sold,
+    earlier.fold(all, |left, other| {
+        let HoldOperation::Return { quantity, options } = other.arguments else { return left };
+        if options.after_shipment == after_shipment { left.saturating_sub(quantity) } else { left }
     })
 }
 
@@ -59,8 +59,9 @@ impl Ledger {
                 HoldOperation::Confirm { quantity, reacquire, reference }
             }
             HoldOperation::Return { quantity, options } => {
-                let unshipped = sold_before(record, known).saturating_sub(record.shipped());
-                HoldOperation::Return { quantity: or_default(quantity, unshipped), options }
+                let has_receipts = !record.compacted || self.has_v7_rules();
+                let all = if has_receipts { returnable_before(record, known, options) } else { 0 };
+                HoldOperation::Return { quantity: or_default(quantity, all), options }
             }
             HoldOperation::Release { .. } => arguments,
         };
@@ -103,7 +104,13 @@ fn operation_differs(retry: HoldOperation, original: HoldOperation) -> Option<&'
         }
         (Op::Release { .. }, Op::Release { .. }) => "reason",
         (Op::Return { options: a, .. }, Op::Return { options: b, .. }) if a != b => {
-            if a.write_off != b.write_off { "restock" } else { "lines" }
+            if a.write_off != b.write_off {
+                "restock"
+            } else if a.lines != b.lines {
+                "lines"
+            } else {
+                "after_shipment"
+            }
         }
         (Op::Return { .. }, Op::Return { .. }) => "quantity",
         (_, _) => "operation",

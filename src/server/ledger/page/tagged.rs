@@ -37,3 +37,8 @@ pub(crate) fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Option<T> {
     let value = rmp_serde::decode::from_read(&mut bytes).ok()?;
     bytes.is_empty().then_some(value)
 }
+
+/// For `skip_serializing_if` on a field that a later version has added.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -2,10 +2,10 @@
 
 pub(super) mod attainable;
 mod audit;
-pub(super) mod buyer_holds;
 pub(super) mod catalog;
 pub(super) mod duties;
 pub(super) mod find;
+pub(super) mod search;
 
 use serde::{Deserialize, Serialize};
 

@@ -47,13 +47,15 @@ const RETURN_WITH: u8 = 6;
 pub(crate) struct OperationReceipts<'a> {
     written: &'a [u8],
     count: usize,
+    /// Whether only the returns in `written` count.
+    only_returns: bool,
     new: Option<OperationReceipt>,
 }
 
 impl<'a> OperationReceipts<'a> {
     /// No receipts.
     pub(crate) const NONE: OperationReceipts<'static> =
-        OperationReceipts { written: &[], count: 0, new: None };
+        OperationReceipts { written: &[], count: 0, only_returns: false, new: None };
 
     pub(crate) fn len(&self) -> usize {
         self.count.saturating_add(usize::from(self.new.is_some()))
@@ -63,7 +65,17 @@ impl<'a> OperationReceipts<'a> {
     pub(crate) fn iter(&self) -> impl Iterator<Item = OperationReceipt> + use<'a> {
         let mut reader = VarintReader::new(self.written);
         let written = std::iter::from_fn(move || decode_operation(&mut reader));
-        written.take(self.count).chain(self.new)
+        let only_returns = self.only_returns;
+        let counts = move |it: &OperationReceipt| {
+            !only_returns || matches!(it.arguments, HoldOperation::Return { .. })
+        };
+        written.filter(counts).take(self.count).chain(self.new)
+    }
+
+    /// Drops the encoded receipts other than those of returns.
+    pub(crate) fn of_returns(self) -> OperationReceipts<'a> {
+        let returns = OperationReceipts { only_returns: true, new: None, ..self };
+        OperationReceipts { count: returns.iter().count(), new: self.new, ..returns }
     }
 
     /// Adds the one unencoded receipt.
@@ -100,7 +112,11 @@ impl<'a> HoldRecord<'a> {
             if let Some(note) = self.note {
                 put_bytes(out, note.as_bytes());
             }
-            out.extend_from_slice(operations.written);
+            if operations.only_returns {
+                operations.iter().take(operations.count).for_each(|it| encode_operation(&it, out));
+            } else {
+                out.extend_from_slice(operations.written);
+            }
             if let Some(new) = &operations.new {
                 encode_operation(new, out);
             }
@@ -203,7 +219,8 @@ impl<'a> HoldRecord<'a> {
             decode_operation(reader)?;
         }
         let written = written.get(..written.len().saturating_sub(reader.rest().len()))?;
-        Some(HoldRecord { operations: OperationReceipts { written, count, new: None }, ..self })
+        let operations = OperationReceipts { written, count, ..OperationReceipts::NONE };
+        Some(HoldRecord { operations, ..self })
     }
 }
 
@@ -280,8 +297,9 @@ fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
             out.push(3);
             put_u64(out, reason);
         }
-        HoldOperation::Return { quantity, options: ReturnOptions { write_off, lines } } => {
-            match u8::from(write_off) | u8::from(lines) << 1 {
+        HoldOperation::Return { quantity, options } => {
+            let ReturnOptions { write_off, lines, after_shipment } = options;
+            match u8::from(write_off) | u8::from(lines) << 1 | u8::from(after_shipment) << 2 {
                 0 => out.push(4),
                 bits => out.extend([RETURN_WITH, bits]),
             }
@@ -306,8 +324,9 @@ fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
         3 => HoldOperation::Release { reason: reader.u64()? },
         4 => HoldOperation::Return { quantity: reader.u64()?, options: ReturnOptions::default() },
         RETURN_WITH => {
-            let bits = reader.u8().filter(|bits| (1..=3).contains(bits))?;
-            let options = ReturnOptions { write_off: bits & 1 != 0, lines: bits & 2 != 0 };
+            let bits = reader.u8().filter(|bits| (1..=7).contains(bits))?;
+            let [write_off, lines, after_shipment] = [1, 2, 4].map(|bit| bits & bit != 0);
+            let options = ReturnOptions { write_off, lines, after_shipment };
             HoldOperation::Return { quantity: reader.u64()?, options }
         }
         _ => return None,

@@ -113,7 +113,7 @@ pub(super) struct HoldRecord<'a> {
     /// Extensions used.
     pub(super) extends_used: u16,
     pub(super) status: RecordStatus,
-    /// Whether its receipts are forgotten and only the sale is kept.
+    /// Whether its receipts are forgotten, and only the sale and its returns are kept.
     pub(super) compacted: bool,
 }
 
@@ -177,9 +177,19 @@ impl<'a> HoldRecord<'a> {
         }
     }
 
-    /// Forgets receipts, keeps the sale.
-    pub(super) fn compact(&mut self) {
-        self.operations = OperationReceipts::NONE;
+    /// Keeps a nearly full sale within its share of a page. A shipment or an exchange adds parts
+    /// without asking for room, and the other operations of a sale are safe without a receipt.
+    #[inline]
+    pub(super) fn make_room(&mut self) {
+        if self.receipts_used() > NO_OP_RECEIPTS_MAX && self.parts.has_late_part() {
+            self.operations = self.operations.of_returns();
+        }
+    }
+
+    /// Forgets receipts and keeps the sale, with the receipts of its returns if `keeps_returns`.
+    pub(super) fn compact(&mut self, keeps_returns: bool) {
+        self.operations =
+            if keeps_returns { self.operations.of_returns() } else { OperationReceipts::NONE };
         self.compacted = true;
     }
 

@@ -26,12 +26,15 @@ pub(crate) enum PartTag {
     Expansion = 7,
     BundleLine = 8,
     ReturnDebt = 9,
+    KeptUntil = 10,
+    CameBack = 11,
+    Successor = 12,
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 9;
+const TAG_MAX: u8 = 12;
 
-/// A value that a feature stores with a hold. All parts of a hold must fit in 1,000 bytes.
+/// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.
 pub(crate) trait RecordPart: Serialize + DeserializeOwned {
     const TAG: PartTag;
 }
@@ -64,6 +67,11 @@ impl<'a> RecordParts<'a> {
         self.entries().any(|(tag, _)| tag == P::TAG as u8)
     }
 
+    /// Returns whether a part of schema version 7 or later is among them.
+    pub(super) fn has_late_part(self) -> bool {
+        self.entries().any(|(tag, _)| tag >= PartTag::KeptUntil as u8)
+    }
+
     pub(crate) fn get<P: RecordPart>(self) -> Option<P> {
         value::decode(self.entries().find(|(tag, _)| *tag == P::TAG as u8)?.1)
     }
@@ -82,6 +90,11 @@ impl<'a> RecordParts<'a> {
         value::encode_with_length(part, &mut out);
         copy(&mut out, Ordering::Greater);
         OwnedParts(out)
+    }
+
+    /// Adds or replaces a part in `changed`, which starts as a copy of these parts.
+    pub(crate) fn amend<P: RecordPart>(self, changed: &mut Option<OwnedParts>, part: &P) {
+        *changed = Some(changed.as_ref().map_or(self, OwnedParts::borrowed).with(part));
     }
 
     fn entries(self) -> impl Iterator<Item = (u8, &'a [u8])> {

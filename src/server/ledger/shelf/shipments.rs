@@ -1,12 +1,19 @@
 //! The shipped units of a hold, and their sums in its slot and bucket.
 //!
-//! A forgotten sale counts as shipped, so a bucket's `shipped` never falls. A tracked bucket
-//! therefore must not forget an unshipped sale: its unit would be counted on the shelf and sold
-//! again. It stops forgetting sales at the first hour of placement that has one.
+//! A hold's `shipped` is a running total. The sums leave out the units that have come back since.
+//!
+//! A forgotten sale counts as shipped, so forgetting never lowers a bucket's `shipped`. A tracked
+//! bucket therefore must not forget an unshipped sale: its unit would be counted on the shelf and
+//! sold again. It stops forgetting sales at the first hour of placement that has one.
 
 use serde::{Deserialize, Serialize};
 
+use crate::server::ledger::Ledger;
+use crate::server::ledger::bucket::retention::KeptUntil;
 use crate::server::ledger::bucket::{Bucket, HOUR_MS, shift};
+use crate::server::ledger::cart::ReturnTotals;
+use crate::server::ledger::compact::SmallMap;
+use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
 use crate::server::planted::{Fault, planted};
@@ -19,15 +26,42 @@ impl RecordPart for Shipped {
     const TAG: PartTag = PartTag::Shipped;
 }
 
+/// The record part with the running totals of a hold's returns after shipment.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(in crate::server::ledger) struct CameBack(pub(in crate::server::ledger) ReturnTotals);
+
+impl RecordPart for CameBack {
+    const TAG: PartTag = PartTag::CameBack;
+}
+
 impl HoldRecord<'_> {
     #[inline]
     pub(in crate::server::ledger) fn shipped(&self) -> u64 {
         self.parts.get::<Shipped>().map_or(0, |shipped| shipped.0)
     }
 
-    /// Returns the sold units that a return can still bring back.
+    pub(in crate::server::ledger) fn came_back_totals(&self) -> ReturnTotals {
+        self.parts.get::<CameBack>().map(|totals| totals.0).unwrap_or_default()
+    }
+
+    /// Returns the shipped units that were returned.
+    pub(in crate::server::ledger) fn came_back(&self) -> u64 {
+        self.came_back_totals().units()
+    }
+
+    /// Returns the shipped units that have not come back.
+    pub(in crate::server::ledger) fn with_buyer(&self) -> u64 {
+        self.shipped().saturating_sub(self.came_back())
+    }
+
+    /// Returns the running total of shipments once every sold unit has left.
+    pub(in crate::server::ledger) fn shippable(&self) -> u64 {
+        self.sold.saturating_add(self.came_back())
+    }
+
+    /// Returns the sold units that have not left.
     pub(in crate::server::ledger) fn unshipped(&self) -> u64 {
-        self.sold.saturating_sub(self.shipped())
+        self.sold.saturating_sub(self.with_buyer())
     }
 }
 
@@ -37,17 +71,20 @@ pub(in crate::server::ledger) struct ShipShare {
     shipped: u64,
     /// The hour of placement, if only the sale is kept and it has unshipped units.
     unshipped_hour: Option<u64>,
+    /// The hour of placement, and the value of the record's [`KeptUntil`].
+    kept_until: Option<(u64, u64)>,
 }
 
 impl ShipShare {
     #[inline]
     pub(in crate::server::ledger) fn of(record: &HoldRecord<'_>) -> ShipShare {
-        if record.sold == 0 {
+        if record.sold == 0 && record.confirmed == 0 {
             return ShipShare::default();
         }
-        let shipped = record.shipped();
+        let (shipped, hour) = (record.with_buyer(), record.placed_at / HOUR_MS);
         let is_waiting = record.compacted && shipped < record.sold;
-        ShipShare { shipped, unshipped_hour: is_waiting.then_some(record.placed_at / HOUR_MS) }
+        let kept_until = record.parts.get().map(|KeptUntil(until)| (hour, until));
+        ShipShare { shipped, unshipped_hour: is_waiting.then_some(hour), kept_until }
     }
 }
 
@@ -79,15 +116,34 @@ impl Bucket {
         if let Some(records) = self.holds.slots.get_mut(slot) {
             shift(&mut records.shipped, new.shipped, old.shipped, &mut self.fault);
         }
-        let hours = &mut self.holds.unshipped;
-        if let Some(hour) = new.unshipped_hour {
-            let count = hours.or_default(hour);
-            *count = count.saturating_add(1);
-        }
-        if let Some(hour) = old.unshipped_hour
-            && let Some(count @ 2..) = hours.remove(&hour)
+        move_count(&mut self.holds.unshipped, old.unshipped_hour, new.unshipped_hour);
+        move_count(&mut self.holds.kept_until, old.kept_until, new.kept_until);
+    }
+}
+
+/// Counts one record under the key `new` instead of `old`.
+fn move_count<K: Ord + Copy>(counts: &mut SmallMap<K, u64>, old: Option<K>, new: Option<K>) {
+    if let Some(key) = new {
+        let count = counts.or_default(key);
+        *count = count.saturating_add(1);
+    }
+    if let Some(key) = old
+        && let Some(count @ 2..) = counts.remove(&key)
+    {
+        counts.insert(key, count.saturating_sub(1));
+    }
+}
+
+impl Ledger {
+    /// Fails the counts that began before a parcel came back. Such a count may find the parcel's
+    /// units on the shelf, and would add them once more with the `shipped` that it has read.
+    pub(in crate::server::ledger) fn outdate_counts(&mut self, key: ItemKey) {
+        let is_sole = self.items.get(&key).is_some_and(|item| item.record.layout.len() == 1);
+        if is_sole
+            && self.hall(key).is_none()
+            && let Some(item) = self.touch_item(key)
         {
-            hours.insert(hour, count.saturating_sub(1));
+            item.revise();
         }
     }
 }

@@ -219,7 +219,11 @@ fn whole_cart_comes_back_after_its_own_units_have_gone() {
         let mut shop = TestShop::new(1, &definition());
         let cart = sell(&mut shop, &order("ann", &[TICKET, PARKING, SHIRT]));
         shop.send(gone(cart));
-        let whole = take_back(cart, None, ReturnOptions { write_off: true, lines: true });
+        let whole = take_back(
+            cart,
+            None,
+            ReturnOptions { write_off: true, lines: true, after_shipment: false },
+        );
         for replayed in [false, true] {
             let answer = shop.send(whole.clone());
             assert!(
@@ -281,6 +285,7 @@ fn every_return_of_the_largest_bundle_keeps_its_receipt() {
             tenant: "t".into(),
             key: key.to_string(),
             quantity: Some(1),
+            ..Return::default()
         })
     };
     let mut keys = 0..;

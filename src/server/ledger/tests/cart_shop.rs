@@ -39,17 +39,32 @@ pub(super) fn extend(hold: HoldId, ttl_ms: u64) -> Command {
 }
 
 pub(super) fn give_back(hold: HoldId) -> Command {
-    Command::Return(Return { hold, tenant: "t".into(), key: "g".into(), quantity: None })
+    Command::Return(Return {
+        hold,
+        tenant: "t".into(),
+        key: "g".into(),
+        quantity: None,
+        ..Return::default()
+    })
 }
 
-pub(super) const RESTOCK: ReturnOptions = ReturnOptions { write_off: false, lines: false };
-pub(super) const WRITE_OFF: ReturnOptions = ReturnOptions { write_off: true, lines: false };
-pub(super) const WHOLE: ReturnOptions = ReturnOptions { write_off: false, lines: true };
+pub(super) const RESTOCK: ReturnOptions =
+    ReturnOptions { write_off: false, lines: false, after_shipment: false };
+pub(super) const WRITE_OFF: ReturnOptions =
+    ReturnOptions { write_off: true, lines: false, after_shipment: false };
+pub(super) const WHOLE: ReturnOptions =
+    ReturnOptions { write_off: false, lines: true, after_shipment: false };
 
 /// Returns units under a key that depends on the options.
 pub(super) fn take_back(hold: HoldId, quantity: Option<u64>, options: ReturnOptions) -> Command {
-    let returned = Return { hold, tenant: "t".into(), key: format!("{options:?}"), quantity };
-    Command::ReturnWith(ReturnWith { returned, units: None, options })
+    let returned = Return {
+        hold,
+        tenant: "t".into(),
+        key: format!("{options:?}"),
+        quantity,
+        ..Return::default()
+    };
+    Command::Return(Return { options, ..returned })
 }
 
 pub(super) fn ship(hold: HoldId, shipped: u64) -> Command {

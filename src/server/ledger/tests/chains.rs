@@ -84,8 +84,12 @@ impl ChainShop {
         // One request in eight uses the wrong field.
         if (old.state == HoldState::Sold) == (self.random.below(8) > 0) {
             let units = own.first().cloned().map(UnitIds);
-            place.options.returns =
-                Some(Box::new(ReturnedUnits { hold: old.id, quantity: 1, units }));
+            place.options.returns = Some(Box::new(ReturnedUnits {
+                hold: old.id,
+                quantity: 1,
+                units,
+                ..ReturnedUnits::default()
+            }));
         } else {
             place.options.replaces = Some(old.id);
         }
@@ -107,7 +111,13 @@ impl ChainShop {
             17 | 18 => {
                 let mut ids = self.links.keys().copied();
                 let sold = ids.find(|id| self.view(*id).state == HoldState::Sold);
-                Command::Return(Return { hold: sold.unwrap_or(hold), tenant, key, quantity: None })
+                Command::Return(Return {
+                    hold: sold.unwrap_or(hold),
+                    tenant,
+                    key,
+                    quantity: None,
+                    ..Return::default()
+                })
             }
             _ => set_mode(if self.random.below(8) == 0 { Mode::Paused } else { Mode::Open }),
         }

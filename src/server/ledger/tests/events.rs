@@ -134,7 +134,13 @@ fn two_returns_in_one_entry_each_say_their_units() {
     shard.one(1_000, define(9));
     let (hold, tenant) = (shard.hold(1_000, place("ann", "k", 3)).id, || "t".to_owned());
     let give_back = |key: &str, quantity| {
-        Command::Return(Return { hold, tenant: tenant(), key: key.to_owned(), quantity })
+        Command::Return(Return {
+            hold,
+            tenant: tenant(),
+            key: key.to_owned(),
+            quantity,
+            ..Return::default()
+        })
     };
     shard.ledger.record_events();
     let returns = [give_back("a", Some(2)), give_back("a", Some(2)), give_back("b", None)];

@@ -126,13 +126,19 @@ impl Theatre {
         let Command::Confirm(confirm) = confirm(self.holds[hold], key, Some(count), true) else {
             unreachable!()
         };
-        self.run(FinishUnits::Confirm(confirm, ids).into())
+        self.run(Command::Confirm(Confirm { units: Some(ids), ..confirm }))
     }
 
     fn give_back(&mut self, hold: &str, key: &str, units: &str) -> String {
         let ((ids, count), hold) = (ids(units), self.holds[hold]);
-        let returned = Return { hold, tenant: "t".into(), key: key.into(), quantity: Some(count) };
-        self.run(FinishUnits::Return(returned, ids).into())
+        let returned = Return {
+            hold,
+            tenant: "t".into(),
+            key: key.into(),
+            quantity: Some(count),
+            ..Return::default()
+        };
+        self.run(Command::Return(Return { units: Some(ids), ..returned }))
     }
 
     fn holder(&self, unit: &str) -> Option<String> {

@@ -108,7 +108,13 @@ impl NaiveList {
         let hold = &mut self.holds[at];
         if hold.state == "sold" {
             (hold.state, hold.sold) = ("returned", 0);
-            Command::Return(Return { hold: id, tenant: "t".into(), key, quantity: None })
+            Command::Return(Return {
+                hold: id,
+                tenant: "t".into(),
+                key,
+                quantity: None,
+                ..Return::default()
+            })
         } else if random.below(2) == 0 {
             if hold.state == "held" || (hold.state == "expired" && can_reacquire) {
                 (hold.state, hold.sold) = ("sold", units);

@@ -35,12 +35,14 @@ impl ActiveSchema {
     /// Returns whether the next entry changes the ledger's rules. A refusal from memory would
     /// then follow outdated rules.
     pub(crate) fn is_ahead_of(&self, ledger: &Ledger) -> bool {
-        if ledger.has_v6_rules() {
+        let switch = if ledger.has_v7_rules() {
             return false;
-        }
-        let switch = match ledger.has_v4_rules() {
-            true => SchemaVersion::SIXTH,
-            false => SchemaVersion::BUDGET_IN_ENTRY,
+        } else if ledger.has_v6_rules() {
+            SchemaVersion::SEVENTH
+        } else if ledger.has_v4_rules() {
+            SchemaVersion::SIXTH
+        } else {
+            SchemaVersion::BUDGET_IN_ENTRY
         };
         self.version() >= switch
     }

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 
 use super::pause;
 use crate::server::ledger::cart::LineRef;
-use crate::server::ledger::{Answer, Command, HoldState, HoldView, NameRef};
+use crate::server::ledger::{Answer, Command, HoldView, NameRef};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::gateway::{FailedReply, Gateway};
 use crate::server::shard::{Consistency, Outcome, Reply};
@@ -17,7 +17,7 @@ use crate::server::shard::{Consistency, Outcome, Reply};
 /// The longest that a decided request waits for its lines. It covers an election.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
 /// The wait ends this long before the deadline, so that the response arrives in time.
-const REPLY_MARGIN: Duration = Duration::from_millis(10);
+pub(super) const REPLY_MARGIN: Duration = Duration::from_millis(10);
 /// The longest that a deletion waits for the last step of carts that have just ended.
 const DELETION_WAIT: Duration = Duration::from_millis(300);
 
@@ -149,11 +149,4 @@ impl Gateway {
 
 fn settle_deadline(deadline: Instant) -> Instant {
     (deadline - REPLY_MARGIN).min(runtime::now() + SETTLE_MAX)
-}
-
-/// Returns whether any requested line of a sold cart may still be sold, given the result of
-/// `Gateway::settle_lines`.
-pub(crate) fn may_be_sold(lines: Option<&[HoldView]>) -> bool {
-    let is_sold = |line: &HoldView| line.state == HoldState::Sold && !line.is_part();
-    lines.is_none_or(|lines| lines.iter().any(is_sold))
 }

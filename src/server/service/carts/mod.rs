@@ -4,7 +4,9 @@ pub(super) mod bundles;
 pub(super) mod extension;
 pub(super) mod lines;
 pub(super) mod obstacle;
+mod orphans;
 mod seating;
+pub(super) mod shipping;
 mod survey;
 
 use std::time::Duration;
@@ -148,7 +150,7 @@ impl Gateway {
         if lines.is_none() && cart.state == HoldState::Held {
             return Err(CartError::Unknown);
         }
-        if cart.is_returned_cart() && lines::may_be_sold(lines.as_deref()) {
+        if cart.is_returned_cart() && cart.may_be_sold(lines.as_deref()) {
             return Ok(CartDecision::StillSold(cart));
         }
         Ok(CartDecision::Replayed { cart, lines })

@@ -4,7 +4,6 @@
 //! that needs a fresh result calls `Gateway::catch_up` first. Local reads send nothing to peers, so
 //! they also work without a quorum, and in a cluster of mixed builds.
 
-mod buyer_holds;
 pub(super) mod cluster;
 pub(super) mod draws;
 pub(super) mod estimate;
@@ -12,4 +11,5 @@ mod holds;
 pub(super) mod items;
 mod predecessor;
 pub(super) mod sales;
+mod search;
 mod seats;

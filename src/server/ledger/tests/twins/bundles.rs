@@ -43,11 +43,20 @@ impl Market {
         let Some(cart) = self.gather(own, &order) else { return };
         self.send(own, confirm(cart, &format!("sale-{cart}"), None, false));
         if !self.chance(4) {
-            let options = ReturnOptions { write_off: self.chance(3), lines: items.len() > 1 };
+            let options = ReturnOptions {
+                write_off: self.chance(3),
+                lines: items.len() > 1,
+                after_shipment: false,
+            };
             let (tenant, key) = ("t".into(), format!("refund-{cart}"));
-            let returned =
-                Return { hold: cart, tenant, key, quantity: (!options.lines).then_some(1) };
-            self.send(own, Command::ReturnWith(ReturnWith { returned, units: None, options }));
+            let returned = Return {
+                hold: cart,
+                tenant,
+                key,
+                quantity: (!options.lines).then_some(1),
+                ..Return::default()
+            };
+            self.send(own, Command::Return(Return { options, ..returned }));
         }
     }
 

@@ -289,7 +289,8 @@ impl Market {
         }
         let now = self.ledger(shard).hold_view(&old.id, &old.name.tenant);
         if now.is_some_and(|hold| hold.state == HoldState::Sold) {
-            let returned = ReturnedUnits { hold: old.id, quantity: 1, units };
+            let returned =
+                ReturnedUnits { hold: old.id, quantity: 1, units, ..ReturnedUnits::default() };
             place.options.returns = Some(Box::new(returned));
         } else {
             place.options.replaces = Some(old.id);
@@ -305,7 +306,7 @@ impl Market {
         let command = match roll {
             0 => Command::Extend(Extend { hold, tenant, key, ttl_ms: None }),
             1 | 2 => Command::Release(Release { hold, tenant, key, reason: None }),
-            3 | 4 => Command::Return(Return { hold, tenant, key, quantity }),
+            3 | 4 => Command::Return(Return { hold, tenant, key, quantity, ..Return::default() }),
             _ => Command::Confirm(Confirm {
                 hold,
                 tenant,
@@ -313,6 +314,7 @@ impl Market {
                 quantity,
                 reacquire,
                 reference: None,
+                units: None,
             }),
         };
         self.send(shard, command);

@@ -115,8 +115,10 @@ impl Twins {
             let points = Vec::from_iter(points.filter(|point| point.second / 60 >= first_minute));
             SalesRate::of(&points, it.now())
         });
-        let search = BuyerSearch { tenant, buyer: "b1", state: None };
-        self.agree(search, |it| it.buyer_holds(search, &SearchPoint::default()));
+        let search = HoldSearch { tenant, buyer: Some("b1"), ..HoldSearch::default() };
+        self.agree(search, |it| it.search_holds(search, &SearchPoint::default()));
+        let search = HoldSearch { buyer: None, only_unshipped: true, ..search };
+        self.agree(search, |it| it.search_holds(search, &SearchPoint::default()));
         self.agree(tenant, |it| {
             let has_buyers = |item: &String| {
                 let stock = it.stock_here(NameRef { tenant, item });

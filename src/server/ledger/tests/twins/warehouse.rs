@@ -19,9 +19,15 @@ impl Market {
         let (shard, view) = self.pick(&sales);
         let (hold, tenant, some) = (view.id, view.name.tenant.clone(), self.chance(3).then_some(1));
         let command = if self.chance(4) {
-            let returned = Return { hold, tenant, key: operation_key(&view, 3), quantity: some };
+            let returned = Return {
+                hold,
+                tenant,
+                key: operation_key(&view, 3),
+                quantity: some,
+                ..Return::default()
+            };
             let options = ReturnOptions { write_off: true, ..ReturnOptions::default() };
-            Command::ReturnWith(ReturnWith { returned, units: None, options })
+            Command::Return(Return { options, ..returned })
         } else {
             Command::Ship(Ship { hold, tenant, shipped: some })
         };

@@ -36,8 +36,8 @@ use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::BrokenCart;
 use crate::server::ledger::seats::UnitIds;
 use crate::server::ledger::{
-    Answer, Command, Confirm, FinishUnits, Found, Gathered, HoldId, HoldState, HoldView, ItemName,
-    KeyScope, Ledger, Query, Receipt, Refusal, ShardId,
+    Answer, Command, Confirm, Found, Gathered, HoldId, HoldState, HoldView, ItemName, KeyScope,
+    Ledger, Query, Receipt, Refusal, ShardId,
 };
 
 /// The key and the note of the confirms and releases in this folder.
@@ -282,12 +282,9 @@ fn confirm(
         quantity: Some(sale.quantity),
         reacquire: true,
         reference: Some(OPERATION.to_owned()),
+        units: unit_ids(sale),
     };
-    let command = match unit_ids(sale) {
-        Some(ids) => Command::FinishUnits(FinishUnits::Confirm(confirm, ids)),
-        None => Command::Confirm(confirm),
-    };
-    decide(ledgers, shard, command).map(drop)
+    decide(ledgers, shard, Command::Confirm(confirm)).map(drop)
 }
 
 fn unit_ids(sale: &PaidSale) -> Option<UnitIds> {

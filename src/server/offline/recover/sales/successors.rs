@@ -58,7 +58,12 @@ impl PaidSale {
             HoldState::Held | HoldState::Expired => place.options.replaces = Some(old.hold),
             HoldState::Sold => {
                 let units = (!old.seats.is_empty()).then(|| UnitIds(old.seats.join("\n")));
-                let returned = ReturnedUnits { hold: old.hold, quantity: old.returned, units };
+                let returned = ReturnedUnits {
+                    hold: old.hold,
+                    quantity: old.returned,
+                    units,
+                    ..ReturnedUnits::default()
+                };
                 place.options.returns = Some(Box::new(returned));
             }
             HoldState::Released | HoldState::Returned | HoldState::Waiting => {}

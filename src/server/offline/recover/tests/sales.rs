@@ -97,8 +97,15 @@ impl Shop {
 
     fn sell(&mut self, place: &Place) {
         let (hold, tenant, key) = (self.hold(place), "t".to_owned(), "pay".to_owned());
-        let confirm =
-            Confirm { hold, tenant, key, quantity: None, reacquire: false, reference: None };
+        let confirm = Confirm {
+            hold,
+            tenant,
+            key,
+            quantity: None,
+            reacquire: false,
+            reference: None,
+            units: None,
+        };
         self.send(hold.home.0, Command::Confirm(confirm));
     }
 

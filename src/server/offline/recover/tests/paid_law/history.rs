@@ -15,8 +15,7 @@ use crate::server::ledger::seats::{UnitChoice, UnitIds};
 use crate::server::ledger::{
     Answer, Batch, BucketId, Command, Confirm, CopyAnswered, Define, DefineSpread, Definition,
     Found, HoldView, ItemName, ItemRef, ItemSettings, Ledger, LogIndex, Place, Query, RegionPlan,
-    Release, Return, ReturnOptions, ReturnWith, SchemaVersion, SetSection, ShardId, UnixMs,
-    home_shard,
+    Release, Return, SchemaVersion, SetSection, ShardId, UnixMs, home_shard,
 };
 use crate::server::offline::recover::pause::apply_command;
 use crate::server::offline::recover::transfers::gather;
@@ -344,7 +343,7 @@ impl<'a> Checkout<'a> {
         let order = &mut history.orders[self.order];
         if let (Command::Place(_), Answer::Hold { hold, .. }) = (&command, &answer) {
             self.finish(order, hold);
-        } else if let Command::ReturnWith(_) = command {
+        } else if let Command::Return(_) = command {
             assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");
             order.refunded_in = Some(number);
         }
@@ -358,7 +357,15 @@ impl<'a> Checkout<'a> {
         let (quantity, reference) = ((order.fate == Fate::ConfirmedInPart).then_some(1), None);
         let (end, is_sold) = match order.fate {
             Fate::Confirmed | Fate::ConfirmedInPart | Fate::Refunded => {
-                let confirm = Confirm { hold, tenant, key, quantity, reacquire: false, reference };
+                let confirm = Confirm {
+                    hold,
+                    tenant,
+                    key,
+                    quantity,
+                    reacquire: false,
+                    reference,
+                    units: None,
+                };
                 (Command::Confirm(confirm), true)
             }
             Fate::PaidButReleased | Fate::Released => {
@@ -370,10 +377,10 @@ impl<'a> Checkout<'a> {
         self.end_lines(held, is_sold);
         if order.fate == Fate::Refunded {
             let (tenant, key) = (held.name.tenant.clone(), "refund".to_owned());
-            let returned = Return { hold, tenant, key, quantity: Some(1) };
+            let returned = Return { hold, tenant, key, quantity: Some(1), ..Return::default() };
             let units = seats_of(&order.request.cart).into_iter().next().map(UnitIds);
-            let refund = ReturnWith { returned, units, options: ReturnOptions::default() };
-            self.queue.push_back((self.own, Command::ReturnWith(refund)));
+            let refund = Return { units, ..returned };
+            self.queue.push_back((self.own, Command::Return(refund)));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Lists a buyer's holds over all of a tenant's items, by merging the searches of all shards.
+//! Lists holds over all of a tenant's items, by merging the searches of all shards.
 //!
 //! The shard that is furthest behind always takes the next step. All holds before its position are
 //! therefore known, and a page can end there at any time.
@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{
-    BucketRef, BuyerHolds, BuyerSearch, HoldId, HoldView, Ledger, SearchPoint, ShardId,
+    BucketRef, FoundHolds, HoldId, HoldSearch, HoldView, Ledger, SearchPoint, ShardId,
 };
 use crate::server::runtime;
 use crate::server::service::gateway::Gateway;
@@ -18,13 +18,13 @@ const STEPS_MAX: usize = 32;
 impl Gateway {
     /// Returns up to `limit` holds from `from` on, and perhaps none although more follow. Returns
     /// `None` if the node lacks a replica.
-    pub(crate) async fn buyer_holds(
+    pub(crate) async fn search_holds(
         &self,
         shards: &[ShardId],
-        search: BuyerSearch<'_>,
+        search: HoldSearch<'_>,
         from: &SearchPoint,
         limit: usize,
-    ) -> Option<BuyerHolds> {
+    ) -> Option<FoundHolds> {
         let mut unfinished: BTreeSet<_> =
             shards.iter().map(|shard| (from.clone(), *shard)).collect_tree();
         let mut found: BTreeMap<SearchPoint, HoldView> = BTreeMap::new();
@@ -33,9 +33,9 @@ impl Gateway {
                 break;
             }
             let Some((point, shard)) = unfinished.pop_first() else { break };
-            let step = self.read_local(shard, |ledger| ledger.buyer_holds(search, &point))?;
+            let step = self.read_local(shard, |ledger| ledger.search_holds(search, &point))?;
             let holds = step.holds.into_iter().filter(|hold| self.has_item_of(hold, shard));
-            found.extend(holds.map(|hold| (SearchPoint::of(&hold), hold)));
+            found.extend(holds.map(|hold| (search.point_of(&hold), hold)));
             unfinished.extend(step.next.map(|next| (next, shard)));
             // The thread also serves the sale.
             runtime::yield_now().await;
@@ -44,7 +44,7 @@ impl Gateway {
         let next = searched_to.into_iter().chain(found.keys().nth(limit).cloned()).min();
         let is_on_page = |point: &SearchPoint| next.as_ref().is_none_or(|next| point < next);
         let holds = found.into_iter().take_while(|(point, _)| is_on_page(point));
-        Some(BuyerHolds { holds: holds.map(|(_, hold)| hold).collect(), next })
+        Some(FoundHolds { holds: holds.map(|(_, hold)| hold).collect(), next })
     }
 
     /// Returns whether a hold's item exists. A deleted item's copies are erased later.

@@ -1,4 +1,4 @@
-//! `GET /v1/holds?buyer=…` without `item`: a buyer's holds over all of the tenant's items.
+//! `GET /v1/holds` without `item`, or with `unshipped`: a search over the tenant's items.
 //!
 //! The pages come from this node's replicas. Unless the read is local, each replica first catches
 //! up with its leader. A cursor consists of the tenant's own names and numbers only.
@@ -7,11 +7,12 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 
 use super::bodies::{HoldBody, HoldPage};
 use super::{LIST_PARAMETERS, state_of};
+use crate::server::http::items::spread;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::{HttpCall, Parameters};
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::{BucketId, BuyerSearch, Query, SearchPoint, ShardId};
+use crate::server::ledger::{BucketId, HoldSearch, ItemName, Query, SearchPoint, ShardId};
 use crate::server::shard::Consistency;
 
 /// The meaning of a raw `+` in the buyer. It is a plus if that finds any hold, which may take
@@ -26,25 +27,30 @@ enum PlusMeaning {
 
 /// The content of `cursor`.
 #[derive(Debug, Default)]
-struct BuyerCursor {
+struct SearchCursor {
     meaning: PlusMeaning,
     point: SearchPoint,
 }
 
-impl BuyerCursor {
-    fn parse(text: &str) -> Option<BuyerCursor> {
+impl SearchCursor {
+    fn parse(text: &str) -> Option<SearchCursor> {
         let text = String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok()?;
         let mut parts = text.splitn(4, '.');
         let meanings = [PlusMeaning::Undecided, PlusMeaning::Plus, PlusMeaning::Space];
         let meaning = *meanings.get(parts.next()?.parse::<usize>().ok()?)?;
-        let bucket = BucketId(parts.next()?.parse().ok()?);
+        let place = parts.next()?;
+        let (bucket, slot) = place.split_once('-').unwrap_or((place, "0"));
+        let (bucket, slot) = (BucketId(bucket.parse().ok()?), slot.parse().ok()?);
         let (sequence, item) = (parts.next()?.parse().ok()?, parts.next()?.to_owned());
-        Some(BuyerCursor { meaning, point: SearchPoint { item, bucket, sequence } })
+        Some(SearchCursor { meaning, point: SearchPoint { item, bucket, slot, sequence } })
     }
 
     fn text(&self) -> String {
-        let (meaning, SearchPoint { item, bucket, sequence }) = (self.meaning as u8, &self.point);
-        BASE64_URL_SAFE_NO_PAD.encode(format!("{meaning}.{bucket}.{sequence}.{item}"))
+        let (meaning, SearchPoint { item, bucket, slot, sequence }) =
+            (self.meaning as u8, &self.point);
+        // Older nodes read a buyer's cursor, which has no slot.
+        let slot = if *slot == 0 { String::new() } else { format!("-{slot}") };
+        BASE64_URL_SAFE_NO_PAD.encode(format!("{meaning}.{bucket}{slot}.{sequence}.{item}"))
     }
 }
 
@@ -54,24 +60,34 @@ pub(super) async fn list(
     call: &HttpCall,
     parameters: &Parameters,
 ) -> HandlerResult {
+    let only_unshipped = parameters.flag("unshipped")?;
     if parameters.text("unit").is_some() {
-        return Err(HttpError::malformed("The query parameter `unit` needs `item`."));
+        return Err(HttpError::malformed(match only_unshipped {
+            true => "The query parameter `unit` cannot be combined with `unshipped`.",
+            false => "The query parameter `unit` needs `item`.",
+        }));
     }
     let buyers = call.readings("buyer", &LIST_PARAMETERS)?.pop().unwrap_or_default();
-    let Some((with_plus, with_space)) = buyers.first().zip(buyers.last()) else {
-        return Err(HttpError::malformed("This call needs the query parameter `item` or `buyer`."));
-    };
+    let [with_plus, with_space] = [buyers.first(), buyers.last()].map(|it| it.map(String::as_str));
+    if buyers.is_empty() && !only_unshipped {
+        let detail = "This call needs the query parameter `item` or `buyer`, or `unshipped=true`.";
+        return Err(HttpError::malformed(detail));
+    }
     let (tenant, limit) = (call.tenant()?, parameters.limit()? as usize);
     let wanted = parameters.text("state").map(state_of).transpose()?;
-    let cursor = parameters.text("cursor").map_or(Some(BuyerCursor::default()), BuyerCursor::parse);
-    let BuyerCursor { mut meaning, mut point } = cursor
+    let cursor =
+        parameters.text("cursor").map_or(Some(SearchCursor::default()), SearchCursor::parse);
+    let SearchCursor { mut meaning, mut point } = cursor
         .ok_or_else(|| parameters.wrong("cursor", "the `next_cursor` of the previous page"))?;
     let shards = state.all_shards()?;
-    catch_up(state, call, &shards, parameters.consistency(Consistency::Leader)?).await?;
+    let consistency = parameters.consistency(Consistency::Leader)?;
+    let item = existing_item(state, call, consistency).await?;
+    catch_up(state, call, &shards, consistency).await?;
     let found = loop {
         let buyer = if meaning == PlusMeaning::Space { with_space } else { with_plus };
-        let search = BuyerSearch { tenant, buyer, state: wanted };
-        let found = state.gateway.buyer_holds(&shards, search, &point, limit).await;
+        let search =
+            HoldSearch { tenant, item: item.as_deref(), buyer, state: wanted, only_unshipped };
+        let found = state.gateway.search_holds(&shards, search, &point, limit).await;
         let found = found.ok_or_else(HttpError::late_read)?;
         let is_open = meaning == PlusMeaning::Undecided && with_plus != with_space;
         if is_open && !found.holds.is_empty() {
@@ -83,8 +99,25 @@ pub(super) async fn list(
         break found;
     };
     let holds = found.holds.into_iter().map(|hold| HoldBody::new(hold, call.positions()));
-    let next_cursor = found.next.map(|point| BuyerCursor { meaning, point }.text());
+    let next_cursor = found.next.map(|point| SearchCursor { meaning, point }.text());
     response::ok(&HoldPage { holds: holds.collect(), next_cursor })
+}
+
+/// Returns the reading of the parameter `item` that names an item.
+async fn existing_item(
+    state: &HttpState,
+    call: &HttpCall,
+    consistency: Consistency,
+) -> Result<Option<String>, HttpError> {
+    let mut result = Ok(None);
+    for item in call.readings("item", &LIST_PARAMETERS)?.pop().unwrap_or_default() {
+        let name = ItemName { tenant: call.tenant()?.to_owned(), item };
+        match spread::find_shards(state, &call.without_redirect(), &name, consistency).await {
+            Err(failure) if failure.problem.status < 500 => result = Err(failure),
+            found => return found.map(|_| Some(name.item)),
+        }
+    }
+    result
 }
 
 /// Waits until this node's replicas are as fresh as `consistency` asks.

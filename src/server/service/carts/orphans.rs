@@ -1,0 +1,50 @@
+//! Recognises an *orphan*: a part of a bundle that no bundle can return any more.
+//!
+//! Items keep their sales for different times, and a bundle's item may be deleted. An orphan stays
+//! one for ever, so its return may follow the reads at any time.
+
+use crate::server::ledger::cart::LineRef;
+use crate::server::ledger::{Answer, Found, HoldId, HoldView, Query, Return};
+use crate::server::runtime::Instant;
+use crate::server::service::gateway::{FailedReply, Gateway};
+use crate::server::shard::{Consistency, Outcome, Statement};
+
+impl Gateway {
+    /// Returns whether the hold of `returned`, which is a part in `cart`, is an orphan.
+    pub(crate) async fn is_orphan(
+        &self,
+        returned: &Return,
+        cart: HoldId,
+        deadline: Instant,
+    ) -> Result<bool, FailedReply> {
+        let query =
+            Statement::query(Query::Hold { id: cart, tenant: returned.tenant.clone() }, None);
+        let reply = self.forward(query, Consistency::Linearizable, deadline).await;
+        let Outcome::Found(found) = &reply.outcome else {
+            return Err(FailedReply(Box::new(reply)));
+        };
+        let Found::Hold(cart) = found else { return Ok(*found == Found::NotFound) };
+        if cart.sells_lines() != Some(true) {
+            return Ok(false);
+        }
+        let reads = cart.lines().into_iter().map(LineRef::read).collect();
+        let mut lines = Vec::new();
+        for reply in self.send(reads, Consistency::Linearizable, deadline).await {
+            let answer = FailedReply::check(reply.unknown_as_late())?.into_answer();
+            lines.push(if let Some(Answer::Hold { hold, .. }) = answer {
+                Some(hold)
+            } else {
+                None
+            });
+        }
+        let number =
+            lines.iter().position(|it| it.as_ref().is_some_and(|it| it.id == returned.hold));
+        let owns =
+            |it: &&HoldView| it.bundle_parts().iter().any(|it| Some(it.line.into()) == number);
+        let bundle = lines.iter().flatten().chain([cart]).map(Box::as_ref).find(owns);
+        // A part that shipped alone stays sold when its bundle is returned.
+        Ok(bundle.is_none_or(|it| {
+            returned.options.after_shipment && it.sold == 0 && it.came_back() == 0
+        }))
+    }
+}

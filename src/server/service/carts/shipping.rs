@@ -1,0 +1,143 @@
+//! Ships the lines of a cart and the parts of a bundle, after the hold itself.
+//!
+//! Every step sets a running total, so a caller repeats an interrupted shipment as a whole. A
+//! part's total follows from its bundle's answer: the units that a bundle has shipped can no longer
+//! be returned unshipped, so no return takes them from the part.
+
+use futures_util::future::{join, join_all};
+
+use super::lines::REPLY_MARGIN;
+use super::pause;
+use crate::server::ledger::cart::LineRef;
+use crate::server::ledger::{Answer, Command, HoldState, HoldView, Refusal, Ship};
+use crate::server::runtime::Instant;
+use crate::server::service::gateway::Gateway;
+use crate::server::shard::{Consistency, Outcome, Reply};
+
+/// The holds that a shipment covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ShipReach {
+    /// Only the hold's own units.
+    Own,
+    /// The hold's units, and their parts if it is a bundle.
+    Parts,
+    /// A cart's requested lines too, each with its parts.
+    Whole,
+}
+
+impl ShipReach {
+    /// Returns whether a shipment of `hold` leaves out some of its lines or parts.
+    pub(crate) fn leaves_lines_of(self, hold: &HoldView) -> bool {
+        (self != ShipReach::Whole && hold.requested_lines() > 0)
+            || (self == ShipReach::Own && !hold.bundle_parts().is_empty())
+    }
+}
+
+/// The result of shipping a line. Of several results, the greatest counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LineShipment {
+    /// The line is forgotten, or its item was deleted.
+    Absent,
+    Returned,
+    Repeated,
+    Recorded,
+    Unknown,
+}
+
+impl Gateway {
+    /// Ships the lines of the hold in `reply`, which answers its own shipment. The outcome becomes
+    /// unknown unless every line answers in time.
+    pub(crate) async fn ship_lines(&self, reply: &mut Reply, reach: ShipReach, deadline: Instant) {
+        use LineShipment::{Absent, Recorded, Repeated, Returned, Unknown};
+        let Outcome::Answered(answer) = &reply.outcome else { return };
+        let (hold, own) = if let Answer::Hold { hold, replayed } = answer {
+            (hold, if *replayed { Repeated } else { Recorded })
+        } else if let Answer::Refused(Refusal::HoldReleased { hold }) = answer
+            && hold.is_returned_cart()
+        {
+            (hold, Returned)
+        } else {
+            return;
+        };
+        let deadline = deadline - REPLY_MARGIN;
+        let count = if reach == ShipReach::Whole { hold.requested_lines() } else { 0 };
+        let requested = (0..=u8::MAX).zip(hold.lines()).take(count);
+        let lines = join_all(requested.map(|line| self.ship_requested(hold, line, deadline)));
+        let (parts, lines) = join(self.ship_parts(hold, deadline), lines).await;
+        reply.outcome = match lines.into_iter().fold(own.max(parts), Ord::max) {
+            Absent | Returned => return,
+            Unknown => Outcome::Unknown,
+            all @ (Repeated | Recorded) => {
+                Outcome::Answered(Answer::Hold { hold: hold.clone(), replayed: all == Repeated })
+            }
+        };
+    }
+
+    /// Ships all units of one of a cart's requested lines, and its parts.
+    async fn ship_requested(
+        &self,
+        cart: &HoldView,
+        (number, line): (u8, LineRef),
+        deadline: Instant,
+    ) -> LineShipment {
+        match self.ship_line(line, u64::MAX, deadline).await {
+            (own, Some(line)) => own.max(self.ship_parts(&line, deadline).await),
+            (LineShipment::Absent, None) => {
+                // The parts of a pre-order can outlive their bundle.
+                let parts = cart.parts_of(Some(number)).into_iter();
+                self.ship_all(parts.map(|it| (cart.line_of(it), u64::MAX)).collect(), deadline)
+                    .await
+            }
+            (own, None) => own,
+        }
+    }
+
+    /// Brings the parts of a bundle up to its shipped units.
+    async fn ship_parts(&self, bundle: &HoldView, deadline: Instant) -> LineShipment {
+        let parts = bundle.bundle_parts().into_iter().filter(|_| bundle.shipped() > 0);
+        let totals = parts.map(|it| (bundle.line_of(it), bundle.shipped().saturating_mul(it.each)));
+        self.ship_all(totals.collect(), deadline).await
+    }
+
+    async fn ship_all(&self, totals: Vec<(LineRef, u64)>, deadline: Instant) -> LineShipment {
+        let work = totals.into_iter().map(|(line, most)| self.ship_line(line, most, deadline));
+        join_all(work).await.into_iter().map(|it| it.0).max().unwrap_or(LineShipment::Absent)
+    }
+
+    /// Raises the running total of a sold cart's line to `most`, or to all its units if they are
+    /// fewer. Returns the line too, if it has shipped.
+    async fn ship_line(
+        &self,
+        line: LineRef,
+        most: u64,
+        deadline: Instant,
+    ) -> (LineShipment, Option<Box<HoldView>>) {
+        let (mut command, mut result) = (line.clone().read(), LineShipment::Repeated);
+        loop {
+            let reply = Box::pin(self.forward(command.into(), Consistency::Leader, deadline)).await;
+            command = match reply.into_answer() {
+                Some(Answer::Noted) => return (LineShipment::Absent, None),
+                Some(Answer::Hold { hold, .. }) if hold.state == HoldState::Held => {
+                    line.clone().end(true)
+                }
+                Some(Answer::Hold { hold, .. }) => {
+                    let total = most.min(hold.sold.saturating_add(hold.came_back()));
+                    if total == 0 {
+                        return (LineShipment::Returned, None);
+                    } else if hold.shipped() >= total {
+                        return (result, Some(hold));
+                    }
+                    result = LineShipment::Recorded;
+                    Command::Ship(Ship {
+                        hold: hold.id,
+                        tenant: hold.name.tenant,
+                        shipped: Some(total),
+                    })
+                }
+                // A refusal means that the line has changed since it was read.
+                Some(_) | None if pause(deadline).await => line.clone().read(),
+                Some(_) | None => return (LineShipment::Unknown, None),
+            };
+        }
+    }
+}
