@@ -3,13 +3,13 @@
 use crate::server::ledger as engine;
 use crate::server::ledger::frozen::Freeze;
 pub use crate::server::ledger::frozen::{
-    Answer, Audit, Batch, BatchOf, BatchRef, BucketAudit, Command, CommandOf, Commands, Configure,
-    Confirm, CountMismatch, Define, DefineSpread, Definition, Duty, Found, HoldState, HoldView,
-    ItemView, OpenBucket, Place, PlaceRef, Placement, Precheck, Query, Receipt, Recount, Refusal,
-    Return,
+    Adjust, Answer, Audit, Batch, BatchOf, BatchRef, BucketAudit, Command, CommandOf, Commands,
+    Configure, Confirm, CountMismatch, Define, DefineSpread, Definition, Duty, Found, HoldState,
+    HoldView, ItemView, OpenBucket, Place, PlaceRef, Placement, Precheck, Query, Receipt, Recount,
+    Refusal, Return,
 };
 pub use crate::server::ledger::{
-    AcceptStock, Adjust, Availability, BucketId, BucketPlacement, BucketRef, BucketStock, Change,
+    AcceptStock, Availability, BucketId, BucketPlacement, BucketRef, BucketStock, Change,
     CommitPoint, CopyAnswered, CopyState, CopyView, Delete, Demand, DutyCursor,
     ENDED_OPERATIONS_MAX, EntryBudget, EraseCopy, Extend, Figures, HoldId, HoldIdText, HoldRules,
     HoldTerms, ItemCursor, ItemName, ItemNumber, ItemRef, ItemSummary, KeyHasher, KeyScope,

@@ -106,6 +106,35 @@ async fn shelf_is_shipped_and_counted_through_any_node_and_survives_its_leader()
 }
 
 #[tokio::test]
+async fn batch_reaches_every_shard_and_its_equal_counts_make_no_event() {
+    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
+    fleet.put_units("mug", 10).await;
+    fleet.put_item("shirt", &json!({"total": 10, "buckets": 2})).await;
+    let follower = fleet.others(fleet.leader_of("mug").await)[0];
+    let van =
+        |item| json!({"item": item, "key": "v", "delta": -8, "only_free": true, "reason": "r"});
+    for revision in 1..=3 {
+        let key = format!("c{revision}");
+        let count =
+            json!({"item": "mug", "key": key, "on_hand": 9, "shipped": 0, "revision": revision});
+        let body = json!({"adjustments": [count, van("shirt")]});
+        wait_for("both are accepted", SOON, async || {
+            let sent = fleet.insist(follower, "/v1/adjustments:batch", "-", &body).await;
+            let totals = [0, 1].map(|at| &sent.body["results"][at]["item"]["total"]);
+            if totals == [9, 2] { Ok(()) } else { Err(sent.text) }
+        })
+        .await;
+    }
+    let body = json!({"adjustments": [van("mug")]});
+    fleet.insist(follower, "/v1/adjustments:batch", "-", &body).await;
+    let seen = async |types, member: &str| -> Value {
+        events(&fleet, "mug", types, 3).await.iter().map(|it| it["data"][member].clone()).collect()
+    };
+    assert_eq!(seen("item", "revision").await, json!([1, 2, 5]));
+    assert_eq!(seen("stock", "available").await, json!([10, 9, 1]));
+}
+
+#[tokio::test]
 async fn malformed_count_names_its_cause() {
     let fleet = Fleet::start(Plan::new(1, 2)).await;
     fleet.put_units("mug", 10).await;

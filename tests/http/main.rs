@@ -1,5 +1,6 @@
 //! The HTTP interface: its contract, bad input, sockets and the OpenAPI document.
 
+mod adjustments;
 mod backend;
 mod bad_input;
 mod bodies;

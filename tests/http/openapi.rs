@@ -146,6 +146,7 @@ fn the_main_bodies_have_examples_that_the_document_shows() {
         ("/v1/items/{item}/adjustments", "post"),
         ("/v1/holds/{id}/confirm", "post"),
         ("/v1/holds:batch", "post"),
+        ("/v1/adjustments:batch", "post"),
         ("/v1/receipts/{key}/void", "post"),
     ] {
         let body = &document["paths"][path][method]["requestBody"]["content"]["application/json"];

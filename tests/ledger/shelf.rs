@@ -212,6 +212,7 @@ impl Warehouse {
             name: name(),
             key: self.key(),
             change,
+            only_free: false,
             reason: String::new(),
         });
         assert!(matches!(self.one(command), Answer::Item { .. }), "a report was refused");

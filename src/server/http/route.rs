@@ -168,12 +168,19 @@ routes! {
     ReadCatalog GET "/v1/catalog" read_catalog => catalog::read;
     ReadSalesHistory GET "/v1/sales-history" read_sales_history => catalog::history::read;
     ListClusterViews GET "/admin/v1/cluster/views" list_cluster_views => admin::views;
+    BatchAdjustments POST "/v1/adjustments:batch" batch_adjustments => items::adjustment_batch::run;
 }
 
 impl Route {
+    /// Returns whether the request is a list of operations.
+    pub(crate) fn is_batch(self) -> bool {
+        matches!(self, Route::BatchHolds | Route::BatchAdjustments)
+    }
+
     /// Returns whether the request, or each operation in it, has an idempotency key.
     pub(crate) fn has_keys(self) -> bool {
         advice::action_of(self).is_some_and(HoldAction::has_key)
-            || matches!(self, Route::BatchHolds | Route::AdjustItem | Route::MoveStock)
+            || self.is_batch()
+            || matches!(self, Route::AdjustItem | Route::MoveStock)
     }
 }

@@ -70,10 +70,11 @@ pub fn router(state: &Arc<HttpState>) -> Router {
     for route in Route::ALL {
         let state = state.clone();
         let handler = on(route.filter(), move |request: Request| state.handle(*route, request));
-        if *route == Route::BatchHolds {
+        if route.is_batch() {
             // Some clients percent-encode the colon.
-            router = router.route("/v1/holds%3Abatch", handler.clone());
-            router = router.route("/v1/holds%3abatch", handler.clone());
+            for colon in ["%3A", "%3a"] {
+                router = router.route(&route.path().replace(':', colon), handler.clone());
+            }
         }
         if *route == Route::ProblemIndex {
             router = router.route("/problems", handler.clone());
@@ -215,7 +216,7 @@ impl HttpState {
         call.body = match read_body(&self.limits, &call.parts, body).await {
             Ok(body) => body,
             Err(failure) => {
-                if route == Route::BatchHolds && !planted(Fault::UnreadBatchIsFree) {
+                if route.is_batch() && !planted(Fault::UnreadBatchIsFree) {
                     // Above the limit too, the response names the body's fault.
                     batch::charge(self, call, None).ok();
                 }

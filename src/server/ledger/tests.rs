@@ -300,6 +300,7 @@ fn random_command(random: &mut Random, holds: &[HoldId]) -> Command {
                 _ => Change::Lower(1 + random.below(5)),
             },
             reason: "count".into(),
+            only_free: false,
         }),
         18 => Command::SetMode(SetMode {
             name: name(),

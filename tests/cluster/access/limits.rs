@@ -37,6 +37,24 @@ async fn buyer_above_the_limit_can_still_retry_confirm_and_void_on_every_node() 
 }
 
 #[tokio::test]
+async fn batch_of_adjustments_counts_each_and_stays_within_its_tenant() {
+    let fleet = secured(Plan::new(1, 1)).await;
+    let (token, other) = (shop(&fleet, "shop", 5).await, shop(&fleet, "other", 5).await);
+    limit(&fleet, json!({"calls_per_second": 1})).await;
+    let deliver = |token: &str, count: usize| {
+        let one = |n| json!({"item": "ticket", "key": format!("d{n}"), "delta": 1, "reason": "r"});
+        let adjustments: Vec<_> = (0..count).map(one).collect();
+        call(token, "POST /v1/adjustments:batch").json(json!({"adjustments": adjustments}))
+    };
+    deliver(&token, 300).gets(200, &fleet, 1).await;
+    let over = deliver(&token, 1).gets(429, &fleet, 1).await;
+    let wait_s = over.header("retry-after").and_then(|seconds| seconds.parse::<u64>().ok());
+    assert!(wait_s > Some(10), "{over:?}");
+    let own = deliver(&other, 1).gets(200, &fleet, 1).await.body;
+    assert_eq!(own["results"][0]["item"]["total"], 6);
+}
+
+#[tokio::test]
 async fn limits_of_holds_and_calls_apply_to_batches_and_to_one_tenant_only() {
     let fleet = secured(Plan::new(1, 1)).await;
     let (token, other) = (shop(&fleet, "shop", 999).await, shop(&fleet, "other", 999).await);

@@ -66,6 +66,7 @@ async fn every_route_admits_exactly_the_documented_scopes_and_tenants() {
     call("", "GET /readyz?shards=any").gets(200, &fleet, 1).await;
     for alias in [
         "POST /v1/holds%3Abatch",
+        "POST /v1/adjustments%3Abatch",
         "GET /readyz?verbose",
         "GET /readyz?%76erbose",
         "GET /readyz?shards=any&verbose",

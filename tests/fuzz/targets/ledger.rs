@@ -77,6 +77,7 @@ fn command(rng: &mut SmallRng, holds: &[HoldId]) -> Command {
             key: format!("a{}", rng.random_range(0..9)),
             change: Change::Raise(rng.random_range(1..30)),
             reason: "more came".to_owned(),
+            only_free: false,
         })),
         3 => {
             let Place { name, region, buyer, key, .. } = placement(rng);

@@ -463,7 +463,13 @@ impl Shelf {
             }),
             Step::Raise { op } => {
                 let (key, reason) = (format!("raise-{op}"), String::new());
-                Command::Adjust(Adjust { name, key, change: Change::Raise(1), reason })
+                Command::Adjust(Adjust {
+                    name,
+                    key,
+                    change: Change::Raise(1),
+                    reason,
+                    only_free: false,
+                })
             }
             Step::Define
             | Step::Configure { .. }

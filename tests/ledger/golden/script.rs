@@ -531,7 +531,13 @@ impl World {
             let if_revision = self.revision(line, &name)?.unwrap_or(0);
             Change::Set { total: line.needed("set")?, if_revision }
         };
-        Ok(Adjust { name, key, change, reason: line.text("reason").unwrap_or_default() })
+        Ok(Adjust {
+            name,
+            key,
+            change,
+            reason: line.text("reason").unwrap_or_default(),
+            only_free: false,
+        })
     }
 
     fn escrow(&self, line: &Line, key: String) -> Result<Command, String> {
@@ -565,8 +571,15 @@ impl World {
                     same_region: line.flag("same_region"),
                     bound: line.number_or("bound", 100)?,
                 };
-                let adjust =
-                    |change| Command::Adjust(Adjust { name, key, change, reason: String::new() });
+                let adjust = |change| {
+                    Command::Adjust(Adjust {
+                        name,
+                        key,
+                        change,
+                        reason: String::new(),
+                        only_free: false,
+                    })
+                };
                 match line.verb {
                     "move" => Command::MoveStock(send),
                     "claim" => adjust(Change::Claim(send)),

@@ -193,7 +193,7 @@ fn command() -> BoxedStrategy<Command> {
         (units(), units()).prop_map(|(total, if_revision)| Change::Set { total, if_revision }),
     ];
     let adjust = (item_name(), text(), change, text()).prop_map(|(name, key, change, reason)| {
-        Command::Adjust(Adjust { name, key, change, reason })
+        Command::Adjust(Adjust { name, key, change, reason, only_free: false })
     });
     let define = (item_name(), some(), plans(), definition(), prop::option::weighted(0.1, units()))
         .prop_map(|(name, total, regions, definition, if_revision)| {
@@ -373,7 +373,13 @@ pub(crate) fn break_a_law_and_resume() {
             if_revision: None,
         }),
         Command::AcceptStock(AcceptStock { to, from, sent: 4, floor_sent: 0 }),
-        Command::Adjust(Adjust { name: name.clone(), key, change, reason: reason.clone() }),
+        Command::Adjust(Adjust {
+            name: name.clone(),
+            key,
+            change,
+            reason: reason.clone(),
+            only_free: false,
+        }),
         Command::Place(Place {
             name: name.clone(),
             key: "k".into(),
@@ -401,7 +407,8 @@ pub(crate) fn break_a_law_and_resume() {
     entry(&mut ledger, vec![open()]);
     assert!(broken(&ledger), "nothing has mended the law");
     let (key, change) = ("b".to_string(), Change::Raise(3));
-    let raise = Command::Adjust(Adjust { name: name.clone(), key, change, reason });
+    let raise =
+        Command::Adjust(Adjust { name: name.clone(), key, change, reason, only_free: false });
     entry(&mut ledger, vec![raise]);
     assert!(broken(&ledger), "only an operator resumes the item");
     entry(&mut ledger, vec![open()]);

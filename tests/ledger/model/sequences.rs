@@ -166,7 +166,13 @@ impl World {
                 Change::Set { total: (stock.3 + some).saturating_sub(2), if_revision }
             }
         };
-        Adjust { name, key: format!("a{}", pick[2] % 32), change, reason: String::new() }
+        Adjust {
+            name,
+            key: format!("a{}", pick[2] % 32),
+            change,
+            reason: String::new(),
+            only_free: false,
+        }
     }
 
     fn command(&self, step: &Step) -> Command {

@@ -453,7 +453,11 @@ impl World {
                     Change::RaiseIn { units, region }
                 };
                 let expected = self.now().raise(&key, change);
-                self.ask(0, Command::Adjust(Adjust { name, key, change, reason }), &expected);
+                self.ask(
+                    0,
+                    Command::Adjust(Adjust { name, key, change, reason, only_free: false }),
+                    &expected,
+                );
             }
             89..=91 => {
                 let change = if a % 2 == 0 {

@@ -152,8 +152,8 @@ impl HttpState {
         call: &mut HttpCall,
     ) -> Result<Option<InFlightPermit>, HttpError> {
         self.authorize(route, call)?;
-        // `batch::charge` counts a batch, once its operations are known.
-        if route == Route::BatchHolds { Ok(None) } else { self.charge(call, 1, route.priority()) }
+        // A batch's handler counts it, once its operations are known.
+        if route.is_batch() { Ok(None) } else { self.charge(call, 1, route.priority()) }
     }
 
     /// Counts operations against the tenant's limits. Keep the permit until they are answered.

@@ -48,7 +48,7 @@ impl Route {
             | VoidKey | ShipHold => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
             | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
-            | RemoveWebhook | PutLink => Permission::Tenant(Scopes::CONFIGURE),
+            | RemoveWebhook | PutLink | BatchAdjustments => Permission::Tenant(Scopes::CONFIGURE),
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
             | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions
             | ReadLimits | ListClusterViews => Permission::Cluster(Scopes::READ),

@@ -5,18 +5,19 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::conditions::{self, IfMatch};
-use super::{item_response, multi_step, spread};
+use super::multi_step::{self, Adjusted};
+use super::{item_response, spread};
 use crate::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
-use crate::server::http::problem::{HttpError, Origin, map_answer, not_found};
+use crate::server::http::problem::{HttpError, map_answer, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, ItemName, ItemView,
+    Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, ItemName, SchemaVersion,
     ShelfReport,
 };
-use crate::server::shard::Consistency;
+use crate::server::shard::{Consistency, Reply, Statement};
 
 /// `GET /v1/items/{item}/adjustments`
 ///
@@ -54,6 +55,7 @@ fn adjustment(view: AdjustmentView) -> ItemAdjustment {
 
 /// The longest reason of an adjustment, in bytes.
 const REASON_BYTES_MAX: usize = 256;
+const ONLY_FREE_RULE: &str = "must be left out without a negative `delta`";
 
 /// Changes an item's stock (`POST /v1/items/{item}/adjustments`): by `delta` and `reason`, or, with
 /// `If-Match`, by `set_total`, or by `on_hand` and `shipped`, `allowance`, or both.
@@ -82,6 +84,10 @@ pub(crate) struct AdjustRequest {
     /// The units to sell beyond the shelf; if negative, the safety stock. Makes the item tracked.
     #[schema(nullable = false)]
     allowance: Option<i64>,
+    /// With a negative `delta`: answers `stock-committed` unless the units are available and on the
+    /// shelf. An item that is not tracked always does.
+    #[schema(nullable = false)]
+    only_free: Option<bool>,
 }
 
 /// `POST /v1/items/{item}/adjustments`
@@ -94,59 +100,138 @@ pub(crate) async fn adjust(state: &HttpState, call: &HttpCall) -> HandlerResult 
         None | Some(IfMatch::Any) => None,
         Some(IfMatch::OneOf(_)) => conditions::revision(state, call).await?,
     };
-    let mut fields = call.fields()?;
-    if ["on_hand", "shipped", "allowance"].into_iter().any(|field| fields.has(field)) {
-        let (report, reason) = read_report(fields)?;
-        let if_revision = if_match.ok_or_else(count_needs_revision)?;
-        let count = Count { name, key, if_revision, report, reason };
-        let (answer, origin) = map_answer(state.submit(call, Command::Count(count)).await?)?;
-        let Answer::Item { item, replayed, .. } = answer else {
-            return Err(HttpError::unexpected(&answer));
-        };
-        return respond((item, replayed, origin));
-    }
-    let region = fields.id("region");
-    let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
-    if has_delta == has_total {
-        fields.reject("delta", "must be given, or else `set_total`, but not both");
-    }
-    let delta = fields.delta("delta");
-    let set_total = fields.integer("set_total", 0, UNITS_MAX);
-    let has_reason = fields.has("reason");
-    let reason = fields.text("reason", REASON_BYTES_MAX);
-    if region.is_some() && has_total && !has_delta {
-        fields.reject("region", "must be left out with `set_total`: it goes with `delta`");
-    }
-    if delta.is_some() && !has_reason {
-        fields.reject("reason", "is required");
-    }
-    fields.finish()?;
-    let change = match (delta, set_total, if_match) {
-        (Some(_), _, Some(_)) => {
-            return Err(HttpError::malformed(
-                "`delta` is relative and takes no If-Match. Omit the header, or use `set_total`.",
-            ));
-        }
-        (Some(delta), _, None) => relative_change(state, call, &name, delta, region).await?,
-        (None, Some(total), Some(if_revision)) => Change::Set { total, if_revision },
-        (None, Some(_), None) => {
-            return Err(HttpError::new(
-                ProblemKind::PreconditionRequired,
-                "`set_total` needs If-Match with the item's ETag, so that it cannot overwrite a \
-                 concurrent change. `*` is not enough.",
-            ));
-        }
-        (None, None, _) => return Err(HttpError::unexpected(&"neither delta nor set_total")),
-    };
-    state.require_storable(&[&name.item, &key], call.deadline()?).await?;
-    let adjust = Adjust { name, key, change, reason: reason.unwrap_or_default().into_owned() };
-    respond(multi_step::adjust(state, call, adjust).await?)
-}
-
-fn respond((item, replayed, origin): (Box<ItemView>, bool, Origin)) -> HandlerResult {
+    let adjustment = ParsedAdjustment::read(call.fields()?, name, key, if_match, IF_MATCH)?;
+    let command = adjustment.into_command(state, call).await?;
+    let reply = state.send(call, Statement::from(command.clone()), Consistency::Leader).await?;
+    let (item, replayed, origin) = complete(state, call, command, reply).await?;
     let mut response = item_response(StatusCode::OK, *item, &origin);
     response::mark_replayed(&mut response, replayed);
     Ok(response)
+}
+
+/// The details of the problems with a request's revision.
+#[derive(Clone, Copy)]
+pub(super) struct RevisionAdvice {
+    pub(super) beside_delta: &'static str,
+    pub(super) missing_for_total: &'static str,
+    pub(super) missing_for_count: &'static str,
+}
+
+const IF_MATCH: RevisionAdvice = RevisionAdvice {
+    beside_delta: "`delta` is relative and takes no If-Match. Omit the header, or use `set_total`.",
+    missing_for_total: "`set_total` needs If-Match with the item's ETag, so that it cannot \
+                        overwrite a concurrent change. `*` is not enough.",
+    missing_for_count: "`on_hand` and `allowance` need If-Match with the item's `revision`, as \
+                        read before the count, so that they cannot overwrite a delivery. `*` is \
+                        not enough.",
+};
+
+/// A valid adjustment, alone or in a batch.
+pub(super) enum ParsedAdjustment {
+    Count(Count),
+    /// The change does not have the `region` yet, whose ordinal must be looked up.
+    Total {
+        adjust: Adjust,
+        region: Option<String>,
+    },
+}
+
+impl ParsedAdjustment {
+    /// Reads the members of [`AdjustRequest`], and ends the reading.
+    pub(super) fn read(
+        mut fields: Fields<'_>,
+        name: ItemName,
+        key: String,
+        revision: Option<u64>,
+        advice: RevisionAdvice,
+    ) -> Result<ParsedAdjustment, HttpError> {
+        let required = |detail: &'static str| {
+            revision.ok_or_else(|| HttpError::new(ProblemKind::PreconditionRequired, detail))
+        };
+        if ["on_hand", "shipped", "allowance"].into_iter().any(|field| fields.has(field)) {
+            let (report, reason) = read_report(fields)?;
+            let if_revision = required(advice.missing_for_count)?;
+            return Ok(ParsedAdjustment::Count(Count { name, key, if_revision, report, reason }));
+        }
+        let region = fields.id("region");
+        let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
+        if has_delta == has_total {
+            fields.reject("delta", "must be given, or else `set_total`, but not both");
+        }
+        let delta = fields.delta("delta");
+        let set_total = fields.integer("set_total", 0, UNITS_MAX);
+        let has_reason = fields.has("reason");
+        let reason = fields.text("reason", REASON_BYTES_MAX).unwrap_or_default().into_owned();
+        if region.is_some() && has_total && !has_delta {
+            fields.reject("region", "must be left out with `set_total`: it goes with `delta`");
+        }
+        if delta.is_some() && !has_reason {
+            fields.reject("reason", "is required");
+        }
+        let only_free = fields.flag("only_free");
+        if only_free && (!has_delta || delta > Some(0)) {
+            fields.reject("only_free", ONLY_FREE_RULE);
+        }
+        fields.finish()?;
+        let change = match (delta, set_total) {
+            (Some(_), _) if revision.is_some() => {
+                return Err(HttpError::malformed(advice.beside_delta));
+            }
+            (Some(delta @ 1..), _) => Change::Raise(delta.unsigned_abs()),
+            (Some(delta), _) => Change::Lower(delta.unsigned_abs()),
+            (None, Some(total)) => {
+                Change::Set { total, if_revision: required(advice.missing_for_total)? }
+            }
+            (None, None) => return Err(HttpError::unexpected(&"neither delta nor set_total")),
+        };
+        let adjust = Adjust { name, key, change, reason, only_free };
+        Ok(ParsedAdjustment::Total { adjust, region })
+    }
+
+    /// Returns the command to propose.
+    ///
+    /// # Errors
+    ///
+    /// Definite failures only: an unknown region, or a schema version that is too old.
+    pub(super) async fn into_command(
+        self,
+        state: &HttpState,
+        call: &HttpCall,
+    ) -> Result<Command, HttpError> {
+        let deadline = call.deadline()?;
+        let (mut adjust, region) = match self {
+            ParsedAdjustment::Total { adjust, region } => (adjust, region),
+            ParsedAdjustment::Count(count) => {
+                let command = Command::Count(count);
+                state.require_schema("this change", command.since(), deadline).await?;
+                return Ok(command);
+            }
+        };
+        if let Some(region) = region {
+            adjust.change = Box::pin(change_in(state, call, &adjust, &region)).await?;
+        }
+        if adjust.only_free {
+            state.require_schema("`only_free`", SchemaVersion::SEVENTH, deadline).await?;
+        }
+        state.require_storable(&[&adjust.name.item, &adjust.key], deadline).await?;
+        Ok(Command::Adjust(adjust))
+    }
+}
+
+/// Takes the steps that follow the reply to an adjustment's command.
+pub(super) async fn complete(
+    state: &HttpState,
+    call: &HttpCall,
+    command: Command,
+    reply: Reply,
+) -> Result<Adjusted, HttpError> {
+    if let Command::Adjust(adjust) = command {
+        return Box::pin(multi_step::adjust(state, call, adjust, reply)).await;
+    }
+    match map_answer(reply)? {
+        (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),
+        (other, _) => Err(HttpError::unexpected(&other)),
+    }
 }
 
 /// Reads a count or an allowance, and its reason.
@@ -161,6 +246,9 @@ fn read_report(mut fields: Fields<'_>) -> Result<(ShelfReport, String), HttpErro
     for other in ["delta", "set_total", "region"] {
         fields.read(other, |_| Err::<(), _>("must be left out with `on_hand` or `allowance`"));
     }
+    if fields.flag("only_free") {
+        fields.reject("only_free", ONLY_FREE_RULE);
+    }
     let counted = fields.signed("on_hand").zip(fields.integer("shipped", 0, UNITS_MAX));
     let counted = counted.map(|(on_hand, shipped)| CountedUnits { on_hand, shipped });
     let report = ShelfReport { counted, allowance: fields.signed("allowance") };
@@ -168,30 +256,21 @@ fn read_report(mut fields: Fields<'_>) -> Result<(ShelfReport, String), HttpErro
     fields.finish().map(|()| (report, reason))
 }
 
-fn count_needs_revision() -> HttpError {
-    let detail = "`on_hand` and `allowance` need If-Match with the item's `revision`, as read \
-                  before the count, so that they cannot overwrite a delivery. `*` is not enough.";
-    HttpError::new(ProblemKind::PreconditionRequired, detail)
-}
-
-/// Returns the change for a `delta`. If a region is named, its quota changes with the total.
-async fn relative_change(
+/// Returns the change of a `delta` by which a region's quota changes with the total.
+async fn change_in(
     state: &HttpState,
     call: &HttpCall,
-    name: &ItemName,
-    delta: i64,
-    region: Option<String>,
+    adjust: &Adjust,
+    region: &str,
 ) -> Result<Change, HttpError> {
-    let units = delta.unsigned_abs();
-    let Some(region) = region else {
-        return Ok(if delta > 0 { Change::Raise(units) } else { Change::Lower(units) });
-    };
-    let item = spread::read(state, call, name).await?.ok_or_else(|| not_found("item"))?;
+    let item = spread::read(state, call, &adjust.name).await?.ok_or_else(|| not_found("item"))?;
     let info = item.region_list.iter().find(|info| info.name == region);
     let region = info.ok_or_else(|| not_found("region"))?.ordinal;
-    Ok(if delta > 0 {
-        Change::RaiseIn { units, region }
+    if let Change::Raise(units) = adjust.change {
+        Ok(Change::RaiseIn { units, region })
+    } else if let Change::Lower(units) = adjust.change {
+        Ok(Change::LowerIn { units, region })
     } else {
-        Change::LowerIn { units, region }
-    })
+        Err(HttpError::unexpected(&adjust.change))
+    }
 }

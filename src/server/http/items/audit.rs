@@ -41,7 +41,7 @@ pub(crate) struct AuditBody {
     held: u64,
     /// Sold units in all buckets.
     sold: u64,
-    /// Written-off units in all buckets.
+    /// Written-off units in all buckets. A withdrawn allowance does not count.
     written_off: u64,
     /// Units sent minus units accepted, over all pairs of buckets.
     in_transit: i64,
@@ -54,8 +54,8 @@ pub(crate) struct AuditBody {
     as_of: api::Timestamp,
     /// The sold units that have shipped. A forgotten sale counts as shipped.
     shipped: u64,
-    /// The part of `total` that a tracked item's shelf and allowance do not cover. Available units
-    /// stay off sale up to this number.
+    /// The part of `total` that a tracked item's shelf and allowance do not cover, or another
+    /// item's deficit. Available units stay off sale up to this number.
     excess: u64,
 }
 

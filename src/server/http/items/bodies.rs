@@ -134,7 +134,8 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     allowance: Option<i64>,
-    /// With `shipped`: the held and unshipped units that the shelf lacks.
+    /// With `shipped`, or after a change of an item with a deficit: the held and unshipped units
+    /// that the item lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     short: Option<u64>,
@@ -192,7 +193,7 @@ impl From<ItemView> for ItemBody {
             shipped: view.shelf.map(|shelf| shelf.shipped),
             on_hand: view.shelf.map(|shelf| shelf.on_hand),
             allowance: view.shelf.map(|shelf| shelf.allowance),
-            short: view.shelf.map(|shelf| shelf.short),
+            short: view.shelf.map(|shelf| shelf.short).or(view.untracked_short),
         }
     }
 }
@@ -285,7 +286,7 @@ pub(crate) struct StockBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub allowance: Option<i64>,
-    /// Of a tracked item: the held and unshipped units that the shelf lacks.
+    /// Of a tracked item, or one with a deficit: the held and unshipped units that it lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub short: Option<u64>,
@@ -295,7 +296,7 @@ impl StockBody {
     /// Adds the facts of the home shard, whose `shipped` is the sum over all shards.
     pub(super) fn with_facts(
         self,
-        StockFacts { revision, shipped, shelf, on_request }: StockFacts,
+        StockFacts { revision, shipped, shelf, on_request, untracked_short }: StockFacts,
     ) -> StockBody {
         StockBody {
             revision: Some(revision),
@@ -303,7 +304,7 @@ impl StockBody {
             on_request,
             on_hand: shelf.map(|shelf| shelf.on_hand),
             allowance: shelf.map(|shelf| shelf.allowance),
-            short: shelf.map(|shelf| shelf.short),
+            short: shelf.map(|shelf| shelf.short).or(untracked_short),
             ..self
         }
     }

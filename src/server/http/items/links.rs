@@ -32,7 +32,7 @@ pub(crate) struct LinksBody {
     /// `open`, `over` (the sale window has ended), `paused` or `closed`.
     #[schema(value_type = String)]
     state: LinkState,
-    /// This cluster's share of the stock.
+    /// This cluster's share of the stock. Unlike the item's total, it excludes a deficit.
     total: u64,
     /// The units that could be sent now.
     free: u64,

@@ -1,5 +1,6 @@
 //! Item routes: create, read, list, pause, resume, close and delete.
 
+pub(super) mod adjustment_batch;
 pub(super) mod adjustments;
 pub(super) mod audit;
 pub(super) mod bodies;

@@ -14,7 +14,10 @@ use crate::server::ledger::{
 };
 use crate::server::runtime::{self, Instant};
 use crate::server::service::shards_of;
-use crate::server::shard::{Consistency, Outcome, Statement};
+use crate::server::shard::{Consistency, Outcome, Reply, Statement};
+
+/// The item after an adjustment, whether that was a retry or changed no figure, and its origin.
+pub(crate) type Adjusted = (Box<ItemView>, bool, Origin);
 
 /// Proposes a command. Returns a refusal as an answer, because it determines the next step.
 async fn propose_step(
@@ -22,7 +25,10 @@ async fn propose_step(
     call: &HttpCall,
     command: Command,
 ) -> Result<(Answer, Origin), HttpError> {
-    let reply = state.send(call, Statement::from(command), Consistency::Leader).await?;
+    step_of(state.send(call, Statement::from(command), Consistency::Leader).await?)
+}
+
+fn step_of(reply: Reply) -> Result<(Answer, Origin), HttpError> {
     let origin = Origin::of(&reply);
     if let Outcome::Answered(answer) = reply.outcome {
         return Ok((answer, origin));
@@ -45,13 +51,15 @@ async fn pause(deadline: Instant) -> Result<(), HttpError> {
     Ok(())
 }
 
-/// Changes a total. Lowering the total of a spread item gathers the units first.
+/// Completes the change of a total, given the reply to its command. Lowering the total of a spread
+/// item gathers the units first.
 pub(crate) async fn adjust(
     state: &HttpState,
     call: &HttpCall,
     adjust: Adjust,
-) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
-    match propose_step(state, call, Command::Adjust(adjust.clone())).await? {
+    reply: Reply,
+) -> Result<Adjusted, HttpError> {
+    match step_of(reply)? {
         (Answer::Item { item, replayed, .. }, origin) if item.deleting => {
             let item = await_deletion(state, call, &item).await?;
             Ok((item.ok_or_else(|| not_found("item"))?, replayed, origin))
@@ -62,13 +70,9 @@ pub(crate) async fn adjust(
     }
 }
 
-async fn lower(
-    state: &HttpState,
-    call: &HttpCall,
-    adjust: Adjust,
-) -> Result<(Box<ItemView>, bool, Origin), HttpError> {
+async fn lower(state: &HttpState, call: &HttpCall, adjust: Adjust) -> Result<Adjusted, HttpError> {
     let item = spread::read(state, call, &adjust.name).await?.ok_or_else(|| not_found("item"))?;
-    let Adjust { name, key, change, reason } = adjust.clone();
+    let Adjust { name, key, change, reason, only_free: _ } = adjust.clone();
     let deadline = call.deadline()?;
     let now = runtime::now();
     let left = if deadline > now { deadline - now } else { Duration::ZERO };

@@ -66,7 +66,7 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     };
     let keyed = |change| {
         let (name, key) = (name.clone(), key.clone());
-        Command::Adjust(Adjust { name, key, change, reason: String::new() })
+        Command::Adjust(Adjust { name, key, change, reason: String::new(), only_free: false })
     };
     if donor.shard != current.item.home {
         // Claiming the key on the home shard records the request and moves no stock.

@@ -27,6 +27,7 @@ use crate::server::http::holds::replacements::NOT_REPLACEABLE;
 use crate::server::http::holds::requests::{
     BatchRequest, ConfirmRequest, PlaceRequest, ReturnRequest, ShipRequest,
 };
+use crate::server::http::items::adjustment_batch::{AdjustmentBatchBody, AdjustmentBatchRequest};
 use crate::server::http::items::adjustments::AdjustRequest;
 use crate::server::http::items::audit::AuditBody;
 use crate::server::http::items::bodies::{ItemBody, ItemPage, ItemRequest, StockBody};
@@ -83,6 +84,16 @@ pub(crate) fn adjust_item() -> RouteDoc {
         .example(json!({"delta": 50, "reason": "second batch"}))
         .returns::<ItemBody>(200, "Changed.")
         .or(&[K::StockCommitted, K::PreconditionRequired, K::NotImplemented])
+}
+
+pub(crate) fn batch_adjustments() -> RouteDoc {
+    let delivery = json!({"item": "ticket", "key": "note-47", "delta": 5, "reason": "delivery"});
+    let count = json!({"item": "mug", "key": "may", "on_hand": 12, "shipped": 2, "revision": 3});
+    RouteDoc::new("items", "Runs up to 1,000 independent adjustments")
+        .body::<AdjustmentBatchRequest>(Required::True)
+        .example(json!({"adjustments": [delivery, count]}))
+        .returns::<AdjustmentBatchBody>(200, "One result for each adjustment, in order.")
+        .or(&[K::BodyTimeout, K::TooLarge, K::Internal])
 }
 
 pub(crate) fn list_adjustments() -> RouteDoc {

@@ -56,12 +56,18 @@ pub(crate) fn request(failure: &mut HttpError, body: &[u8]) {
 /// Completes the problems of a batch. Parses the body at most once.
 pub(crate) struct BatchExplainer<'a> {
     body: &'a [u8],
+    /// The member of the body that lists the operations.
+    list: &'static str,
     parsed: Option<Json<'a>>,
 }
 
 impl<'a> BatchExplainer<'a> {
     pub(crate) fn of(body: &'a [u8]) -> BatchExplainer<'a> {
-        BatchExplainer { body, parsed: None }
+        BatchExplainer::of_list(body, "operations")
+    }
+
+    pub(crate) fn of_list(body: &'a [u8], list: &'static str) -> BatchExplainer<'a> {
+        BatchExplainer { body, list, parsed: None }
     }
 
     /// Completes the problem of the operation at this index, if it lists broken rules.
@@ -70,7 +76,7 @@ impl<'a> BatchExplainer<'a> {
             return;
         }
         let body = self.parsed.get_or_insert_with(|| json::parse(self.body).unwrap_or(Json::Null));
-        if let Some(sent) = find(body, &format!("operations.{at}")) {
+        if let Some(sent) = find(body, &format!("{}.{at}", self.list)) {
             complete(failure, sent);
         }
     }

@@ -32,7 +32,7 @@ impl Bucket {
         stock.available.saturating_add(stock.held).saturating_add(stock.sold)
     }
 
-    /// Returns the free units that are off sale. A tracked item keeps its excess. A lowering takes
+    /// Returns the free units that are off sale. A bucket keeps its excess. A lowering takes
     /// at most the units that it needs, and none that the floor protects.
     pub(crate) fn earmarked(&self, now: u64) -> u64 {
         if let excess @ 1.. = self.excess() {

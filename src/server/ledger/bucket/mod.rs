@@ -27,7 +27,7 @@ use super::page::{PageId, PageKind};
 use super::record::parts::OwnedParts;
 use super::record::{HoldRecord, RecordStatus};
 use super::seats::{Hall, UnitShare};
-use super::shelf::Shelf;
+use super::shelf::TrackedShelf;
 use super::shelf::shipments::ShipShare;
 use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
@@ -63,7 +63,9 @@ pub(super) struct StockCounters {
     /// The cumulative sum of all increases of free stock.
     pub(super) credits: u64,
     /// Present if the item is tracked.
-    pub(super) shelf: Option<Shelf>,
+    pub(super) shelf: Option<TrackedShelf>,
+    /// The part of the total that the item does not have. See `shelf/mod.rs`.
+    pub(super) excess: u64,
 }
 
 /// Cumulative counters with one other bucket.

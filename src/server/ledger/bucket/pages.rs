@@ -4,6 +4,7 @@ use super::{Bucket, TransferCounters};
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::page::varint::put_u64;
 use crate::server::ledger::page::{PAGE_VERSION, PageId, tagged};
+use crate::server::ledger::shelf::Shelf;
 
 /// Transfer counters per page.
 pub(crate) const PAIRS_PER_PAGE: u16 = 128;
@@ -11,7 +12,7 @@ pub(crate) const PAIRS_PER_PAGE: u16 = 128;
 pub(crate) const FLOORS_PER_PAGE: u16 = 512;
 
 impl Bucket {
-    /// Appends the counters' bytes, and then the shelf of a tracked item.
+    /// Appends the counters' bytes, and then the shelf of a tracked item or a deficit.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let stock = &self.stock;
         for value in [
@@ -29,7 +30,7 @@ impl Bucket {
         ] {
             put_u64(out, value);
         }
-        if let Some(shelf) = &stock.shelf {
+        if let Some(shelf) = &Shelf::of(stock) {
             tagged::encode(shelf, out);
         }
     }

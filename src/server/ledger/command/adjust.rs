@@ -22,6 +22,10 @@ pub struct Adjust {
     pub change: Change,
     /// The caller's reason, at most 256 bytes.
     pub reason: String,
+    /// Refuses to remove units that are promised, or that are not on the shelf. An untracked item
+    /// always does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_free: bool,
 }
 
 /// The kind and size of an adjustment.
@@ -59,6 +63,19 @@ pub enum Change {
     Move(SendStock),
 }
 
+impl Change {
+    /// Returns the first schema version that has this change.
+    pub(in crate::server::ledger) fn since(self) -> SchemaVersion {
+        move_of(&self).map_or(SchemaVersion::FIRST, |_| SchemaVersion::MOVE_BY_HAND)
+    }
+
+    /// Returns the units of a negative `delta`.
+    fn removed(self) -> Option<u64> {
+        let (Change::Lower(units) | Change::LowerIn { units, .. }) = self else { return None };
+        Some(units)
+    }
+}
+
 pub(crate) enum AdjustPlan {
     Total(ItemKey, TotalDelta, Demand),
     Shelf(ShelfChange),
@@ -70,7 +87,7 @@ impl Handler for Adjust {
     type Plan = AdjustPlan;
 
     fn since(adjust: &Self) -> SchemaVersion {
-        move_of(&adjust.change).map_or(SchemaVersion::FIRST, |_| SchemaVersion::MOVE_BY_HAND)
+        if adjust.only_free { SchemaVersion::SEVENTH } else { adjust.change.since() }
     }
 
     fn destination(adjust: &Self) -> Destination<'_> {
@@ -86,6 +103,8 @@ impl Handler for Adjust {
 
     fn check(adjust: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         validate::key(&adjust.key)?;
+        let is_removal = adjust.change.removed().is_some();
+        require(is_removal || !adjust.only_free, "only_free", "needs a negative `delta`")?;
         if let Change::Claim(send) = &adjust.change {
             ledger.check_claim(adjust, send).map(|()| AdjustPlan::Claim)
         } else if let Change::Move(send) = &adjust.change {
@@ -142,11 +161,15 @@ impl Ledger {
         self.check_adjustment_key(key, item, adjust)?;
         self.check_counted(key)?;
         if let Some(bucket) = self.tracked(key) {
+            if let Some(needed) = adjust.change.removed().filter(|_| adjust.only_free) {
+                check_free(bucket, needed, self.context.now)?;
+            }
             return shelf_change(adjust.change, (key, item), bucket).map(AdjustPlan::Shelf);
         }
         if let Change::Set { .. } = adjust.change {
             // An old total would replace the units that were sent.
             self.check_not_linked(key, "set_total")?;
+            self.check_no_deficit(key, "set_total")?;
         }
         let (delta, demand) = self.check_total_change((key, item), home, adjust.change)?;
         Ok(AdjustPlan::Total(key, delta, demand))
@@ -209,7 +232,8 @@ impl Ledger {
         delta: TotalDelta,
     ) -> Answer {
         let is_no_op = delta.raise == 0 && delta.lower == 0;
-        let total_before = self.shift_total(key, delta);
+        let rest = self.pay_deficit(key, delta);
+        let total_before = self.shift_total(key, rest);
         self.remember_adjustment(key, adjust, total_before);
         self.answer_item(key, false, is_no_op)
     }
@@ -258,6 +282,15 @@ impl Ledger {
         check_retry(self.adjustment_conflict(item, adjust, &receipt_of(&lowering.begin)))?;
         refuse(Refusal::LowerInSteps)
     }
+}
+
+/// Refuses to take more units from a tracked item than lie on its shelf and are available.
+fn check_free(bucket: &Bucket, needed: u64, UnixMs(now): UnixMs) -> Checked<()> {
+    let (available, held, sold) = (bucket.free_on_shelf(now), bucket.live(now), bucket.stock.sold);
+    if needed > available {
+        return refuse(Refusal::StockCommitted { needed, available, held, sold });
+    }
+    Ok(())
 }
 
 /// Resolves a change of a tracked item's wanted total. Holds never stand in its way.

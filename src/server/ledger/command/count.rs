@@ -64,21 +64,37 @@ impl Handler for Count {
         ledger.check_idle(home)?;
         check_revision(if_revision, item.record.revision)?;
         let change = report.change_of(key, bucket)?;
-        // A shop may count everything each hour. `if_revision` makes a retry safe without a
-        // receipt.
-        if bucket.has_shelf(change) {
+        let is_equal = bucket.has_shelf(change);
+        if !is_equal {
+            bucket.check_shelf(field, change)?;
+        } else if !ledger.has_v7_rules() {
             return ledger.item_unchanged(key);
         }
-        bucket.check_shelf(field, change)?;
         let delta = change.wanted.saturating_sub(bucket.wanted());
-        Ok((change, CountReceipt { if_revision, report, delta }))
+        Ok((change, CountReceipt { if_revision, report, delta, is_equal }))
     }
 
     fn apply(count: &Self, (change, receipt): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.set_shelf(change);
+        let is_equal = receipt.is_equal;
+        if is_equal {
+            // The new revision fails an older count, which would undo this one.
+            ledger.revise_without_event(change.item);
+        } else {
+            ledger.set_shelf(change);
+        }
         let recorded = RecordedChange::Count(Box::new(receipt));
         ledger.remember_change(change.item, (&count.key, &count.reason), recorded, None);
-        ledger.answer_item(change.item, false, false)
+        ledger.answer_item(change.item, false, is_equal)
+    }
+}
+
+impl Ledger {
+    fn revise_without_event(&mut self, key: ItemKey) {
+        let Some(item) = self.touch_item(key) else { return };
+        item.revise();
+        if let Some(events) = &mut self.context.events {
+            events.skip_revision(key);
+        }
     }
 }
 

@@ -45,6 +45,7 @@ impl Handler for LowerBegin {
         ledger.check_counted(key)?;
         require(ledger.tracked(key).is_none(), "item", "is tracked, and is lowered in one step")?;
         require(!ledger.is_linked(key), "item", "is linked, and is lowered in one step")?;
+        ledger.check_no_deficit(key, "item")?;
         let TotalDelta { lower, region, .. } = total_delta(begin.change, item, home)?;
         let lowers = (1..=home.total).contains(&lower);
         require(lowers, "delta", "must lower the total, and not below zero")?;

@@ -75,6 +75,7 @@ impl Handler for SetLayout {
         }
         if !added.is_empty() {
             ledger.check_not_linked(key, "regions")?;
+            ledger.check_no_deficit(key, "regions")?;
         }
         check_layout_size(&added, &regions, &item.record.layout)?;
         let (regions, layout) = extended(&added, &regions, &item.record.layout);

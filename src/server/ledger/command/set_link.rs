@@ -65,7 +65,8 @@ impl Handler for SetLink {
             if let Some(item) = ledger.touch_item(key) {
                 item.revise();
             }
-            ledger.shift_total(key, delta);
+            let rest = ledger.pay_deficit(key, delta);
+            ledger.shift_total(key, rest);
         }
         ledger.answer_links(key)
     }
@@ -84,7 +85,7 @@ impl Ledger {
         let is_sole = item.record.layout.len() == 1 && bucket.pairs.is_empty();
         require(is_sole, "item", "must have one region and one bucket to be linked")?;
         // The next count would replace the units that were sent.
-        let is_tracked = bucket.stock.shelf.is_some();
+        let is_tracked = bucket.is_tracked();
         require(!is_tracked, "item", "cannot have both links and `on_hand` or `allowance`")?;
         self.check_idle(home)?;
         if self.links.of_item(key.1).len() >= LINKS_MAX {

@@ -132,7 +132,7 @@ impl SetSection {
 fn check_first_section(item: &StoredItem, bucket: &Bucket, slots: u16) -> Checked<()> {
     let is_sole = item.record.layout.len() <= 1 && bucket.pairs.is_empty();
     require(is_sole, "item", "must have one region and one bucket to have sections")?;
-    let is_tracked = bucket.stock.shelf.is_some();
+    let is_tracked = bucket.is_tracked();
     require(!is_tracked, "item", "cannot have both sections and `on_hand` or `allowance`")?;
     let has_list = item.waiting_rules().is_some();
     require(!has_list, "item", "cannot have both a waiting list and sections")?;

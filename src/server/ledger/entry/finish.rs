@@ -56,7 +56,7 @@ impl Ledger {
         for key in touched.drain(..) {
             self.summarise_bucket(key);
             // A shipment, a return or the first count may have changed which sales must be kept.
-            if self.buckets.get(&key).is_some_and(|bucket| bucket.stock.shelf.is_some()) {
+            if self.buckets.get(&key).is_some_and(Bucket::is_tracked) {
                 self.schedule_forgetting(key);
             }
             let Ledger { buckets, items, context, .. } = self;

@@ -106,6 +106,13 @@ impl EventRecorder {
         self.items_before.insert(key, ItemMark::of(record));
     }
 
+    /// Keeps one new revision of a touched item from making an event.
+    pub(in crate::server::ledger) fn skip_revision(&mut self, key: ItemKey) {
+        if let Some(before) = self.items_before.get_mut(&key) {
+            before.revision = before.revision.saturating_add(1);
+        }
+    }
+
     /// Notes a new or rewritten record, unless callers see no change.
     pub(in crate::server::ledger) fn hold(
         &mut self,

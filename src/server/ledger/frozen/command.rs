@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::packing::{marked, unmarked};
 use super::{
-    Configure, Confirm, Define, DefineSpread, Freeze, LAST, OpenBucket, Place, PlaceRef, Placement,
-    Return, envelope, unfreeze,
+    Adjust, Configure, Confirm, Define, DefineSpread, Freeze, LAST, OpenBucket, Place, PlaceRef,
+    Placement, Return, envelope, unfreeze,
 };
 use crate::server::ledger::command::{
     DeleteAbort, DeleteBegin, DeleteCommit, Handler, LowerAbort, MoveStock,
 };
 use crate::server::ledger::{
-    self as engine, AcceptStock, Adjust, CopyAnswered, Delete, DeleteAtRevision, EraseCopy, Extend,
+    self as engine, AcceptStock, CopyAnswered, Delete, DeleteAtRevision, EraseCopy, Extend,
     Irregular, ItemName, ItemNumber, LowerBegin, LowerCommit, LowerEnd, Refusal, Release, Retire,
     SchemaVersion, Scope, SendStock, SetLayout, SetMode, SetRoster, SetSchema, SettleStock, Void,
 };
@@ -125,6 +125,9 @@ macro_rules! variants {
                     CommandOf::Place(place) => place.asked().scope(),
                     CommandOf::Define(define) => Scope::Item(define.name.borrowed()),
                     CommandOf::OpenBucket(it) => envelope::scope(it).unwrap_or(Scope::State),
+                    CommandOf::Adjust(Adjust { name, key, .. }) => {
+                        Scope::Adjustment { name: name.borrowed(), key }
+                    }
                     CommandOf::Confirm(Confirm { hold, key, .. })
                     | CommandOf::Return(Return { hold, key, .. }) => Scope::Hold { hold, key },
                     $(CommandOf::$shared(it) => $shared::scope(it),)*
@@ -143,6 +146,7 @@ macro_rules! variants {
                 Command::Place(place) => New::Place(place.asked().read(|place| place.owned())),
                 Command::Advance => New::Advance,
                 Command::OpenBucket(it) if envelope::is_in(&it) => envelope::open(&it)?,
+                Command::Adjust(it) => New::Adjust(it.into()),
                 Command::Confirm(it) => New::Confirm(it.into()),
                 Command::Return(it) => New::Return(it.into()),
                 Command::Define(it) => New::Define(it.into()),
@@ -186,10 +190,10 @@ macro_rules! variants {
 }
 
 variants! {
-    shared: Adjust SetMode Retire Extend Release Void SendStock AcceptStock
+    shared: SetMode Retire Extend Release Void SendStock AcceptStock
         SettleStock SetLayout CopyAnswered EraseCopy LowerBegin LowerCommit LowerAbort DeleteBegin
         DeleteAbort DeleteCommit MoveStock SetRoster SetSchema;
-    converted: Define DefineSpread OpenBucket Configure Confirm Return
+    converted: Adjust Define DefineSpread OpenBucket Configure Confirm Return
 }
 
 impl<P> CommandOf<P> {
@@ -204,6 +208,7 @@ impl<P> CommandOf<P> {
             CommandOf::DeleteBegin(it) if unmarked(it.item.0).is_some() => {
                 SchemaVersion::DELETE_AT_REVISION
             }
+            CommandOf::Adjust(adjust) => adjust.change.since(),
             _ => self.shared_since(),
         }
     }

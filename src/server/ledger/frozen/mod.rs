@@ -29,6 +29,7 @@
     reason = "the default arms and fields are for what the engine gains later"
 )]
 
+mod adjust;
 mod answer;
 mod audit;
 mod batch;
@@ -46,6 +47,7 @@ mod section;
 #[cfg(test)]
 pub(super) mod tests;
 
+pub use self::adjust::Adjust;
 pub use self::answer::{Answer, Precheck};
 pub use self::audit::{Audit, BucketAudit, CountMismatch, Recount};
 pub use self::batch::{Batch, BatchOf, BatchRef, Commands};

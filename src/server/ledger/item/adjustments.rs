@@ -2,6 +2,9 @@
 //!
 //! An adjustment is first a receipt, found by its key. From schema version 4 on, an expired
 //! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`].
+//!
+//! A shop may count everything each hour, so consecutive counts that change nothing share one
+//! record. Their revisions make a retry safe without its receipt.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,12 +19,22 @@ const HISTORY_MAX: u64 = 1_000;
 
 /// The stored variant number of a count. It follows those of [`Change`], which never grows.
 const COUNT: u32 = 7;
+/// The stored variant number of a removal with `only_free`.
+const ONLY_FREE: u32 = 8;
 
 /// The request that an adjustment's receipt keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RecordedChange {
     Total(Change),
+    /// A removal with `only_free`.
+    OnlyFree(Change),
     Count(Box<CountReceipt>),
+}
+
+impl RecordedChange {
+    fn is_equal_count(&self) -> bool {
+        matches!(self, RecordedChange::Count(count) if count.is_equal)
+    }
 }
 
 /// A count, and its effect.
@@ -31,6 +44,9 @@ pub(crate) struct CountReceipt {
     pub(crate) report: ShelfReport,
     /// The change of the wanted total.
     pub(crate) delta: i64,
+    /// Whether the count changed no figure of a tracked item.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_equal: bool,
 }
 
 /// One change of an item's total.
@@ -55,6 +71,9 @@ impl AdjustmentRecord {
         let AdjustmentRecord { key, change, reason, at, total_before } = self;
         match change {
             RecordedChange::Total(change) => value::encode(&(key, change, reason, at), out),
+            RecordedChange::OnlyFree(change) => {
+                value::encode(&(key, ONLY_FREE, reason, at, change), out);
+            }
             RecordedChange::Count(count) => {
                 value::encode(&(key, COUNT, reason, at), out);
                 tagged::encode(count, out);
@@ -72,8 +91,12 @@ impl AdjustmentRecord {
             let change = RecordedChange::Total(change);
             return Some(AdjustmentRecord { key, change, reason, at, total_before });
         }
-        let ((key, COUNT, reason, at), rest) = value::split(bytes)? else { return None };
-        let change = RecordedChange::Count(tagged::decode(rest)?);
+        let ((key, variant, reason, at), rest) = value::split(bytes)?;
+        let change = match variant {
+            COUNT => RecordedChange::Count(tagged::decode(rest)?),
+            ONLY_FREE => RecordedChange::OnlyFree(value::decode(rest)?),
+            _ => return None,
+        };
         Some(AdjustmentRecord { key, change, reason, at, total_before: None })
     }
 
@@ -86,7 +109,9 @@ impl AdjustmentRecord {
     fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
         let mut report = ShelfReport::default();
         let (delta, set_total, region) = match &self.change {
-            RecordedChange::Total(change) => self.effect(*change)?,
+            RecordedChange::Total(change) | RecordedChange::OnlyFree(change) => {
+                self.effect(*change)?
+            }
             RecordedChange::Count(count) => {
                 report = count.report;
                 (Some(count.delta), None, None)
@@ -139,7 +164,10 @@ impl Ledger {
     ) {
         let is_set = matches!(adjust.change, Change::Set { .. });
         let total_before = total_before.filter(|_| is_set && self.has_v4_rules());
-        let change = RecordedChange::Total(adjust.change);
+        let change = match adjust.only_free {
+            true => RecordedChange::OnlyFree(adjust.change),
+            false => RecordedChange::Total(adjust.change),
+        };
         self.remember_change(key, (&adjust.key, &adjust.reason), change, total_before);
     }
 
@@ -154,14 +182,19 @@ impl Ledger {
         self.forget_adjustments(key);
         // Even a change without effect raises the item's counter.
         let Some(item) = self.touch_item(key) else { return };
-        let number = match &mut item.record.home {
-            Some(home) => {
+        let newest = item.adjustments.range(..u64::MAX).next_back();
+        let shared = newest.filter(|(_, it)| it.change.is_equal_count() && change.is_equal_count());
+        let number = match (shared, &mut item.record.home) {
+            (Some((number, _)), _) => *number,
+            (None, Some(home)) => {
                 let number = home.next_adjustment;
                 home.next_adjustment = number.saturating_add(1);
                 number
             }
             // A copy has no counter and continues after its last receipt.
-            None => item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1)),
+            (None, None) => {
+                item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1))
+            }
         };
         let receipt = AdjustmentRecord {
             key: caller_key.to_owned(),

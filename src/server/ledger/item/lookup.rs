@@ -91,7 +91,8 @@ impl Ledger {
     ) -> Answer {
         match self.items.get(&key).and_then(|item| item.view(key)) {
             Some(item) => {
-                let item = Box::new(ItemView { shelf: self.shelf_of(key), ..item });
+                let (shelf, untracked_short) = (self.shelf_of(key), self.untracked_short(key));
+                let item = Box::new(ItemView { shelf, untracked_short, ..item });
                 Answer::Item { item, created, replayed }
             }
             None => Answer::Refused(Refusal::ItemNotFound),

@@ -49,7 +49,7 @@ impl Ledger {
 /// Returns the adjustment that is equivalent to a lowering.
 pub(crate) fn adjust_of(begin: &LowerBegin) -> Adjust {
     let LowerBegin { name, key, change, reason, .. } = begin.clone();
-    Adjust { name, key, change, reason }
+    Adjust { name, key, change, reason, only_free: false }
 }
 
 /// Returns the receipt that a lowering will leave.

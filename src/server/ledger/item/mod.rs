@@ -263,6 +263,7 @@ impl StoredItem {
             lowering: home.lowering.as_ref().map(|lowering| lowering.begin.clone()),
             deleting: home.deleting.is_some(),
             shelf: None,
+            untracked_short: None,
         })
     }
 }

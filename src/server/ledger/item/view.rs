@@ -46,6 +46,10 @@ pub struct ItemView {
     pub deleting: bool,
     /// The figures of a tracked item. Only the answers to commands have them.
     pub shelf: Option<ShelfFigures>,
+    /// The held and sold units that an untracked item lacks; present while it has a deficit.
+    /// Only the answers to commands have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub untracked_short: Option<u64>,
 }
 
 impl ItemView {
@@ -74,8 +78,12 @@ impl ItemView {
     /// Returns the first schema version whose nodes can read the view. A field that only a later
     /// version sets must raise it. See `frozen/codec.rs`.
     pub(in crate::server::ledger) fn since(&self) -> SchemaVersion {
-        let of_shelf = self.shelf.map_or(SchemaVersion::FIRST, |_| SchemaVersion::SIXTH);
-        self.definition.since().max(of_shelf)
+        let of_figures = match (self.untracked_short, self.shelf) {
+            (Some(_), _) => SchemaVersion::SEVENTH,
+            (None, Some(_)) => SchemaVersion::SIXTH,
+            (None, None) => SchemaVersion::FIRST,
+        };
+        of_figures.max(self.definition.since())
     }
 }
 

@@ -76,7 +76,13 @@ impl Ledger {
         adjust: &Adjust,
         known: &AdjustmentRecord,
     ) -> Option<&'static str> {
-        let RecordedChange::Total(first) = known.change else { return Some("on_hand") };
+        let (first, was_only_free) = match known.change {
+            RecordedChange::Total(first) => (first, false),
+            RecordedChange::OnlyFree(first) => (first, true),
+            RecordedChange::Count(_) => return Some("on_hand"),
+        };
+        // Several buckets give up only free units, so there the option spells out a default.
+        let differs = adjust.only_free != was_only_free && item.record.layout.len() == 1;
         let regions = &item.record.regions;
         let only = regions.first().filter(|_| regions.len() == 1 && self.has_v4_rules());
         let explicit = |change| match (change, only) {
@@ -85,7 +91,9 @@ impl Ledger {
             (_, _) => change,
         };
         let reason = (adjust.reason != known.reason).then_some("reason");
-        change_differs(explicit(adjust.change), explicit(first)).or(reason)
+        change_differs(explicit(adjust.change), explicit(first))
+            .or(reason)
+            .or(differs.then_some("only_free"))
     }
 }
 

@@ -104,6 +104,7 @@ pub enum LinkState {
 pub struct ItemLinks {
     pub stock_id: StockId,
     pub state: LinkState,
+    /// The total without a deficit, so that the totals never sum to more than the stock.
     pub total: u64,
     /// The units that could be sent now.
     pub free: u64,
@@ -191,7 +192,7 @@ impl Ledger {
         Some(ItemLinks {
             stock_id: self.stock_id(key, item),
             state,
-            total: home.total,
+            total: home.total.saturating_sub(bucket.deficit()),
             free: bucket.sellable(now.0),
             held: bucket.live(now.0),
             sold: bucket.stock.sold,

@@ -14,6 +14,7 @@ use crate::server::ledger::item::{
     ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, ItemRecord, StoredItem,
 };
 use crate::server::ledger::seats::plan::SectionRecord;
+use crate::server::ledger::shelf::Shelf;
 use crate::server::ledger::{
     BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, SchemaVersion, Settings,
     ShardId,
@@ -207,7 +208,7 @@ impl PageLoader {
         let mut reader = VarintReader::new(body);
         let mut small = || u16::try_from(reader.u64()?).ok();
         let (region, place, places) = (RegionOrdinal(small()?), small()?, small()?);
-        let stock = StockCounters {
+        let mut stock = StockCounters {
             region,
             place: (place, places),
             floor: reader.u64()?,
@@ -218,8 +219,12 @@ impl PageLoader {
             sold: reader.u64()?,
             sold_forgotten: reader.u64()?,
             credits: reader.u64()?,
-            shelf: if reader.is_done() { None } else { Some(tagged::decode(reader.rest())?) },
+            ..StockCounters::default()
         };
+        if !reader.is_done() {
+            let shelf: Shelf = tagged::decode(reader.rest())?;
+            (stock.shelf, stock.excess) = (shelf.tracked(), shelf.excess);
+        }
         if place >= places {
             return None;
         }

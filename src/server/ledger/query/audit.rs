@@ -78,7 +78,7 @@ pub struct BucketAudit {
     pub due: u64,
     /// Units sold.
     pub sold: u64,
-    /// Units written off.
+    /// Units written off. A withdrawn allowance is neither received nor written off.
     pub written_off: u64,
     /// Units sent, by receiver.
     pub sent: Vec<(BucketId, u64)>,
@@ -92,7 +92,7 @@ pub struct BucketAudit {
     pub shipped: u64,
     /// The same, recounted from the records.
     pub shipped_counted: u64,
-    /// The free units that a tracked item keeps off sale, at most.
+    /// The free units that stay off sale, at most.
     pub excess: u64,
     /// Whether every equation holds.
     pub holds: bool,
@@ -182,13 +182,13 @@ impl Ledger {
         BucketAudit {
             bucket: bucket.key.bucket,
             region: (*item.region_name(stock.region)).to_owned(),
-            received: stock.received,
+            received: bucket.received_with_lost(),
             accepted: pairs(|pair| pair.accepted),
             available: stock.available,
             held: stock.held,
             due: bucket.due(now),
             sold: stock.sold,
-            written_off: stock.written_off,
+            written_off: bucket.lost(),
             sent: pairs(|pair| pair.sent),
             held_counted: held,
             sold_counted: sold,

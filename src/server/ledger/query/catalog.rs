@@ -66,7 +66,7 @@ impl Ledger {
             available: units(Bucket::sellable),
             held,
             sold: bucket.map_or(0, |it| it.stock.sold),
-            short: bucket.and_then(|it| it.shelf_figures(held)).map_or(0, |shelf| shelf.short),
+            short: bucket.map_or(0, |it| it.short(held)),
             rate: SalesRate::of(self.context.totals.sales.of_item(key), now.max(applied)),
         }
     }

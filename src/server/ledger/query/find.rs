@@ -129,6 +129,7 @@ impl Ledger {
             shipped,
             shelf: self.shelf_of(key),
             on_request,
+            untracked_short: self.untracked_short(key),
         }
     }
 

@@ -329,6 +329,9 @@ pub struct StockFacts {
     pub shelf: Option<ShelfFigures>,
     /// The free units that are on request; present if any row is.
     pub on_request: Option<u64>,
+    /// The held and sold units that an untracked item lacks; present while it has a deficit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub untracked_short: Option<u64>,
 }
 
 impl StockFacts {

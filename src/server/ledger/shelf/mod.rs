@@ -4,19 +4,20 @@
 //! `on_hand + shipped + allowance`. That can be less than the units held and sold, or negative,
 //! while the total cannot. The difference is the bucket's *excess*: free units stay off sale up to
 //! that number. So a report of the shelf is never refused, conservation keeps its form, and a unit
-//! that comes back needs no write.
+//! that comes back needs no write. An untracked item has an excess only after a [`deficit`].
 //!
 //! A shipment lowers `on_hand` and raises `shipped`, and so leaves the wanted total as it is. A
 //! count brings the `shipped` that its caller read before counting. Units that ship in between are
 //! then missing from the shelf once or twice, but never not at all.
 
+mod deficit;
 pub(super) mod loans;
 pub(super) mod shipments;
 mod write_off;
 
 use serde::{Deserialize, Serialize};
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, StockCounters};
 use super::command::TotalDelta;
 use super::item::ItemKey;
 use super::item::lookup::first_bucket;
@@ -24,13 +25,42 @@ use super::validate::{Checked, infeasible, require};
 use super::{Ledger, Obstacle, QUANTITY_MAX};
 use crate::server::planted::{Fault, planted};
 
-/// The stored state of a tracked item's bucket.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Shelf {
+/// The most units that count as lost. Any total can be added to it.
+const LOST_MAX: u64 = u64::MAX - QUANTITY_MAX;
+
+/// The state that only a tracked item's bucket has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct TrackedShelf {
     /// The units sold beyond the shelf. A negative number is safety stock.
-    pub(super) allowance: i64,
-    /// The total minus the wanted total.
+    allowance: i64,
+    /// The real units that were taken off. The counter `written_off` also follows the allowance.
+    /// It stands in for this figure until the shelf's first change under schema version 7.
+    lost: Option<u64>,
+}
+
+/// The stored form of a bucket's excess and [`TrackedShelf`].
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Shelf {
+    allowance: i64,
     pub(super) excess: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lost: Option<u64>,
+    /// Whether the bucket has only a deficit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    untracked: bool,
+}
+
+impl Shelf {
+    /// Returns `None` if the bucket has nothing to store.
+    pub(super) fn of(&StockCounters { shelf, excess, .. }: &StockCounters) -> Option<Shelf> {
+        let (allowance, lost) = shelf.map_or((0, None), |shelf| (shelf.allowance, shelf.lost));
+        let untracked = shelf.is_none();
+        (!untracked || excess > 0).then_some(Shelf { allowance, excess, lost, untracked })
+    }
+
+    pub(super) fn tracked(self) -> Option<TrackedShelf> {
+        (!self.untracked).then_some(TrackedShelf { allowance: self.allowance, lost: self.lost })
+    }
 }
 
 /// The figures of a tracked item, in units.
@@ -57,19 +87,47 @@ pub(super) fn signed(units: u64) -> i64 {
 }
 
 impl Bucket {
+    /// Returns whether the item has had a count or an allowance.
+    pub(super) fn is_tracked(&self) -> bool {
+        self.stock.shelf.is_some()
+    }
+
     /// Returns the number of free units that must stay off sale.
     #[inline]
     pub(super) fn excess(&self) -> u64 {
-        self.stock.shelf.map_or(0, |shelf| shelf.excess)
+        self.stock.excess
     }
 
     pub(super) fn shelf_allowance(&self) -> i64 {
         self.stock.shelf.map_or(0, |shelf| shelf.allowance)
     }
 
-    /// Returns the wanted total of an item's only bucket. It is the total until the first count.
+    /// Returns the wanted total of an item's only bucket. It is the total less the excess.
     pub(super) fn wanted(&self) -> i64 {
         signed(self.units()).saturating_sub_unsigned(self.excess())
+    }
+
+    /// Returns the units of a tracked item that are both available and on its shelf.
+    pub(super) fn free_on_shelf(&self, now: u64) -> u64 {
+        self.sellable(now).saturating_sub(self.shelf_allowance().max(0).unsigned_abs())
+    }
+
+    /// Returns the units that were written off, without changes of the allowance.
+    pub(super) fn lost(&self) -> u64 {
+        self.stock.shelf.and_then(|shelf| shelf.lost).unwrap_or(self.stock.written_off)
+    }
+
+    /// Returns the received units that go with [`Bucket::lost`].
+    pub(super) fn received_with_lost(&self) -> u64 {
+        let StockCounters { received, written_off, shelf, .. } = self.stock;
+        let lost = shelf.and_then(|shelf| shelf.lost);
+        lost.map_or(received, |lost| received.saturating_sub(written_off).saturating_add(lost))
+    }
+
+    fn lost_after(&self, change: ShelfChange) -> u64 {
+        let before = self.wanted().saturating_sub(self.shelf_allowance());
+        let loss = before.saturating_sub(change.wanted.saturating_sub(change.allowance));
+        self.lost().saturating_add_signed(loss.max(0)).min(LOST_MAX)
     }
 
     /// Returns the units that would be for sale if every hold ended unsold.
@@ -93,7 +151,7 @@ impl Bucket {
 
     /// Returns whether a change would leave a tracked item as it is.
     pub(super) fn has_shelf(&self, change: ShelfChange) -> bool {
-        self.stock.shelf.is_some()
+        self.is_tracked()
             && (self.wanted(), self.shelf_allowance()) == (change.wanted, change.allowance)
     }
 
@@ -116,7 +174,7 @@ impl Bucket {
 impl Ledger {
     /// Returns the bucket of a tracked item.
     pub(super) fn tracked(&self, item: ItemKey) -> Option<&Bucket> {
-        self.buckets.get(&first_bucket(item)).filter(|bucket| bucket.stock.shelf.is_some())
+        self.buckets.get(&first_bucket(item)).filter(|bucket| bucket.is_tracked())
     }
 
     /// Returns the figures of a tracked item.
@@ -129,12 +187,15 @@ impl Ledger {
     /// Due holds count as held here, so the change needs no sweep.
     pub(super) fn set_shelf(&mut self, change: ShelfChange) {
         let ShelfChange { item, wanted, allowance } = change;
+        let counts_losses = self.has_v7_rules();
         let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
         let (old, promised) = (bucket.units(), bucket.stock.held.saturating_add(bucket.stock.sold));
         let total = signed(promised).max(wanted);
         let excess = if planted(Fault::ShortfallForgotten) { 0 } else { total.abs_diff(wanted) };
         bucket.touch(&mut self.context);
-        bucket.stock.shelf = Some(Shelf { allowance, excess });
+        let lost = counts_losses.then(|| bucket.lost_after(change));
+        bucket.stock.shelf = Some(TrackedShelf { allowance, lost });
+        bucket.stock.excess = excess;
         let total = total.unsigned_abs();
         self.shift_sole_total(item, total.saturating_sub(old), old.saturating_sub(total));
     }

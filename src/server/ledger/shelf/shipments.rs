@@ -96,7 +96,7 @@ impl Bucket {
 
     /// Returns whether the sales of an hour must be kept beyond their retention.
     pub(in crate::server::ledger) fn keeps_sales_of(&self, hour: u64) -> bool {
-        self.stock.shelf.is_some()
+        self.is_tracked()
             && self.holds.unshipped.contains_key(&hour)
             && !planted(Fault::PreOrderForgotten)
     }

@@ -1,6 +1,6 @@
 //! Returns that do not restock: the units leave the sale and never go on sale again.
 
-use super::{Shelf, ShelfChange};
+use super::{ShelfChange, TrackedShelf};
 use crate::server::ledger::cart::RecordAddress;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::seats::UnitShare;
@@ -37,7 +37,7 @@ impl Ledger {
         let item = (key.home, key.item);
         if let Some(seats) = seats {
             bucket.block_returned(&seats, true, &mut self.context);
-        } else if let Some(Shelf { allowance, .. }) = bucket.stock.shelf {
+        } else if let Some(TrackedShelf { allowance, .. }) = bucket.stock.shelf {
             // The new revision fails an older count, which would put the units back.
             let wanted = bucket.wanted().saturating_sub_unsigned(units);
             self.set_shelf(ShelfChange { item, wanted, allowance });

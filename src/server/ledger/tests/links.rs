@@ -31,7 +31,13 @@ fn linked(total: u64) -> Shard {
 }
 
 fn adjust(key: &str, change: Change) -> Command {
-    Command::Adjust(Adjust { name: name(), key: key.into(), change, reason: String::new() })
+    Command::Adjust(Adjust {
+        name: name(),
+        key: key.into(),
+        change,
+        reason: String::new(),
+        only_free: false,
+    })
 }
 
 fn allowance() -> Command {

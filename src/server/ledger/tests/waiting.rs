@@ -41,7 +41,13 @@ fn crowd(count: usize) -> Vec<Command> {
 }
 
 pub(super) fn adjust(key: &str, change: Change) -> Command {
-    Command::Adjust(Adjust { name: name(), key: key.into(), change, reason: "count".into() })
+    Command::Adjust(Adjust {
+        name: name(),
+        key: key.into(),
+        change,
+        reason: "count".into(),
+        only_free: false,
+    })
 }
 
 fn raise(units: u64) -> Command {

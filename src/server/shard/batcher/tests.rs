@@ -171,5 +171,11 @@ fn release(hold: HoldId, key: &str) -> Command {
 
 fn lower(key: &str, units: u64) -> Command {
     let change = Change::Lower(units);
-    Command::Adjust(Adjust { name: item(1), key: key.to_owned(), change, reason: String::new() })
+    Command::Adjust(Adjust {
+        name: item(1),
+        key: key.to_owned(),
+        change,
+        reason: String::new(),
+        only_free: false,
+    })
 }

@@ -164,7 +164,13 @@ fn sold_seat_outlives_every_retention() {
 }
 
 fn adjust(change: Change) -> Command {
-    Command::Adjust(Adjust { name: name(), key: format!("{change:?}"), change, reason: "r".into() })
+    Command::Adjust(Adjust {
+        name: name(),
+        key: format!("{change:?}"),
+        change,
+        reason: "r".into(),
+        only_free: false,
+    })
 }
 
 #[test]

@@ -115,7 +115,7 @@ impl Market {
             Some(key) => {
                 let by_hand = |change| {
                     let (name, key, reason) = (item.name.clone(), key.clone(), String::new());
-                    Command::Adjust(Adjust { name, key, change, reason })
+                    Command::Adjust(Adjust { name, key, change, reason, only_free: false })
                 };
                 if donor.shard != item.home {
                     self.send(item.home, by_hand(Change::Claim(send)));

@@ -51,7 +51,8 @@ fn queue(ledgers: &mut [Ledger], buyers: usize) {
 
 fn restock(ledgers: &mut [Ledger], units: u64) {
     let (key, reason) = ("more".to_owned(), "restock".to_owned());
-    let adjust = Adjust { name: item_on(HOME), key, change: Change::Raise(units), reason };
+    let adjust =
+        Adjust { name: item_on(HOME), key, change: Change::Raise(units), reason, only_free: false };
     apply_command(ledgers, HOME, Command::Adjust(adjust));
 }
 

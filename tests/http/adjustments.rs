@@ -1,0 +1,166 @@
+//! Equal counts, `only_free`, the audit's losses and deficits, alone and in batches.
+
+use holdfast::server::ledger::SchemaVersion;
+use holdfast::server::shard::Outcome;
+use serde_json::{Value, json};
+
+use crate::backend::{JSON, Read, Shop};
+
+const BATCH: &str = "/v1/adjustments:batch";
+
+/// Sends one adjustment of the mug, with its `revision` as `If-Match`.
+async fn adjust(shop: &Shop, key: &str, mut body: Value) -> Read {
+    let revision = body.as_object_mut().and_then(|body| body.remove("revision"));
+    let tag = revision.map(|revision| revision.to_string());
+    let mut headers = vec![JSON, ("Idempotency-Key", key)];
+    headers.extend(tag.as_deref().map(|tag| ("If-Match", tag)));
+    shop.call("POST", "/v1/items/mug/adjustments", &headers, body.to_string()).await
+}
+
+async fn batch(shop: &Shop, adjustments: Value) -> Value {
+    let body = json!({"adjustments": adjustments}).to_string();
+    shop.post(BATCH, "-", &body).await.json()["results"].take()
+}
+
+fn entry(key: &str, mut body: Value) -> Value {
+    (body["item"], body["key"]) = ("mug".into(), key.into());
+    body
+}
+
+fn count(on_hand: i64, revision: u64) -> Value {
+    json!({"on_hand": on_hand, "shipped": 0, "revision": revision})
+}
+
+fn delta(units: i64) -> Value {
+    json!({"delta": units, "reason": "van"})
+}
+
+fn only_free(mut body: Value) -> Value {
+    body["only_free"] = true.into();
+    body
+}
+
+async fn read(shop: &Shop, tail: &str) -> Value {
+    shop.get(&format!("/v1/items/mug{tail}")).await.json()
+}
+
+async fn allow(shop: &Shop, allowance: i64) {
+    let revision = read(shop, "").await["revision"].take();
+    let body = json!({"allowance": allowance, "revision": revision});
+    assert_eq!(adjust(shop, &format!("a{revision}"), body).await.status, 200);
+}
+
+#[tokio::test]
+async fn equal_count_fails_an_older_one_and_shares_one_record() {
+    let shop = Shop::selling("mug", 10).await;
+    for revision in 1..=4 {
+        for _ in 0..2 {
+            let counted = adjust(&shop, &format!("c{revision}"), count(10, revision)).await;
+            assert_eq!(counted.json()["revision"], revision + 1);
+        }
+        assert_eq!(adjust(&shop, "late", count(12, revision)).await.status, 412);
+    }
+    let listed = async || read(&shop, "/adjustments").await["adjustments"].as_array().map(Vec::len);
+    assert_eq!(listed().await, Some(2));
+    // The first count has no delta either, but keeps its receipt.
+    assert_eq!(adjust(&shop, "c1", count(10, 1)).await.status, 200);
+    assert_eq!(adjust(&shop, "c2", count(10, 2)).await.status, 412);
+    adjust(&shop, "d", delta(1)).await;
+    adjust(&shop, "c6", count(11, 6)).await;
+    assert_eq!(listed().await, Some(4));
+}
+
+#[tokio::test]
+async fn only_free_takes_neither_promised_units_nor_an_allowance_nor_safety_stock() {
+    let shop = Shop::selling("mug", 10).await;
+    shop.placed("mug", "h", r#"{"quantity": 3}"#).await;
+    for (allowance, free) in [(0, 7), (-2, 5), (50, 7)] {
+        allow(&shop, allowance).await;
+        let refused = adjust(&shop, "v", only_free(delta(-free - 1))).await;
+        assert_eq!(refused.slug(), "stock-committed");
+        assert_eq!(refused.json()["available"], free);
+    }
+    for _ in 0..2 {
+        assert_eq!(adjust(&shop, "v", only_free(delta(-7))).await.json()["on_hand"], 3);
+    }
+    // A replay would claim that a promised unit had been free.
+    assert_eq!(adjust(&shop, "loss", delta(-1)).await.json()["short"], 1);
+    assert_eq!(adjust(&shop, "loss", only_free(delta(-1))).await.slug(), "idempotency-key-reused");
+}
+
+#[tokio::test]
+async fn version_6_keeps_its_rules_and_later_allowances_are_not_written_off() {
+    let shop = Shop::new();
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion(6));
+    shop.put("mug", r#"{"total": 10}"#).await;
+    let audit = async || {
+        let audit = read(&shop, "/audit").await;
+        json!([audit["conserved"], audit["buckets"][0]["received"], audit["written_off"]])
+    };
+    allow(&shop, 5).await;
+    allow(&shop, 0).await;
+    assert_eq!(audit().await, json!([true, 15, 5]));
+    let sent = json!([entry("c", count(10, 3)), entry("v", only_free(delta(-1)))]);
+    let results = batch(&shop, sent).await;
+    assert_eq!(results[0]["item"]["revision"], 3);
+    assert_eq!(results[1]["problem"]["reason"], "schema-version");
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion(7));
+    for allowance in [50, -2, 0] {
+        allow(&shop, allowance).await;
+    }
+    assert_eq!(audit().await, json!([true, 15, 5]));
+    adjust(&shop, "loss", delta(-3)).await;
+    assert_eq!(audit().await, json!([true, 15, 8]));
+}
+
+#[tokio::test]
+async fn batch_answers_each_adjustment_as_the_single_call_does() {
+    let cases = [
+        ("a", delta(5), 200),
+        ("a", delta(5), 200),
+        ("a", delta(6), 422),
+        ("b", only_free(delta(-16)), 409),
+        ("b", only_free(delta(1)), 422),
+        ("b", only_free(count(1, 2)), 422),
+        ("b", only_free(json!({"set_total": 1, "revision": 2})), 422),
+        ("b", json!({"delta": "many", "colour": 1}), 422),
+        ("b", json!({"delta": 1, "reason": "r", "region": "moon"}), 404),
+        ("b", json!({"delta": -1, "reason": "r", "region": "default"}), 200),
+        ("c", json!({"set_total": 9, "revision": 3}), 200),
+        ("d", count(8, 3), 412),
+        ("d", count(8, 4), 200),
+    ];
+    let (alone, together) = (Shop::selling("mug", 10).await, Shop::selling("mug", 10).await);
+    let entries = cases.iter().map(|(key, body, _)| entry(key, body.clone()));
+    let results = batch(&together, entries.collect()).await;
+    for (at, (key, body, status)) in cases.into_iter().enumerate() {
+        let (single, result) = (adjust(&alone, key, body).await.json(), &results[at]);
+        assert_eq!(result["status"], status, "{result}");
+        assert_eq!(result[if status == 200 { "item" } else { "problem" }], single);
+        assert_eq!(result["replayed"] == true, at == 1);
+    }
+}
+
+#[tokio::test]
+async fn batch_has_a_limit_and_its_own_members_have_rules() {
+    let shop = Shop::selling("mug", 0).await;
+    for (wrong, status, word) in [
+        (json!(7), 422, "object"),
+        (json!({"item": "mug", "delta": 1, "reason": "r"}), 400, "`key`"),
+        (json!({"key": "k", "delta": 1, "reason": "r"}), 422, "`item`"),
+        (entry("k", json!({"allowance": 1})), 428, "`revision`"),
+        (entry("k", json!({"allowance": 1, "revision": -1})), 422, "`revision`"),
+        (entry("k", json!({"delta": 1, "reason": "r", "revision": 1})), 400, "`revision`"),
+    ] {
+        let result = batch(&shop, json!([wrong])).await[0].take();
+        assert!(result["status"] == status && result.to_string().contains(word), "{result}");
+    }
+    let many = |count| Value::from_iter((0..count).map(|n| entry(&format!("k{n}"), delta(1))));
+    let over = json!({"adjustments": many(1_001)}).to_string();
+    assert_eq!(shop.post("/v1/adjustments%3Abatch", "-", &over).await.status, 413);
+    assert_eq!(shop.post(BATCH, "-", "{}").await.status, 422);
+    assert_eq!(batch(&shop, many(0)).await, json!([]));
+    assert_eq!(batch(&shop, many(1_000)).await[999]["item"]["total"], 1_000);
+    shop.backend.force(Outcome::Unknown);
+    assert_eq!(batch(&shop, many(1)).await[0]["status"], 504);
+}
