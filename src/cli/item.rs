@@ -78,7 +78,7 @@ pub(super) enum ItemVerb {
     /// Use --dry-run first and read its notes: they name rows that may put the wrong units on sale.
     ///
     /// Optional columns: limit_per_buyer, buyer_required, opens_at, closes_at, ttl_ms, max_ttl_ms,
-    /// max_extends, max_lifetime_ms, buckets, metadata.
+    /// max_extends, max_lifetime_ms, buckets, metadata, sold_retention_ms.
     ///
     /// For a shop's own file, name its columns with --column. The refusal of an export of Shopify,
     /// WooCommerce, Square or Magento prints the flags that it needs.
@@ -119,6 +119,7 @@ hall.json:
     #[command(after_help = "Examples:
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'
   holdfast item adjust ticket-1 --delta -10 --reason damaged
+  holdfast item adjust cup/lyon --delta -5 --only-free --reason 'van 12'
   holdfast item adjust ticket-1 --delta -10 --region eu        # an item with several regions
   holdfast item adjust ticket-1 --set-total 140 --if-match 7   # 7: from `item get`
   holdfast item adjust mug --on-hand 3 --shipped 4 --if-match 7
@@ -227,6 +228,7 @@ const DEFINITION: &[&str] = &[
     "waiting",
     "draw",
     "includes",
+    "sold_retention_ms",
 ];
 
 /// The concurrent calls for the rows of a file. Concurrent writes share a log entry and its sync.

@@ -7,6 +7,7 @@ use holdfast::client::{Client, ClientConfig};
 use serde_json::{Value, json};
 
 use crate::import::{import, notes};
+use crate::scripted::{Scripted, json as answer, problem};
 use crate::shop_files::{cause, sample, suggestions};
 use crate::with_ledger::{holdfast, json as run, sell, shop};
 
@@ -65,7 +66,43 @@ fn units_shipped_during_the_count_are_not_sold_again_and_a_repetition_changes_no
     assert_eq!(import(&url, COUNT, export(&url), 0)["unchanged"], 2);
     assert_eq!(stock(&url, "mug")["on_hand"], 55);
     let history = run(&url, "item adjustments mug", 0);
-    assert_eq!(history["adjustments"].as_array().map(Vec::len), Some(1), "{history}");
+    assert_eq!(history["adjustments"].as_array().map(Vec::len), Some(2), "{history}");
+}
+
+#[test]
+fn recount_that_confirms_the_item_makes_the_first_sheet_stale() {
+    let url = shop();
+    run(&url, "item create mug --total 10", 0);
+    import(&url, COUNT, sheet_with(&url, &["10"]), 0);
+    let (first, recount) = (sheet_with(&url, &["12"]), sheet_with(&url, &["10"]));
+    for flags in [&["--count", "--dry-run"], COUNT] {
+        assert_eq!(import(&url, flags, &recount, 0)["unchanged"], 1);
+    }
+    assert_eq!(import(&url, COUNT, first, 1)["stale"], 1);
+}
+
+#[test]
+fn rows_travel_together_and_alone_only_if_their_batch_fails() {
+    let shelf = |item| json!({"item": item, "on_hand": 5, "shipped": 0, "revision": 2});
+    let ok = |body: Value| answer(200, &body.to_string());
+    let written = json!({"status": 200, "item": shelf("a")});
+    for (batch, alone) in [
+        (ok(json!({"results": [written, written]})), 0),
+        (ok(json!({"results": [{"status": 504}, written]})), 1),
+        (problem(404, "not-found"), 1),
+        (problem(413, "too-large"), 2),
+    ] {
+        let stock = ok(json!({"items": [shelf("a"), shelf("b")]}));
+        let mut steps = vec![ok(json!({})), stock, ok(json!({})), batch];
+        steps.extend((0..5).map(|_| ok(shelf("a"))));
+        let node = Scripted::start(steps);
+        let report =
+            import(&node.url(), COUNT, "item,on_hand,shipped,revision\na,4,0,2\nb,5,0,2", 0);
+        assert_eq!([&report["counted"], &report["unchanged"]], [1, 1]);
+        let got = node.got();
+        assert_eq!(got[3].line, "POST /v1/adjustments:batch");
+        assert_eq!(got.iter().filter(|it| it.line.ends_with("/adjustments")).count(), alone);
+    }
 }
 
 #[test]

@@ -36,6 +36,49 @@ fn figures<const N: usize>(url: &str, item: &str, names: [&str; N]) -> Value {
 }
 
 #[test]
+fn only_free_leaves_the_promised_units() {
+    let url = shop();
+    run(&url, "item create cup --total 5", 0);
+    run(&url, "item adjust cup --allowance 9 --if-match 1", 0);
+    sell(&url, "cup --quantity 3");
+    assert!(text(&url, "item adjust cup --delta -3 --only-free", 1).contains("stock-committed"));
+    assert!(text(&url, "item adjust cup --delta 3 --only-free", 2).contains("negative"));
+    text(&url, "item adjust cup --allowance 3 --if-match 2 --only-free", 2);
+    assert_eq!(run(&url, "item adjust cup --delta -2 --only-free", 0)["on_hand"], 3);
+}
+
+#[test]
+fn retention_is_kept_by_every_verb_until_it_is_removed() {
+    let (url, elsewhere) = (shop(), shop());
+    let days = |url: &str| {
+        run(url, "item get gig", 0)["sold_retention_ms"].as_u64().map(|ms| ms / 86_400_000)
+    };
+    for _ in 0..2 {
+        run(&url, "item create gig --total 9 --sold-retention 400d", 0);
+    }
+    let other = text(&url, "item create gig --total 9 --sold-retention 0", 1);
+    assert!(other.contains("it is 400d") && other.contains("set gig --sold-retention 0d"));
+    for wrong in ["400", "3661d"] {
+        text(&url, &format!("item set gig --sold-retention {wrong}"), 2);
+    }
+    run(&url, "item set gig --max-extends 2", 0);
+    import(&url, &["--update"], "item,total,limit_per_buyer\ngig,8,2", 0);
+    assert!(row(&text(&url, "item list", 0), "gig").contains(&"400d"));
+    let list = text(&url, "item export", 0);
+    import(&elsewhere, &[], &list, 0);
+    assert_eq!([days(&url), days(&elsewhere)], [Some(400); 2]);
+    for outcome in ["updated", "unchanged"] {
+        let emptied = import(&elsewhere, &["--update"], "item,total,sold_retention_ms\ngig,7,", 0);
+        assert_eq!(emptied[outcome], 1);
+    }
+    run(&url, "item set gig --sold-retention 0d", 0);
+    assert_eq!([days(&url), days(&elsewhere)], [None; 2]);
+    assert!(!text(&url, "item export", 0).contains("retention"));
+    import(&url, &["--update"], &list, 0);
+    assert_eq!(days(&url), Some(400));
+}
+
+#[test]
 fn shipment_is_a_running_total_and_final() {
     let url = shop();
     run(&url, "item create mug --total 5", 0);

@@ -6,7 +6,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::cli::json::{JsonFields, without_nulls};
-use crate::cli::output::format::{bar, grouped, listed};
+use crate::cli::output::format::{bar, exact_span, grouped, listed};
 use crate::cli::output::{cell, prompt, table};
 use crate::cli::parse::any_span_ms;
 use crate::cli::request::send;
@@ -112,11 +112,4 @@ fn table_of(limits: &Value) -> Table {
         ]);
     }
     table
-}
-
-/// Formats a time in the largest unit that divides it, as the flag takes it.
-fn exact_span(ms: u64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
-    let (size, unit) = units.into_iter().find(|it| ms.is_multiple_of(it.0)).unwrap_or((1, "ms"));
-    format!("{}{unit}", ms / size)
 }

@@ -26,6 +26,10 @@ pub(in crate::cli) struct AdjustArgs {
     /// Units to add, or to remove if negative.
     #[arg(long, value_name = "UNITS", allow_negative_numbers = true, conflicts_with = "set_total")]
     delta: Option<i64>,
+    /// With a negative --delta: refuse unless the units are available and on the shelf. Use it to
+    /// move units elsewhere.
+    #[arg(long, requires = "delta", conflicts_with_all = ["set_total", "shelf"])]
+    only_free: bool,
     /// The region whose quota changes too. Required to remove units from an item with several
     /// regions.
     #[arg(long, value_name = "NAME", conflicts_with = "set_total")]
@@ -59,15 +63,19 @@ pub(in crate::cli) struct AdjustArgs {
 impl AdjustArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<Value, CliError> {
         self.check_shelf()?;
+        if self.only_free && self.delta >= Some(0) {
+            return Err(CliError::Usage("--only-free needs a negative --delta".to_owned()));
+        }
         note_barcode("--delta", self.delta, console);
         note_barcode("--set-total", self.set_total.map(u64::cast_signed), console);
         note_barcode("--on-hand", self.on_hand, console);
         note_barcode("--allowance", self.allowance, console);
-        let AdjustArgs { on_hand, shipped, allowance, .. } = self;
+        let AdjustArgs { on_hand, shipped, allowance, only_free, .. } = self;
         let AdjustArgs { item, delta, region, set_total, if_match, reason, key, .. } = self;
         let body = without_nulls(json!({
             "delta": delta, "region": region, "set_total": set_total, "reason": reason,
             "on_hand": on_hand, "shipped": shipped, "allowance": allowance,
+            "only_free": only_free.then_some(true),
         }));
         let (key, path) = (key.or_fresh(client), item_path(&item, "/adjustments"));
         let deadline = client.deadline();

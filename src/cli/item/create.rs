@@ -15,6 +15,7 @@ use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::link::regions::links_of;
 use crate::cli::output::advice::shell_quote;
+use crate::cli::output::format::exact_span;
 use crate::cli::output::{Console, cell};
 use crate::cli::parse::total_units;
 use crate::cli::request::{item_path, repeatable};
@@ -184,6 +185,7 @@ fn difference(item: &str, requested: &Value, found: &Value, is_distinct: bool) -
         set.push_str(&format!(" {flag}"));
     }
     set.extend(compare_parts(requested, found, &mut all));
+    set.extend(compare_retention(requested, found, &mut all));
     for (name, requested) in requested["metadata"].as_object().into_iter().flatten() {
         let is = found["metadata"].get(name);
         if is != Some(requested) {
@@ -221,6 +223,15 @@ fn compare_parts(requested: &Value, found: &Value, all: &mut Difference) -> Opti
     let has = if has.is_empty() { "nothing".to_owned() } else { has.join(", ") };
     all.lines.push(format!("{}: it includes {has}", flags.trim_start()));
     Some(flags)
+}
+
+/// Compares the retention of sales, if the request specifies it. Returns the flag that sets it.
+fn compare_retention(requested: &Value, found: &Value, all: &mut Difference) -> Option<String> {
+    let has = found["sold_retention_ms"].as_u64();
+    let wanted = requested["sold_retention_ms"].as_u64().filter(|ms| *ms != has.unwrap_or(0))?;
+    let wanted = exact_span(wanted);
+    all.add("--sold-retention", &wanted, Some(&json!(has.map(exact_span))));
+    Some(format!(" --sold-retention {wanted}"))
 }
 
 /// Compares buckets and regions, if the request specifies them.

@@ -61,15 +61,24 @@ impl ExportArgs {
     }
 }
 
-/// Returns the columns and the rows, without [`DETAIL_COLUMNS`] if no item has a value in them.
+/// Returns the columns and the rows. [`DETAIL_COLUMNS`] and the last rule, the retention, are left
+/// out if no item has a value in them.
 fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>) {
     let rules = COLUMNS[1..].iter().map(|column| column.name);
     let mut header: Vec<_> =
         ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules).collect();
-    if rows.iter().any(|row| !row[header.len()..].iter().all(Value::is_null)) {
-        header.extend(DETAIL_COLUMNS);
+    let first = header.len() - 1;
+    header.extend(DETAIL_COLUMNS);
+    // The retention moves to the end, so that it shifts no column that a script reads by position.
+    header[first..].rotate_left(1);
+    rows.iter_mut().for_each(|row| row[first..].rotate_left(1));
+    let last = header.len() - 1;
+    for optional in [last..header.len(), first..last] {
+        if rows.iter().all(|row| row[optional.clone()].iter().all(Value::is_null)) {
+            rows.iter_mut().for_each(|row| drop(row.drain(optional.clone())));
+            header.drain(optional);
+        }
     }
-    rows.iter_mut().for_each(|row| row.truncate(header.len()));
     (header, rows)
 }
 

@@ -7,7 +7,8 @@ use super::includes::IncludesArgs;
 use super::waiting::WaitingArgs;
 use crate::api::Timestamp;
 use crate::cli::output::Console;
-use crate::cli::parse::{pair, quantity, whole_ms};
+use crate::cli::parse::{any_span_ms, pair, quantity, whole_ms};
+use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
 
 /// The rules of an item.
 #[derive(Debug, Args)]
@@ -46,6 +47,11 @@ pub(in crate::cli) struct RuleArgs {
     /// Needs a future --opens-at, and cannot be undone.
     #[arg(long, value_name = "TEXT", value_parser = super::draw::source)]
     draw_source: Option<String>,
+    /// Remember each sale for at least this long, like 400d, so that it can be returned and counts
+    /// against its buyer. With 0, only the cluster's retention applies. After a shorter time is
+    /// set, older sales are forgotten for good.
+    #[arg(long, value_name = "TIME", value_parser = retention_ms)]
+    sold_retention: Option<u64>,
     /// Attach your own metadata (repeatable).
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     metadata: Vec<(String, String)>,
@@ -54,6 +60,12 @@ pub(in crate::cli) struct RuleArgs {
 /// Parses a time by the API's rules.
 fn timestamp(text: &str) -> Result<Timestamp, String> {
     Timestamp::read(text).map_err(str::to_owned)
+}
+
+fn retention_ms(text: &str) -> Result<u64, String> {
+    let ms = if text == "0" { Some(0) } else { any_span_ms(text) };
+    let rule = "must be 0, or a time with its unit, like 400d, up to 3660d";
+    ms.filter(|ms| *ms <= SOLD_RETENTION_MS_MAX).ok_or_else(|| rule.to_owned())
 }
 
 impl RuleArgs {
@@ -81,6 +93,9 @@ impl RuleArgs {
         self.includes.write_into(definition);
         if let Some(limit) = self.limit_per_buyer {
             definition.insert("limit_per_buyer".to_owned(), json!(limit));
+        }
+        if let Some(ms) = self.sold_retention {
+            definition.insert("sold_retention_ms".to_owned(), json!(ms));
         }
         if let Some(required) = self.buyer_required {
             definition.insert("buyer_required".to_owned(), json!(required));
@@ -119,6 +134,7 @@ mod tests {
             opens_at: None,
             closes_at: None,
             draw_source: None,
+            sold_retention: None,
             metadata: vec![("a".into(), "b".into())],
         };
         let mut body = Map::new();

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::includes::parts_of;
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
+use crate::cli::output::format::exact_span;
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::cli::request::item_path;
 use crate::client::{CallError, Client};
@@ -28,8 +29,12 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
         for item in items.iter_mut().filter(|item| item.has("includes")) {
             item["includes"] = json!(parts_of(item));
         }
+        for item in items.iter_mut().filter(|item| item.has("sold_retention_ms")) {
+            item["sold_retention"] = exact_span(item.count("sold_retention_ms")).into();
+        }
         let mut columns = vec!["item", "state", "total", "limit_per_buyer", "revision"];
         columns.extend(present(&items, &["on_hand", "allowance", "short", "shipped", "includes"]));
+        columns.extend(present(&items, &["sold_retention"]));
         rows(&items, &columns)
     });
     if list.has("next_cursor") {
@@ -38,7 +43,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     Ok(())
 }
 
-/// Adds the figures of each tracked item to its definition.
+/// Adds the figures of each tracked item to its definition, and any other item's `short`.
 async fn add_shelves(client: &Client, items: &mut [Value]) -> Result<(), CallError> {
     let stock = match client.stock(items.iter().map(|item| item.text("item"))).await {
         // An older node cannot be asked for items by name, and tracks none.
@@ -46,9 +51,12 @@ async fn add_shelves(client: &Client, items: &mut [Value]) -> Result<(), CallErr
         stock => stock?,
     };
     for item in items {
-        if let Some(row) = stock.get(item.text("item")).filter(|row| row.on_hand.is_some()) {
+        let Some(row) = stock.get(item.text("item")) else { continue };
+        if row.on_hand.is_some() {
             (item["on_hand"], item["allowance"]) = (json!(row.on_hand), json!(row.allowance));
             (item["short"], item["shipped"]) = (json!(row.short), json!(row.shipped));
+        } else if row.short.is_some() {
+            item["short"] = json!(row.short);
         }
     }
     Ok(())

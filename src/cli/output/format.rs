@@ -94,6 +94,13 @@ pub(in crate::cli) fn admitted_share(mark: u64) -> String {
     format!("{percent:.decimals$}%")
 }
 
+/// Formats a time in the largest unit that divides it, as the flag takes it.
+pub(in crate::cli) fn exact_span(ms: u64) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+    let (size, unit) = units.into_iter().find(|it| ms.is_multiple_of(it.0)).unwrap_or((1, "ms"));
+    format!("{}{unit}", ms / size)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

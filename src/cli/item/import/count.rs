@@ -1,16 +1,17 @@
 //! `holdfast item import --count`: records a stock-take.
 //!
-//! A row states `on_hand + shipped`, a sum that sales and shipments do not change. An item that has
-//! this sum needs no write, and any other write is conditional on the revision from before the
-//! count. A repeated import therefore changes nothing.
+//! A row states `on_hand + shipped`, a sum that sales and shipments do not change. Each write is
+//! conditional on the revision from before the count, so a repeated import changes nothing. A row
+//! that confirms its item is sent too, because its new revision fails every older count.
 
+mod batch;
 mod report;
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::ImportArgs;
 use super::row::FieldChange;
@@ -23,6 +24,7 @@ use crate::cli::link::regions::links_of;
 use crate::cli::output::{Console, progress};
 use crate::cli::request::{item_path, repeatable};
 use crate::client::{CallError, Client};
+use batch::PlannedCount;
 use report::{CountOutcome, CountReport};
 
 /// The most attempts at a row whose item changes concurrently.
@@ -81,6 +83,16 @@ fn check_order(sheet: &Path, count: &Path) -> Result<(), CliError> {
     Err(CliError::file(sheet, cause))
 }
 
+/// Returns the members of a row's adjustment.
+fn body_of(row: &CountRow, basis: CountBasis) -> Value {
+    without_nulls(json!({
+        "on_hand": row.on_hand,
+        "shipped": basis.shipped,
+        "allowance": row.allowance,
+        "reason": "item import --count",
+    }))
+}
+
 struct CountRun<'a> {
     client: &'a Client,
     options: &'a ImportArgs,
@@ -93,17 +105,28 @@ impl CountRun<'_> {
         report: &mut CountReport<'a>,
     ) -> Result<(), CliError> {
         let names: Vec<&str> = rows.iter().map(|row| row.item.as_str()).collect();
-        let mut open = Vec::new();
+        let (mut open, mut planned) = (Vec::new(), Vec::new());
+        let is_dry_run = self.options.dry_run;
         for (row, figures) in rows.iter().zip(shelves::read_local(self.client, &names).await?) {
             // A lagging replica can miss only a later change, which the count must not undo anyway.
-            match figures.map(|figures| self.plan(row, figures)) {
-                Some(Err(outcome @ (CountOutcome::Unchanged | CountOutcome::Repeated))) => {
-                    report.add(row, outcome);
+            match figures.map(|figures| (figures.shipped, self.plan(row, figures))) {
+                Some((shipped, Ok((basis, outcome)))) if !is_dry_run => {
+                    planned.push(PlannedCount { row, basis, shipped, outcome });
                 }
+                Some((_, Ok((_, outcome @ CountOutcome::Unchanged))))
+                | Some((_, Err(outcome @ CountOutcome::Repeated))) => report.add(row, outcome),
                 Some(_) | None => open.push(row),
             }
         }
-        let bar = progress::bar(open.len() as u64, "items counted");
+        let bar = progress::bar((open.len() + planned.len()) as u64, "items counted");
+        let settle = |row, outcome| match outcome {
+            Some(outcome) => {
+                report.add(row, outcome);
+                bar.inc(1);
+            }
+            None => open.push(row),
+        };
+        Box::pin(batch::send_all(self.client, planned, settle)).await?;
         let mut outcomes = stream::iter(open)
             .map(|row| async move { (row, Box::pin(self.count_row(row)).await) })
             .buffer_unordered(concurrency(self.client).await);
@@ -128,7 +151,7 @@ impl CountRun<'_> {
             let Some(figures) = shelves::read_current(client, &row.item).await? else {
                 return Ok(CountOutcome::Unknown);
             };
-            let (CountBasis { shipped, revision }, outcome) = match self.plan(row, figures) {
+            let (basis, outcome) = match self.plan(row, figures) {
                 Ok(write) if !options.dry_run => write,
                 // Only a dry run asks first: the ledger refuses the write.
                 Ok(_) if links_of(client, &row.item).await?.is_some() => {
@@ -137,14 +160,9 @@ impl CountRun<'_> {
                 }
                 Ok((_, outcome)) | Err(outcome) => return Ok(outcome),
             };
-            let body = without_nulls(json!({
-                "on_hand": row.on_hand,
-                "shipped": shipped,
-                "allowance": row.allowance,
-                "reason": "item import --count",
-            }));
-            let key = client.fresh_key();
-            let sent = client.send_if_match(&path, &body, &key, revision, client.deadline()).await;
+            let (body, key) = (body_of(row, basis), client.fresh_key());
+            let sent =
+                client.send_if_match(&path, &body, &key, basis.revision, client.deadline()).await;
             let problem = match sent {
                 Ok(_) => return Ok(outcome),
                 Err(CallError::Refused(problem)) => problem,
@@ -206,7 +224,7 @@ impl CountRun<'_> {
             .map(|(field, from, to)| FieldChange { field, from: from.into(), to: to.into() })
             .collect();
         match (changes.is_empty(), is_current) {
-            (true, true) => Err(CountOutcome::Unchanged),
+            (true, true) => Ok((basis, CountOutcome::Unchanged)),
             (true, false) => Err(CountOutcome::Repeated),
             (false, false) => Err(stale),
             (false, true) => {

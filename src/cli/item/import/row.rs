@@ -196,6 +196,12 @@ async fn obstacle(
                 .into(),
         ));
     }
+    if stock.has("short") && !stock.has("on_hand") {
+        return Ok(Some(format!(
+            "its total of {from} includes a deficit, from paid sales that found no stock: add the \
+             missing units with `holdfast item adjust --delta`"
+        )));
+    }
     if has_excess(&stock) {
         return Ok(Some(format!(
             "its total of {from} includes units that its last count did not find, and a new total \

@@ -10,6 +10,7 @@ use crate::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
 use crate::cli::json::JsonFields;
 use crate::server::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
 use crate::server::ledger::HoldRules;
+use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
 
 /// The columns that an export adds. An import only compares them.
 pub(in crate::cli) const STOCK_COLUMNS: [&str; 3] = ["available", "held", "sold"];
@@ -21,7 +22,7 @@ pub(in crate::cli) const DETAIL_COLUMNS: [&str; 5] =
 const BUCKETS_MAX: u64 = 64;
 
 /// Every column that an import reads besides `item`, in the order of an export.
-pub(in crate::cli) static COLUMNS: [SheetColumn; 11] = [
+pub(in crate::cli) static COLUMNS: [SheetColumn; 12] = [
     column(None, "total", CellKind::Number(0, UNITS_MAX)),
     column(None, "limit_per_buyer", CellKind::Number(1, UNITS_MAX)),
     column(None, "buyer_required", CellKind::Flag),
@@ -33,6 +34,7 @@ pub(in crate::cli) static COLUMNS: [SheetColumn; 11] = [
     column(Some("hold"), "max_lifetime_ms", CellKind::Number(1, TTL_MS_MAX)),
     column(None, "buckets", CellKind::Number(1, BUCKETS_MAX)),
     column(None, "metadata", CellKind::Metadata),
+    column(None, "sold_retention_ms", CellKind::Retention),
 ];
 
 #[derive(Debug)]
@@ -50,6 +52,8 @@ enum CellKind {
     Flag,
     Time,
     Metadata,
+    /// A time in ms. `PUT` keeps it if it is absent, and removes it for 0.
+    Retention,
 }
 
 const fn column(parent: Option<&'static str>, name: &'static str, kind: CellKind) -> SheetColumn {
@@ -67,6 +71,10 @@ impl SheetColumn {
             CellKind::Number(least, most) => {
                 cells::number(&row.number_text(self.name)?, least, most)?.into()
             }
+            CellKind::Retention => {
+                let ms = cells::number(&row.number_text(self.name)?, 0, SOLD_RETENTION_MS_MAX)?;
+                (ms > 0).then_some(ms).into()
+            }
             CellKind::Flag => cells::flag(text)?.into(),
             CellKind::Time => Timestamp::read(text)?.to_string().into(),
             CellKind::Metadata => metadata(text)?,
@@ -79,7 +87,10 @@ impl SheetColumn {
         match self.kind {
             CellKind::Flag => (*value == true).into(),
             CellKind::Metadata if *value == json!({}) => Value::Null,
-            CellKind::Number(..) | CellKind::Time | CellKind::Metadata => value.clone(),
+            CellKind::Retention if *value == 0 => Value::Null,
+            CellKind::Number(..) | CellKind::Retention | CellKind::Time | CellKind::Metadata => {
+                value.clone()
+            }
         }
     }
 
@@ -91,6 +102,8 @@ impl SheetColumn {
         };
         if !value.is_null() {
             parent[self.name] = value.clone();
+        } else if self.kind == CellKind::Retention && parent.has(self.name) {
+            parent[self.name] = 0.into();
         } else if let Some(fields) = parent.as_object_mut() {
             fields.remove(self.name);
         }

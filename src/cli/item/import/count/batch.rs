@@ -1,0 +1,126 @@
+//! Sends the rows of a count many to a request.
+//!
+//! A batch settles only the rows that it has written. The caller sends any other row alone, from
+//! current figures, and so learns why it failed. The row's revision makes that second attempt safe.
+
+use std::cell::Cell;
+
+use futures_util::{StreamExt, stream};
+use http::Method;
+use serde_json::{Value, json};
+
+use super::body_of;
+use super::report::CountOutcome;
+use crate::cli::CliError;
+use crate::cli::item::sheet::count::{CountBasis, CountRow};
+use crate::cli::json::JsonFields;
+use crate::client::{CallError, Client};
+
+const PATH: &str = "/v1/adjustments:batch";
+/// The rows of one request, and the concurrent requests. More would delay a running sale.
+const ROWS_AT_ONCE: u64 = 250;
+const BATCHES_AT_ONCE: usize = 4;
+
+/// A row to send, as planned from a replica's figures.
+pub(super) struct PlannedCount<'a> {
+    pub(super) row: &'a CountRow,
+    pub(super) basis: CountBasis,
+    /// The item's shipped units on that replica.
+    pub(super) shipped: u64,
+    pub(super) outcome: CountOutcome,
+}
+
+/// The reason why no further batch is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BatchObstacle {
+    /// A node lacks the route. Its cluster writes nothing for a row that confirms its item.
+    OlderNode,
+    /// A limit or a proxy refuses batches, and may let single calls pass.
+    Refused,
+}
+
+/// Sends the rows, and calls `settle` with each one's outcome, or `None` if it must be sent alone.
+///
+/// # Errors
+///
+/// A request got no answer.
+pub(super) async fn send_all<'a>(
+    client: &Client,
+    planned: Vec<PlannedCount<'a>>,
+    mut settle: impl FnMut(&'a CountRow, Option<CountOutcome>),
+) -> Result<(), CliError> {
+    let (rows_at_once, batches_at_once) = pace(client).await;
+    let obstacle = &Cell::new(None);
+    let mut batches = stream::iter(planned)
+        .chunks(rows_at_once)
+        .map(|batch| async move { (Box::pin(send(client, &batch, obstacle)).await, batch) })
+        .buffer_unordered(batches_at_once);
+    while let Some((answer, batch)) = batches.next().await {
+        let (answer, is_older) = (answer?, obstacle.get() == Some(BatchObstacle::OlderNode));
+        for (at, count) in batch.into_iter().enumerate() {
+            let row = count.row;
+            let outcome = match answer["results"][at].get("item") {
+                Some(item) => count.outcome_with(item),
+                None => Some(count.outcome)
+                    .filter(|it| is_older && matches!(it, CountOutcome::Unchanged)),
+            };
+            settle(row, outcome);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the rows of a request and the concurrent requests. Each row counts as a call, and a
+/// batch beyond a tenant's limit would wait until the tenant is idle.
+async fn pace(client: &Client) -> (usize, usize) {
+    let caller = client.get("/v1/self").await.map(|caller| caller.body).unwrap_or_default();
+    match caller["limits"]["calls_per_second"].as_u64() {
+        Some(limit) => ((limit / 4).clamp(1, ROWS_AT_ONCE) as usize, 1),
+        None => (ROWS_AT_ONCE as usize, BATCHES_AT_ONCE),
+    }
+}
+
+/// Returns the answer to a batch, or `null` if batches are refused.
+async fn send(
+    client: &Client,
+    batch: &[PlannedCount<'_>],
+    obstacle: &Cell<Option<BatchObstacle>>,
+) -> Result<Value, CallError> {
+    if obstacle.get().is_some() {
+        return Ok(Value::Null);
+    }
+    // A key's scope is its item, and a sheet names each item once.
+    let key = client.fresh_key();
+    let adjustments = batch.iter().map(|PlannedCount { row, basis, .. }| {
+        let mut body = body_of(row, *basis);
+        (body["item"], body["key"]) = (json!(row.item), json!(key));
+        body["revision"] = basis.revision.into();
+        body
+    });
+    let body = Value::from_iter([("adjustments", Value::from_iter(adjustments))]);
+    match client.send(Method::POST, PATH, Some(&body), None, client.deadline()).await {
+        Ok(answer) => return Ok(answer.body),
+        Err(CallError::Refused(problem)) if problem.slug == "not-found" => {
+            obstacle.set(Some(BatchObstacle::OlderNode));
+        }
+        Err(CallError::Refused(_)) => obstacle.set(Some(BatchObstacle::Refused)),
+        Err(error) => return Err(error),
+    }
+    Ok(Value::Null)
+}
+
+impl PlannedCount<'_> {
+    /// Returns the outcome with the figures of the written item. Returns `None` if the row needs
+    /// the present `shipped`, and the replica's was outdated.
+    fn outcome_with(mut self, item: &Value) -> Option<CountOutcome> {
+        let missed = item.count("shipped").saturating_sub(self.shipped);
+        if let CountOutcome::Counted { changes, shipped_since, short, .. } = &mut self.outcome {
+            (*shipped_since, *short) = (*shipped_since + missed, item.count("short"));
+            let shelves = changes.iter_mut().filter(|change| change.field == "on_hand");
+            for units in shelves.flat_map(|change| [&mut change.from, &mut change.to]) {
+                *units = units.as_i64().map(|units| units.saturating_sub_unsigned(missed)).into();
+            }
+        }
+        (missed == 0 || self.row.basis.is_some()).then_some(self.outcome)
+    }
+}
