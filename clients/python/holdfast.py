@@ -61,6 +61,8 @@ __all__ = [
     "Item",
     "ItemDefinition",
     "Json",
+    "Movement",
+    "MovementPage",
     "Refused",
     "Region",
     "Response",
@@ -69,6 +71,8 @@ __all__ = [
     "Section",
     "SectionDefinition",
     "Stock",
+    "StockCause",
+    "StockChange",
     "UnitState",
     "Unknown",
     "Waiting",
@@ -102,6 +106,13 @@ _GRACE_SECONDS = 0.05
 _FINAL = {"key-voided", "idempotency-key-reused", "hold-confirmed", "hold-released", "hold-shipped"}
 # So does `not-replaceable`, except for a hold that can still get its units or be sold.
 _MAY_BECOME_REPLACEABLE = ("waiting", "not-sold")
+_FLAG_DEFAULTS = {
+    "restock": True,
+    "lines": False,
+    "after_shipment": False,
+    "confirm": False,
+    "only_free": False,
+}
 _LINE_MEMBER = re.compile(
     "item|quantity|units|category|section|row|adjacent|region|reference|buyer"
 )
@@ -113,6 +124,7 @@ class Hold:
     """Units set aside for a buyer. Times are RFC 3339 text.
 
     `state` and `sold` describe the hold's own item: a `returned` cart may still have sold `lines`.
+    `shipped` never falls, so `sold + came_back - shipped` units are left to ship.
     """
 
     id: str
@@ -143,6 +155,9 @@ class Hold:
     included: bool = False
     returning: bool = False
     stayed_sold: list[int] | None = field(default=None, hash=False)
+    came_back: int = 0
+    replaced_by: str | None = None
+    lines_not_shipped: bool = False
 
 
 @dataclass(frozen=True)
@@ -150,6 +165,7 @@ class Stock:
     """An item's figures. Read them before a stock-take, and pass them to `Client.count` after it.
 
     `on_hand`, `allowance` and `short` are `None` until the item's first count or allowance.
+    An item with a deficit has `short` in any case.
     `limited_by` names the part that limits a bundle's `available`.
     """
 
@@ -218,6 +234,27 @@ class Region(_WithQuota, total=False):
     buckets: int
 
 
+class _WithKey(TypedDict):
+    key: str
+
+
+class StockChange(_WithKey, total=False):
+    """One change of `Client.adjust_many`.
+
+    It has `item` and `delta`, or a `row` with `on_hand`, `allowance` or `set_total`.
+    """
+
+    item: str
+    delta: int
+    only_free: bool
+    region: str
+    row: Stock
+    on_hand: int
+    allowance: int
+    set_total: int
+    reason: str
+
+
 class ItemDefinition(TypedDict, total=False):
     """An item's rules. A new item needs `total`; later it must be absent or unchanged."""
 
@@ -232,6 +269,8 @@ class ItemDefinition(TypedDict, total=False):
     buckets: int
     regions: dict[str, Region]
     metadata: dict[str, str]
+    # Unlike the other rules, this one is kept when it is absent. 0 removes it.
+    sold_retention_ms: int
 
 
 @dataclass(frozen=True)
@@ -256,6 +295,7 @@ class Item:
     draw: DrawSource | None = field(default=None, hash=False)
     includes: list[BundlePart] | None = field(default=None, hash=False)
     paused_reason: str | None = None
+    sold_retention_ms: int | None = None
 
 
 class Row(TypedDict, total=False):
@@ -314,6 +354,50 @@ class Adjustment:
     allowance: int | None = None
 
 
+@dataclass(frozen=True, kw_only=True)
+class StockCause:
+    """A change of stock, such as a `sale` or a `count`. `units` is negative if units go."""
+
+    cause: str
+    detail: str | None = None
+    units: int | None = None
+    reason: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Movement(StockCause):
+    """A change of a bucket's stock, with the bucket's figures after the whole log entry."""
+
+    at: str
+    region: str
+    bucket: int
+    after_shipment: bool = False
+    hold: str | None = None
+    buyer: str | None = None
+    reference: str | None = None
+    replaces: str | None = None
+    available: int | None = None
+    held: int | None = None
+    sold: int | None = None
+    shipped: int | None = None
+    on_hand: int | None = None
+    allowance: int | None = None
+    short: int | None = None
+
+
+@dataclass(frozen=True)
+class MovementPage:
+    """Movements, perhaps none. The last page has `since` and `complete` instead of `next_cursor`.
+
+    No movement after `since` is missing. A `complete` list reaches back to the item's creation.
+    """
+
+    movements: list[Movement] = field(hash=False)
+    next_cursor: str | None = None
+    since: str | None = None
+    complete: bool | None = None
+
+
 @dataclass(frozen=True)
 class Event:
     """One change of the item `subject`. A `hold.*` event has its `data` as `hold` too.
@@ -329,6 +413,14 @@ class Event:
     revision: int
     step: int
     hold: Hold | None = None
+    # In `hold.returned`: the units that came back with this event, and the return's options.
+    returned: int | None = None
+    after_shipment: bool | None = None
+    restock: bool | None = None
+    # In `hold.shipped`: the units that left with this event.
+    parcel: int | None = None
+    # In `stock.changed`: the changes other than by holds.
+    adjustments: list[StockCause] = field(default_factory=list, hash=False)
 
 
 @dataclass(frozen=True)
@@ -367,7 +459,7 @@ class Counted:
 class Held:
     """The key has a hold. `replayed` is true if an earlier attempt made it.
 
-    A replayed hold that is `sold`, or a cart that is `returned`, has been confirmed.
+    A hold that is `sold`, or a cart or exchanged sale that is `returned`, has been confirmed.
     """
 
     hold: Hold
@@ -492,6 +584,32 @@ class _Call:
 
 
 @dataclass(frozen=True)
+class _StockCall:
+    """One checked adjustment or count."""
+
+    item: str
+    body: Json
+    key: str
+    revision: int | None = None
+
+    def alone(self) -> _Call:
+        path = f"{_item_path(self.item)}/adjustments"
+        if_match = None if self.revision is None else _entity_tag(self.revision)
+        return _Call("POST", path, self.body, _check_header("key", self.key), if_match)
+
+    def in_batch(self) -> Json:
+        condition = {} if self.revision is None else {"revision": self.revision}
+        return {"item": self.item, "key": self.key} | condition | self.body
+
+    def result(self, kind: type[_T], last: _Attempt, doubt: bool) -> _T | Refused | Unknown:
+        if last.kind == "ok":
+            return _typed(kind, last.body, replayed=last.replayed)
+        # A revision never comes back.
+        final = last.is_final() or last.slug == "revision-mismatch"
+        return Unknown(self.key, last.detail) if doubt and not final else last.refusal()
+
+
+@dataclass(frozen=True)
 class _Turn:
     """The times and the rank of one attempt."""
 
@@ -548,6 +666,11 @@ def _classify(
     return _Attempt("refused", detail, body, slug or f"http-{status}")
 
 
+def _batch_result(result: Json, member: str) -> _Attempt:
+    body = result.get("problem") or result.get(member)
+    return _classify(result["status"], body, result.get("replayed", False))
+
+
 def _answer(status: int, text: bytes, header: Callable[[str], str | None]) -> _Attempt:
     try:
         body = json.loads(text)
@@ -573,7 +696,8 @@ def _hold(body: Json) -> Hold:
 def _event(body: Json) -> Event:
     data = body["data"]
     hold = _hold(data) if body["type"].startswith("hold.") else None
-    return _typed(Event, body, revision=data["revision"], step=data["step"], hold=hold)
+    adjustments = [_typed(StockCause, it) for it in data.get("adjustments", [])]
+    return _typed(Event, data | body, hold=hold, adjustments=adjustments)
 
 
 def _unit_names(section: Section) -> Iterator[str]:
@@ -593,9 +717,16 @@ def _unit_states(encoded: str) -> Iterator[UnitState]:
     return (_UNIT_STATES[byte >> shift & 3] for byte in packed for shift in (6, 4, 2, 0))
 
 
+def _is_exchanged(hold: Json) -> bool:
+    """Returns whether a sale has ended after an exchange. It still counts as paid."""
+    return hold["state"] == "returned" and "replaced_by" in hold
+
+
 def _may_be_sold(cart: Json) -> bool:
     """Returns whether a returned cart may have a sold line. A held line is about to be sold."""
-    return "lines" not in cart or any(it["state"] in ("sold", "held") for it in cart["lines"])
+    return "lines" not in cart or any(
+        it["state"] in ("sold", "held") or _is_exchanged(it) for it in cart["lines"]
+    )
 
 
 def _wrong(name: str, rule: str, value: object) -> str:
@@ -622,6 +753,11 @@ def _flag(name: str, value: object) -> bool:
     return value
 
 
+def _flags(prefix: str = "", /, **flags: object) -> Json:
+    """Returns the flags that differ from their defaults. An older node may not know the others."""
+    return {k: v for k, v in flags.items() if _flag(prefix + k, v) != _FLAG_DEFAULTS[k]}
+
+
 def _seconds(name: str, value: object) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise TypeError(_wrong(name, "a number of seconds", value))
@@ -633,7 +769,7 @@ def _seconds(name: str, value: object) -> float:
 def _member(name: str, value: object, prefix: str) -> object:
     """Returns a checked copy of one member of a request about a hold."""
     label = prefix + name
-    if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "allowance"):
+    if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "allowance", "set_total"):
         return _integer(label, value)
     if name in ("adjacent", "reacquire"):
         return _flag(label, value)
@@ -655,7 +791,8 @@ def _members(prefix: str = "", /, **members: object) -> Json:
 def _selection(prefix: str = "", /, **members: object) -> Json:
     """Like `_members`, for the units of one item: one unit, unless the members say otherwise."""
     checked = _members(prefix, **members)
-    return checked if "units" in checked else {"quantity": 1} | checked
+    quantity = checked.get("returns", {}).get("quantity", 1)
+    return checked if "units" in checked else {"quantity": quantity} | checked
 
 
 def _line(name: str, line: object) -> Json:
@@ -669,16 +806,39 @@ def _line(name: str, line: object) -> Json:
 
 
 def _sold_units(name: str, value: object) -> Json:
-    given = {k: v for k, v in value.items() if v is not None} if isinstance(value, Mapping) else {}
+    given = dict(value) if isinstance(value, Mapping) else {}
+    flags = {flag: given.pop(flag) for flag in ("after_shipment", "restock") if flag in given}
+    given = {k: v for k, v in given.items() if v is not None}
     if given.keys() not in ({"hold", "quantity"}, {"hold", "units"}):
         raise TypeError(_wrong(name, 'a dict with "hold" and either "quantity" or "units"', value))
-    return _members(f"{name}.", **given)
+    return _members(f"{name}.", **given) | _flags(f"{name}.", **flags)
 
 
 def _row(value: object) -> Stock:
     if not isinstance(value, Stock):
         raise TypeError(_wrong("row", "a Stock that `Client.stock` returned", value))
     return value
+
+
+def _stock_call(name: str, change: object) -> _StockCall:
+    given = _dict(name, change)
+    key = _check_header(f"{name}.key", given.pop("key", None))
+    by_row, by_item = "row on_hand allowance set_total reason", "item delta only_free region reason"
+    known = (by_row if "row" in given else by_item).split()
+    for member in given.keys() - known:
+        raise TypeError(_wrong(f"a member of {name}", f"one of {', '.join(known)}", member))
+    if "row" in given:
+        row, body = _row(given.pop("row")), {}
+        if "on_hand" in given:
+            body["on_hand"] = _integer(f"{name}.on_hand", given.pop("on_hand"))
+            body["shipped"] = _integer("row.shipped", row.shipped)
+        item, revision = row.item, _integer("row.revision", row.revision)
+    else:
+        item, revision = given.pop("item", None), None
+        body = {"delta": _integer(f"{name}.delta", given.pop("delta", None))}
+        body |= _flags(f"{name}.", only_free=given.pop("only_free", False))
+    _segment(f"{name}.item", item)
+    return _StockCall(item, body | _members(f"{name}.", **given), key, revision)
 
 
 def _stock_queries(items: Iterable[str]) -> list[str]:
@@ -851,6 +1011,7 @@ class _BaseClient(ABC):
         lines: list[Json] | None = None,
         replaces: str | None = None,
         returns: Json | None = None,
+        confirm: bool = False,
         again: bool = False,
     ) -> Held | Refused | Unknown:
         """Sets units aside. Pass `again` if an earlier call with this key has no known result.
@@ -861,12 +1022,18 @@ class _BaseClient(ABC):
         In the same step, `replaces` releases the unsold hold with this id, and `returns`, like
         `{"hold": id, "quantity": 2}`, takes back sold units; `quantity` then defaults to as many.
         Both leave the old hold unchanged if the placement is refused.
+
+        `returns` takes `after_shipment` and `restock`, as `return_units` does. With it, `confirm`
+        sells the new hold at once; the result is `Held` with a sold hold, also for a repeated call.
         """
-        given_back = _members(replaces=replaces, returns=returns)
-        if quantity is None and units is None:
-            quantity = given_back.get("returns", {}).get("quantity")
-        terms = given_back | _selection(
-            quantity=quantity, units=units, category=category, section=section, row=row
+        terms = _flags(confirm=confirm) | _selection(
+            replaces=replaces,
+            returns=returns,
+            quantity=quantity,
+            units=units,
+            category=category,
+            section=section,
+            row=row,
         )
         terms |= _members(adjacent=adjacent, ttl_ms=ttl_ms, reference=reference, lines=lines)
         if not terms.get("lines"):
@@ -918,6 +1085,9 @@ class _BaseClient(ABC):
             last = await self._review_returned(last, deadline, has_lines=True)
         if last.kind == "ok":
             return Held(_hold(last.body), last.replayed)
+        if "confirm" in body and last.slug == "hold-confirmed" and (sold := last.body.get("hold")):
+            # A problem omits the hold's units.
+            return Held(_hold(await self._read_hold(sold, deadline) or sold), replayed=True)
         if not (doubt or again) or last.is_final() or last.slug == "hold-expired":
             return last.refusal()
 
@@ -932,7 +1102,7 @@ class _BaseClient(ABC):
                 if _may_be_sold(found):
                     live.add("returned")
             hold = _hold(found)
-            if hold.state in live:
+            if hold.state in live or _is_exchanged(found):
                 return Held(hold, replayed=True)
             # The refusal of a line is the reason that its cart has ended.
             if "line" in last.body:
@@ -943,6 +1113,48 @@ class _BaseClient(ABC):
             detail = f"{last.detail} (the key is now void: a new attempt needs a new key)"
             return replace(last, body=problem, detail=detail).refusal()
         return Unknown(key, f"{last.detail}; the void failed too: {void.detail}")
+
+    async def record_sale(
+        self,
+        item: str,
+        quantity: int | None = None,
+        *,
+        key: str,
+        buyer: str | None = None,
+        region: str | None = None,
+        ttl_ms: int | None = None,
+        reference: str | None = None,
+        units: list[str] | None = None,
+        category: str | None = None,
+        section: str | None = None,
+        row: str | None = None,
+        adjacent: bool | None = None,
+        lines: list[Json] | None = None,
+        replaces: str | None = None,
+        returns: Json | None = None,
+        confirm: bool = False,
+        wait_ms: int | None = None,
+        again: bool = False,
+    ) -> Done | Refused | Unknown:
+        """Records a paid sale after a restore, with the key and terms of its lost placement.
+
+        The items must be paused. A sale that the cluster knows is a replay. No key is voided.
+        """
+        body = _selection(
+            replaces=replaces,
+            returns=returns,
+            quantity=quantity,
+            units=units,
+            category=category,
+            section=section,
+            row=row,
+        )
+        body |= _members(adjacent=adjacent, ttl_ms=ttl_ms, reference=reference, lines=lines)
+        body |= _members(buyer=buyer, region=region, wait_ms=wait_ms) | _flags(confirm=confirm)
+        call = _Call("POST", f"{_item_path(item)}/sales", body, _check_header("key", key))
+        deadline = time.monotonic() + self._timeout
+        last, doubt = await self._checked_call(call, deadline)
+        return await self._changed(call, last, doubt or again, deadline)
 
     async def confirm(
         self,
@@ -980,26 +1192,27 @@ class _BaseClient(ABC):
         units: list[str] | None = None,
         restock: bool = True,
         lines: bool = False,
+        after_shipment: bool = False,
         again: bool = False,
     ) -> Done | Refused | Unknown:
         """Takes back sold units that have not shipped: `quantity`, the named `units`, or all.
 
         Without `restock` the units are written off. With `lines` a cart's lines come back too.
+        With `after_shipment`, shipped units come back instead.
         """
         body = _members(quantity=quantity, units=units)
-        # The defaults stay out of the request, because an older node knows neither member.
-        if not _flag("restock", restock):
-            body["restock"] = False
-        if _flag("lines", lines):
-            body["lines"] = True
+        body |= _flags(restock=restock, lines=lines, after_shipment=after_shipment)
         return await self._change(hold_id, "return", body, key, again)
 
-    async def ship(self, hold_id: str, *, shipped: int | None = None) -> Done | Refused | Unknown:
-        """Reports that sold units have left the shelf, for good. The call is safe to repeat.
+    async def ship(
+        self, hold_id: str, *, shipped: int | None = None, lines: bool = False
+    ) -> Done | Refused | Unknown:
+        """Reports that sold units have left the shelf. The call is safe to repeat.
 
         `shipped` is the hold's running total, and defaults to all its sold units.
+        With `lines`, a cart's lines or a bundle's parts ship too.
         """
-        body = _members(shipped=shipped)
+        body = _members(shipped=shipped) | _flags(lines=lines)
         call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         deadline = time.monotonic() + self._timeout
         attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
@@ -1052,7 +1265,7 @@ class _BaseClient(ABC):
         self, row: Stock, body: Json, key: str, again: bool
     ) -> Counted | Refused | Unknown:
         item, revision = _text("row.item", row.item), _integer("row.revision", row.revision)
-        return await self._adjust(Counted, item, body, key, revision, again)
+        return await self._adjust(Counted, _StockCall(item, body, key, revision), again)
 
     async def adjust(
         self,
@@ -1062,11 +1275,16 @@ class _BaseClient(ABC):
         key: str,
         reason: str,
         region: str | None = None,
+        only_free: bool = False,
         again: bool = False,
     ) -> Adjusted | Refused | Unknown:
-        """Adds units to an item's total, or removes them. The quota of `region` changes with it."""
+        """Adds units to an item's total, or removes them. The quota of `region` changes with it.
+
+        With `only_free`, a removal takes only units that are on the shelf and promised to nobody.
+        """
         body = {"delta": _integer("delta", delta), "reason": _text("reason", reason)}
-        return await self._adjust(Adjusted, item, body | _members(region=region), key, None, again)
+        body |= _members(region=region) | _flags(only_free=only_free)
+        return await self._adjust(Adjusted, _StockCall(item, body, key), again)
 
     async def set_total(
         self,
@@ -1080,23 +1298,55 @@ class _BaseClient(ABC):
     ) -> Adjusted | Refused | Unknown:
         """Sets the total, which includes all sold units, if the item still has `revision`."""
         body = {"set_total": _integer("total", total)} | _members(reason=reason)
-        return await self._adjust(Adjusted, item, body, key, _integer("revision", revision), again)
+        call = _StockCall(item, body, key, _integer("revision", revision))
+        return await self._adjust(Adjusted, call, again)
 
     async def _adjust(
-        self, kind: type[_T], item: str, body: Json, key: str, revision: int | None, again: bool
+        self, kind: type[_T], call: _StockCall, again: bool
     ) -> _T | Refused | Unknown:
-        path = f"{_item_path(item)}/adjustments"
-        if_match = None if revision is None else _entity_tag(revision)
-        call = _Call("POST", path, body, _check_header("key", key), if_match)
-        early = _early_refusal(body)
-        last, doubt = (
-            (early, False) if early else await self._call(call, time.monotonic() + self._timeout)
-        )
-        if last.kind == "ok":
-            return _typed(kind, last.body, replayed=last.replayed)
-        # A revision never comes back.
-        final = last.is_final() or last.slug == "revision-mismatch"
-        return Unknown(key, last.detail) if (doubt or again) and not final else last.refusal()
+        last, doubt = await self._checked_call(call.alone(), time.monotonic() + self._timeout)
+        return call.result(kind, last, doubt or again)
+
+    async def adjust_many(
+        self, changes: Iterable[StockChange], *, again: bool = False
+    ) -> list[Adjusted | Counted | Refused | Unknown]:
+        """Makes any number of independent changes, and returns the result of each.
+
+        They travel 500 to a request, in no fixed order. Each request has the whole `timeout`.
+        """
+        if isinstance(changes, str | Mapping) or not isinstance(changes, Iterable):
+            raise TypeError(_wrong("changes", "a list of dicts", changes))
+        calls = [_stock_call(f"changes[{at}]", each) for at, each in enumerate(changes)]
+        results: list[Adjusted | Counted | Refused | Unknown] = []
+        for start in range(0, len(calls), _BATCH_MAX):
+            group = calls[start : start + _BATCH_MAX]
+            for call, (last, doubt) in zip(group, await self._adjust_group(group), strict=True):
+                if "on_hand" in call.body or "allowance" in call.body:
+                    results.append(call.result(Counted, last, doubt or again))
+                else:
+                    results.append(call.result(Adjusted, last, doubt or again))
+        return results
+
+    async def _adjust_group(self, group: list[_StockCall]) -> list[tuple[_Attempt, bool]]:
+        """Sends one batch, and repeats alone each change that the batch has left undecided."""
+        body = {"adjustments": [call.in_batch() for call in group]}
+        sender = self._sender(_Call("POST", "/v1/adjustments:batch", body), None)
+        whole, doubt = await self._retry(sender, time.monotonic() + self._timeout)
+        if whole.kind in ("retry", "unanswered"):
+            return [(whole, doubt)] * len(group)
+        results, attempts = iter(whole.body.get("results", [])), []
+        deadline = time.monotonic() + self._timeout
+        for call in group:
+            if whole.kind == "refused":
+                # An older node lacks the route, and a body limit may let single calls pass.
+                last, deadline = _UNSENT, time.monotonic() + self._timeout
+            else:
+                last = _batch_result(next(results, {"status": 200}), "item")
+            was_lost, is_lost_again = last.kind == "unanswered", False
+            if last.kind in ("retry", "unanswered"):
+                last, is_lost_again = await self._checked_call(call.alone(), deadline)
+            attempts.append((last, doubt or was_lost or is_lost_again))
+        return attempts
 
     async def get_hold(self, hold_id: str) -> Hold | None:
         """Reads a hold; `None` if there is none. Raises `HoldfastError`."""
@@ -1196,6 +1446,25 @@ class _BaseClient(ABC):
         query = _members(buyer=_text("buyer", buyer), state=state)
         return self._list("/v1/holds", "holds", query, _hold)
 
+    def list_unshipped(
+        self, *, item: str | None = None, buyer: str | None = None
+    ) -> AsyncIterator[Hold]:
+        """Lists the sales with units to ship, each line on its own. Raises `HoldfastError`."""
+        query = _members(unshipped="true", item=item, buyer=buyer)
+        return self._list("/v1/holds", "holds", query, _hold)
+
+    def list_movements(self, item: str) -> AsyncIterator[Movement]:
+        """Lists the movements of an item's stock, newest first. Raises `HoldfastError`."""
+        path = f"{_item_path(item)}/movements"
+        return self._list(path, "movements", {}, functools.partial(_typed, Movement))
+
+    async def movements(self, item: str, *, cursor: str | None = None) -> MovementPage:
+        """Reads one page of `list_movements`. The last says how far back the list reaches."""
+        query = _query({"limit": 1000} | _members(cursor=cursor))
+        page = await self.request("GET", f"{_item_path(item)}/movements?{query}")
+        rows = [_typed(Movement, row) for row in page["movements"]]
+        return _typed(MovementPage, page, movements=rows)
+
     def list_adjustments(self, item: str) -> AsyncIterator[Adjustment]:
         """Lists the changes of an item's total, newest first. Raises `HoldfastError`."""
         path = f"{_item_path(item)}/adjustments"
@@ -1283,8 +1552,7 @@ class _BaseClient(ABC):
         path = f"/v1/holds/{_segment('hold_id', hold_id)}/{verb}"
         call = _Call("POST", path, body, _check_header("key", key))
         deadline = time.monotonic() + self._timeout
-        early = _early_refusal(body)
-        last, doubt = (early, False) if early else await self._call(call, deadline)
+        last, doubt = await self._checked_call(call, deadline)
         return await self._changed(
             call, last, doubt or again, deadline, is_confirm=verb == "confirm"
         )
@@ -1329,6 +1597,10 @@ class _BaseClient(ABC):
             _Call("GET", f"/v1/holds/{_segment('id', hold['id'])}", is_urgent=True), deadline
         )
         return read.body if read.kind == "ok" else None
+
+    async def _checked_call(self, call: _Call, deadline: float) -> tuple[_Attempt, bool]:
+        early = _early_refusal(call.body or {})
+        return (early, False) if early else await self._call(call, deadline)
 
     async def _call(self, call: _Call, deadline: float) -> tuple[_Attempt, bool]:
         poll = _LONG_POLL.fullmatch(call.path)
@@ -1414,8 +1686,7 @@ class _BaseClient(ABC):
                 queued.result = None if whole.kind == "refused" else whole
             return
         for queued, r in zip(batch, whole.body.get("results", []), strict=False):
-            body, replayed = r.get("problem") or r.get("hold"), r.get("replayed", False)
-            result = self._leave_if_failing(whole.node, _classify(r["status"], body, replayed))
+            result = self._leave_if_failing(whole.node, _batch_result(r, "hold"))
             # Only the answer to a single call has `Retry-After`.
             queued.result = None if result.slug == "too-many-requests" else result
 
@@ -1790,6 +2061,7 @@ class Client:
 
     place = _blocking(_BaseClient.place)
     place_or_wait = _blocking(_BaseClient.place_or_wait)
+    record_sale = _blocking(_BaseClient.record_sale)
     confirm = _blocking(_BaseClient.confirm)
     extend = _blocking(_BaseClient.extend)
     release = _blocking(_BaseClient.release)
@@ -1800,6 +2072,8 @@ class Client:
     set_allowance = _blocking(_BaseClient.set_allowance)
     adjust = _blocking(_BaseClient.adjust)
     set_total = _blocking(_BaseClient.set_total)
+    adjust_many = _blocking(_BaseClient.adjust_many)
+    movements = _blocking(_BaseClient.movements)
     get_hold = _blocking(_BaseClient.get_hold)
     get_item = _blocking(_BaseClient.get_item)
     put_item = _blocking(_BaseClient.put_item)
@@ -1817,6 +2091,8 @@ class Client:
     list_stock = _iterating(_BaseClient.list_stock)
     list_holds = _iterating(_BaseClient.list_holds)
     holds_of = _iterating(_BaseClient.holds_of)
+    list_unshipped = _iterating(_BaseClient.list_unshipped)
+    list_movements = _iterating(_BaseClient.list_movements)
     list_adjustments = _iterating(_BaseClient.list_adjustments)
     walk = _iterating(_BaseClient.walk)
 

@@ -2,7 +2,7 @@
 
 use holdfast::client::{
     AdjustOptions, Adjusted, CallError, Client, EventQuery, HoldFilter, HoldState, ItemDefinition,
-    Section,
+    Section, StockChange, StockReport, StockRow,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -41,6 +41,13 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
             let stream = client.list_adjustments(name).into_stream();
             typed(futures_util::TryStreamExt::try_collect::<Vec<_>>(stream).await)
         }
+        "adjust_many" => adjust_many(client, call).await,
+        "list_unshipped" => {
+            let buyer = Some(options.buyer.as_str()).filter(|buyer| !buyer.is_empty());
+            typed(client.list_unshipped(options.item.as_deref(), buyer).collect().await)
+        }
+        "list_movements" => typed(client.list_movements(name).collect().await),
+        "movements" => typed(client.movements(name, None).await),
         "events" => typed(events(client, options).await),
         _ => return None,
     })
@@ -67,11 +74,37 @@ fn filter(options: &Options) -> HoldFilter {
     if options.buyer.is_empty() { filter } else { filter.of_buyer(&options.buyer) }
 }
 
-async fn adjust(client: &Client, call: &Call) -> Result<Adjusted, CallError> {
-    let (item, given, until) = (call.name(), &call.options, client.deadline());
+fn adjust_options(given: &Options) -> AdjustOptions {
     let options = given.reason.as_ref().map(AdjustOptions::because).unwrap_or_default();
     let options = given.region.iter().fold(options, AdjustOptions::in_region);
-    let options = if given.again { options.again() } else { options };
+    let options = if given.only_free { options.only_free() } else { options };
+    if given.again { options.again() } else { options }
+}
+
+fn stock_change(change: &Value) -> StockChange {
+    let given = Options::deserialize(change).expect("a change");
+    let (options, key) = (adjust_options(&given), &given.key);
+    if let Some(item) = &given.item {
+        return StockChange::delta(item, change["delta"].as_i64().expect("a delta"), &options, key);
+    }
+    let row = StockRow::deserialize(&change["row"]).expect("a row");
+    if let Some(total) = change["set_total"].as_u64() {
+        return StockChange::set_total(&row, total, &options, key);
+    }
+    let report = StockReport::on_hand(change["on_hand"].as_i64().expect("a count"));
+    StockChange::count(&row, &report, key)
+}
+
+async fn adjust_many(client: &Client, call: &Call) -> Value {
+    let changes = call.target.as_array().expect("a list").iter().map(stock_change);
+    let changes = changes.map(|change| if call.options.again { change.again() } else { change });
+    let results = client.adjust_many(&changes.collect::<Vec<_>>()).await;
+    results.into_iter().map(|result| result.map_or_else(failed, |item| json!(item))).collect()
+}
+
+async fn adjust(client: &Client, call: &Call) -> Result<Adjusted, CallError> {
+    let (item, given, until) = (call.name(), &call.options, client.deadline());
+    let options = adjust_options(given);
     if call.call == "adjust" {
         let delta = call.value.as_i64().expect("a delta");
         return client.adjust(item, delta, &options, &given.key, until).await;

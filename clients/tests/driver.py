@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, is_dataclass
 from itertools import islice
 
-from holdfast import Client, Hold, HoldfastError, Item, Section, Stock
+from holdfast import Client, Hold, HoldfastError, Item, MovementPage, Section, Stock
 
 job = json.load(sys.stdin)
 timeout = job["timeout_ms"] / 1000
@@ -26,6 +26,8 @@ def begin(client, call):
     given = [call[name] for name in ("target", "value") if call.get(name) is not None]
     if "units" in call:
         given = [Stock(**call["target"]), call["units"]]
+    if call["call"] == "adjust_many":
+        given = [[it | {"row": Stock(**it["row"])} if "row" in it else it for it in call["target"]]]
     return getattr(client, call["call"].replace("return", "return_units"))(*given, **options)
 
 
@@ -34,7 +36,9 @@ def shown(result, source=None):
         return {"outcome": "error", "reason": result.reason}
     if hasattr(source, "cursor"):
         return {"events": result, "cursor": source.cursor}
-    if is_dataclass(result) and not isinstance(result, Hold | Item | Section):
+    if isinstance(result, list) and source is None:
+        return [shown(each) for each in result]
+    if is_dataclass(result) and not isinstance(result, Hold | Item | MovementPage | Section):
         return asdict(result) | {"outcome": type(result).__name__.lower()}
     return result
 

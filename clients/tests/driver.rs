@@ -56,11 +56,14 @@ struct Options {
     units: Option<Vec<String>>,
     category: Option<String>,
     adjacent: bool,
-    /// The lines of a placement, or the flag of a return.
+    /// The lines of a placement, or the flag of a return or a shipment.
     lines: Value,
     replaces: Option<String>,
     returns: Option<Returns>,
+    confirm: bool,
     restock: Option<bool>,
+    after_shipment: bool,
+    only_free: bool,
     shipped: Option<u64>,
     allowance: Option<i64>,
     reason: Option<String>,
@@ -78,10 +81,24 @@ struct Options {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged)]
-enum Returns {
-    Any { hold: String, quantity: u64 },
-    Named { hold: String, units: Vec<String> },
+struct Returns {
+    hold: String,
+    quantity: Option<u64>,
+    units: Option<Vec<String>>,
+    restock: Option<bool>,
+    #[serde(default)]
+    after_shipment: bool,
+}
+
+impl Returns {
+    fn sold_units(&self) -> SoldUnits {
+        let sold = match &self.units {
+            Some(units) => SoldUnits::named(&self.hold, units),
+            None => SoldUnits::any(&self.hold, self.quantity.expect("a quantity")),
+        };
+        let sold = if self.after_shipment { sold.after_shipment() } else { sold };
+        if self.restock == Some(false) { sold.without_restock() } else { sold }
+    }
 }
 
 #[derive(Deserialize)]
@@ -93,10 +110,7 @@ struct Line {
 impl Options {
     /// Returns the order, if the call has a quantity, is about seats or gives units back.
     fn order(&self) -> Option<HoldOrder> {
-        let returns = self.returns.as_ref().map(|returns| match returns {
-            Returns::Any { hold, quantity } => SoldUnits::any(hold, *quantity),
-            Returns::Named { hold, units } => SoldUnits::named(hold, units),
-        });
+        let returns = self.returns.as_ref().map(Returns::sold_units);
         let quantity = self.quantity.or(returns.as_ref().and_then(|sold| sold.quantity));
         let any = Selection::any(quantity.unwrap_or(1));
         let mut selection = match &self.units {
@@ -109,6 +123,7 @@ impl Options {
         let order = HoldOrder::new(selection, &self.buyer);
         let order = self.replaces.iter().fold(order, HoldOrder::replacing);
         let order = returns.into_iter().fold(order, HoldOrder::returning);
+        let order = if self.confirm { order.confirmed() } else { order };
         let lines = Vec::<Line>::deserialize(&self.lines).unwrap_or_default();
         Some(lines.iter().fold(order, |order, line| {
             order.with_line(&line.item, Selection::any(line.quantity.unwrap_or(1)))
@@ -148,10 +163,18 @@ async fn run(client: &Client, call: &Call) -> Value {
         }
         "count" => count(client, call, StockReport::on_hand(call.units)).await,
         "set_allowance" => count(client, call, StockReport::allowance(call.units)).await,
+        "record_sale" => {
+            let (order, key) = (call.options.order().expect("a quantity"), &call.options.key);
+            changed(client.record_sale(call.name(), &order, key, client.deadline()).await)
+        }
+        "ship" if call.options.lines == true => changed(
+            client.ship_with_lines(call.name(), call.options.shipped, client.deadline()).await,
+        ),
         "ship" => changed(client.ship(call.name(), call.options.shipped, client.deadline()).await),
         "return" if call.options.restock.is_some() || call.options.lines.is_boolean() => {
             return_units(client, call).await
         }
+        "return" if call.options.after_shipment => return_units(client, call).await,
         "extend" => change(client, call, Step::Extend { ttl_ms: None }).await,
         "release" => change(client, call, Step::Release { reason: None }).await,
         "return" => change(client, call, Step::Return { quantity: None }).await,
@@ -168,10 +191,12 @@ async fn run(client: &Client, call: &Call) -> Value {
 
 fn members(hold: &Hold, details: &HoldDetails) -> Value {
     let HoldDetails { units, lines, line_count, shipped, replaces, .. } = details;
-    let HoldDetails { returning, stayed_sold, .. } = details;
+    let HoldDetails { returning, stayed_sold, came_back, replaced_by, lines_not_shipped, .. } =
+        details;
     json!({"id": hold.id, "state": hold.state, "buyer": hold.buyer, "units": units,
         "lines": lines, "line_count": line_count, "shipped": shipped, "replaces": replaces,
-        "returning": returning, "stayed_sold": stayed_sold})
+        "returning": returning, "stayed_sold": stayed_sold, "came_back": came_back,
+        "replaced_by": replaced_by, "lines_not_shipped": lines_not_shipped})
 }
 
 fn listed(hold: &ListedHold) -> Value {
@@ -259,6 +284,9 @@ async fn return_units(client: &Client, call: &Call) -> Value {
     }
     if call.options.lines == true {
         order = order.with_lines();
+    }
+    if call.options.after_shipment {
+        order = order.after_shipment();
     }
     changed(client.return_units(call.name(), &order, &call.options.key, client.deadline()).await)
 }

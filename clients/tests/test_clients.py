@@ -107,7 +107,7 @@ def test_case(nodes, language, case):
     key, verb = case.get("key", "key-1"), case.get("call", "place")
     hold = shop.prepare(case.get("before"), key)
     options = {"key": key, "buyer": "ann"} if verb == "place" else {"key": "key-2"}
-    options |= {name: case[name] for name in ("again", "reacquire") if name in case}
+    options |= {name: case[name] for name in ("again", "reacquire", "confirm") if name in case}
     call = {"call": verb, "target": shop.item if verb == "place" else hold, "options": options}
     if gives_back := case.get("gives_back"):
         key = options["key"] = "successor"

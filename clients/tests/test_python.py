@@ -56,6 +56,8 @@ def test_types_match_the_document():
         "Item": "Item",
         "Section": "Section",
         "Adjustment": "ItemAdjustment",
+        "MovementPage": "MovementList",
+        "StockCause": "StockCause",
     }.items():
         members = {field.name for field in fields(getattr(holdfast, name))}
         assert set(schemas[schema]["required"]) <= members <= schemas[schema]["properties"].keys()

@@ -72,6 +72,25 @@ WRONG = [
     *(("count", [value, 1], {"key": "k"}, "row") for value in ["x", None, {"item": "x"}]),
     *(("stock", [value], {}, "items") for value in ["x", None, [""], [None]]),
     ("ship", [""], {}, "hold_id"),
+    ("ship", ["x"], {"lines": "no"}, "lines"),
+    ("place", ["x"], {"key": "k", "confirm": "no"}, "confirm"),
+    (
+        "place",
+        ["x"],
+        {"key": "k", "returns": {"hold": "h", "quantity": 1, "restock": 0}},
+        "restock",
+    ),
+    ("adjust", ["x", -1], {"key": "k", "reason": "r", "only_free": None}, "only_free"),
+    ("adjust_many", [{"item": "x"}], {}, "changes"),
+    *(
+        ("adjust_many", [[{"key": "k", "item": "x", "delta": 1}] * 500 + [change]], {}, "changes")
+        for change in [
+            {"item": "x", "delta": 1},
+            {"key": "k", "item": "x", "delta": 0.5},
+            {"key": "k", "item": "x", "on_hand": 1},
+            {"key": "k", "row": ROW, "on_hand": None, "allowance": 1},
+        ]
+    ),
     ("holds_of", [None], {}, "buyer"),
     ("place", ["x"], {"key": "k", "replaces": {"id": "h"}}, "replaces"),
     *(
@@ -80,7 +99,7 @@ WRONG = [
     ),
     *(
         ("return_units", ["x"], {"key": "k", name: value}, name)
-        for name in ["restock", "lines"]
+        for name in ["restock", "lines", "after_shipment"]
         for value in ["false", 0, None, []]
     ),
     *(

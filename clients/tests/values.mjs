@@ -79,7 +79,18 @@ const WRONG = [
   ...["false", 0, null, []].flatMap((value) => [
     ["restock", "returnUnits", "x", { key, restock: value }],
     ["lines", "returnUnits", "x", { key, lines: value }],
+    ["after_shipment", "returnUnits", "x", { key, after_shipment: value }],
+    ["lines", "ship", "x", { lines: value }],
+    ["confirm", "place", "x", { key, confirm: value, returns: { hold: "h", quantity: 1 } }],
+    ["restock", "place", "x", { key, returns: { hold: "h", quantity: 1, restock: value } }],
+    ["only_free", "adjust", "x", -1, { key, reason: "r", only_free: value }],
   ]),
+  ["changes", "adjustMany", { item: "x" }],
+  ...[
+    { key, item: "x", delta: 0.5 },
+    { key, item: "x", on_hand: 1 },
+    { key, row, on_hand: undefined, allowance: 1 },
+  ].map((change) => ["changes", "adjustMany", [{ key, item: "x", delta: 1 }, change]]),
   ["restock", "confirm", "x", { key, restock: false }],
   ...[...NOT_INTEGERS, null, undefined].flatMap((value) => [
     ["delta", "adjust", "x", value, { key, reason: "found" }],

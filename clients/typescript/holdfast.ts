@@ -44,11 +44,18 @@ export interface Hold {
   included?: boolean;
   returning?: boolean;
   stayed_sold?: number[];
+  /** The shipped units that were returned. `sold + came_back - shipped` are left to ship. */
+  came_back?: number;
+  /** The latest hold that took units of this one in a replacement or an exchange. */
+  replaced_by?: string;
+  /** This call of `Client.ship` left the lines of a cart or a bundle alone. */
+  lines_not_shipped?: boolean;
 }
 
 /**
  * An item's figures. Read them before a stock-take, and pass them to `Client.count` after it.
  * `on_hand`, `allowance` and `short` are absent until the item's first count or allowance.
+ * An item with a deficit has `short` in any case.
  */
 export interface Stock {
   item: string;
@@ -87,6 +94,14 @@ export interface Adjusted {
   replayed: boolean;
 }
 
+/** One change of `Client.adjustMany`, with the arguments of its single call. */
+export type StockChange = { key: string; reason?: string } & (
+  | { item: string; delta: number; reason: string; region?: string; only_free?: boolean }
+  | { row: StockRow; on_hand: number; allowance?: number }
+  | { row: StockRow; allowance: number }
+  | { row: StockRow; set_total: number }
+);
+
 /** A past change of an item's total. A count has `on_hand` and `shipped`. */
 export interface Adjustment {
   at: string;
@@ -97,6 +112,43 @@ export interface Adjustment {
   on_hand?: number;
   shipped?: number;
   allowance?: number;
+}
+
+/** A change of stock, such as a `sale` or a `count`. `units` is negative if units go. */
+export interface StockCause {
+  cause: string;
+  detail?: string;
+  units?: number;
+  reason?: string;
+}
+
+/** A change of a bucket's stock, with the bucket's figures after the whole log entry. */
+export interface Movement extends StockCause {
+  at: string;
+  region: string;
+  bucket: number;
+  after_shipment?: boolean;
+  hold?: string;
+  buyer?: string;
+  reference?: string;
+  replaces?: string;
+  available?: number;
+  held?: number;
+  sold?: number;
+  shipped?: number;
+  on_hand?: number;
+  allowance?: number;
+  short?: number;
+}
+
+/** Movements, perhaps none. The last page has `since` and `complete` instead of `next_cursor`. */
+export interface MovementPage {
+  movements: Movement[];
+  next_cursor?: string;
+  /** No later movement is missing. */
+  since?: string;
+  /** The list reaches back to the item's creation. */
+  complete?: boolean;
 }
 
 /** An item's rules. `Client.putItem` replaces all of them: an absent rule is switched off. */
@@ -115,6 +167,8 @@ export interface ItemDefinition {
   /** Gives the item a waiting list; `{}` takes the defaults. */
   waiting?: { max?: number; longest_ms?: number };
   draw?: { source: string };
+  /** Remembers sales longer than the cluster does. It is kept when absent, and 0 removes it. */
+  sold_retention_ms?: number;
 }
 
 /** An item's definition and state. `Client.stock` reads its figures. */
@@ -179,6 +233,14 @@ export interface HoldfastEvent {
   step: number;
   /** For the types `hold.*`: the hold after the change. */
   hold?: Hold;
+  /** In `hold.returned`: the units that came back with this event, and the return's options. */
+  returned?: number;
+  after_shipment?: boolean;
+  restock?: boolean;
+  /** In `hold.shipped`: the units that left with this event. */
+  parcel?: number;
+  /** In `stock.changed`: the changes other than by holds. */
+  adjustments?: StockCause[];
 }
 
 /** Handle `events`, then store `next`, even if there were none. */
@@ -210,7 +272,7 @@ export interface EventFeed extends AsyncIterable<HoldfastEvent> {
 
 /**
  * The key has a hold. `replayed` is true if an earlier attempt made it.
- * A replayed hold that is `sold`, or a cart that is `returned`, has been confirmed.
+ * A hold that is `sold`, or a cart or exchanged sale that is `returned`, has been confirmed.
  */
 export interface Held {
   outcome: "held";
@@ -283,7 +345,8 @@ export interface Line extends UnitSelection {
 export type Part = Pick<UnitSelection, "quantity" | "units">;
 
 /** Sold units of a hold, by number or by name. */
-export type SoldUnits = { hold: string } & ({ quantity: number } | { units: readonly string[] });
+export type SoldUnits = { hold: string } & Pick<ReturnOptions, "after_shipment" | "restock"> &
+  ({ quantity: number } | { units: readonly string[] });
 
 export interface PlaceOptions extends Keyed, UnitSelection {
   /** Makes the hold a cart, which is held, confirmed and released as one. Needs `buyer`. */
@@ -292,6 +355,8 @@ export interface PlaceOptions extends Keyed, UnitSelection {
   replaces?: string;
   /** Takes back these sold units in the same step. `quantity` then defaults to as many. */
   returns?: SoldUnits;
+  /** With `returns`, sells the new hold at once. The outcome is `held`, also when repeated. */
+  confirm?: boolean;
   buyer?: string;
   region?: string;
   ttl_ms?: number;
@@ -303,6 +368,8 @@ export interface ReturnOptions extends Keyed, Part {
   restock?: boolean;
   /** `true` takes back a cart's lines too. */
   lines?: boolean;
+  /** `true` takes back shipped units instead of unshipped ones. */
+  after_shipment?: boolean;
 }
 
 export interface ClientOptions {
@@ -392,15 +459,19 @@ const LONE_SURROGATE = /\p{Surrogate}/u;
 const SELECTION = ["quantity", "units", "category", "section", "row", "adjacent"];
 const GIVEN_BACK = ["replaces", "returns"];
 const PLACEMENT = [...SELECTION, ...GIVEN_BACK, "buyer", "region", "ttl_ms", "reference", "lines"];
+const SALE = [...PLACEMENT, "wait_ms"];
+const INTEGERS = ["quantity", "ttl_ms", "wait_ms", "allowance", "set_total"];
 const LINE = [...SELECTION, "item", "region", "reference", "buyer"];
+const EVENT_EFFECTS = ["returned", "after_shipment", "restock", "parcel", "adjustments"];
 const CHANGES = {
   confirm: ["quantity", "units", "reacquire", "reference"],
   extend: ["ttl_ms"],
   release: ["reason"],
   return: ["quantity", "units"],
 };
-/** The flags of a return, with their defaults. */
-const RETURN_FLAGS = { restock: true, lines: false };
+/** The flags of `returns` and of a return, with their defaults. */
+const EXCHANGE_FLAGS = { restock: true, after_shipment: false };
+const RETURN_FLAGS = { ...EXCHANGE_FLAGS, lines: false };
 
 /** The result of one attempt. `retry` means that nothing was taken. */
 interface Attempt {
@@ -448,6 +519,14 @@ interface Call {
   isUrgent?: boolean;
   /** The time until which the node may hold its answer back. */
   waitEnds?: number;
+}
+
+/** One checked adjustment or count. */
+interface StockCall extends Call {
+  key: string;
+  body: Json;
+  /** The same change as a member of a batch. */
+  entry: Json;
 }
 
 /** One attempt to place or to ship, waiting to be sent alone or in a batch. */
@@ -501,6 +580,29 @@ function refusal({ slug, detail, body, retryAfterS }: Attempt): Refused {
   return { outcome: "refused", reason: slug || "unavailable", detail, problem: body, ...wait };
 }
 
+function batchResult(whole: Attempt, at: number, name: string): Attempt {
+  const own = asObject(asObject(whole.body.results)?.[at]) ?? { status: 200 };
+  return classify(Number(own.status), own.problem ?? own[name], own.replayed === true);
+}
+
+/** Returns the successful attempt of an adjustment or a count, or else its outcome. */
+function stockResult(key: string, attempts: Attempts, again: unknown): Attempt | Refused | Unknown {
+  const { last, doubt } = attempts;
+  if (last.status === 202) return { outcome: "unknown", key, detail: "202: not finished yet" };
+  if (last.kind === "ok") return last;
+  // A revision never comes back.
+  const final = isFinal(last) || last.slug === "revision-mismatch";
+  if ((doubt || again) && !final) return { outcome: "unknown", key, detail: last.detail };
+  return refusal(last);
+}
+
+function counted(last: Attempt | Refused | Unknown): Counted | Refused | Unknown {
+  if ("outcome" in last) return last;
+  const { item, revision, on_hand, allowance, shipped, short } = last.body as unknown as Counted;
+  const { replayed } = last;
+  return { outcome: "counted", item, revision, on_hand, allowance, shipped, short, replayed };
+}
+
 function adjusted(last: Attempt | Refused | Unknown): Adjusted | Refused | Unknown {
   if ("outcome" in last) return last;
   const { item, total, revision } = last.body as unknown as Item;
@@ -538,9 +640,14 @@ function provesUnsent(cause: Json): boolean {
   return NOT_SENT.includes(code) || BEFORE_SENDING.includes(syscall) || TLS_REFUSED.test(code);
 }
 
+/** Returns whether a sale has ended after an exchange. It still counts as paid. */
+function isExchanged({ state, replaced_by }: Hold): boolean {
+  return state === "returned" && replaced_by !== undefined;
+}
+
 /** Returns whether a returned cart may have a sold line. A held line is about to be sold. */
 function mayBeSold({ lines }: Hold): boolean {
-  return lines?.some(({ state }) => state === "sold" || state === "held") ?? true;
+  return lines?.some((it) => it.state === "sold" || it.state === "held" || isExchanged(it)) ?? true;
 }
 
 function wrong(name: string, rule: string, value: unknown): string {
@@ -610,7 +717,7 @@ function rejectMisspelt(options: unknown, known: readonly string[]): Json {
 /** Returns a checked copy of one member of a request about a hold. */
 function member(name: string, value: unknown, prefix: string): unknown {
   const label = prefix + name;
-  if (["quantity", "ttl_ms", "allowance"].includes(name)) return checkInteger(label, value);
+  if (INTEGERS.includes(name)) return checkInteger(label, value);
   if (["adjacent", "reacquire"].includes(name)) return checkFlag(label, value);
   if (name === "returns") return soldUnits(label, value);
   if (["units", "lines"].includes(name)) {
@@ -645,17 +752,53 @@ function line(name: string, value: unknown): Json {
 
 function soldUnits(name: string, value: unknown): Json {
   const names = ["hold", "quantity", "units"];
-  const checked = members(rejectUnknown(name, value, names), names, `${name}.`);
-  if ("hold" in checked && Object.keys(checked).length === 2) return checked;
+  const given = rejectUnknown(name, value, [...names, ...Object.keys(EXCHANGE_FLAGS)]);
+  const checked = members(given, names, `${name}.`);
+  if ("hold" in checked && Object.keys(checked).length === 2) {
+    return { ...checked, ...changedFlags(given, EXCHANGE_FLAGS, `${name}.`) };
+  }
   throw new TypeError(`${name} must have "hold" and either "quantity" or "units"`);
 }
 
-/** Returns the flags of a return that differ from their defaults, which an older node lacks. */
-function returnFlags(given: Json): Json {
-  const flags = Object.entries(RETURN_FLAGS).filter(([name, usual]) => {
-    return given[name] !== undefined && checkFlag(name, given[name]) !== usual;
+/** Returns the flags that differ from their defaults. An older node may not know the others. */
+function changedFlags(given: Json, defaults: Record<string, boolean>, prefix = ""): Json {
+  const flags = Object.entries(defaults).filter(([name, usual]) => {
+    return given[name] !== undefined && checkFlag(prefix + name, given[name]) !== usual;
   });
   return Object.fromEntries(flags.map(([name, usual]) => [name, !usual]));
+}
+
+function stockCall(encodedItem: string, body: Json, key: unknown, revision?: number): StockCall {
+  const path = `/v1/items/${encodedItem}/adjustments`;
+  const ifMatch = revision === undefined ? undefined : entityTag(revision);
+  const entry = { item: decodeURIComponent(encodedItem), key, revision, ...body };
+  return { method: "POST", path, body, key: checkHeader("key", key), ifMatch, entry };
+}
+
+function deltaBody(delta: unknown, given: Json, prefix = ""): Json {
+  return {
+    delta: checkInteger(`${prefix}delta`, delta),
+    ...members(given, ["reason", "region"], prefix),
+    ...changedFlags(given, { only_free: false }, prefix),
+  };
+}
+
+function stockChange(name: string, change: unknown): StockCall {
+  if (!("row" in checkObject(name, change))) {
+    const known = ["key", "item", "delta", "reason", "region", "only_free"];
+    const given = rejectUnknown(name, change, known);
+    const body = deltaBody(given.delta, given, `${name}.`);
+    return stockCall(segment(`${name}.item`, given.item), body, given.key);
+  }
+  const names = ["allowance", "set_total", "reason"];
+  const given = rejectUnknown(name, change, ["key", "row", "on_hand", ...names]);
+  const [row, body] = [checkObject(`${name}.row`, given.row), members(given, names, `${name}.`)];
+  if ("on_hand" in given) {
+    body.on_hand = checkInteger(`${name}.on_hand`, given.on_hand);
+    body.shipped = checkInteger(`${name}.row.shipped`, row.shipped);
+  }
+  const revision = checkInteger(`${name}.row.revision`, row.revision);
+  return stockCall(segment(`${name}.row.item`, row.item), body, given.key, revision);
 }
 
 /** Refuses, as a node would, two faults that come from a buyer's input rather than from code. */
@@ -742,7 +885,8 @@ function eventFilter({ item, types }: Json): Json {
 function typedEvent({ id, type, subject, time, data }: HoldfastEvent): HoldfastEvent {
   const { revision, step } = data as { revision: number; step: number };
   const hold = type.startsWith("hold.") ? { hold: data as unknown as Hold } : {};
-  return { id, type, subject, time, data, revision, step, ...hold };
+  const effects = Object.entries(data).filter(([name]) => EVENT_EFFECTS.includes(name));
+  return { id, type, subject, time, data, revision, step, ...hold, ...Object.fromEntries(effects) };
 }
 
 /** Returns the ids of a section's units, in the order of its seat map. */
@@ -947,7 +1091,12 @@ export class Client {
     options: PlaceOptions,
     waitMs?: number,
   ): Promise<Held | Refused | Unknown> {
-    const body = selection(rejectMisspelt(options, [...PLACEMENT, "key", "again"]), PLACEMENT);
+    const given = rejectMisspelt(options, [...PLACEMENT, "key", "again"]);
+    const body = selection(given, PLACEMENT);
+    // A wider object may have another member of this name, such as a method.
+    if (body.returns || given.confirm === true) {
+      Object.assign(body, changedFlags(given, { confirm: false }));
+    }
     const isCart = Array.isArray(body.lines) && body.lines.length > 0;
     if (!isCart) delete body.lines;
     if (waitMs !== undefined) body.wait_ms = waitMs;
@@ -969,6 +1118,12 @@ export class Client {
     if (last.kind === "ok") {
       return { outcome: "held", hold: last.body as unknown as Hold, replayed: last.replayed };
     }
+    if (body.confirm && last.slug === "hold-confirmed" && last.body.hold) {
+      // A problem omits the hold's units.
+      const sold = last.body.hold as Hold;
+      const hold = (await this.#readHold(sold, deadline)) ?? sold;
+      return { outcome: "held", hold, replayed: true };
+    }
     if (!(doubt || again) || isFinal(last) || last.slug === "hold-expired") {
       return refusal(last);
     }
@@ -983,6 +1138,7 @@ export class Client {
         hold = (await this.#readHold(hold, deadline)) ?? hold;
         if (mayBeSold(hold)) live.push("returned");
       }
+      if (isExchanged(hold)) live.push("returned");
       if (live.includes(hold.state)) return { outcome: "held", hold, replayed: true };
       // The refusal of a line is the reason that its cart has ended.
       if ("line" in last.body) return refusal(last);
@@ -996,6 +1152,20 @@ export class Client {
     }
     const detail = `${last.detail}; the void failed too: ${receipt.detail}`;
     return { outcome: "unknown", key, detail };
+  }
+
+  /**
+   * Records a paid sale after a restore, with the key and terms of its lost placement. The items
+   * must be paused. A sale that the cluster knows is a replay. No key is voided.
+   */
+  async recordSale(item: string, options: PlaceOptions & { wait_ms?: number }): Promise<Changed> {
+    const given = rejectUnknown("options", options, [...SALE, "confirm", "key", "again"]);
+    const body = { ...selection(given, SALE), ...changedFlags(given, { confirm: false }) };
+    const key = checkHeader("key", given.key);
+    const call = { method: "POST", path: itemPath(item, "/sales"), body, key };
+    const deadline = performance.now() + this.#timeoutMs;
+    const { last, doubt } = await this.#checkedCall(call, deadline);
+    return this.#changed(call, "sale", { last, doubt: doubt || Boolean(given.again) }, deadline);
   }
 
   /** Sells a hold, or some of its units. Refund nothing while the outcome is unknown. */
@@ -1016,18 +1186,23 @@ export class Client {
     return this.#change(holdId, "release", options);
   }
 
-  /** Takes back sold units that have not shipped: `quantity`, the named `units`, or all. */
+  /** Takes back sold units, by default unshipped ones: `quantity`, the named `units`, or all. */
   returnUnits(holdId: string, options: ReturnOptions): Promise<Changed> {
     return this.#change(holdId, "return", options);
   }
 
   /**
-   * Reports that sold units have left the shelf, for good. `shipped` is the hold's running total,
+   * Reports that sold units have left the shelf. `shipped` is the hold's running total,
    * and defaults to all its sold units. The call is safe to repeat, and is batched like `place`.
+   * With `lines`, a cart's lines or a bundle's parts ship too.
    */
-  async ship(holdId: string, options: { shipped?: number } = {}): Promise<Changed> {
-    const { shipped } = rejectUnknown("options", options, ["shipped"]);
-    const body = shipped === undefined ? {} : { shipped: checkInteger("shipped", shipped) };
+  async ship(
+    holdId: string,
+    options: { shipped?: number; lines?: boolean } = {},
+  ): Promise<Changed> {
+    const given = rejectUnknown("options", options, ["shipped", "lines"]);
+    const body = changedFlags(given, { lines: false });
+    if (given.shipped !== undefined) body.shipped = checkInteger("shipped", given.shipped);
     const call = { method: "POST", path: `/v1/holds/${segment("holdId", holdId)}/ship`, body };
     const operation = { op: "ship", hold: checkId("holdId", holdId), ...body };
     const deadline = performance.now() + this.#timeoutMs;
@@ -1082,21 +1257,22 @@ export class Client {
     const given = rejectUnknown("options", options, [...names, "key", "again"]);
     const body = { ...figures, ...members(given, names) };
     const name = segment("row.item", checkObject("row", row).item);
-    const last = await this.#adjust(name, body, given, checkInteger("row.revision", row.revision));
-    if ("outcome" in last) return last;
-    const { item, revision, on_hand, allowance, shipped, short } = last.body as unknown as Counted;
-    const { replayed } = last;
-    return { outcome: "counted", item, revision, on_hand, allowance, shipped, short, replayed };
+    const revision = checkInteger("row.revision", row.revision);
+    return counted(await this.#adjust(name, body, given, revision));
   }
 
-  /** Adds units, or removes them if `delta` is negative. */
+  /**
+   * Adds units, or removes them if `delta` is negative. With `only_free`, a removal takes only
+   * units that are on the shelf and promised to nobody.
+   */
   async adjust(
     item: string,
     delta: number,
-    options: Keyed & { reason: string; region?: string },
+    options: Keyed & { reason: string; region?: string; only_free?: boolean },
   ): Promise<Adjusted | Refused | Unknown> {
-    const given = rejectUnknown("options", options, ["key", "again", "reason", "region"]);
-    const body = { delta: checkInteger("delta", delta), ...members(given, ["reason", "region"]) };
+    const known = ["key", "again", "reason", "region", "only_free"];
+    const given = rejectUnknown("options", options, known);
+    const body = deltaBody(delta, given);
     return adjusted(await this.#adjust(segment("item", item), body, given));
   }
 
@@ -1118,19 +1294,45 @@ export class Client {
     options: Json,
     revision?: number,
   ): Promise<Attempt | Refused | Unknown> {
-    const path = `/v1/items/${encodedItem}/adjustments`;
-    const ifMatch = revision === undefined ? undefined : entityTag(revision);
-    const key = checkHeader("key", options.key);
-    const early = earlyRefusal(body);
-    const { last, doubt } = early
-      ? { last: early, doubt: false }
-      : await this.#call({ method: "POST", path, body, key, ifMatch });
-    if (last.status === 202) return { outcome: "unknown", key, detail: "202: not finished yet" };
-    if (last.kind === "ok") return last;
-    // A revision never comes back.
-    const final = isFinal(last) || last.slug === "revision-mismatch";
-    if ((doubt || options.again) && !final) return { outcome: "unknown", key, detail: last.detail };
-    return refusal(last);
+    const call = stockCall(encodedItem, body, options.key, revision);
+    return stockResult(call.key, await this.#checkedCall(call), options.again);
+  }
+
+  /**
+   * Makes any number of independent changes, and gives the result of each. They travel 500 to a
+   * request, in no fixed order. Each request has the whole `timeoutMs`.
+   */
+  async adjustMany(
+    changes: readonly StockChange[],
+    options: { again?: boolean } = {},
+  ): Promise<(Adjusted | Counted | Refused | Unknown)[]> {
+    const { again } = rejectUnknown("options", options, ["again"]);
+    if (!Array.isArray(changes)) throw new TypeError(wrong("changes", "an array", changes));
+    const calls = Array.from(changes, (each: unknown, at) => stockChange(`changes[${at}]`, each));
+    const results = [];
+    for (let start = 0; start < calls.length; start += BATCH_MAX) {
+      const group = calls.slice(start, start + BATCH_MAX);
+      const body = { adjustments: group.map(({ entry }) => entry) };
+      const path = "/v1/adjustments:batch";
+      const batch = await this.#call({ method: "POST", path, body, repeatable: true });
+      const settling = group.map(async (call, at) => {
+        const result = stockResult(call.key, await this.#settle(call, batch, at), again);
+        const isCount = "on_hand" in call.body || "allowance" in call.body;
+        return isCount ? counted(result) : adjusted(result);
+      });
+      results.push(...(await Promise.all(settling)));
+    }
+    return results;
+  }
+
+  /** Returns the answer to one change of a batch, and repeats it alone if it is undecided. */
+  async #settle(call: StockCall, batch: Attempts, at: number): Promise<Attempts> {
+    if (batch.last.kind === "retry" || batch.last.kind === "unanswered") return batch;
+    // An older node lacks the route, and a body limit may let single calls pass.
+    const own = batch.last.kind === "ok" ? batchResult(batch.last, at, "item") : undefined;
+    if (own?.kind === "ok" || own?.kind === "refused") return { last: own, doubt: batch.doubt };
+    const { last, doubt } = await this.#checkedCall(call);
+    return { last, doubt: doubt || batch.doubt || own?.kind === "unanswered" };
   }
 
   /** Reads a hold, if there is one. Rejects with a `HoldfastError`, as all calls below do. */
@@ -1236,6 +1438,24 @@ export class Client {
   ): AsyncGenerator<Hold> {
     const filter = filters(options, ["state", "buyer"]);
     yield* this.#list<Hold>("/v1/holds", "holds", { item, ...filter });
+  }
+
+  /** Lists the sales that have units to ship. Each line of a cart is an entry of its own. */
+  async *listUnshipped(options: { item?: string; buyer?: string } = {}): AsyncGenerator<Hold> {
+    const filter = filters(options, ["item", "buyer"]);
+    yield* this.#list<Hold>("/v1/holds", "holds", { unshipped: "true", ...filter });
+  }
+
+  /** Lists the movements of an item's stock, newest first. */
+  async *listMovements(item: string): AsyncGenerator<Movement> {
+    yield* this.#list<Movement>(itemPath(item, "/movements"), "movements");
+  }
+
+  /** Reads one page of `listMovements`. The last says how far back the list reaches. */
+  async movements(item: string, options: { cursor?: string } = {}): Promise<MovementPage> {
+    const query = queryOf({ limit: 1_000, ...filters(options, ["cursor"]) });
+    const page = await this.request("GET", itemPath(item, `/movements?${query}`));
+    return page as unknown as MovementPage;
   }
 
   /** Lists the changes of an item's total, newest first. */
@@ -1374,18 +1594,15 @@ export class Client {
   async #change(holdId: string, verb: keyof typeof CHANGES, options: Keyed): Promise<Changed> {
     const flags = verb === "return" ? Object.keys(RETURN_FLAGS) : [];
     const given = rejectUnknown("options", options, [...CHANGES[verb], ...flags, "key", "again"]);
-    const body = { ...members(given, CHANGES[verb]), ...returnFlags(given) };
+    const body = { ...members(given, CHANGES[verb]), ...changedFlags(given, RETURN_FLAGS) };
     if ((given.quantity === null || given.units === null) && !(body.quantity ?? body.units)) {
       throw new TypeError(`quantity and units must not be null: leave both out to ${verb} all`);
     }
     const key = checkHeader("key", given.key);
     const path = `/v1/holds/${segment("holdId", holdId)}/${verb}`;
     const deadline = performance.now() + this.#timeoutMs;
-    const early = earlyRefusal(body);
     const call = { method: "POST", path, body, key };
-    const { last, doubt } = early
-      ? { last: early, doubt: false }
-      : await this.#call(call, deadline);
+    const { last, doubt } = await this.#checkedCall(call, deadline);
     return this.#changed(call, verb, { last, doubt: doubt || Boolean(given.again) }, deadline);
   }
 
@@ -1426,6 +1643,11 @@ export class Client {
     const call = { method: "GET", path: `/v1/holds/${segment("id", id)}`, isUrgent: true };
     const { last } = await this.#call(call, deadline);
     return last.kind === "ok" ? (last.body as unknown as Hold) : undefined;
+  }
+
+  async #checkedCall(call: Call, deadline?: number): Promise<Attempts> {
+    const early = earlyRefusal(call.body ?? {});
+    return early ? { last: early, doubt: false } : this.#call(call, deadline);
   }
 
   #call(call: Call, deadline = performance.now() + this.#timeoutMs): Promise<Attempts> {
@@ -1516,9 +1738,7 @@ export class Client {
         // A body limit or a proxy's list of routes may let single calls pass.
         queued.resolve(this.#send(queued.call, queued.turn));
       } else if (whole.kind === "ok" && whole.node !== undefined) {
-        const own = asObject(asObject(whole.body.results)?.[at]) ?? { status: 200 };
-        const answer = classify(Number(own.status), own.problem ?? own.hold, own.replayed === true);
-        const result = this.#leaveIfFailing(whole.node, answer);
+        const result = this.#leaveIfFailing(whole.node, batchResult(whole, at, "hold"));
         // Only the answer to a single call has `Retry-After`.
         const isLimited = result.slug === "too-many-requests";
         queued.resolve(isLimited ? this.#send(queued.call, queued.turn) : result);

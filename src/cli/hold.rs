@@ -17,12 +17,21 @@ use super::request::{KeyArg, repeatable, with_key};
 use super::{CliError, GlobalArgs};
 use crate::client::{
     CallError, ChangeCall, Changed, Client, Hold, Placing, Problem, ReturnOrder, Step, is_cart,
-    path_segment,
+    is_exchanged, path_segment,
 };
 
 /// The note for a cart in the state `returned`.
 const CART_IS_PAID: &str =
     "the cart was sold, and its own item was returned: do not refund a line that is still sold";
+
+/// Explains why a hold in the state `returned` counts as paid.
+fn why_paid(hold: &Value) -> String {
+    if !is_exchanged(hold) {
+        return CART_IS_PAID.to_owned();
+    }
+    let successor = hold.text("replaced_by");
+    format!("the hold was sold, and then exchanged for {successor}: keep its payment")
+}
 
 #[derive(Debug, Subcommand)]
 pub(super) enum HoldVerb {
@@ -35,7 +44,9 @@ pub(super) enum HoldVerb {
   holdfast hold place concert --quantity 2 --category gold --adjacent --buyer ann
   holdfast hold place concert --quantity 2 --line parking=1 --line shirt=2 --buyer ann
   holdfast hold place concert --quantity 3 --buyer ann --replaces hld_...   # more or fewer
-  holdfast hold place concert --buyer bob --returns hld_...=1               # a ticket passed on")]
+  holdfast hold place concert --buyer bob --returns hld_...=1 --confirm     # a ticket passed on
+  holdfast hold place mug --buyer ann --returns hld_...=1 --confirm \\
+    --after-shipment --no-restock                                           # it arrived broken")]
     Place(Box<place::PlaceArgs>),
     /// Show a hold, with its units and lines.
     #[command(
@@ -92,29 +103,34 @@ pub(super) enum HoldVerb {
         #[command(flatten)]
         hold: HoldArgs,
     },
-    /// Report that sold units have left the shelf. This is final, and safe to repeat.
+    /// Report that sold units have left the shelf. This is safe to repeat.
     #[command(after_help = "Examples:
   holdfast hold ship hld_...
-  holdfast hold ship hld_... --shipped 2    # two so far, including earlier parcels")]
+  holdfast hold ship hld_... --shipped 2    # two so far, including earlier parcels
+  holdfast hold ship hld_... --lines        # a whole cart, or a bundle with its parts")]
     Ship {
-        /// The hold's id. Each line of a cart ships by its own id.
+        /// The id of a hold, a cart or a line.
         id: String,
         /// The hold's running total of shipped units. Default: all its sold units.
         #[arg(long, value_name = "UNITS", value_parser = total_units,
             allow_negative_numbers = true)]
         shipped: Option<u64>,
+        /// Ship a cart's lines or a bundle's parts too. With --shipped, only the parts follow.
+        #[arg(long)]
+        lines: bool,
     },
-    /// Return sold units that have not shipped to stock.
+    /// Return sold units to stock: unshipped ones, or those of a parcel that came back.
     #[command(after_help = "Examples:
   holdfast hold return hld_... --quantity 1
   holdfast hold return hld_... --unit 104.12.8
   holdfast hold return hld_... --quantity 1 --no-restock   # refunded, and not for sale again
-  holdfast hold return hld_... --lines                     # a whole cart")]
+  holdfast hold return hld_... --lines                     # a whole cart
+  holdfast hold return hld_... --after-shipment            # the parcel came back")]
     Return {
         /// Return only this unit (repeatable).
         #[arg(long = "unit", value_name = "UNIT", conflicts_with = "quantity")]
         units: Option<Vec<String>>,
-        /// Number of units. Default: all that have not shipped.
+        /// Number of units. Default: all unshipped ones, or with --after-shipment all shipped ones.
         #[arg(long, value_parser = quantity)]
         quantity: Option<u64>,
         /// Write the units off instead of selling them again. A seat is blocked.
@@ -123,14 +139,18 @@ pub(super) enum HoldVerb {
         /// Return a cart's lines too.
         #[arg(long)]
         lines: bool,
+        /// Return shipped units instead of unshipped ones. Each line comes back by its own id.
+        #[arg(long, conflicts_with = "lines")]
+        after_shipment: bool,
         #[command(flatten)]
         hold: HoldArgs,
     },
-    /// List an item's holds, or a buyer's holds of all items.
+    /// List an item's holds, a buyer's holds, or the sales that have units to ship.
     #[command(after_help = "Examples:
   holdfast hold list ticket-1 --state held
   holdfast hold list --item ticket-1 --buyer ann --json
-  holdfast hold list --buyer ann --state sold")]
+  holdfast hold list --buyer ann --state sold
+  holdfast hold list --unshipped")]
     List(list::HoldListArgs),
     /// Look up the outcome of a placement by its idempotency key.
     #[command(after_help = "Example:
@@ -197,11 +217,14 @@ impl HoldVerb {
             HoldVerb::Release { reason, hold } => {
                 hold.change(&client, console, Step::Release { reason }, None).await?;
             }
-            HoldVerb::Ship { id, shipped } => ship(&client, console, &id, shipped).await?,
-            HoldVerb::Return { quantity, units, no_restock, lines, hold } => {
+            HoldVerb::Ship { id, shipped, lines } => {
+                ship(&client, console, &id, shipped, lines).await?;
+            }
+            HoldVerb::Return { quantity, units, no_restock, lines, after_shipment, hold } => {
                 let mut order = ReturnOrder::all();
                 (order.quantity, order.units) = (quantity, units);
                 (order.restock, order.lines) = (!no_restock, lines);
+                order.after_shipment = after_shipment;
                 hold.return_units(&client, console, &order).await?;
             }
             HoldVerb::List(list) => list.run(&client, console).await?,
@@ -273,7 +296,7 @@ impl HoldArgs {
             console.message("(deadline unchanged: the hold already lasts longer)");
         }
         if is_confirm && body["state"] == "returned" {
-            console.message(CART_IS_PAID);
+            console.message(&why_paid(&body));
         }
         Ok(())
     }
@@ -296,13 +319,24 @@ async fn ship(
     console: Console,
     id: &str,
     shipped: Option<u64>,
+    lines: bool,
 ) -> Result<(), CliError> {
-    let shipping = send_change(client, id, ChangeCall::of_shipment(shipped));
+    let shipping = send_change(client, id, ChangeCall::of_shipment(shipped, lines));
     let (body, changed) = repeatable(shipping).await?;
     if let Changed::Unresolved { last, .. } = changed {
         return Err(CallError::Unknown { key: None, last }.into());
     }
-    show_change(console, &body, changed).map(drop)
+    show_change(console, &body, changed)?;
+    if body["lines_not_shipped"] == true {
+        let whole = format!("holdfast hold ship {} --lines", body.text("id"));
+        let advice = match shipped {
+            None => format!("To ship them too: {whole}"),
+            Some(_) if lines => "Ship each by its own id, or all without --shipped".to_owned(),
+            Some(_) => "Add --lines for a bundle's parts, and ship other lines by id".to_owned(),
+        };
+        console.message(&format!("the lines were not shipped. {advice}"));
+    }
+    Ok(())
 }
 
 /// Returns the hold as the node sent it, or null, and the outcome.
@@ -352,6 +386,7 @@ async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<
     console.message(&match hold.text("state") {
         "waiting" => format!("the key had already joined the list. To leave it: {release}"),
         "held" => format!("the key had already created this hold. To release it: {release}"),
+        "returned" if is_exchanged(&hold) => why_paid(&hold),
         "returned" if is_cart(&hold) => {
             format!("{CART_IS_PAID}. To see the lines: holdfast hold get {id}")
         }

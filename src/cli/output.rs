@@ -27,7 +27,7 @@ static LOST_OUTPUT: OnceLock<std::io::Error> = OnceLock::new();
 const WIDTH_MAX: u16 = 118;
 
 /// Fields that tables show first, in this order. Other fields keep their order.
-const FIRST: [&str; 30] = [
+const FIRST: [&str; 32] = [
     "id",
     "item",
     "cluster_id",
@@ -38,6 +38,7 @@ const FIRST: [&str; 30] = [
     "quantity",
     "sold",
     "shipped",
+    "came_back",
     "buyer",
     "total",
     "available",
@@ -50,6 +51,7 @@ const FIRST: [&str; 30] = [
     "limit_per_buyer",
     "reference",
     "replaces",
+    "replaced_by",
     "region",
     "placed_at",
     "expires_at",

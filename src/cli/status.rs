@@ -7,6 +7,7 @@
 pub(super) mod discovery;
 mod memory;
 mod poll;
+mod schema;
 mod shops;
 mod tables;
 pub(super) mod unknown_nodes;
@@ -72,7 +73,8 @@ impl Status {
         }
         let ClusterPoll { mut cluster, views, mut alerts, from_other_member } = seen;
         if takes_part(&cluster) && unavailable_shards(&cluster).is_empty() {
-            let findings = shops::findings(&global, &cluster, from_other_member).await;
+            let mut findings = shops::findings(&global, &cluster, from_other_member).await;
+            findings.extend(schema::note(&cluster));
             alerts.extend(findings.iter().cloned());
             cluster["sale_findings"] = findings.into();
         }

@@ -12,6 +12,7 @@ mod operator;
 mod paths;
 mod reasons;
 mod resume;
+mod returns;
 mod sales;
 mod scripted;
 mod shop_advice;

@@ -7,7 +7,7 @@ use crate::scripted::{Scripted, Step, json as answer};
 use crate::with_ledger::{holdfast, json as run, shop};
 
 /// Runs a command line, checks its exit code, and returns stdout followed by stderr.
-fn text(url: &str, line: &str, code: i32) -> String {
+pub(crate) fn text(url: &str, line: &str, code: i32) -> String {
     let output = holdfast(url, line);
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
     assert_eq!(output.status.code(), Some(code), "{line}: {text}");
@@ -15,7 +15,7 @@ fn text(url: &str, line: &str, code: i32) -> String {
 }
 
 /// Returns the words of the first line of a table that has `word`.
-fn row<'a>(table: &'a str, word: &str) -> Vec<&'a str> {
+pub(crate) fn row<'a>(table: &'a str, word: &str) -> Vec<&'a str> {
     let words = |line: &'a str| line.split([' ', '│']).filter(|it| !it.is_empty()).collect();
     table.lines().map(words).find(|row: &Vec<&str>| row.contains(&word)).unwrap_or_default()
 }
@@ -24,7 +24,7 @@ fn place(url: &str, arguments: &str) -> String {
     run(url, &format!("hold place {arguments}"), 0)["id"].as_str().expect("an id").to_owned()
 }
 
-fn sell(url: &str, arguments: &str) -> String {
+pub(crate) fn sell(url: &str, arguments: &str) -> String {
     let id = place(url, arguments);
     run(url, &format!("hold confirm {id}"), 0);
     id
@@ -79,7 +79,7 @@ fn retention_is_kept_by_every_verb_until_it_is_removed() {
 }
 
 #[test]
-fn shipment_is_a_running_total_and_final() {
+fn shipment_is_a_running_total() {
     let url = shop();
     run(&url, "item create mug --total 5", 0);
     let id = sell(&url, "mug --quantity 3");
@@ -88,7 +88,7 @@ fn shipment_is_a_running_total_and_final() {
     assert!(text(&url, &format!("hold ship {id} --shipped -1"), 2).contains("whole number"));
     assert_eq!(row(&text(&url, &format!("hold show {id}"), 0), "shipped"), ["shipped", "2"]);
     let refusal = text(&url, &format!("hold return {id} --quantity 2"), 1);
-    assert!(refusal.contains("hold-shipped") && refusal.contains("--delta"), "{refusal}");
+    assert!(refusal.contains("hold-shipped") && refusal.contains("--after-shipment"), "{refusal}");
     assert_eq!(run(&url, &format!("hold return {id} --no-restock"), 0)["sold"], 2);
     assert_eq!(figures(&url, "mug", ["total", "available", "shipped"]), json!([4, 2, 2]));
 }

@@ -1,6 +1,7 @@
-//! `holdfast hold list`: an item's holds, or a buyer's holds over all items.
+//! `holdfast hold list`: an item's holds, a buyer's holds, or the sales with units to ship.
 
 use clap::Args;
+use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::query;
@@ -12,8 +13,8 @@ use crate::client::Client;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct HoldListArgs {
-    /// The item's id. Without it, --buyer lists that buyer's holds of all items.
-    #[arg(required_unless_present_any = ["item_named", "buyer"])]
+    /// The item's id. Without it, --buyer and --unshipped list holds of all items.
+    #[arg(required_unless_present_any = ["item_named", "buyer", "unshipped"])]
     item: Option<String>,
     /// The item, given as a flag instead of an argument.
     #[arg(long = "item", value_name = "ITEM", conflicts_with = "item")]
@@ -27,6 +28,9 @@ pub(in crate::cli) struct HoldListArgs {
     /// List only holds in this state.
     #[arg(long, value_parser = ["waiting", "held", "sold", "released", "expired", "returned"])]
     state: Option<String>,
+    /// List only the sales that have units to ship.
+    #[arg(long, conflicts_with_all = ["state", "unit"])]
+    unshipped: bool,
     /// Maximum number of holds to list.
     #[arg(long, default_value_t = 100)]
     limit: u32,
@@ -38,18 +42,23 @@ pub(in crate::cli) struct HoldListArgs {
 impl HoldListArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut columns = vec!["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
-        let body = if self.item.is_some() || self.item_named.is_some() {
+        let body = if self.unshipped {
+            self.joined_pages(client).await?
+        } else if self.item.is_some() || self.item_named.is_some() {
             self.page(client, self.limit, self.cursor.clone()).await?
         } else if self.unit.is_some() {
             return Err(CliError::Usage("--unit needs the item that has the unit".into()));
         } else {
             columns.retain(|column| *column != "buyer");
             columns.insert(1, "item");
-            self.pages_of_buyer(client).await?
+            self.joined_pages(client).await?
         };
         let holds = list_in(&body);
-        columns.extend(present(holds, &["shipped", "units"]));
-        console.data(&body, || rows(holds, &columns));
+        columns.extend(present(holds, &["shipped", "came_back", "units", "replaced_by"]));
+        console.data(&body, || match self.unshipped {
+            true => packing_list(holds),
+            false => rows(holds, &columns),
+        });
         if let Some(next) = body["next_cursor"].as_str() {
             console.message(&format!("more: --cursor {next}"));
         }
@@ -57,7 +66,7 @@ impl HoldListArgs {
     }
 
     /// Joins pages, which may be short or empty, until the limit or the end is reached.
-    async fn pages_of_buyer(&self, client: &Client) -> Result<Value, CliError> {
+    async fn joined_pages(&self, client: &Client) -> Result<Value, CliError> {
         let (mut holds, mut cursor, mut left) = (Vec::new(), self.cursor.clone(), self.limit);
         loop {
             let page = self.page(client, left.min(LIST_LIMIT_MAX), cursor).await?;
@@ -81,9 +90,22 @@ impl HoldListArgs {
             ("buyer", self.buyer.clone()),
             ("unit", self.unit.clone()),
             ("state", self.state.clone()),
+            ("unshipped", self.unshipped.then(|| "true".to_owned())),
             ("limit", Some(limit.to_string())),
             ("cursor", cursor),
         ]);
         Ok(client.get(&format!("/v1/holds?{query}")).await?.body)
     }
+}
+
+/// Tabulates sales with the number of units that each has left to ship.
+fn packing_list(sales: &[Value]) -> Table {
+    let mut sales = sales.to_vec();
+    for sale in sales.iter_mut().filter(|sale| sale.is_object()) {
+        let to_deliver = sale.count("sold").saturating_add(sale.count("came_back"));
+        sale["unshipped"] = to_deliver.saturating_sub(sale.count("shipped")).into();
+    }
+    let mut columns = vec!["id", "item", "unshipped", "sold", "buyer"];
+    columns.extend(present(&sales, &["reference", "units", "cart"]));
+    rows(&sales, &columns)
 }

@@ -3,13 +3,16 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{CART_IS_PAID, placed};
+use super::{placed, why_paid};
 use crate::cli::CliError;
 use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::output::Console;
 use crate::cli::parse::{quantity, span_ms, whole_ms};
 use crate::cli::request::{KeyArg, with_key};
 use crate::client::{Client, HoldOrder, OrderLine, PlaceCall, Selection, SoldUnits};
+
+/// The flags that exclude `--returns`. Beside one of them, clap would waive a `requires`.
+const NO_EXCHANGE: [&str; 3] = ["replaces", "wait", "lines"];
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PlaceArgs {
@@ -61,6 +64,15 @@ pub(in crate::cli) struct PlaceArgs {
     #[arg(long, value_name = "HOLD=UNITS", value_parser = sold_units,
         conflicts_with_all = ["wait", "lines"])]
     returns: Option<SoldUnits>,
+    /// With --returns: sell the new hold in the same step, so that it cannot expire.
+    #[arg(long, requires = "returns", conflicts_with_all = NO_EXCHANGE)]
+    confirm: bool,
+    /// With --returns: take back shipped units instead of unshipped ones.
+    #[arg(long, requires = "returns", conflicts_with_all = NO_EXCHANGE)]
+    after_shipment: bool,
+    /// With --returns: write the old units off. The new hold then needs others.
+    #[arg(long, requires = "returns", conflicts_with_all = NO_EXCHANGE)]
+    no_restock: bool,
     #[command(flatten)]
     key: KeyArg,
 }
@@ -103,6 +115,10 @@ impl PlaceArgs {
         (order.buyer, order.region, order.ttl_ms) = (self.buyer, self.region, self.ttl_ms);
         (order.reference, order.lines) = (self.reference, self.lines);
         (order.replaces, order.returns) = (self.replaces, self.returns);
+        order.confirm = self.confirm;
+        if let Some(sold) = &mut order.returns {
+            (sold.after_shipment, sold.restock) = (self.after_shipment, !self.no_restock);
+        }
         let mut body = json!(order);
         body["wait_ms"] = json!(self.wait);
         // An earlier run with this key may have had an unknown outcome.
@@ -123,7 +139,13 @@ impl PlaceArgs {
             console.message("(replayed: this key already created this hold)");
         }
         if hold["state"] == "returned" {
-            console.message(CART_IS_PAID);
+            console.message(&why_paid(&hold));
+        }
+        if order.returns.is_some() && hold["state"] == "held" {
+            console.message(&format!(
+                "the units go on sale if this hold expires. To keep them: holdfast hold confirm {}",
+                hold.text("id")
+            ));
         }
         if is_waiting {
             let id = hold.text("id");

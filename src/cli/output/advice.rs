@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::client::Problem;
+use crate::client::{Problem, is_exchanged};
 
 /// Describes a refusal and its remedy.
 pub(in crate::cli) fn describe(problem: &Problem) -> String {
@@ -23,6 +23,8 @@ pub(in crate::cli) fn shell_quote(name: &str) -> String {
 fn cli_detail(problem: &Problem) -> Option<String> {
     let number = |name: &str| problem.members.get(name).and_then(Value::as_u64);
     let text = |name: &str| problem.members.get(name).and_then(Value::as_str);
+    let successor = problem.members.get("hold").filter(|hold| is_exchanged(hold));
+    let successor = successor.and_then(|hold| hold["replaced_by"].as_str());
     let message = match problem.slug.as_str() {
         "use-adjustments" => format!(
             "the item exists, and its total is {}. Change the total with `holdfast item adjust`, \
@@ -35,6 +37,10 @@ fn cli_detail(problem: &Problem) -> Option<String> {
             number("number")?,
             number("mark")?,
             number("retry_after_ms")?.div_ceil(1_000)
+        ),
+        "hold-confirmed" if successor.is_some() => format!(
+            "the hold was sold, and then exchanged. `holdfast hold get {}` shows its successor.",
+            successor?
         ),
         "hold-confirmed" if text("state") == Some("returned") => {
             "the cart was sold, and its own item was returned. `holdfast hold get` shows the lines \
@@ -49,9 +55,9 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              --reacquire` to sell it if stock remains.",
             text("expired_at")?
         ),
-        "hold-shipped" => "the units have shipped, which is final. `holdfast hold return` without \
-             --quantity takes back the unshipped ones. For counted units that came back fit for \
-             sale, use `holdfast item adjust --delta`."
+        "hold-shipped" => "the units have shipped. If their parcel came back, add \
+             --after-shipment. `holdfast hold return` without --quantity takes back only the \
+             unshipped ones."
             .to_owned(),
         "not-replaceable" => {
             format!("{} Nothing was changed.", why_not_replaceable(text("reason")?)?)
@@ -98,7 +104,7 @@ fn why_not_replaceable(reason: &str) -> Option<&'static str> {
         }
         "waiting" => "the old hold is still waiting. Release it, and join the list again.",
         "in-cart" => {
-            "the old hold belongs to a cart or a bundle, which cannot be edited. Release or \
+            "the old hold belongs to a bundle or to a cart that cannot be edited. Release or \
              return that, and place another."
         }
         "other-item" => "the old hold is on another item. `holdfast hold get` shows which.",

@@ -28,7 +28,7 @@ pub(super) fn is_note(finding: &Value) -> bool {
     finding["severity"] == NOTE
 }
 
-fn as_note(mut finding: Value) -> Value {
+pub(super) fn as_note(mut finding: Value) -> Value {
     finding["severity"] = NOTE.into();
     finding
 }

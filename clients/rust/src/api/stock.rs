@@ -33,7 +33,7 @@ pub struct StockRow {
     /// The units that may be sold beyond the shelf; present with `on_hand`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allowance: Option<i64>,
-    /// The held and unshipped units that the shelf lacks; present with `on_hand`.
+    /// The held and unshipped units that the shelf lacks; present with `on_hand` or a deficit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub short: Option<u64>,
     /// The part that limits a bundle's `available`.

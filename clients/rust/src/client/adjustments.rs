@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::encoding::{not_a, resource};
 use super::request::ClientRequest;
+use super::retry::RetryOutcome;
 use super::{Answered, CallError, Client, Listing, Problem, judge, path_segment, to_json};
 use crate::api::{AdjustItem, ItemAdjustment};
 use crate::runtime::Instant;
@@ -20,6 +21,16 @@ pub struct AdjustOptions {
     /// Whether an earlier call with this key had an unknown outcome. A failure is then `Unknown`
     /// too, unless it rules out that call as well.
     pub again: bool,
+    /// Whether a removal takes only units that are on the shelf and promised to nobody.
+    pub only_free: bool,
+}
+
+#[derive(Serialize)]
+pub(super) struct TotalChangeBody {
+    #[serde(flatten)]
+    change: AdjustItem,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    only_free: bool,
 }
 
 impl AdjustOptions {
@@ -40,9 +51,17 @@ impl AdjustOptions {
         AdjustOptions { again: true, ..self }
     }
 
-    fn body(&self) -> AdjustItem {
+    /// Refuses a negative delta with `stock-committed` unless that many units are on the shelf and
+    /// promised to nobody. Needs schema version 7.
+    #[must_use]
+    pub fn only_free(self) -> AdjustOptions {
+        AdjustOptions { only_free: true, ..self }
+    }
+
+    pub(super) fn body(&self, delta: Option<i64>, set_total: Option<u64>) -> TotalChangeBody {
         let (region, reason) = (self.region.clone(), self.reason.clone());
-        AdjustItem { delta: None, set_total: None, region, reason }
+        let change = AdjustItem { delta, set_total, region, reason };
+        TotalChangeBody { change, only_free: self.only_free }
     }
 }
 
@@ -85,7 +104,7 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Adjusted, CallError> {
-        let body = AdjustItem { delta: Some(delta), ..options.body() };
+        let body = options.body(Some(delta), None);
         let request = adjustment(item, &body, key, None)?;
         adjusted(self.send_adjustment(request, options.again, deadline).await?)
     }
@@ -104,7 +123,7 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Adjusted, CallError> {
-        let body = AdjustItem { set_total: Some(total), ..options.body() };
+        let body = options.body(None, Some(total));
         let request = adjustment(item, &body, key, Some(revision))?;
         adjusted(self.send_adjustment(request, options.again, deadline).await?)
     }
@@ -124,13 +143,21 @@ impl Client {
     ) -> Result<Answered, CallError> {
         let mut outcome = self.retry(&request, deadline).await;
         outcome.unanswered |= again;
-        let key = request.key.clone();
-        // A revision never comes back.
-        let settles = |problem: &Problem| problem.settles() || problem.slug == "revision-mismatch";
-        match judge(request, outcome, settles) {
-            Err(CallError::Unavailable(last)) if again => Err(CallError::Unknown { key, last }),
-            result => result,
-        }
+        judge_adjustment(request, outcome)
+    }
+}
+
+/// Returns an adjustment's result, which is `Unknown` while an unanswered attempt may take effect.
+pub(super) fn judge_adjustment(
+    request: ClientRequest,
+    outcome: RetryOutcome,
+) -> Result<Answered, CallError> {
+    let (key, is_in_doubt) = (request.key.clone(), outcome.unanswered);
+    // A revision never comes back.
+    let settles = |problem: &Problem| problem.settles() || problem.slug == "revision-mismatch";
+    match judge(request, outcome, settles) {
+        Err(CallError::Unavailable(last)) if is_in_doubt => Err(CallError::Unknown { key, last }),
+        result => result,
     }
 }
 
@@ -146,7 +173,7 @@ pub(super) fn adjustment(
     Ok(ClientRequest { if_match, ..request })
 }
 
-fn adjusted(answer: Answered) -> Result<Adjusted, CallError> {
+pub(super) fn adjusted(answer: Answered) -> Result<Adjusted, CallError> {
     let item: Adjusted = serde_json::from_value(answer.body).map_err(|e| not_a("an item", e))?;
     Ok(Adjusted { replayed: answer.replayed, ..item })
 }

@@ -11,7 +11,7 @@ use super::returned::ReviewedRefusal;
 use super::{CallError, Changed, Client, HoldDetails, Problem, Step, path_segment, to_json};
 use crate::runtime::Instant;
 
-/// A return of sold units that have not shipped.
+/// A return of sold units: unshipped ones, or those of a parcel that came back.
 ///
 /// ```no_run
 /// use holdfast_client::{Client, ReturnOrder};
@@ -24,7 +24,7 @@ use crate::runtime::Instant;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReturnOrder {
-    /// The number of units. Without it and without `units`, all unshipped units come back.
+    /// The number of units. Without it and without `units`, all that qualify come back.
     pub quantity: Option<u64>,
     /// The ids of the units on a distinct item. An empty list is refused.
     pub units: Option<Vec<String>>,
@@ -32,12 +32,20 @@ pub struct ReturnOrder {
     pub restock: bool,
     /// Whether a cart's lines come back too.
     pub lines: bool,
+    /// Whether shipped units come back, instead of unshipped ones.
+    pub after_shipment: bool,
 }
 
 impl ReturnOrder {
     /// Returns all unshipped units to stock.
     pub fn all() -> ReturnOrder {
-        ReturnOrder { quantity: None, units: None, restock: true, lines: false }
+        ReturnOrder {
+            quantity: None,
+            units: None,
+            restock: true,
+            lines: false,
+            after_shipment: false,
+        }
     }
 
     /// Returns `quantity` units to stock.
@@ -60,6 +68,12 @@ impl ReturnOrder {
     #[must_use]
     pub fn with_lines(self) -> ReturnOrder {
         ReturnOrder { lines: true, ..self }
+    }
+
+    /// Takes back shipped units instead. Needs schema version 7, and excludes the lines.
+    #[must_use]
+    pub fn after_shipment(self) -> ReturnOrder {
+        ReturnOrder { after_shipment: true, ..self }
     }
 }
 
@@ -105,12 +119,13 @@ impl<'a> ChangeCall<'a> {
             "units": order.units,
             "restock": (!order.restock).then_some(false),
             "lines": order.lines.then_some(true),
+            "after_shipment": order.after_shipment.then_some(true),
         });
         ChangeCall::new("return", body, Some(key))
     }
 
-    pub fn of_shipment(shipped: Option<u64>) -> ChangeCall<'a> {
-        ChangeCall::new("ship", json!({ "shipped": shipped }), None)
+    pub fn of_shipment(shipped: Option<u64>, lines: bool) -> ChangeCall<'a> {
+        ChangeCall::new("ship", json!({"shipped": shipped, "lines": lines.then_some(true)}), None)
     }
 
     /// Returns whether the refusal of a retry also applies to earlier attempts. An expired hold can
@@ -128,7 +143,7 @@ impl Client {
     }
 
     /// As [`Client::change`] with [`Step::Return`], and can write the units off or take back a
-    /// whole cart. Shipped units are refused with `hold-shipped`.
+    /// whole cart. Shipped units need [`ReturnOrder::after_shipment`].
     pub async fn return_units(
         &self,
         hold: &str,
@@ -140,7 +155,7 @@ impl Client {
         with_details(changed, RawHold::into_changed, Changed::Invalid)
     }
 
-    /// Reports that sold units have left the shelf, for good. Needs schema version 6.
+    /// Reports that sold units have left the shelf. Needs schema version 6.
     ///
     /// `shipped` is the hold's running total, and `None` means all its sold units. The total never
     /// falls, so the call needs no key and is safe to repeat.
@@ -150,7 +165,20 @@ impl Client {
         shipped: Option<u64>,
         deadline: Instant,
     ) -> (Changed, HoldDetails) {
-        let changed = self.change_raw(hold, ChangeCall::of_shipment(shipped), deadline).await;
+        let changed =
+            self.change_raw(hold, ChangeCall::of_shipment(shipped, false), deadline).await;
+        with_details(changed, RawHold::into_changed, Changed::Invalid)
+    }
+
+    /// As [`Client::ship`], for a whole cart, or for a bundle with its parts. With `shipped`, only
+    /// the hold's own parts follow it, and no requested line.
+    pub async fn ship_with_lines(
+        &self,
+        hold: &str,
+        shipped: Option<u64>,
+        deadline: Instant,
+    ) -> (Changed, HoldDetails) {
+        let changed = self.change_raw(hold, ChangeCall::of_shipment(shipped, true), deadline).await;
         with_details(changed, RawHold::into_changed, Changed::Invalid)
     }
 

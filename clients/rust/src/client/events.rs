@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::encoding::{not_a, query_of};
 use super::request::ClientRequest;
-use super::{CallError, Client, ListedHold};
+use super::{CallError, Client, ListedHold, StockCause};
 use crate::api::Timestamp;
 use crate::runtime::sleep;
 
@@ -103,6 +103,21 @@ pub struct Event {
     /// The `data` of a `hold.*` event, unless a newer node sent a state that this client lacks.
     #[serde(skip_deserializing)]
     pub hold: Option<ListedHold>,
+    /// In `hold.returned`: the units that came back with this event.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub returned: Option<u64>,
+    /// In `hold.returned`, from schema version 7 on: whether those units had shipped.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub after_shipment: Option<bool>,
+    /// In `hold.returned`, from schema version 7 on: false if those units were written off.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub restock: Option<bool>,
+    /// In `hold.shipped`, from schema version 7 on: the units that left with this event.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub parcel: Option<u64>,
+    /// In `stock.changed`, from schema version 7 on: the changes other than by holds.
+    #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
+    pub adjustments: Vec<StockCause>,
 }
 
 impl Event {
@@ -112,7 +127,17 @@ impl Event {
             ["revision", "step"].map(|name| self.data[name].as_u64().unwrap_or_default());
         let data = self.kind.starts_with("hold.").then_some(&self.data);
         let hold = data.and_then(|data| ListedHold::parse(data).ok());
-        Event { revision, step, hold, ..self }
+        Event {
+            revision,
+            step,
+            hold,
+            returned: self.data["returned"].as_u64(),
+            after_shipment: self.data["after_shipment"].as_bool(),
+            restock: self.data["restock"].as_bool(),
+            parcel: self.data["parcel"].as_u64(),
+            adjustments: Vec::deserialize(&self.data["adjustments"]).unwrap_or_default(),
+            ..self
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::batcher::BatchOperation;
 use super::request::ClientRequest;
 use super::retry::RetryOutcome;
-use super::returned::{is_cart, may_be_sold};
+use super::returned::{is_cart, is_exchanged, may_be_sold};
 use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
 use crate::planted::{FORGETS_DOUBT, planted};
 use crate::runtime::{Instant, now};
@@ -27,7 +27,8 @@ const VOID_RESERVE_MAX: Duration = Duration::from_secs(1);
 /// The outcome of a placement.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Placing {
-    /// The hold exists. If it is `Sold`, or a cart that is `Returned`, it has been confirmed.
+    /// The hold exists. If it is `Sold`, or a cart or exchanged sale that is `Returned`, it has
+    /// been confirmed.
     Placed {
         /// The hold.
         hold: Hold,
@@ -102,7 +103,8 @@ pub enum Step {
 /// The outcome of a change.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Changed {
-    /// The change succeeded. After a confirm, a cart is `Returned` if its own item came back.
+    /// The change succeeded. After a confirm, a hold is `Returned` if it was exchanged, or if only
+    /// a cart's own item came back.
     Done {
         /// The hold.
         hold: Hold,
@@ -136,12 +138,14 @@ pub struct PlaceCall<'a> {
     /// Whether an earlier call may have left the key unresolved.
     pub key_was_used: bool,
     pub is_cart: bool,
+    /// Whether the placement also sells its hold, so that `hold-confirmed` is its replay.
+    pub confirms: bool,
 }
 
 impl<'a> PlaceCall<'a> {
     pub(super) fn new(item: &'a str, new: &'a NewHold, key: &'a str) -> PlaceCall<'a> {
         let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
-        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart: false }
+        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart: false, confirms: false }
     }
 }
 
@@ -260,6 +264,13 @@ impl Client {
                 return Ok(RawHold { replayed: raw.replayed || is_old, ..raw });
             }
             Err(CallError::Refused(problem)) => {
+                if call.confirms
+                    && problem.slug == "hold-confirmed"
+                    && let Some(hold) = problem.members.get("hold")
+                {
+                    let whole = self.read_whole(hold, deadline).await;
+                    return Ok(RawHold::found(whole.as_ref().unwrap_or(hold)));
+                }
                 let problem = match call.is_cart {
                     true => {
                         Box::pin(self.review_refusal(problem, true, deadline)).await.into_problem()
@@ -300,7 +311,8 @@ impl Client {
                     let whole =
                         if has_lines { self.read_whole(&hold, deadline).await } else { None };
                     let whole = whole.as_ref().unwrap_or(&hold);
-                    if hold["state"] != "returned" || (has_lines && may_be_sold(whole)) {
+                    let is_paid = is_exchanged(whole) || (has_lines && may_be_sold(whole));
+                    if hold["state"] != "returned" || is_paid {
                         return Ok(RawHold::found(whole));
                     }
                 }

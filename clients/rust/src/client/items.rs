@@ -57,6 +57,10 @@ pub struct ItemDefinition {
     /// The draw that admits buyers. It needs a future `sale.opens_at`, and cannot be changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draw: Option<DrawSource>,
+    /// How long the item's sales are remembered, in ms, if that is longer than the cluster's
+    /// retention. Unlike the other fields, it is kept when absent; 0 removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sold_retention_ms: Option<u64>,
 }
 
 impl ItemDefinition {
@@ -158,6 +162,9 @@ pub struct ItemInfo {
     /// The draw that admits buyers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draw: Option<DrawSource>,
+    /// The item's own retention of sales, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sold_retention_ms: Option<u64>,
     /// The locations of the item's buckets.
     pub layout: Layout,
     /// The time of creation.
@@ -179,6 +186,7 @@ impl ItemInfo {
             includes: self.includes.clone(),
             waiting: self.waiting.clone(),
             draw: self.draw.clone(),
+            sold_retention_ms: self.sold_retention_ms,
         }
     }
 

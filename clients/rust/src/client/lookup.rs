@@ -87,6 +87,13 @@ impl Client {
         self.holds(Some(item), filter)
     }
 
+    /// Lists the sales that have units to ship: all, or those of an item, a buyer or both. Each
+    /// line of a cart is an entry of its own.
+    pub fn list_unshipped(&self, item: Option<&str>, buyer: Option<&str>) -> Listing<ListedHold> {
+        let filters = [("unshipped", Some("true")), ("item", item), ("buyer", buyer)];
+        self.listing("/v1/holds", &filters, "holds", |hold| ListedHold::parse(&hold))
+    }
+
     /// Lists a buyer's holds on all items, or only those in `state`. Follows the cursors to the
     /// last page; each page has its own deadline.
     ///

@@ -30,7 +30,9 @@ mod holds;
 mod items;
 mod listing;
 mod lookup;
+mod movements;
 mod orders;
+mod paid;
 mod problem;
 mod request;
 mod retry;
@@ -38,6 +40,7 @@ mod returned;
 mod sections;
 mod slots;
 mod stock;
+mod stock_batch;
 mod transport;
 mod waiting;
 
@@ -66,12 +69,14 @@ pub use holds::{PlaceCall, RawHold};
 pub use items::{BundlePart, DrawSource, ItemDefinition, ItemInfo, WaitingList};
 pub use listing::Listing;
 pub use lookup::{HoldFilter, ListedHold};
+pub use movements::{Movement, MovementPage, StockCause};
 pub use orders::{HoldDetails, HoldOrder, LineDetails, OrderLine, Selection, SoldUnits};
 pub use problem::{Problem, WAS_REMOVED};
 #[doc(hidden)]
-pub use returned::is_cart;
+pub use returned::{is_cart, is_exchanged};
 pub use sections::{RowPlace, Section, SectionRow, UnitState};
 pub use stock::{Counted, StockReport};
+pub use stock_batch::{StockChange, StockChanged};
 pub use transport::{Failure, Incoming, Outgoing, Tcp, Transport};
 pub use waiting::{Joining, WaitingHold};
 

@@ -95,6 +95,9 @@ pub struct HoldOrder {
     /// Sold units of the same item, which come back in the same step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub returns: Option<SoldUnits>,
+    /// Whether the new hold is sold in the same step. It needs `returns`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub confirm: bool,
 }
 
 /// Sold units that a [`HoldOrder`] takes back, by number or by name.
@@ -109,12 +112,19 @@ pub struct SoldUnits {
     /// The ids of the units on a distinct item.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub units: Option<Vec<String>>,
+    /// Whether shipped units come back, instead of unshipped ones.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub after_shipment: bool,
+    /// Whether the units can be sold again. Otherwise they are written off.
+    #[serde(skip_serializing_if = "is_true")]
+    pub restock: bool,
 }
 
 impl SoldUnits {
     /// Names `quantity` units of a sold hold.
     pub fn any(hold: impl Into<String>, quantity: u64) -> SoldUnits {
-        SoldUnits { hold: hold.into(), quantity: Some(quantity), units: None }
+        let (hold, quantity) = (hold.into(), Some(quantity));
+        SoldUnits { hold, quantity, units: None, after_shipment: false, restock: true }
     }
 
     /// Names these units of a sold hold.
@@ -123,7 +133,19 @@ impl SoldUnits {
         units: impl IntoIterator<Item = impl Into<String>>,
     ) -> SoldUnits {
         let units = Some(units.into_iter().map(Into::into).collect());
-        SoldUnits { hold: hold.into(), quantity: None, units }
+        SoldUnits { hold: hold.into(), quantity: None, units, after_shipment: false, restock: true }
+    }
+
+    /// Takes back shipped units instead. Needs schema version 7.
+    #[must_use]
+    pub fn after_shipment(self) -> SoldUnits {
+        SoldUnits { after_shipment: true, ..self }
+    }
+
+    /// Writes the units off, so the new hold needs others. Needs schema version 7.
+    #[must_use]
+    pub fn without_restock(self) -> SoldUnits {
+        SoldUnits { restock: false, ..self }
     }
 }
 
@@ -174,11 +196,19 @@ impl HoldOrder {
         HoldOrder { returns: Some(units), ..self }
     }
 
+    /// Sells the new hold of [`HoldOrder::returning`] in the same step, so that it cannot expire.
+    /// A repeated call is [`Placing::Placed`] too. Needs schema version 7.
+    #[must_use]
+    pub fn confirmed(self) -> HoldOrder {
+        HoldOrder { confirm: true, ..self }
+    }
+
     /// Returns the call that places this order under a fresh key.
     #[doc(hidden)]
     pub fn call<'a>(&'a self, item: &'a str, key: &'a str) -> PlaceCall<'a> {
         let (buyer, region) = (self.buyer.as_deref(), self.region.as_deref());
-        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart: !self.lines.is_empty() }
+        let (is_cart, confirms) = (!self.lines.is_empty(), self.confirm);
+        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart, confirms }
     }
 }
 
@@ -226,6 +256,19 @@ pub struct HoldDetails {
     /// The reason of the release that ended the hold.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release_reason: Option<String>,
+    /// The shipped units that were returned. `shipped` still includes them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub came_back: u64,
+    /// The id of the latest hold that took units of this one in a replacement or an exchange.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<String>,
+    /// Whether this call of [`Client::ship`] left the lines of a cart or a bundle alone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lines_not_shipped: bool,
+}
+
+fn is_true(flag: &bool) -> bool {
+    *flag
 }
 
 fn is_zero<T: Default + PartialEq>(count: &T) -> bool {
@@ -248,6 +291,12 @@ pub struct LineDetails {
     /// Whether the line is a part of a bundle. It then comes back only with its bundle.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub included: bool,
+    /// The shipped units that were returned. `shipped` still includes them.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub came_back: u64,
+    /// The id of the latest hold that took units of this one in a replacement or an exchange.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<String>,
 }
 
 impl Client {

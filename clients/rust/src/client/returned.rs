@@ -29,9 +29,17 @@ impl ReviewedRefusal {
     }
 }
 
+/// Returns whether a sale has ended after an exchange. It still counts as paid.
+#[doc(hidden)]
+pub fn is_exchanged(hold: &Value) -> bool {
+    hold["state"] == "returned" && hold["replaced_by"].is_string()
+}
+
 /// Returns whether a returned cart may have a sold line. A held line is about to be sold.
 pub(super) fn may_be_sold(cart: &Value) -> bool {
-    let is_sold = |line: &Value| matches!(line["state"].as_str(), Some("sold" | "held"));
+    let is_sold = |line: &Value| {
+        matches!(line["state"].as_str(), Some("sold" | "held")) || is_exchanged(line)
+    };
     cart["lines"].as_array().is_none_or(|lines| lines.iter().any(is_sold))
 }
 

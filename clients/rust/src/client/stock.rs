@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::adjustments::adjustment;
 use super::encoding::not_a;
-use super::{CallError, Client, Listing, StockRow, path_segment};
+use super::{Answered, CallError, Client, Listing, StockRow, path_segment};
 use crate::runtime::Instant;
 
 /// The most items that one read of `/v1/stock` may name.
@@ -55,10 +55,14 @@ impl StockReport {
     pub fn with_reason(self, reason: impl Into<String>) -> StockReport {
         StockReport { reason: Some(reason.into()), ..self }
     }
+
+    pub(super) fn body(&self, row: &StockRow) -> ReportBody<'_> {
+        ReportBody { report: self, shipped: self.on_hand.and(Some(row.shipped)) }
+    }
 }
 
 #[derive(Serialize)]
-struct ReportBody<'a> {
+pub(super) struct ReportBody<'a> {
     #[serde(flatten)]
     report: &'a StockReport,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -147,13 +151,15 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Counted, CallError> {
-        let body = ReportBody { report, shipped: report.on_hand.and(Some(row.shipped)) };
-        let request = adjustment(&row.item, &body, key, Some(row.revision))?;
-        let answer = self.send_adjustment(request, false, deadline).await?;
-        let counted: Counted =
-            serde_json::from_value(answer.body).map_err(|e| not_a("a counted item", e))?;
-        Ok(Counted { replayed: answer.replayed, ..counted })
+        let request = adjustment(&row.item, &report.body(row), key, Some(row.revision))?;
+        counted(self.send_adjustment(request, false, deadline).await?)
     }
+}
+
+pub(super) fn counted(answer: Answered) -> Result<Counted, CallError> {
+    let item: Counted =
+        serde_json::from_value(answer.body).map_err(|e| not_a("a counted item", e))?;
+    Ok(Counted { replayed: answer.replayed, ..item })
 }
 
 /// Returns the queries that together name each item once.

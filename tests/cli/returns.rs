@@ -1,0 +1,61 @@
+//! The verbs for parcels and exchanges, and the note of `status` about repeated returns.
+
+use serde_json::json;
+
+use crate::scripted::{Scripted, json as answer};
+use crate::stock::{row, sell, text};
+use crate::with_ledger::{json as run, shop};
+
+#[test]
+fn repeated_exchange_succeeds_and_its_predecessor_stays_paid() {
+    let url = shop();
+    run(&url, "item create mug --total 5", 0);
+    let old = sell(&url, "mug --quantity 2");
+    run(&url, &format!("hold ship {old}"), 0);
+    let back = text(&url, &format!("hold return {old} --after-shipment --quantity 1"), 0);
+    assert_eq!(row(&back, "came_back"), ["came_back", "1"]);
+    let flags = "--confirm --after-shipment --no-restock --key swap";
+    let exchange = format!("hold place mug --returns {old}=1 {flags}");
+    let new = run(&url, &exchange, 0);
+    assert_eq!((&new["state"], &new["id"]), (&json!("sold"), &run(&url, &exchange, 0)["id"]));
+    assert_eq!(run(&url, "item availability mug", 0)["total"], 4);
+    let new = new["id"].as_str().expect("an id");
+    let confirm = text(&url, &format!("hold confirm {old}"), 0);
+    assert!(confirm.contains(&format!("exchanged for {new}")), "{confirm}");
+    assert!(text(&url, &format!("hold release {old}"), 1).contains(&format!("hold get {new}")));
+}
+
+#[test]
+fn flags_that_would_be_ignored_are_refused() {
+    let server = Scripted::start(Vec::new());
+    for line in [
+        "place mug --confirm",
+        "place mug --no-restock --replaces hld_1",
+        "place mug --after-shipment --buyer ann --line cup=1",
+        "return hld_1 --after-shipment --lines",
+        "list --unshipped --state held",
+    ] {
+        text(&server.url(), &format!("hold {line}"), 2);
+    }
+    assert!(server.got().is_empty());
+}
+
+#[test]
+fn list_of_unshipped_sales_passes_empty_pages_and_shows_the_units_left() {
+    let sale = json!({"id": "hld_1", "item": "mug", "sold": 4, "shipped": 3, "came_back": 1});
+    let pages = [json!({"holds": [], "next_cursor": "c"}), json!({"holds": [sale]})];
+    let server = Scripted::start(pages.iter().map(|it| answer(200, &it.to_string())).collect());
+    let list = text(&server.url(), "hold list mug --unshipped", 0);
+    assert_eq!(row(&list, "hld_1"), ["hld_1", "mug", "2", "4"]);
+}
+
+#[test]
+fn status_notes_an_old_schema_and_still_exits_0() {
+    for (active, is_noted) in [(6, true), (7, false)] {
+        let view = json!({"cluster_id": "c", "node": 1, "schema": {"active": active},
+            "shards": [{"shard": 0, "leader": 1}]});
+        let server = Scripted::start((0..4).map(|_| answer(200, &view.to_string())).collect());
+        let status = text(&server.url(), "status", 0);
+        assert_eq!(status.contains("a repeated return can act twice"), is_noted, "{status}");
+    }
+}
