@@ -12,7 +12,7 @@ def checkout(client: Client, item: str, buyer: str, order: str, again: bool = Fa
         return "pending"
     if isinstance(placed, Refused):
         return "sold" if placed.reason == "hold-confirmed" else f"not sold: {placed.reason}"
-    # A `returned` hold here is a paid cart: only its own item came back.
+    # A `returned` hold here is paid: it was exchanged, or only a cart's own item came back.
     if placed.hold.state in ("sold", "returned"):
         return "sold"
 

@@ -11,7 +11,7 @@ async function checkout(again: boolean): Promise<string> {
   if (placed.outcome === "refused") {
     return placed.reason === "hold-confirmed" ? "sold" : `not sold: ${placed.reason}`;
   }
-  // A `returned` hold here is a paid cart: only its own item came back.
+  // A `returned` hold here is paid: it was exchanged, or only a cart's own item came back.
   if (["sold", "returned"].includes(placed.hold.state)) return "sold";
 
   // Charge the buyer here, with `order` as the payment's idempotency key.

@@ -21,7 +21,7 @@ CART_TTL_MS = 2_000
 PAYMENT_TTL_MS = 3_000
 PAYMENT_SECONDS_MAX = 6.0
 
-# The client gives neither for a paid cart, even after its own item was returned.
+# The client gives neither for a paid order, even after an exchange or a return of a cart's item.
 HOLD_ENDED = ("hold-expired", "hold-released")
 TRANSIENT = ("unavailable", "too-many-requests")
 
