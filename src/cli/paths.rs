@@ -2,6 +2,7 @@
 //! and the command would succeed although its files never left the machine.
 
 use std::any::TypeId;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use clap::Command;
@@ -30,12 +31,28 @@ pub(super) fn require_local(path: &Path) -> Result<(), &'static str> {
     let Some((before, after)) = first.split_once(':') else { return Ok(()) };
     let is_storage = STORAGE_SCHEMES.iter().any(|scheme| before.eq_ignore_ascii_case(scheme));
     let is_login = before.contains('@') && !after.starts_with(|it: char| it.is_ascii_digit());
-    if is_storage || is_login || after.is_empty() && first != text {
+    // These forms are refused even if they exist: earlier builds made such folders by mistake.
+    let is_address = is_storage || is_login || after.is_empty() && first != text;
+    if is_address || !is_time(before, after) && !Path::new(first).exists() {
         return Err("this is a URL or a remote address, and holdfast reads and writes only local \
             files. Name a local path, and copy the files with a tool such as rclone. If you mean a \
-            local folder of this name, write ./ before it");
+            local path of this name, write ./ before it");
     }
     Ok(())
+}
+
+/// Returns whether the colon between two texts separates hours and minutes, and follows no host.
+fn is_time(before: &str, after: &str) -> bool {
+    let stem = before.trim_end_matches(|it: char| it.is_ascii_digit());
+    let has_hour = match before.len() - stem.len() {
+        0 => false,
+        1 => !stem.ends_with(char::is_lowercase),
+        _ => true,
+    };
+    let has_minute = after.bytes().take_while(u8::is_ascii_digit).count() == 2 && after < "6";
+    let host = before.rsplit('@').next().unwrap_or_default();
+    let is_ipv6 = host.starts_with('[') && after.contains("]:");
+    has_hour && has_minute && !is_ipv6 && host.parse::<Ipv4Addr>().is_err()
 }
 
 #[cfg(test)]
