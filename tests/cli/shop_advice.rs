@@ -10,8 +10,9 @@ use crate::with_ledger::{json as run, shop};
 const STATES: &str = "Handle,SKU,Location,Unavailable (not editable),Committed (not editable),\
                       Available (not editable),On hand (current),On hand (new)";
 
-/// Runs each suggested line. `mode` is given to the refusal and to the import.
-fn follow(url: &str, file: &str, mode: &[&str]) {
+/// Runs each suggested line. `mode` is given to the refusal and to the import. Returns the notes.
+fn follow(url: &str, file: &str, mode: &[&str]) -> String {
+    let mut noted = String::new();
     let refusal = import(url, mode, file, 2);
     let lines = suggestions(&refusal);
     assert!(!lines.is_empty(), "{refusal}");
@@ -19,7 +20,9 @@ fn follow(url: &str, file: &str, mode: &[&str]) {
         let flags: Vec<_> = flags.iter().map(String::as_str).collect();
         let report = import(url, &[mode, &flags].concat(), file, 0);
         assert!(!notes(&report).contains("is not read"), "{file}: {report}");
+        noted += &notes(&report);
     }
+    noted
 }
 
 /// Returns each item as `name=available`.
@@ -84,6 +87,14 @@ fn product_that_the_shop_does_not_sell_gets_no_units() {
         "SKU,Published,In stock?,Stock\na,-1,1,5\nb,1,0,5\nc,1,1,5",
         "Item Name,Variation Name,SKU,Archived,Enabled X,Current Quantity X\n\
          n,v,a,Y,Y,5\nn,v,b,N,N,5\nn,v,c,N,Y,5",
+        "Handle,Variant SKU,Variant Inventory Qty,Published\nh,a,5,FALSE\nh,b,5,\nk,c,5,TRUE",
+        "ID,SKU,Published,In stock?,Stock,Parent\n\
+         1,p,0,1,,\n2,a,1,1,9,p\n3,b,1,1,9,id:4\n4,,-1,1,,\n5,c,1,1,5,",
+        "ID,SKU,Published,In stock?,Stock,Parent\n1,a,0,1,3,\n2,b,1,1,9,id:1\n\
+         3,q,1,0,,\n4,c,1,1,5,q",
+        "sku,attribute_set_code,product_type,product_online,qty,visibility,\
+         configurable_variations\na,D,simple,1,5,Not Visible Individually,\nb,D,simple,1,5,,\n\
+         c,D,simple,1,5,Catalog,\np,D,configurable,2,0,Catalog,\"sku=a,size=S|sku=b|sku=c\"",
         "source_code,sku,status,quantity\nX,a,0,5\nX,b,0.0,5\nX,c,1,5",
         "sku,attribute_set_code,product_type,product_online,is_in_stock,qty\n\
          a,D,simple,2,1,5\nb,D,simple,1,0,5\nc,D,simple,1,1,5",
@@ -132,4 +143,38 @@ fn flags_that_leave_out_a_typed_figure_or_a_status_get_a_note() {
     let noted = notes(&import(&url, &flags, "SKU,Published,Stock\nb,0,5", 0));
     assert!(noted.contains("does not sell goes on sale in row 2"), "{noted}");
     assert_eq!(totals(&url), "a=10 b=5");
+}
+
+#[test]
+fn row_that_is_off_sale_does_not_count_beside_one_that_is_on_sale() {
+    let header = "Handle,Variant SKU,Variant Inventory Qty,Status";
+    for (rows, expected) in [
+        ("h,a,5,archived\ni,a,40,active\nj,b,5,draft\nk,b,7,draft", "a=40 b=0"),
+        ("h,a,40,active\ni,a,0,archived", "a=40"),
+        ("h,a,-2,draft\ni,a,30,active\nj,a,1,draft\nk,a,40,active", "a=30"),
+    ] {
+        assert_offers(&format!("{header}\n{rows}"), expected);
+    }
+    let noted = follow(&shop(), &format!("{header}\nh,a,5,archived\ni,a,40,active"), &[]);
+    assert!(noted.contains("left out in row 2") && !noted.contains("gets 0"), "{noted}");
+}
+
+#[test]
+fn active_product_outside_the_online_store_gets_a_note() {
+    let file = "URL handle,SKU,Inventory quantity,Published on online store,Status\n\
+                h,a,0,FALSE,active\nh,b,5,,\nk,c,5,TRUE,active";
+    let noted = follow(&shop(), file, &[]);
+    assert!(noted.contains("does not show goes on sale in row 3 (\"b\": 5)."), "{noted}");
+}
+
+#[test]
+fn row_whose_states_do_not_add_up_is_named_before_and_during_the_import() {
+    let older = "Handle,SKU,Location,Unavailable,Committed,Available,On hand";
+    for (header, available, read) in [(older, 2, 10), (STATES, 2, 2), (STATES, 12, 10)] {
+        let (url, file) = (shop(), format!("{header}\na,a,x,1,2,7,10\nb,b,x,0,0,{available},10"));
+        let refusal = import(&url, &[], &file, 2);
+        assert!(cause(&refusal).contains("those on hand in row 3:"), "{refusal}");
+        let noted = follow(&url, &file, &[]);
+        assert!(noted.contains(&format!("those on hand in row 3 (\"b\": {read}).")), "{noted}");
+    }
 }

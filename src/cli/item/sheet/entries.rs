@@ -10,6 +10,7 @@ use super::header::SheetHeader;
 use super::mapping::{MappingArgs, RepeatedNames};
 use super::quantity::{PREFERRED, QuantityColumns, QuantityGap, SUBTRACTED};
 use super::remarks::{Remark, Remarks};
+use super::shops::InventoryStates;
 use super::signs::{OffSale, Placeholders};
 use super::table::{TableRow, read_rows};
 use super::{ParsedRows, SheetError, SheetKind, SkippedRow, letters};
@@ -37,6 +38,8 @@ struct FirstRow {
     index: usize,
     /// The quantity of all rows with the name so far.
     units: Option<i64>,
+    /// Whether the shop sells one of those rows. Then only such rows count.
+    is_on_sale: bool,
     /// With `--repeated`: the other cells that are read, on which the rows must agree.
     others: Vec<String>,
 }
@@ -49,6 +52,9 @@ struct EntryReader<'a> {
     columns: Option<QuantityColumns>,
     placeholders: Placeholders,
     off_sale: OffSale,
+    /// The number, name and units of each row that is off sale. Its note depends on later rows.
+    off_sale_rows: Vec<(usize, String, i64)>,
+    states: Option<InventoryStates>,
     seen: HashMap<String, FirstRow>,
     /// The number of entries so far.
     entries: usize,
@@ -77,6 +83,8 @@ pub(super) fn read_entries<T: QuantityRow>(
         columns,
         placeholders: Placeholders::of(&header.record, quantity),
         off_sale: OffSale::of(header, quantity),
+        off_sale_rows: Vec::new(),
+        states: InventoryStates::of(&header.record),
         seen: HashMap::new(),
         entries: 0,
         skipped: Vec::new(),
@@ -102,6 +110,7 @@ pub(super) fn read_entries<T: QuantityRow>(
         }
         rows[*index].set_quantity(if is_debt { 0 } else { units });
     }
+    reader.remark_on_off_sale();
     notes.extend(rows.is_empty().then(|| "the file has no rows below its header".to_owned()));
     notes.extend([reader.apostrophe, reader.empty_part].into_iter().flatten());
     notes.extend(header.notes_on_thousands());
@@ -181,13 +190,29 @@ impl EntryReader<'_> {
         for units in allowance.into_iter().chain([units]).filter(|it| is_like_barcode(*it)) {
             self.remarks.add(Remark::Barcode, row.number(), item, units);
         }
-        if units <= 0 || !self.off_sale.has(&row.record) {
-            return units;
+        if self.states.as_ref().is_some_and(|it| it.disagree(self.header, &row.record)) {
+            self.remarks.add(Remark::Unbalanced, row.number(), item, units);
         }
+        if self.off_sale.has(&row.record) {
+            self.off_sale_rows.push((row.number(), item.to_owned(), units));
+            return if self.options.off_sale_as_zero { units.min(0) } else { units };
+        }
+        if units > 0 && self.off_sale.is_unpublished(&row.record) {
+            self.remarks.add(Remark::Unpublished, row.number(), item, units);
+        }
+        units
+    }
+
+    fn remark_on_off_sale(&mut self) {
         let is_zero = self.options.off_sale_as_zero;
         let remark = if is_zero { Remark::OffSaleAsZero } else { Remark::OffSale };
-        self.remarks.add(remark, row.number(), item, units);
-        if is_zero { 0 } else { units }
+        for (number, item, units) in &self.off_sale_rows {
+            if self.seen.get(item).is_some_and(|first| first.is_on_sale) {
+                self.remarks.add(Remark::OffSaleLeftOut, *number, item, *units);
+            } else if *units > 0 {
+                self.remarks.add(remark, *number, item, *units);
+            }
+        }
     }
 
     /// Joins the columns of `item` and the suffix.
@@ -236,8 +261,10 @@ impl EntryReader<'_> {
         let columns = self.header.columns.iter();
         let others = columns.filter(|(_, field)| repeated.is_some() && !merged.contains(field));
         let others = others.map(|(at, _)| row.record.cell(*at).to_owned()).collect();
+        let is_on_sale = !self.off_sale.has(&row.record);
         let Some(first) = self.seen.get_mut(item) else {
-            self.seen.insert(item.to_owned(), FirstRow { number, index, units, others });
+            self.seen
+                .insert(item.to_owned(), FirstRow { number, index, units, is_on_sale, others });
             return Ok(true);
         };
         let refuse = |why: &str| {
@@ -247,6 +274,8 @@ impl EntryReader<'_> {
             (Some(_), _) if first.others != others => {
                 return refuse(", and --repeated joins only rows whose other values are equal");
             }
+            (Some(_), Some((_, own))) if is_on_sale && !first.is_on_sale => own,
+            (Some(_), Some(_)) if first.is_on_sale && !is_on_sale => return Ok(false),
             (Some(RepeatedNames::Lowest), Some((one, other))) => one.min(other),
             (Some(RepeatedNames::Sum), Some((one, other))) => one.saturating_add(other),
             (Some(_), None) => return Ok(false),
@@ -263,6 +292,7 @@ impl EntryReader<'_> {
             return refuse(&format!(", and the rows have more than {UNITS_MAX} units"));
         }
         first.units = Some(joined);
+        first.is_on_sale |= is_on_sale;
         self.remarks.add(Remark::Repeated, number, item, joined);
         Ok(false)
     }

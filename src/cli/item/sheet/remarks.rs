@@ -6,15 +6,18 @@ use super::cells::excerpt;
 use crate::cli::output::format::{counted, listed};
 
 /// The most rows that one note names.
-const NAMED_ROWS_MAX: usize = 20;
+pub(super) const NAMED_ROWS_MAX: usize = 20;
 
 /// The causes, in the order of their notes. The gravest is last, nearest to the summary.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Remark {
     Repeated,
     NegativeAsZero,
+    OffSaleLeftOut,
     OffSaleAsZero,
+    Unpublished,
     OffSale,
+    Unbalanced,
     Barcode,
 }
 
@@ -46,6 +49,19 @@ impl Remarks {
                 Remark::OffSale => (
                     "a product that the shop does not sell goes on sale",
                     ". --off-sale-as-zero gives such products 0 units",
+                ),
+                Remark::OffSaleLeftOut => (
+                    "a product that the shop does not sell is left out",
+                    ". Another row with its name is on sale, and gives the quantity",
+                ),
+                Remark::Unpublished => (
+                    "a product that the online store does not show goes on sale",
+                    ". If no other channel sells it, set its status to draft and add \
+                     --off-sale-as-zero",
+                ),
+                Remark::Unbalanced => (
+                    "the available, committed and unavailable units do not add up to those on hand",
+                    ". The quantity shown is read. If you typed another, correct the row",
                 ),
                 Remark::Barcode => (
                     "a quantity looks like a barcode",

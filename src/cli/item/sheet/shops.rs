@@ -10,8 +10,10 @@ use super::header::SheetHeader;
 use super::quantity::{
     AVAILABLE_NAMES, CURRENT_PREFIX, QuantityColumns, SAMPLE_ROWS_MAX, typed_column,
 };
+use super::remarks::NAMED_ROWS_MAX;
 use super::signs::{OffSale, Placeholders};
 use super::{CsvRecord, SheetKind, is_named, money, shell_word};
+use crate::cli::output::format::{counted, listed};
 
 /// The most columns of locations that get a line of flags. Each costs a pass over the file.
 const LOCATIONS_MAX: usize = 100;
@@ -290,6 +292,48 @@ fn offered(header: &SheetHeader<'_>, base: usize) -> Result<QuantityColumns, Str
     Ok(if agrees || is_typed { columns } else { QuantityColumns::only(available) })
 }
 
+/// The columns of Shopify's states. A row that does not add up was edited, but the file does not
+/// show in which cell.
+pub(super) struct InventoryStates {
+    on_hand: usize,
+    available: usize,
+    withheld: [usize; 2],
+}
+
+impl InventoryStates {
+    pub(super) fn of(header: &CsvRecord<'_>) -> Option<InventoryStates> {
+        Some(InventoryStates {
+            on_hand: first_of(header, &ON_HAND_NAMES)?,
+            available: first_of(header, &AVAILABLE_NAMES)?,
+            withheld: withheld_states(header)?,
+        })
+    }
+
+    pub(super) fn disagree(&self, header: &SheetHeader<'_>, row: &CsvRecord<'_>) -> bool {
+        let units = |at| header.units(row, at).ok().map(i128::from);
+        let withheld: i128 = self.withheld.into_iter().filter_map(units).sum();
+        let figures = units(self.on_hand).zip(units(self.available));
+        figures.is_some_and(|(on_hand, available)| on_hand != available + withheld)
+    }
+
+    /// Returns a sentence that names the rows that do not add up, if there are any.
+    fn warning(&self, header: &SheetHeader<'_>) -> Option<String> {
+        let mut rows = header.rows().filter(|row| self.disagree(header, row));
+        let first = rows.by_ref().take(NAMED_ROWS_MAX);
+        let mut named: Vec<_> = first.map(|row| format!("row {}", row.number)).collect();
+        if let more @ 1.. = rows.count() {
+            named.push(counted(more, "more row"));
+        }
+        (!named.is_empty()).then(|| {
+            format!(
+                ". The available, committed and unavailable units do not add up to those on hand \
+                 in {}: check that your figures are in the columns that the flags name",
+                listed(&named)
+            )
+        })
+    }
+}
+
 /// The suggested lines of flags, and the kinds of row that need a flag of their own.
 struct ShopAdvice<'a> {
     header: &'a SheetHeader<'a>,
@@ -363,7 +407,8 @@ impl<'a> ShopAdvice<'a> {
 
     /// Returns the remaining sentences, and then the lines.
     fn finish(self) -> String {
-        let mut text = String::new();
+        let states = InventoryStates::of(&self.header.record);
+        let mut text = states.and_then(|it| it.warning(self.header)).unwrap_or_default();
         if self.ignores_shelf {
             text += ". Its units on hand are not read, because some may not be for sale: type new \
                      figures into the column that the flags name";
@@ -391,8 +436,12 @@ fn first_of(header: &CsvRecord<'_>, names: &[&str]) -> Option<usize> {
 
 /// Returns whether a header has both of Shopify's states that are not for sale.
 fn has_all_states(header: &CsvRecord<'_>) -> bool {
-    let has = |state| first_of(header, &[state, &format!("{state} (not editable)")]).is_some();
-    has("Unavailable") && has("Committed")
+    withheld_states(header).is_some()
+}
+
+fn withheld_states(header: &CsvRecord<'_>) -> Option<[usize; 2]> {
+    let find = |state| first_of(header, &[state, &format!("{state} (not editable)")]);
+    Some([find("Unavailable")?, find("Committed")?])
 }
 
 /// Returns whether one of a column's first cells passes a test.

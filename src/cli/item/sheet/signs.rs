@@ -69,11 +69,17 @@ impl Placeholders {
     }
 }
 
+/// WooCommerce's values of `Published` for a product that buyers cannot see.
+const WOO_UNPUBLISHED: &[&str] = &["0", "-1", "2", "false"];
+/// Shopify's columns of quantities, each with the column that puts a product in the online store.
+const ONLINE_STORE: [(&str, &str); 2] =
+    [("Variant Inventory Qty", "Published"), ("Inventory quantity", "Published on online store")];
+
 /// For a column of quantities: another column, and its values for a product that is not for sale.
 const OFF_SALE: [(&str, &str, &[&str]); 7] = [
     ("Variant Inventory Qty", "Status", &["draft", "archived"]),
     ("Inventory quantity", "Status", &["draft", "archived"]),
-    ("Stock", "Published", &["0", "-1", "false"]),
+    ("Stock", "Published", WOO_UNPUBLISHED),
     ("Stock", "In stock?", &["0", "false"]),
     ("qty", "product_online", &["0", "2"]),
     ("qty", "is_in_stock", &["0"]),
@@ -84,9 +90,16 @@ const OFF_SALE: [(&str, &str, &[&str]); 7] = [
 pub(super) struct OffSale {
     /// The position of each column with a status, and the values that stop the sale.
     statuses: Vec<(usize, &'static [&'static str])>,
-    /// The column of Shopify's handles, and those that are off sale. Only the first row of a
-    /// product has its status.
-    handles: Option<(usize, HashSet<String>)>,
+    /// The variants of products that are off sale. Their own rows do not show that.
+    variants: Option<RowSet>,
+    /// The products that Shopify's online store does not show.
+    unpublished: Option<RowSet>,
+}
+
+/// The rows that have one of some values in a column.
+struct RowSet {
+    column: usize,
+    values: HashSet<String>,
 }
 
 impl OffSale {
@@ -101,23 +114,86 @@ impl OffSale {
             signs.push((format!("Enabled{location}"), &["n"]));
         }
         let statuses = signs.iter().filter_map(|(name, it)| Some((record.position(name)?, *it)));
-        let own = OffSale { statuses: statuses.collect(), handles: None };
-        let handle = record.position("Handle").or_else(|| record.position("URL handle"));
-        let handles = handle.filter(|_| !own.statuses.is_empty()).map(|at| {
-            let rows = header.rows().filter(|row| own.has(row) && !row.cell(at).is_empty());
-            (at, rows.map(|row| row.cell(at).to_owned()).collect())
-        });
-        OffSale { handles, ..own }
+        let mut statuses: Vec<(usize, &[&str])> = statuses.collect();
+        let store = ONLINE_STORE.iter().find(|(name, _)| is_named(quantity, name));
+        let store = store.and_then(|(_, name)| Some((record.position(name)?, &["false", "0"][..])));
+        // Only a status shows that such a product may sell in another channel.
+        if statuses.is_empty() {
+            statuses.extend(store);
+        }
+        let variants = RowSet::of_handles(header, &statuses)
+            .or_else(|| RowSet::of_woo_variations(header))
+            .or_else(|| RowSet::of_magento_variants(header, &statuses))
+            .filter(|_| !statuses.is_empty());
+        OffSale { statuses, variants, unpublished: RowSet::of_handles(header, store.as_slice()) }
     }
 
     pub(super) fn has(&self, row: &CsvRecord<'_>) -> bool {
-        let stops_sale = |&(at, values): &(usize, &[&str])| {
-            // A spreadsheet may have saved the flag 0 as `0.0`.
-            let cell = row.cell(at);
-            let value = signed(cell).map_or_else(|_| cell.to_lowercase(), |it| it.to_string());
-            values.contains(&value.as_str())
-        };
-        self.statuses.iter().any(stops_sale)
-            || self.handles.as_ref().is_some_and(|(at, handles)| handles.contains(row.cell(*at)))
+        has_status(row, &self.statuses) || self.variants.as_ref().is_some_and(|it| it.has(row))
     }
+
+    pub(super) fn is_unpublished(&self, row: &CsvRecord<'_>) -> bool {
+        self.unpublished.as_ref().is_some_and(|it| it.has(row))
+    }
+}
+
+impl RowSet {
+    fn new(column: usize, values: impl Iterator<Item = String>) -> RowSet {
+        RowSet { column, values: values.filter(|it| !it.is_empty()).collect() }
+    }
+
+    /// Finds Shopify's products with a status. Only the first row of a handle has it.
+    fn of_handles(header: &SheetHeader<'_>, statuses: &[(usize, &[&str])]) -> Option<RowSet> {
+        let handle = ["Handle", "URL handle"].iter().find_map(|it| header.record.position(it));
+        let handle = handle.filter(|_| !statuses.is_empty())?;
+        let rows = header.rows().filter(|row| has_status(row, statuses));
+        Some(RowSet::new(handle, rows.map(|row| row.cell(handle).to_owned())))
+    }
+
+    /// Finds the variations of unpublished products. `Parent` has an SKU, or `id:` and an id.
+    fn of_woo_variations(header: &SheetHeader<'_>) -> Option<RowSet> {
+        let [parent, published, sku, id] =
+            ["Parent", "Published", "SKU", "ID"].map(|name| header.record.position(name));
+        let status = [(published?, WOO_UNPUBLISHED)];
+        let names = header.rows().filter(|row| has_status(row, &status)).flat_map(|row| {
+            [sku.map(|at| row.cell(at).to_owned()), id.map(|at| format!("id:{}", row.cell(at)))]
+        });
+        Some(RowSet::new(parent?, names.flatten()))
+    }
+
+    /// Finds the variants that have no page of their own, and whose parents all have a status.
+    fn of_magento_variants(
+        header: &SheetHeader<'_>,
+        statuses: &[(usize, &[&str])],
+    ) -> Option<RowSet> {
+        let at = |name| header.record.position(name);
+        let (sku, variations) = (at("sku")?, at("configurable_variations")?);
+        let visibility = at("visibility");
+        let has_page = |cell: &str| !cell.is_empty() && !is_named(cell, "Not Visible Individually");
+        let (mut hidden, mut shown) = (HashSet::new(), HashSet::new());
+        for row in header.rows() {
+            let pairs = row.cell(variations).split(['|', ',']);
+            let skus = pairs.filter_map(|pair| pair.strip_prefix("sku=")).map(str::to_owned);
+            let set = if has_status(&row, statuses) { &mut hidden } else { &mut shown };
+            set.extend(skus);
+            if visibility.is_some_and(|at| has_page(row.cell(at))) {
+                shown.insert(row.cell(sku).to_owned());
+            }
+        }
+        Some(RowSet::new(sku, hidden.difference(&shown).cloned()))
+    }
+
+    fn has(&self, row: &CsvRecord<'_>) -> bool {
+        self.values.contains(row.cell(self.column))
+    }
+}
+
+/// Returns whether one of these columns has one of its values.
+fn has_status(row: &CsvRecord<'_>, statuses: &[(usize, &[&str])]) -> bool {
+    statuses.iter().any(|&(at, values)| {
+        // A spreadsheet may have saved the flag 0 as `0.0`.
+        let cell = row.cell(at);
+        let value = signed(cell).map_or_else(|_| cell.to_lowercase(), |it| it.to_string());
+        values.contains(&value.as_str())
+    })
 }
