@@ -60,7 +60,7 @@ No sale waits for this command. Stop it at any time, or run it twice.")]
         /// The free units that a region does not give away until its sale is over.
         #[arg(long, default_value_t = 10, value_name = "UNITS", value_parser = total_units)]
         keep: u64,
-        /// Run one round and show the result. Exits as `link status` does.
+        /// Run one round and show the result. Exits 4 for a debt, or for units in a closed item.
         #[arg(long)]
         once: bool,
     },
@@ -112,7 +112,9 @@ impl LinkVerb {
                 let (regions, items) = target.open(&global)?;
                 let surveys = stream::iter(&items).map(|item| LinkSurvey::read(&regions, item));
                 let surveys: Vec<_> = surveys.buffered(CONCURRENCY).collect().await;
-                survey::report(console, &surveys, Vec::new())
+                // `run --once` leaves these out: it must pass before a restored item is resumed.
+                let stranded = surveys.iter().flat_map(|survey| survey.leftovers(true));
+                survey::report(console, &surveys, stranded.map(CliError::Attention).collect())
             }
             LinkVerb::Run { target, low, keep, once: true } => {
                 let (regions, items) = target.open(&global)?;

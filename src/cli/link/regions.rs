@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::survey::failure_in;
+use crate::api::Timestamp;
 use crate::cli::credentials::CredentialArgs;
 use crate::cli::json::read_input;
 use crate::cli::output::format::listed;
@@ -18,6 +19,7 @@ use crate::cli::output::{Console, escape_controls};
 use crate::cli::request::item_path;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{CallError, Client};
+use crate::server::clock::WallClock;
 use crate::server::ledger::link::round::{LinkCall, LinkPurpose};
 use crate::server::ledger::link::{ItemLinks, LINKS_MAX, LinkCounter};
 
@@ -195,6 +197,13 @@ impl LinkedRegions {
             Ok(_) | Err(_) => *contact.borrow_mut() = RegionContact::Answered,
         }
         parse(answer?.body)
+    }
+
+    /// Returns whether an item's sale window has ended in one region, by this machine's clock.
+    pub(super) async fn has_window_ended(&self, at: usize, item: &str) -> Result<bool, CallError> {
+        let item = self.client(at).get(&item_path(item, "")).await?.body;
+        let end = item["sale"]["closes_at"].as_str().and_then(|end| Timestamp::read(end).ok());
+        Ok(end.is_some_and(|end| end.0 <= WallClock::system().now().0))
     }
 
     /// Turns the answers of two regions with the same item into failures.

@@ -54,8 +54,8 @@ impl RetireArgs {
         let (surveys, findings): (Vec<_>, Vec<_>) =
             repeatable(results.buffered(CONCURRENCY).unzip()).await?;
         regions.advise_backups(console);
-        let retired = surveys.iter().filter_map(|survey| survey.links_in(from));
-        let sold = retired.filter(|own| own.state == LinkState::Over).map(|own| own.sold);
+        let retired = surveys.iter().filter(|survey| survey.is_over_in(from));
+        let sold = retired.filter_map(|survey| survey.links_in(from)).map(|own| own.sold);
         if let sold @ 1.. = sold.fold(0, u64::saturating_add) {
             console.message(&escape_controls(&format!(
                 "note: buyers can still return {} to {}. Keep that region in the file and do not \
@@ -96,7 +96,7 @@ impl<'a> RegionRetirement<'a> {
         let Some((own, receiver)) = pair.filter(|_| before.has_every_peer()) else {
             return Err(CliError::Attention(unchanged("every region of its links must answer")));
         };
-        if matches!(receiver.state, LinkState::Over | LinkState::Closed) {
+        if receiver.state == LinkState::Closed || before.is_over_in(self.to) {
             let why = format!("its sale has ended in {to} too, so name another region with --to");
             return Err(CliError::Broken(unchanged(&why)));
         }

@@ -21,6 +21,8 @@ pub(in crate::cli) struct LinkSurvey<'a> {
     answers: Vec<Result<ItemLinks, CallError>>,
     /// An earlier read. A peer's `accepted` proves a debt only if it was read before the donor.
     earlier: Vec<ItemLinks>,
+    /// The regions in which the state `paused` hides that the sale is over.
+    paused_and_over: Vec<usize>,
 }
 
 impl<'a> LinkSurvey<'a> {
@@ -30,7 +32,16 @@ impl<'a> LinkSurvey<'a> {
         if earlier.iter().any(|own| earlier.iter().any(|peer| own.owed_to(peer) > 0)) {
             answers = regions.read(item).await;
         }
-        LinkSurvey { regions, item, answers, earlier }
+        let mut paused_and_over = Vec::new();
+        for (at, answer) in answers.iter_mut().enumerate() {
+            if answer.as_ref().is_ok_and(|own| own.state == LinkState::Paused) {
+                match regions.has_window_ended(at, item).await {
+                    Ok(has_ended) => paused_and_over.extend(has_ended.then_some(at)),
+                    Err(failure) => *answer = Err(failure),
+                }
+            }
+        }
+        LinkSurvey { regions, item, answers, earlier, paused_and_over }
     }
 
     /// Describes the regions as a round last saw them. That proves no debt.
@@ -42,7 +53,13 @@ impl<'a> LinkSurvey<'a> {
         let changed = || CallError::Unavailable("its stock kept changing".to_owned());
         let answers = report.round.regions().iter().cloned().zip(report.failures.clone());
         let answers = answers.map(|(links, failure)| links.ok_or(failure.unwrap_or_else(changed)));
-        LinkSurvey { regions, item, answers: answers.collect(), earlier: Vec::new() }
+        LinkSurvey {
+            regions,
+            item,
+            answers: answers.collect(),
+            earlier: Vec::new(),
+            paused_and_over: Vec::new(),
+        }
     }
 
     fn known(&self) -> impl Iterator<Item = (&str, &ItemLinks)> {
@@ -53,6 +70,12 @@ impl<'a> LinkSurvey<'a> {
     /// Returns the item of one region, if that region has answered.
     pub(super) fn links_in(&self, region: usize) -> Option<&ItemLinks> {
         self.answers[region].as_ref().ok()
+    }
+
+    /// Returns whether the sale window of an open or paused item has ended in a region.
+    pub(super) fn is_over_in(&self, region: usize) -> bool {
+        self.links_in(region).is_some_and(|own| own.state == LinkState::Over)
+            || self.paused_and_over.contains(&region)
     }
 
     /// Returns whether every region has answered, and no paused item is linked to another.
@@ -97,6 +120,28 @@ impl<'a> LinkSurvey<'a> {
             ))
         };
         self.known().filter(is_stranded).map(describe).collect()
+    }
+
+    /// Describes the free units of each ended sale, while another region could sell them.
+    pub(super) fn leftovers(&self, is_paused: bool) -> Vec<String> {
+        let is_wanted = self.known().any(|(_, it)| it.state == LinkState::Open);
+        let outlook = match is_paused {
+            true => "No link fetches them while the item is paused",
+            false => "A running link fetches them only when another region runs low",
+        };
+        let describe = |at: usize| {
+            let own = self.links_in(at).filter(|own| own.free > 0 && self.debt_of(own) == 0)?;
+            Some(escape_controls(&format!(
+                "{} has {} in {}, where its sale has ended. {outlook}; `holdfast link retire` \
+                 moves them now",
+                self.item,
+                counted(own.free as usize, "free unit"),
+                self.regions.name(at)
+            )))
+        };
+        let over = (0..self.answers.len()).filter(|at| is_wanted && self.is_over_in(*at));
+        let chosen = over.filter(|at| self.paused_and_over.contains(at) == is_paused);
+        chosen.filter_map(describe).collect()
     }
 
     /// Describes the links to items that no region of the file has, if every region has answered.
@@ -177,6 +222,9 @@ pub(super) fn report(
     let text = || items.iter().map(draw).collect::<Vec<_>>().join("\n");
     console.report(&json!({ "items": items }), text);
     surveys.iter().flat_map(|it| it.unknown_peers(false)).for_each(|note| console.message(&note));
+    for note in surveys.iter().flat_map(|it| it.leftovers(false)) {
+        console.message(&format!("note: {note}"));
+    }
     let debts =
         surveys.iter().flat_map(|it| [it.debts(), it.unknown_peers(true), it.stranded()].concat());
     let debts = debts.map(CliError::Attention);

@@ -73,6 +73,13 @@ impl MoveArgs {
         }
         let moved = LinkSurvey::read(pair, item).await;
         self.note_refill(&moved, console);
+        if moved.is_over_in(call.peer) {
+            let to = &self.to;
+            console.message(&format!(
+                "note: the sale of {item:?} has ended in {to:?}, so nobody can buy the units \
+                 there. `holdfast link retire` moves them to a region that sells"
+            ));
+        }
         let moved = moved.to_json();
         console.report(&moved, || survey::draw(&moved));
         Ok(())
@@ -106,6 +113,15 @@ impl MoveArgs {
             let MoveArgs { item, to, .. } = self;
             return Err(CliError::Broken(format!(
                 "{item:?} is closed in {to:?}: nothing was moved"
+            )));
+        }
+        // A paused receiver may need the units after a restore, even if its sale is over.
+        if (donor.state, receiver.state) == (LinkState::Open, LinkState::Over) && sent > before {
+            let MoveArgs { item, to, .. } = self;
+            return Err(CliError::Broken(format!(
+                "the sale of {item:?} has ended in {to:?}: nothing was moved. To sell there again, \
+                 first set a later end with `holdfast item set --closes-at`. To move the units \
+                 anyway, pause the item there"
             )));
         }
         let (units, free) = (sent.saturating_sub(before), donor.free);

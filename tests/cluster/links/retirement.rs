@@ -80,3 +80,30 @@ async fn moving_and_closing_names_the_stranded_units_and_the_way_to_sell_them() 
     exits(&us, "item adjust ticket --delta 5", 0);
     assert_eq!(each(&eu, "status", 0, "free"), json!([0, 100]));
 }
+
+/// Units went back to a retired region without a word, and a pause hid that its sale was over.
+#[tokio::test]
+async fn units_never_reach_or_stay_in_an_ended_sale_in_silence() {
+    let [eu, us] = pair([11, 0]).await;
+    let back = "link move regions.toml ticket --from us --to eu";
+    let status = "link status regions.toml ticket";
+    sell(&eu, "ticket", json!({"quantity": 1})).await;
+    exits(&eu, RETIRE, 0);
+    is_refused(&eu, &format!("{back} --quantity 3"), 1, &["has ended", "nothing was moved"]);
+    exits(&eu, "item pause ticket", 0);
+    is_refused(&eu, "link retire regions.toml ticket --from us --to eu", 1, &["ended in eu too"]);
+    assert_eq!(each(&eu, "status", 0, "state"), json!(["paused", "open"]));
+    is_refused(&eu, RETIRE, 0, &["can still return 1 sold unit"]);
+
+    is_refused(&eu, &format!("{back} --quantity 3"), 0, &["nobody can buy"]);
+    is_refused(&eu, status, 4, &["3 free units in eu", "paused", "link retire"]);
+    assert_eq!(each(&eu, "run --once", 0, "free"), json!([3, 7]));
+    exits(&eu, "item resume ticket", 0);
+    exits(&eu, &format!("{back} --sent 3"), 0);
+    is_refused(&eu, status, 0, &["3 free units in eu", "runs low"]);
+
+    // After the sale has ended everywhere, one region may collect the rest.
+    exits(&us, "item set ticket --closes-at 2020-01-01T00:00:00Z", 0);
+    is_refused(&eu, &format!("{back} --quantity 7"), 0, &["nobody can buy"]);
+    assert_eq!(exits(&eu, status, 0).stderr, "");
+}
