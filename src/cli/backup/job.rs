@@ -114,7 +114,14 @@ impl BackupRun {
             let cause = match self.store(&mut stream, writer).await {
                 Ok(StreamEnd::Stored(file)) => return self.conclude(writer, &file).await,
                 Ok(StreamEnd::Broken(cause)) => cause,
-                Ok(StreamEnd::ChainLost) => {
+                Err(error) if error.fault == FileFault::Absent && !follows => {
+                    return Err(error.into());
+                }
+                Ok(StreamEnd::ChainLost)
+                | Err(BackupFileError { fault: FileFault::Absent, .. }) => {
+                    drop(stream);
+                    sleep(RETRY_PAUSE).await;
+                    writer.start_over()?;
                     self.note(&format!("{}: {CHAIN_LOST}; making a new base", dir.display()));
                     continue;
                 }
@@ -333,10 +340,19 @@ impl BackupRun {
             return Err(CliError::Usage(format!("{full}: free some space, or pass --keep")));
         };
         let deleted = writer.refresh()?.make_room(since)?;
+        let damaged = writer.refresh()?.damaged_bases();
+        damaged.iter().for_each(|damage| self.note(&damage.to_string()));
+        if deleted == 0 && !damaged.is_empty() {
+            return Err(CliError::Usage(format!(
+                "{full}, and a damaged base cannot replace older files. Move {} away or enlarge \
+                 the disk, and back up again",
+                listed(damaged.iter().map(|damage| damage.path.display()))
+            )));
+        }
         if deleted == 0 {
             return Err(CliError::Usage(format!(
-                "{full}, and a restore within the span of --keep needs them. The last whole base \
-                 always stays, so the disk needs room for two: enlarge it, or shorten --keep"
+                "{full}, and a restore within the span of --keep needs every file. The last whole \
+                 base always stays, so the disk needs room for two: enlarge it, or shorten --keep"
             )));
         }
         self.note("the disk is full; making room and trying again");

@@ -78,3 +78,20 @@ async fn discarded_base_is_no_backup_and_a_public_file_with_a_secret_gets_a_warn
     }
     assert!(has_age(&fleet, 1).await);
 }
+
+/// The job ended, and `status` went on showing a fresh backup that no longer existed.
+#[tokio::test]
+async fn following_job_makes_its_lost_directory_again_and_locks_it() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.put_units("gig", 100).await;
+    sell(&fleet, "gig", json!({"quantity": 1})).await;
+    let (mut job, dir) = (Job::follow(&fleet, "").await, fleet.dir().join("backup"));
+    // The job may add a file during the deletion.
+    let delete = async || fs::remove_dir_all(&dir).map_err(|error| error.to_string());
+    wait_for("the directory is deleted", SOON, delete).await;
+    job.catch_up().await;
+    exits(&fleet, "backup --to backup --follow", 3);
+    job.stop().await;
+    assert_eq!(fs::metadata(&dir).expect("a directory").permissions().mode() & 0o777, 0o700);
+    assert_eq!(verified_sales(&fleet, "backup"), 1);
+}

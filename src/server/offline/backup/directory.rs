@@ -221,9 +221,8 @@ impl BackupDirectory {
     pub fn check(&self, progress: &dyn Fn(u64)) -> Vec<BackupFileError> {
         let mut faults = Vec::new();
         for file in self.files() {
-            let read = || FileReader::open(&file.path)?.0.read_to_end(progress);
-            match file.end.clone().and_then(|_| read()) {
-                Ok(_) | Err(FileFault::Absent) => {}
+            match check_file(file, progress) {
+                Ok(()) | Err(FileFault::Absent) => {}
                 Err(fault) => faults.push(fault.at(&file.path)),
             }
         }
@@ -267,6 +266,12 @@ impl BackupDirectory {
         Ok(0)
     }
 
+    /// Checks every byte of every base, and returns the damage.
+    pub fn damaged_bases(&self) -> Vec<BackupFileError> {
+        let fault = |base: &FileSummary| Some(check_file(base, &|_| ()).err()?.at(&base.path));
+        self.bases.iter().filter_map(fault).filter(|error| error.fault.is_damage()).collect()
+    }
+
     /// Returns the bases that end by `time` and had every leader, the newest first.
     fn bases_until(&self, time: UnixMs) -> impl Iterator<Item = (&FileSummary, &BackupMark)> {
         let ends = self.bases.iter().rev().filter_map(|base| Some((base, base.end.as_ref().ok()?)));
@@ -292,9 +297,7 @@ impl BackupDirectory {
             return Ok(0);
         }
         // The older files are the only way around damage inside that base.
-        FileReader::open(&base.path)
-            .and_then(|(mut reader, _)| reader.read_to_end(&|_| ()))
-            .map_err(|fault| fault.at(&base.path))?;
+        check_file(base, &|_| ()).map_err(|fault| fault.at(&base.path))?;
         for file in &old {
             match std::fs::remove_file(&file.path).map_err(FileFault::from) {
                 Ok(()) | Err(FileFault::Absent) => {}
@@ -303,6 +306,11 @@ impl BackupDirectory {
         }
         Ok(old.len())
     }
+}
+
+fn check_file(file: &FileSummary, progress: &dyn Fn(u64)) -> Result<(), FileFault> {
+    file.end.as_ref().map_err(FileFault::clone)?;
+    FileReader::open(&file.path)?.0.read_to_end(progress).map(drop)
 }
 
 /// Returns whether `reached` includes every index of `after`.

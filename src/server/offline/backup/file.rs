@@ -31,7 +31,7 @@ pub enum FileFault {
     #[error("{0}")]
     Io(String),
     /// The disk has no room for the file.
-    #[error("the disk is full. The earlier files are whole")]
+    #[error("the disk is full")]
     Full,
     /// The file was deleted after it was listed.
     #[error("there is no such file or directory")]

@@ -5,7 +5,7 @@
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,6 +27,13 @@ pub enum BackupJob {
     Base,
     /// Writes a log file after each such time, and a base when the log does not continue.
     Follow(Duration),
+}
+
+impl BackupJob {
+    fn hidden_file(self, dir: &Path, extension: &str) -> PathBuf {
+        let kind = if self == BackupJob::Base { "base" } else { "follow" };
+        dir.join(format!(".{kind}.{extension}"))
+    }
 }
 
 /// A finished file.
@@ -69,7 +76,9 @@ pub struct BackupWriter {
     partial: Option<PartialFile>,
     /// The time in the newest log's name. Names keep their order if a clock goes back.
     last_named: Option<UnixMs>,
-    _lock: JobLock,
+    /// The file system that had the directory at the start.
+    device: u64,
+    lock: Option<JobLock>,
 }
 
 impl BackupWriter {
@@ -87,16 +96,11 @@ impl BackupWriter {
             let cause = "this is a node's data directory: keep backups on another disk";
             return Err(FileFault::Io(cause.to_owned()).at(dir));
         }
-        DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
-        create_dir_durably(&RealDisk, &std::path::absolute(dir).map_err(failed)?)
-            .map_err(failed)?;
-        let kind = if job == BackupJob::Base { "base" } else { "follow" };
-        let lock = JobLock::take(&dir.join(format!(".{kind}.lock")), 0o600).map_err(failed)?;
-        let lock = lock.ok_or_else(|| FileFault::Locked.at(dir))?;
+        let lock = create_and_lock(dir, job)?;
         let directory = BackupDirectory::read(dir)?;
         Ok(BackupWriter {
             job,
-            partial_path: dir.join(format!(".{kind}.partial")),
+            partial_path: job.hidden_file(dir, "partial"),
             next: None,
             cluster_id: directory.cluster().map(|(id, _)| id),
             resume: directory.resume_point(),
@@ -104,7 +108,8 @@ impl BackupWriter {
             partial: None,
             last_named: directory.logs.last().and_then(|log| log.named_at),
             directory,
-            _lock: lock,
+            device: device_of(dir).map_err(failed)?,
+            lock: Some(lock),
         })
     }
 
@@ -147,6 +152,30 @@ impl BackupWriter {
             self.resume.take_if(|own| end.is_none_or(|end| !covers(&end, own)));
         }
         Ok(self.resume.is_some())
+    }
+
+    /// Prepares for a new base after files were lost, perhaps with the lock and the directory.
+    ///
+    /// # Errors
+    ///
+    /// The directory's volume is gone, it cannot be written, or another job has locked it.
+    pub fn start_over(&mut self) -> Result<(), BackupFileError> {
+        let dir = self.directory.path.clone();
+        self.require_volume().map_err(|error| write_fault(error).at(&dir))?;
+        (self.partial, self.next, self.resume, self.lock) = (None, None, None, None);
+        self.lock = Some(create_and_lock(&dir, self.job)?);
+        Ok(())
+    }
+
+    /// Refuses to write below the mount point of a volume that was unmounted.
+    fn require_volume(&self) -> io::Result<()> {
+        if device_of(&self.directory.path)? == self.device {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "the directory is no longer on its volume, although `holdfast status` still counts its \
+             last file. Mount the volume, and start the job again",
+        ))
     }
 
     /// Takes the next frame of a stream. Returns the file that it completes, if any.
@@ -202,6 +231,7 @@ impl BackupWriter {
         let partial = match (self.partial.take(), &self.next) {
             (Some(partial), _) => partial,
             (None, Some((head, began))) => {
+                self.require_volume()?;
                 let (file, is_base) = (private_file(&self.partial_path)?, head.after.is_none());
                 let mut partial =
                     PartialFile { file, is_base, bytes: 0, began: *began, mark: None };
@@ -248,7 +278,9 @@ impl BackupWriter {
     fn discard(&mut self) {
         (self.partial, self.next) = (None, None);
         // There may be none, and the next job overwrites one that remains.
-        let _ = std::fs::remove_file(&self.partial_path);
+        if self.lock.is_some() {
+            let _ = std::fs::remove_file(&self.partial_path);
+        }
     }
 }
 
@@ -259,6 +291,25 @@ impl PartialFile {
         self.bytes += bytes.len() as u64;
         Ok(())
     }
+}
+
+fn create_and_lock(dir: &Path, job: BackupJob) -> Result<JobLock, BackupFileError> {
+    let failed = |error| write_fault(error).at(dir);
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
+    create_dir_durably(&RealDisk, &std::path::absolute(dir).map_err(failed)?).map_err(failed)?;
+    let lock = JobLock::take(&job.hidden_file(dir, "lock"), 0o600).map_err(failed)?;
+    lock.ok_or_else(|| FileFault::Locked.at(dir))
+}
+
+/// Returns the file system that has a directory, or on which it would be created.
+fn device_of(dir: &Path) -> io::Result<u64> {
+    for path in std::path::absolute(dir)?.ancestors() {
+        match path.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            found => return Ok(found?.dev()),
+        }
+    }
+    Err(io::ErrorKind::NotFound.into())
 }
 
 /// Creates or empties a file that only its owner can read: a backup has the cluster's key.

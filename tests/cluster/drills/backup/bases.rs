@@ -166,15 +166,35 @@ async fn keep_makes_room_on_a_full_disk_and_never_deletes_the_last_whole_base() 
     drop(job);
     assert_eq!(bases(), old[2..]);
 
-    fs::remove_file(path(&old[3])).expect("deleted");
     for log in names_in(&fleet, "small/backup", ".log") {
         fs::remove_file(path(&log)).expect("deleted");
     }
     disk.free();
     disk.fill(0);
+    let said = exits(&fleet, "backup --to small/backup --keep 1ms", 2).stderr;
+    assert!(said.contains(&format!("{} away", old[3])) && !said.contains("shorten"), "{said}");
+    fs::remove_file(path(&old[3])).expect("deleted");
+    disk.free();
+    disk.fill(0);
     is_refused(&fleet, "backup --to small/backup --keep 1ms", 2, &["last whole base"]);
     assert_eq!(bases(), old[2..3]);
     exits(&fleet, "backup verify small/backup", 0);
+}
+
+#[tokio::test]
+async fn following_job_never_replaces_an_unmounted_volume_by_a_local_folder() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    for dir in ["small", "small/backup"] {
+        let Some(disk) = SmallDisk::mount(&fleet.dir().join("small"), 4) else {
+            skip("the right to mount a tmpfs");
+            return;
+        };
+        let mut job = Job::start(&fleet, &format!("backup --to {dir} --follow --every 1s --json"));
+        job.catch_up().await;
+        drop(disk);
+        assert!(job.exits(2).await.contains("Mount the volume"));
+        assert!(names_in(&fleet, "small", "").is_empty(), "{dir}");
+    }
 }
 
 #[tokio::test]
