@@ -240,7 +240,7 @@ async fn concurrency(client: &Client) -> usize {
 }
 
 /// As [`concurrency`], from the response to `GET /v1/self`.
-fn concurrency_of(caller: Option<Answered>) -> usize {
+pub(super) fn concurrency_of(caller: Option<Answered>) -> usize {
     let rate = caller.and_then(|caller| caller.body["limits"]["calls_per_second"].as_u64());
     rate.map_or(CALLS_AT_ONCE, |rate| (rate / 4).clamp(1, CALLS_AT_ONCE)) as usize
 }

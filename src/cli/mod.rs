@@ -191,7 +191,7 @@ enum CliVerb {
     Hold(hold::HoldVerb),
     /// Print the changes of holds, stock and items, in order.
     Events(events::EventsArgs),
-    /// Export sales and returns for the accounts.
+    /// Export sales and returns for the accounts, or record lost sales.
     #[command(subcommand)]
     Sales(sales::SalesVerb),
     /// List, block and unblock seats and other named units.

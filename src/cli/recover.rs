@@ -1,7 +1,7 @@
 //! `holdfast recover`: builds a new cluster offline after the loss of a quorum.
 
 pub(super) mod outcome;
-mod sales;
+pub(super) mod sales;
 pub(super) mod survey;
 
 use std::collections::BTreeSet;
@@ -28,8 +28,9 @@ use crate::server::offline::recover::{
 Use this only if a majority of the nodes is lost permanently: a minority may lack acknowledged
 writes. Stop all surviving nodes first, and never start a node of the old cluster again.
 Without --to, the command only reports the surviving data. With --to, it writes a new one-node
-cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume --from`. On a mount
-point, or if the parent is not writable, that file is NEW_DIR/resume.csv.
+cluster with every item paused, NEW_DIR.resume.csv for `holdfast item resume --from`, and the
+opening balance NEW_DIR.books.csv. On a mount point, or if the parent is not writable, both files
+are inside the directory, as in NEW_DIR/resume.csv.
 Both forms list the items that need a decision first, such as those of a cart that lost a line.
 All tokens are suspended: use the new node's operator token for `holdfast token resume`.
 

@@ -27,8 +27,9 @@ use crate::server::offline::recover::{
   holdfast restore /backup --to /tmp/copy --closed --until 2026-12-23T09:59:00+01:00
 
 Without --to, the command only reports what the backup has. With --to, it writes one node of a new
-cluster with every item paused, and NEW_DIR.resume.csv for `holdfast item resume --from`. On a mount
-point, or if the parent is not writable, that file is NEW_DIR/resume.csv.
+cluster with every item paused, NEW_DIR.resume.csv for `holdfast item resume --from`, and the
+opening balance NEW_DIR.books.csv. On a mount point, or if the parent is not writable, both files
+are inside the directory, as in NEW_DIR/resume.csv.
 If a data directory survives, even a learner's, `holdfast recover` loses less.
 
 The command asks --url and the addresses in the backup. It refuses while the old cluster sells, or

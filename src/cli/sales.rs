@@ -6,6 +6,8 @@
 
 mod directory;
 mod feed;
+pub(super) mod opening;
+mod record;
 mod row;
 mod state;
 mod text;
@@ -33,6 +35,8 @@ const ROWS_MAX: u64 = 1_048_575;
 pub(super) enum SalesVerb {
     /// Write the sales and returns since the last run to a numbered CSV file.
     Export(SalesExportArgs),
+    /// Record paid sales that a restore has lost, so that their units do not sell again.
+    Record(record::RecordArgs),
 }
 
 #[derive(Debug, Args)]
@@ -75,7 +79,10 @@ struct SalesExport {
 
 impl SalesVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let SalesVerb::Export(args) = self;
+        let args = match self {
+            SalesVerb::Export(args) => args,
+            SalesVerb::Record(args) => return Box::pin(args.run(&global)).await,
+        };
         let (client, console) = (global.client()?, global.console());
         let (directory, state) = SalesDirectory::open(&args.to)?;
         let started_at = Timestamp(WallClock::system().now().0);

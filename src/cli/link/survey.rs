@@ -87,7 +87,7 @@ impl<'a> LinkSurvey<'a> {
         self.earlier.iter().map(|peer| own.owed_to(peer)).sum()
     }
 
-    /// Describes each region's debt, and how to pay it.
+    /// Describes each region's debt and deficit, and how to pay them.
     pub(super) fn debts(&self) -> Vec<String> {
         let describe = |(region, own): (&str, &ItemLinks)| {
             let units = Some(self.debt_of(own)).filter(|units| *units > 0)?;
@@ -99,7 +99,16 @@ impl<'a> LinkSurvey<'a> {
                 counted(units as usize, "unit")
             )))
         };
-        self.known().filter_map(describe).collect()
+        let short = self.known().filter(|(_, own)| own.short() > 0).map(|(region, own)| {
+            escape_controls(&format!(
+                "{} in {region} has promised {} more than it has. `holdfast link run --once` \
+                 fetches free units of other regions. If none has any, release unpaid holds or \
+                 repeat a lost delivery",
+                self.item,
+                counted(own.short() as usize, "unit")
+            ))
+        });
+        self.known().filter_map(describe).chain(short).collect()
     }
 
     /// Describes the free units of each closed item, while another region could sell them.
@@ -177,6 +186,7 @@ impl<'a> LinkSurvey<'a> {
                     let sent = self.known().map(|(_, peer)| own.in_transit_to(peer));
                     row["in_transit"] = sent.sum::<u64>().into();
                     row["debt"] = self.debt_of(own).into();
+                    row["short"] = own.short().into();
                     row
                 }
                 Err(failure) => {
@@ -190,7 +200,7 @@ impl<'a> LinkSurvey<'a> {
         };
         let regions: Vec<_> = self.answers.iter().enumerate().map(region).collect();
         let mut all = json!({"item": self.item, "regions": regions});
-        for figure in FIGURES {
+        for figure in FIGURES.into_iter().chain(["short"]) {
             all[figure] = regions.iter().map(|row| row.count(figure)).sum::<u64>().into();
         }
         all

@@ -1,6 +1,7 @@
 //! The output that `recover` and `restore` share: findings, the resume file and the next steps.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -12,13 +13,14 @@ use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::{counted, listed};
 use crate::cli::output::{escape_controls, progress};
+use crate::cli::sales::opening;
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
-use crate::server::ledger::ItemName;
+use crate::server::ledger::{ItemName, Ledger};
 use crate::server::offline::recover::{
-    ClusterRecovery, ItemWarning, RecoverOverrides, RecoveredCluster, RecoveredShard, SalesReport,
-    UnfitSale,
+    BOOKS_FILE, ClusterRecovery, ItemWarning, OperatorFile, RESUME_FILE, RecoverOverrides,
+    RecoveredCluster, RecoveredShard, SalesReport, UnfitSale,
 };
 
 /// The most rows of `--sales` that are printed as text. `--json` has all.
@@ -127,8 +129,8 @@ pub(in crate::cli) fn add_findings(
     }
 }
 
-/// Writes the new directory and its resume file, and prints the next steps. A closed copy has no
-/// resume file.
+/// Writes the new directory, its resume file and its opening balance, and prints the next steps. A
+/// closed copy has neither file.
 pub(in crate::cli) async fn write(
     global: &GlobalArgs,
     report: Value,
@@ -137,12 +139,18 @@ pub(in crate::cli) async fn write(
     is_closed: bool,
 ) -> Result<(), CliError> {
     let resumable = (!is_closed).then(|| recovery.resumable());
-    let (text, wall) = (resumable.as_deref().map(resume_text), WallClock::system());
+    let (text, wall) = (resume_text(resumable.as_deref().unwrap_or_default()), WallClock::system());
+    let resume = |_: &[Ledger], out: &mut dyn Write| out.write_all(text.as_bytes());
+    let files = [
+        OperatorFile { name: RESUME_FILE, write: &resume },
+        OperatorFile { name: BOOKS_FILE, write: &opening::write },
+    ];
+    let files = if is_closed { &[] } else { &files[..] };
     let spinner = progress::spinner("writing the new directory");
-    let (made, file) = Box::pin(recovery.write_with(to, &wall, overrides, text.as_deref())).await?;
+    let (made, paths) = Box::pin(recovery.write_with(to, &wall, overrides, files)).await?;
     drop(spinner);
     access_notes(&made.dir).iter().for_each(|note| global.console().message(note));
-    print_made(global, report, &made, file, resumable.as_deref());
+    print_made(global, report, &made, &paths, resumable.as_deref());
     Ok(())
 }
 
@@ -169,10 +177,11 @@ fn print_made(
     global: &GlobalArgs,
     mut report: Value,
     made: &RecoveredCluster,
-    file: Option<PathBuf>,
+    paths: &[PathBuf],
     resumable: Option<&[ItemName]>,
 ) {
-    let file = file.map(|file| file.display().to_string());
+    let [file, books] = [0, 1].map(|at| paths.get(at).map(|path| path.display().to_string()));
+    report["books_file"] = json!(books);
     (report["made"], report["resume_file"]) = (json!(made), json!(file));
     let RecoveredCluster { cluster_id, node, dir } = made;
     let start = format!(
@@ -200,9 +209,11 @@ fn print_made(
             "  3. holdfast item resume --from {} when the figures are right\n  \
              4. add nodes: holdfast serve --join URL --token T on each\n  \
              5. back up into a new directory: holdfast backup --to DIR\n\
+             The opening balance for the books is in {}.\n\
              {tokens}\n\
              Never start a node of the old cluster {} again.",
             shell_quote(file),
+            books.unwrap_or_default(),
             report["left"].text("cluster_id")
         ),
     };

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
@@ -10,6 +10,7 @@ use crate::api::UNITS_MAX;
 use crate::cli::item::sheet::SheetError;
 use crate::cli::item::sheet::cells;
 use crate::cli::item::sheet::table::{TableFormat, TableRow, read_table};
+use crate::cli::output::Console;
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::clock::WallClock;
 use crate::server::http::NameRule;
@@ -43,19 +44,30 @@ impl SalesArg {
         global: &GlobalArgs,
     ) -> Result<Option<(Vec<PaidSale>, WallClock)>, CliError> {
         let Some(file) = &self.sales else { return Ok(None) };
-        let (mut sales, mut positions) = (Vec::<PaidSale>::new(), HashMap::new());
-        read_table(file, &FORMAT, global.console(), |row| {
-            let sale = sale_of(row, global.tenant.as_deref().unwrap_or("default"))?;
-            let KeyScope { name, region, buyer, key } = sale.scope.clone();
-            match positions.entry((name.tenant, name.item, region, buyer, key)) {
-                Entry::Occupied(at) => return merge(&mut sales[*at.get()], sale, row),
-                Entry::Vacant(free) => drop(free.insert(sales.len())),
-            }
-            sales.push(sale);
-            Ok(())
-        })?;
+        let sales =
+            read_sales(file, global.tenant.as_deref().unwrap_or("default"), global.console())?;
         Ok(Some((sales, WallClock::system())))
     }
+}
+
+/// Reads a file of paid sales. `tenant` is that of the rows which name none.
+pub(in crate::cli) fn read_sales(
+    file: &Path,
+    tenant: &str,
+    console: Console,
+) -> Result<Vec<PaidSale>, CliError> {
+    let (mut sales, mut positions) = (Vec::<PaidSale>::new(), HashMap::new());
+    read_table(file, &FORMAT, console, |row| {
+        let sale = sale_of(row, tenant)?;
+        let KeyScope { name, region, buyer, key } = sale.scope.clone();
+        match positions.entry((name.tenant, name.item, region, buyer, key)) {
+            Entry::Occupied(at) => return merge(&mut sales[*at.get()], sale, row),
+            Entry::Vacant(free) => drop(free.insert(sales.len())),
+        }
+        sales.push(sale);
+        Ok(())
+    })?;
+    Ok(sales)
 }
 
 fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetError> {

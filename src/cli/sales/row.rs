@@ -7,7 +7,7 @@ use crate::cli::item::sheet::cells::{Delimiter, quoted};
 use crate::server::ledger::events::EventPosition;
 
 /// New columns go last, because spreadsheets refer to columns by position.
-const COLUMNS: [&str; 16] = [
+pub(super) const COLUMNS: [&str; 16] = [
     "time",
     "event",
     "type",

@@ -169,6 +169,7 @@ routes! {
     ReadSalesHistory GET "/v1/sales-history" read_sales_history => catalog::history::read;
     ListClusterViews GET "/admin/v1/cluster/views" list_cluster_views => admin::views;
     BatchAdjustments POST "/v1/adjustments:batch" batch_adjustments => items::adjustment_batch::run;
+    RecordSale POST "/v1/items/{item}/sales" record_sale => holds::sales::record;
 }
 
 impl Route {

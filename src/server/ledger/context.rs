@@ -60,8 +60,6 @@ pub(super) struct LedgerContext {
     pub(super) placed_in_runs: u64,
     /// Whether the answers of the current entry are discarded.
     pub(super) unanswered: bool,
-    /// Set only offline, by [`super::Ledger::waive_sale_rules`]. Never stored.
-    pub(super) waives_sale_rules: bool,
     /// A reusable buffer with one element per command.
     pub(super) prefetched: Vec<Prefetched>,
     /// A reusable buffer for batch placement.
@@ -101,7 +99,6 @@ impl LedgerContext {
             expired: 0,
             placed_in_runs: 0,
             unanswered: false,
-            waives_sale_rules: false,
             prefetched: Vec::new(),
             slot_order: SlotOrder::default(),
             events: None,

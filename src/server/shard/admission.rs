@@ -63,7 +63,9 @@ impl DrawAdmission {
             return None;
         }
         if let Some(place) = command.placing() {
-            if planted(Fault::WaitSkipsDraw) && place.options.wait_ms.is_some() {
+            if place.options.paid
+                || (planted(Fault::WaitSkipsDraw) && place.options.wait_ms.is_some())
+            {
                 return None;
             }
             return self.exclude_buyer(place.name, place.buyer, precheck, state);

@@ -51,7 +51,7 @@ impl Quotas {
         counts: impl FnOnce() -> bool,
     ) -> Option<Reply> {
         let (access, place) = (self.active()?, command.placing()?);
-        let buyer = place.buyer?;
+        let buyer = place.buyer.filter(|_| !place.options.paid)?;
         let quota = access.limits_of(place.name.tenant).buyer_attempts_per_minute?;
         let attempt = attempt_of(place).filter(|it| *it == AttemptKind::Probe || counts())?;
         let leadership = fence.leadership().map(|leadership| leadership.id);

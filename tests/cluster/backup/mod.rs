@@ -6,6 +6,7 @@ mod freshness;
 mod living;
 mod members;
 mod paid;
+mod recorded;
 mod status;
 
 use std::fs::{self, File};

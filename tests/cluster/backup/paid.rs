@@ -14,6 +14,7 @@ async fn listed_row_keeps_all_its_items_out_of_the_resume_file() {
         fleet.put_units(item, 5).await;
     }
     fleet.put_item("set", &json!({"total": 1, "includes": [{"item": "mug"}]})).await;
+    exits(&fleet, "item close set", 0);
     exits(&fleet, "backup --to backup", 0);
     fleet.kill(1);
     let rows = "item,buyer,key,quantity\nset,ann,k,2\n7,bob,k,1\nposter,cy,k,1\n";

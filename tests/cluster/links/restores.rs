@@ -162,13 +162,6 @@ impl LinkCase {
     }
 }
 
-/// A paid sale that a restore has reported and not recorded.
-struct UnrecordedSale {
-    region: usize,
-    item: String,
-    units: u64,
-}
-
 async fn preserve(fleet: &mut Fleet, fate: RegionFate) {
     match fate {
         RegionFate::Survives => {}
@@ -185,16 +178,11 @@ async fn preserve(fleet: &mut Fleet, fate: RegionFate) {
 }
 
 /// Loses a region, and brings it back with its paid sales. Checks which items may be resumed.
-async fn lose(
-    fleet: &mut Fleet,
-    region: usize,
-    fate: RegionFate,
-    cases: &[LinkCase],
-) -> Vec<UnrecordedSale> {
-    let verb = match fate {
-        RegionFate::Survives => return Vec::new(),
-        RegionFate::Restored => "restore",
-        RegionFate::Recovered => "recover --despite-majority",
+async fn lose(fleet: &mut Fleet, region: usize, fate: RegionFate, cases: &[LinkCase]) {
+    let (verb, code) = match fate {
+        RegionFate::Survives => return,
+        RegionFate::Restored => ("restore", 4),
+        RegionFate::Recovered => ("recover --despite-majority", 0),
     };
     fleet.kill(1);
     let paid = cases.iter().flat_map(|case| case.sales(region).map(move |sale| (&case.item, sale)));
@@ -203,31 +191,26 @@ async fn lose(
     let file = format!("item,buyer,key,quantity\n{}", rows.collect::<String>());
     std::fs::write(fleet.dir().join("paid.csv"), file).expect("written");
     let report =
-        report_of(fleet, &format!("{verb} old --to new --accept-loss --sales paid.csv"), 4);
+        report_of(fleet, &format!("{verb} old --to new --accept-loss --sales paid.csv"), code);
     serve(fleet, 1, "new").await;
 
-    let unfit = report["sales"]["unfit"].as_array().expect("a list");
-    let is_unfit =
-        |item: &str, key: &str| unfit.iter().any(|it| it["item"] == item && it["key"] == key);
-    let unrecorded = paid.into_iter().filter(|(item, (key, _))| is_unfit(item, key));
-    let unrecorded =
-        unrecorded.map(|(item, (_, units))| UnrecordedSale { region, item: item.clone(), units });
-    let unrecorded: Vec<_> = unrecorded.collect();
+    assert_eq!(report["sales"]["unfit"], json!([]));
     let resume_file = std::fs::read_to_string(fleet.dir().join("new.resume.csv")).expect("a file");
     let resumable: BTreeSet<_> = resume_file
         .lines()
         .filter_map(|it| it.strip_prefix("\"default\",\"")?.strip_suffix('"'))
         .collect();
     let doubts = report["left"]["doubts"].as_array().expect("a list");
+    let short: Vec<_> = doubts.iter().filter(|it| it["units_over"] != 0).collect();
+    assert!(!short.is_empty(), "the history is too easy");
     for case @ LinkCase { item, .. } in cases {
         let is_linked = case.counters(region).is_some();
-        let is_sure = !is_linked && unrecorded.iter().all(|sale| sale.item != *item);
+        let is_sure = !is_linked && short.iter().all(|it| it["item"] != **item);
         assert_eq!(resumable.contains(&**item), is_sure, "{item} in the resume file");
         let is_advised =
             |it: &Value| it["item"] == **item && it["why"].to_string().contains("link run");
         assert_eq!(doubts.iter().any(is_advised), is_linked, "{item} among the doubts");
     }
-    unrecorded
 }
 
 /// Runs a verb of `link` for some cases, and returns the figures of each.
@@ -249,12 +232,15 @@ fn count(figures: &Value, name: &str) -> u64 {
     figures[name].as_u64().expect("a number")
 }
 
-/// Checks that `link run --once` passes, and that only the reported sales are on offer again.
-fn passes_with_exact_stock(eu: &Fleet, cases: &[&LinkCase], unrecorded: &[UnrecordedSale]) {
+fn lacks_units(figures: &Value) -> bool {
+    count(figures, "debt") + count(figures, "short") > 0
+}
+
+/// Checks that `link run --once` passes, and that no paid unit is on offer again.
+fn passes_with_exact_stock(eu: &Fleet, cases: &[&LinkCase]) {
     for (case, figures) in survey(eu, "run --once", cases, 0) {
         let paid: u64 = case.sales(0).chain(case.sales(1)).map(|(_, units)| units).sum();
-        let reported = unrecorded.iter().filter(|it| it.item == case.item).map(|it| it.units);
-        let stock = QUOTAS.iter().sum::<u64>() + reported.sum::<u64>();
+        let stock: u64 = QUOTAS.iter().sum();
         assert_eq!(count(&figures, "free") + count(&figures, "held") + paid, stock, "{figures}");
     }
 }
@@ -277,7 +263,6 @@ async fn no_unit_is_sold_twice_or_lost(fates: [RegionFate; 2], donors: &[usize])
     let (mut fleets, cases) = (pair([0, 0]).await, LinkCase::all(fates, donors));
     let created = stream::iter(&cases).map(|case| case.create(&fleets));
     let created: Vec<_> = created.buffered(16).collect().await;
-    let mut unrecorded = Vec::new();
     for is_kept in [true, false] {
         let plays =
             cases.iter().zip(&created).map(|(case, made)| case.play(&fleets, made, is_kept));
@@ -285,7 +270,7 @@ async fn no_unit_is_sold_twice_or_lost(fates: [RegionFate; 2], donors: &[usize])
         for (region, (fleet, fate)) in fleets.iter_mut().zip(fates).enumerate() {
             match is_kept {
                 true => preserve(fleet, fate).await,
-                false => unrecorded.extend(lose(fleet, region, fate, &cases).await),
+                false => lose(fleet, region, fate, &cases).await,
             }
         }
     }
@@ -296,9 +281,9 @@ async fn no_unit_is_sold_twice_or_lost(fates: [RegionFate; 2], donors: &[usize])
         assert_eq!(debts, [case.debt(0), case.debt(1)], "{figures}");
     }
     let (debtors, settled): (Vec<_>, Vec<_>) =
-        survey(eu, "run --once", &all, 4).into_iter().partition(|(_, it)| count(it, "debt") > 0);
-    passes_with_exact_stock(eu, &Vec::from_iter(settled.iter().map(|it| it.0)), &unrecorded);
-    assert!(!debtors.is_empty() && !unrecorded.is_empty(), "the history is too easy");
+        survey(eu, "run --once", &all, 4).into_iter().partition(|(_, it)| lacks_units(it));
+    passes_with_exact_stock(eu, &Vec::from_iter(settled.iter().map(|it| it.0)));
+    assert!(!debtors.is_empty(), "the history is too easy");
     for (case, figures) in &debtors {
         survey(eu, "run --once", &[case], 4);
         fetch(eu, figures, case.donor, count(figures, "debt"));
@@ -310,19 +295,7 @@ async fn no_unit_is_sold_twice_or_lost(fates: [RegionFate; 2], donors: &[usize])
         async move { fleet.insist(1, &path, "again", &json!({})).await }
     });
     stream::iter(releases).buffer_unordered(16).count().await;
-    passes_with_exact_stock(eu, &all, &unrecorded);
-
-    for UnrecordedSale { region, item, units } in &unrecorded {
-        let figures = &report_of(eu, &format!("link status regions.toml {item}"), 0)["items"][0];
-        fetch(
-            eu,
-            figures,
-            *region,
-            units.saturating_sub(count(&figures["regions"][*region], "free")),
-        );
-        exits(&fleets[*region], &format!("item adjust {item} --delta -{units}"), 0);
-    }
-    passes_with_exact_stock(eu, &all, &[]);
+    passes_with_exact_stock(eu, &all);
     fleets.iter().for_each(|fleet| drop(exits(fleet, "audit", 0)));
 }
 

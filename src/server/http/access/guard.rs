@@ -43,6 +43,12 @@ impl Clearance {
 }
 
 impl HttpCall {
+    /// Refuses unless the caller's token has a permission.
+    pub(crate) fn require(&self, needs: Permission) -> Result<(), HttpError> {
+        let checked = needs.check(&self.clearance.principal);
+        checked.map_err(|why| HttpError::new(FORBIDDEN, why).with_reason(SCOPE))
+    }
+
     /// Returns whether the response shows log positions.
     pub(crate) fn positions(&self) -> Positions {
         if self.clearance.hides_positions() { Positions::Hidden } else { Positions::Visible }
@@ -68,7 +74,7 @@ impl HttpState {
         } else if let Some(visitor) = Visitor::of(&call.parts) {
             visitor.mark_authenticated();
         }
-        needs.check(principal).map_err(|why| HttpError::new(FORBIDDEN, why).with_reason(SCOPE))?;
+        call.require(needs)?;
         if let Some(own) = principal.tenant()
             && call.named_tenant()?.is_some_and(|named| named != own)
         {

@@ -48,7 +48,9 @@ impl Route {
             | VoidKey | ShipHold => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
             | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
-            | RemoveWebhook | PutLink | BatchAdjustments => Permission::Tenant(Scopes::CONFIGURE),
+            | RemoveWebhook | PutLink | RecordSale | BatchAdjustments => {
+                Permission::Tenant(Scopes::CONFIGURE)
+            }
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
             | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions
             | ReadLimits | ListClusterViews => Permission::Cluster(Scopes::READ),
@@ -72,12 +74,12 @@ impl Route {
         self.is_change() || self == Route::ReadBackup
     }
 
-    /// Returns whether the route belongs in the audit log. The calls of a following backup and of a
-    /// link would displace all other actions.
+    /// Returns whether the route belongs in the audit log. The calls of a following backup, of a
+    /// link and of a file of sales would displace all other actions.
     pub(super) fn is_administrative(self) -> bool {
         self.needs_current_tokens()
             && self.permission() != Permission::Tenant(Scopes::SELL)
-            && !matches!(self, Route::NoteBackup | Route::PutLink)
+            && !matches!(self, Route::NoteBackup | Route::PutLink | Route::RecordSale)
     }
 
     pub(super) fn priority(self) -> Priority {

@@ -1,11 +1,12 @@
 //! The carts of a batch: operations with `lines`, and placements that turn out to be on a bundle.
 //!
-//! They run after the batch's other operations, several at a time.
+//! They and the paid sales run after the batch's other operations, several at a time.
 
 use futures_util::{StreamExt, stream};
 
 use super::PendingResult;
 use crate::server::http::carts;
+use crate::server::http::holds::HoldAction;
 use crate::server::http::problem::HttpError;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::CartOrder;
@@ -36,7 +37,10 @@ pub(super) async fn place_all(
     orders.sort_by_key(|(at, _)| *at);
     let mut work = Vec::with_capacity(orders.len());
     for (at, order) in orders {
-        work.push(async move { (at, Box::pin(carts::conclude(state, order, deadline)).await) });
+        let action = if order.cart.options.paid { HoldAction::Sale } else { HoldAction::Place };
+        work.push(async move {
+            (at, (action, Box::pin(carts::conclude(state, order, deadline)).await))
+        });
     }
     let mut results = stream::iter(work).buffer_unordered(CARTS_AT_ONCE);
     while let Some((at, result)) = results.next().await {

@@ -19,13 +19,15 @@ use super::carts::order;
 use super::holds::shortage;
 use super::holds::transitions::{Conclusion, Subject};
 use super::holds::{
-    HoldAction, HoldResult, PlaceFields, classify, keys, receipts, transition_command, transitions,
+    HoldAction, HoldResult, PlaceFields, classify, keys, receipts, sales, transition_command,
+    transitions,
 };
 use super::problem::{HttpError, Origin, advice, map_answer, not_found};
 use super::request::fields::Fields;
 use super::request::json::Json;
 use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
+use super::route::Route;
 use super::state::HttpState;
 use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind};
 use crate::server::access::{InFlightPermit, Priority};
@@ -102,7 +104,14 @@ fn parse(call: &HttpCall) -> Result<ParsedBatch, HttpError> {
         );
         return Err(HttpError::new(ProblemKind::TooLarge, detail));
     }
-    let (parsed, packer) = read_all(operations, tenant);
+    let (mut parsed, packer) = read_all(operations, tenant);
+    for operation in &mut parsed {
+        if matches!(operation, ParsedOperation::Cart(order) if order.cart.options.paid)
+            && let Err(failure) = call.require(Route::RecordSale.permission())
+        {
+            *operation = ParsedOperation::Invalid(Box::new(failure));
+        }
+    }
     Ok(ParsedBatch { parsed, packer, is_plain: false, deadline })
 }
 
@@ -240,7 +249,7 @@ async fn complete_voids(
 pub(super) enum ParsedOperation {
     /// A placement; its data is in the packer.
     Place,
-    /// A placement with `lines`.
+    /// A placement with `lines`, or a paid sale.
     Cart(Box<CartOrder>),
     Other(HoldAction, Box<Command>, Option<Box<Subject>>),
     Invalid(Box<HttpError>),
@@ -255,7 +264,7 @@ enum PendingResult {
     /// A cart, with its result once it is placed. One on a bundle was first sent without lines.
     Cart {
         was_sent: bool,
-        result: Option<Box<Result<Conclusion, HttpError>>>,
+        result: Option<Box<(HoldAction, Result<Conclusion, HttpError>)>>,
     },
     Invalid(Box<HttpError>),
 }
@@ -319,11 +328,12 @@ async fn results(
                     reply();
                     places.next();
                 }
-                let decided = result.expect("every cart was placed").map(|done| {
+                let (action, result) = *result.expect("every cart was placed");
+                let decided = result.map(|done| {
                     lines = done.lines;
                     (done.answer, done.origin)
                 });
-                result_of(HoldAction::Place, decided)
+                result_of(action, decided)
             }
             PendingResult::Invalid(failure) => Err(*failure),
         };
@@ -350,16 +360,22 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         Some("release") => HoldAction::Release,
         Some("return") => HoldAction::Return,
         Some("ship") => HoldAction::Ship,
+        Some("sale") => HoldAction::Sale,
         Some("void") => HoldAction::Void,
         Some(_) | None => {
-            let rule = "must be place, extend, confirm, release, return, ship or void";
+            let rule = "must be place, extend, confirm, release, return, ship, sale or void";
             return Err(HttpError::invalid("op", rule));
         }
     };
     let has_key = fields.has("key") || !action.has_key();
     let key = fields.id_text("key").unwrap_or_default();
-    if action == HoldAction::Place {
+    if matches!(action, HoldAction::Place | HoldAction::Sale) {
         let item = fields.required().id_text("item").unwrap_or_default();
+        if action == HoldAction::Sale {
+            let order = sales::read(&mut fields, NameRef { tenant, item: &item }, &key)?;
+            let order = order::checked(finish(fields, has_key, order)?)?;
+            return Ok(ParsedOperation::Cart(Box::new(order)));
+        }
         if let Some(lines) = fields.list("lines").filter(|lines| !lines.is_empty()) {
             let order = order::read(&mut fields, lines, NameRef { tenant, item: &item }, &key)?;
             let order = order::checked(finish(fields, has_key, order)?)?;

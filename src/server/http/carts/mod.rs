@@ -4,7 +4,7 @@ pub(super) mod order;
 pub(super) mod refusal;
 
 use super::holds::transitions::Conclusion;
-use super::holds::{HoldAction, respond};
+use super::holds::{HoldAction, respond, sales};
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::HandlerResult;
@@ -20,21 +20,29 @@ pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) 
     respond(call, HoldAction::Place, answer, lines, &origin)
 }
 
-/// Places a cart, for single calls and batches alike.
+/// Places a cart or records a paid sale, for single calls and batches alike.
 pub(super) async fn conclude(
     state: &HttpState,
     mut order: CartOrder,
     deadline: Instant,
 ) -> Result<Conclusion, HttpError> {
-    state.require_schema("a hold with `lines`", SchemaVersion::FIFTH, deadline).await?;
-    let (decision, origin) = match state.gateway.place_cart(&mut order, deadline).await {
+    let decided = if order.cart.options.paid {
+        Box::pin(sales::prepare(state, &mut order, deadline)).await?;
+        Box::pin(state.gateway.record_sale(&mut order, deadline)).await
+    } else {
+        state.require_schema("a hold with `lines`", SchemaVersion::FIFTH, deadline).await?;
+        state.gateway.place_cart(&mut order, deadline).await
+    };
+    let (decision, origin) = match decided {
         Ok(decided) => decided,
         Err(CartError::NotServing) => return Err(state.not_serving()),
         Err(CartError::Failed(reply)) => return Err(reply.into()),
         Err(CartError::Unknown) => return Err(HttpError::unknown()),
     };
     let (hold, lines, replayed) = match decision {
-        CartDecision::Placed { cart, lines } => (cart, Some(lines), false),
+        CartDecision::Placed { cart, lines } => {
+            (cart, Some(lines).filter(|it| !it.is_empty()), false)
+        }
         CartDecision::Replayed { cart, lines } => (cart, lines, true),
         CartDecision::StillSold(hold) => {
             return Err(HttpError::from(Refusal::HoldConfirmed { hold }).with_origin(origin));

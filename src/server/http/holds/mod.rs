@@ -5,6 +5,7 @@ pub(super) mod keys;
 pub(super) mod receipts;
 pub(super) mod replacements;
 pub(super) mod requests;
+pub(super) mod sales;
 mod search;
 pub(super) mod shortage;
 pub(super) mod transitions;
@@ -48,6 +49,8 @@ pub(crate) enum HoldAction {
     Return,
     Ship,
     Void,
+    /// Records a paid sale.
+    Sale,
 }
 
 impl HoldAction {
@@ -111,9 +114,16 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
             return Err(HttpError::unexpected(&hold));
         }
         (HoldAction::Place | HoldAction::Extend | HoldAction::Confirm, _) => require_held(hold)?,
-        (HoldAction::Release | HoldAction::Return | HoldAction::Ship | HoldAction::Void, _) => hold,
+        (
+            HoldAction::Sale
+            | HoldAction::Release
+            | HoldAction::Return
+            | HoldAction::Ship
+            | HoldAction::Void,
+            _,
+        ) => hold,
     };
-    let status = match action == HoldAction::Place {
+    let status = match matches!(action, HoldAction::Place | HoldAction::Sale) {
         // Also for a replay: callers take 200 and 201 to mean that units are set aside.
         true if hold.state == HoldState::Waiting => StatusCode::ACCEPTED,
         true if !replayed => StatusCode::CREATED,
@@ -152,6 +162,7 @@ impl<'a> PlaceFields<'a> {
             replaces: None,
             returns: None,
             bundle: None,
+            paid: false,
             confirm: false,
         };
         replacements::read(fields, &mut options);
@@ -210,8 +221,8 @@ pub(crate) fn transition_command(
         HoldAction::Ship => {
             Command::Ship(Ship { hold, tenant, shipped: fields.integer("shipped", 0, UNITS_MAX) })
         }
-        HoldAction::Place | HoldAction::Void => {
-            unreachable!("place and void are not transitions")
+        HoldAction::Place | HoldAction::Sale | HoldAction::Void => {
+            unreachable!("place, sale and void are not transitions")
         }
     }
 }

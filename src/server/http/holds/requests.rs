@@ -290,4 +290,28 @@ enum OperationRequest {
         /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
         lines: Option<bool>,
     },
+    /// Records a paid sale, with the members of its placement. Needs the scope `configure` too.
+    Sale {
+        key: String,
+        item: String,
+        #[schema(required = false)]
+        quantity: u64,
+        buyer: Option<String>,
+        region: Option<String>,
+        ttl_ms: Option<u64>,
+        reference: Option<String>,
+        #[schema(schema_with = named_units)]
+        units: Option<Vec<String>>,
+        category: Option<String>,
+        section: Option<String>,
+        row: Option<String>,
+        adjacent: Option<bool>,
+        #[schema(value_type = Option<usize>, minimum = 1, maximum = 31_622_400_000_i64)]
+        wait_ms: Option<u64>,
+        replaces: Option<String>,
+        returns: Option<ReturnedRequest>,
+        confirm: Option<bool>,
+        #[schema(max_items = 32)]
+        lines: Option<Vec<LineRequest>>,
+    },
 }

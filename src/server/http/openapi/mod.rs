@@ -12,6 +12,7 @@ mod growth;
 mod parameter;
 pub(super) mod route_doc;
 pub(super) mod routes;
+mod sales;
 mod schemas;
 mod seats;
 mod webhooks;

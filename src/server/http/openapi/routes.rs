@@ -17,6 +17,7 @@ use super::parameter::{
     unicode_name,
 };
 use super::route_doc::RouteDoc;
+pub(crate) use super::sales::*;
 pub(crate) use super::seats::*;
 pub(crate) use super::webhooks::*;
 use crate::api::{self, ProblemKind as K};
@@ -42,7 +43,7 @@ pub(super) const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
 /// The problems of a hold that has ended.
 const ENDED: [K; 3] = [K::HoldConfirmed, K::HoldReleased, K::HoldExpired];
 /// The problems of taking stock, by a placement or by `reacquire`.
-const NO_STOCK: [K; 5] =
+pub(super) const NO_STOCK: [K; 5] =
     [K::SoldOut, K::InsufficientStock, K::BuyerLimit, K::ItemClosed, K::RegionClosed];
 
 pub(crate) fn put_item() -> RouteDoc {

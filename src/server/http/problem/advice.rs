@@ -12,13 +12,14 @@ use crate::server::http::route::Route;
 pub(crate) const REPEAT: &str = "The change was proposed and not answered in time: it may be \
     done. Retry with the same key until it is answered.";
 
-const VERBS: [(Route, HoldAction); 7] = [
+const VERBS: [(Route, HoldAction); 8] = [
     (Route::PlaceHold, HoldAction::Place),
     (Route::ExtendHold, HoldAction::Extend),
     (Route::ConfirmHold, HoldAction::Confirm),
     (Route::ReleaseHold, HoldAction::Release),
     (Route::ReturnHold, HoldAction::Return),
     (Route::ShipHold, HoldAction::Ship),
+    (Route::RecordSale, HoldAction::Sale),
     (Route::VoidKey, HoldAction::Void),
 ];
 
@@ -61,6 +62,11 @@ pub(crate) fn advice(action: HoldAction) -> (&'static str, &'static str) {
             "ship-unanswered",
             "The shipment was not answered in time: it may be recorded. Send the same request \
              until it is answered; a repeat changes nothing.",
+        ),
+        HoldAction::Sale => (
+            "sale-unanswered",
+            "The sale was not answered in time: it may be recorded. Retry with the same key until \
+             it is answered, and keep its items paused until then.",
         ),
         HoldAction::Void => (
             "void-unanswered",

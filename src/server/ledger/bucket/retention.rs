@@ -311,7 +311,11 @@ impl Bucket {
             || self.record(slot, sequence).is_some_and(|record| record.may_have_sold_lines());
         let is_kept_return = status == RecordStatus::Returned
             && (retention.keeps_returns || (retention.keeps_carts && has_sold_lines()));
-        if (status == RecordStatus::Sold || is_kept_return) && !compacted && !retention.retired {
+        let is_substituted = || self.record(slot, sequence).is_some_and(|it| it.names_substitute());
+        if (status == RecordStatus::Sold || is_kept_return || is_substituted())
+            && !compacted
+            && !retention.retired
+        {
             self.compact(slot, sequence, retention.keeps_returns, context);
         } else {
             self.forget(slot, sequence, context);

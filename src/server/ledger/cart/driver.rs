@@ -37,7 +37,8 @@ impl Place {
     fn hash(&self, seed: u64) -> u64 {
         let line = (&self.name.item, &self.region, self.quantity, &self.reference);
         let mut bytes = value::to_bytes(&line).unwrap_or_default();
-        PlaceOptions { bundle: None, ..self.options.clone() }.write_identity(&mut bytes);
+        PlaceOptions { bundle: None, paid: false, ..self.options.clone() }
+            .write_identity(&mut bytes);
         xxh3_64_with_seed(&bytes, seed)
     }
 }

@@ -29,7 +29,7 @@ impl Place {
             buyer: self.buyer.clone(),
             key: self.key.clone(),
             quantity: self.quantity.saturating_mul(part.quantity),
-            options: PlaceOptions { bundle, ..PlaceOptions::default() },
+            options: PlaceOptions { bundle, paid: self.options.paid, ..PlaceOptions::default() },
             ..Place::default()
         }
     }

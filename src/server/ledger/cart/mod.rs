@@ -31,7 +31,7 @@ pub(crate) use self::driver::{
 };
 pub(crate) use self::index::RecordAddress;
 pub(crate) use self::lost_returns::{LostReturn, reconcile_returns};
-pub(crate) use self::recovery::reconcile_carts;
+pub(crate) use self::recovery::{RECOVERY_NOTE, reconcile_carts};
 #[cfg(test)]
 pub(crate) use self::returns::LineReceipt;
 pub(crate) use self::returns::{OwedReturns, ReturnDebt, ReturnDelivery, ReturnTotals};

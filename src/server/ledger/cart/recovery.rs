@@ -14,7 +14,7 @@ use crate::server::ledger::{
 use crate::server::planted::{Fault, planted};
 
 /// The key and the note of the operations that a recovery performs.
-const RECOVERY: &str = "holdfast recover";
+pub(crate) const RECOVERY_NOTE: &str = "holdfast recover";
 
 /// Ends every cart whose lines are no longer all held, and every line whose cart is lost or ended.
 /// `ledgers` are all shards, in order. Returns the carts that remain sold only in part.
@@ -53,7 +53,7 @@ fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Ve
         return None;
     }
     let is_sold = |hold: &HoldView| matches!(hold.state, HoldState::Sold | HoldState::Returned);
-    let (hold, tenant, key) = (cart.id, cart.name.tenant.clone(), RECOVERY.to_owned());
+    let (hold, tenant, key) = (cart.id, cart.name.tenant.clone(), RECOVERY_NOTE.to_owned());
     let note = Some(key.clone());
     Some(if lines.iter().any(|line| is_sold(line)) {
         let gathered =

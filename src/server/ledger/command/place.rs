@@ -154,8 +154,11 @@ impl Ledger {
     }
 
     fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
-        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns, bundle: _, confirm } =
+        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns, bundle: _, confirm, paid } =
             place.options;
+        if *paid {
+            return self.plan_paid(place).map(|paid| paid.plan);
+        }
         require(!confirm || returns.is_some(), "confirm", "needs `returns`")?;
         validate::quantity("quantity", place.quantity)?;
         validate::reference("reference", place.reference)?;
@@ -213,12 +216,26 @@ impl Ledger {
 
     /// Answers a known key with the current state of its hold.
     fn replay<T>(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<T> {
-        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns: _, bundle: _, confirm: _ } =
-            place.options;
+        let PlaceOptions {
+            choice,
+            wait_ms,
+            cart,
+            replaces: _,
+            returns: _,
+            bundle: _,
+            confirm: _,
+            paid: _,
+        } = place.options;
         let record = &hold.record;
         let status = record.status_at(self.context.now.0);
         if status == RecordStatus::Voided {
             return refuse(Refusal::KeyVoided);
+        }
+        // A recorded sale has lost the fields of its placement, so none can be compared.
+        if let Some(sale) =
+            self.sale_instead_of(hold).or(record.is_recorded_sale().then_some(*hold))
+        {
+            return self.ended(&sale);
         }
         record.check_same_predecessor(place.options)?;
         hold.check_same_choice(choice.as_ref())?;
@@ -236,6 +253,9 @@ impl Ledger {
         place: PlaceRef<'_>,
         hashes: KeyHashes,
     ) -> Answer {
+        if place.options.paid {
+            return self.place_paid(place);
+        }
         let mut plan = self.check_place(place, hashes);
         if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan
             && let Some(bucket) = self.buckets.get_mut(&location.bucket)
@@ -244,16 +264,23 @@ impl Ledger {
             plan = self.check_place(place, hashes);
         }
         match plan {
-            Ok(plan) => {
-                let insert = |ledger: &mut Ledger| ledger.insert_hold(place, hashes, &plan);
-                match &plan.succession {
-                    Some(succession) => {
-                        self.replace(succession, place.options, hashes.slot, insert)
-                    }
-                    None => insert(self),
-                }
-            }
+            Ok(plan) => self.apply_plan(place, hashes, &plan),
             Err(answer) => *answer,
+        }
+    }
+
+    /// Inserts a checked hold, and ends its predecessor.
+    #[inline]
+    pub(in crate::server::ledger) fn apply_plan(
+        &mut self,
+        place: PlaceRef<'_>,
+        hashes: KeyHashes,
+        plan: &PlacePlan,
+    ) -> Answer {
+        let insert = |ledger: &mut Ledger| ledger.insert_hold(place, hashes, plan);
+        match &plan.succession {
+            Some(succession) => self.replace(succession, place.options, hashes.slot, insert),
+            None => insert(self),
         }
     }
 

@@ -3,6 +3,7 @@
 
 use super::prelude::*;
 use crate::server::ledger::hold::grant::KeyLocation;
+use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
 
 /// Voids a placement key, so later placements with it are refused.
@@ -32,8 +33,8 @@ impl Handler for Void {
         if record.is_gathering(ledger.now().0) {
             return Ok(location);
         }
-        let hold = ledger.view(item, bucket, location.slot, sequence, &record);
-        answer_now(Answer::Hold { hold, replayed: true })
+        let hold = HoldRef { location, sequence, item, bucket, record };
+        ledger.already_done(&ledger.sale_instead_of(&hold).unwrap_or(hold))
     }
 
     fn apply(void: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {

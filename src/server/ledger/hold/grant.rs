@@ -94,7 +94,6 @@ impl Ledger {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
         }
         match item.record.mode {
-            Mode::Open | Mode::Paused if self.context.waives_sale_rules => Ok(()),
             Mode::Open if item.region_of(region).is_some_and(|region| region.closed) => {
                 refuse(Refusal::RegionClosed)
             }
@@ -110,7 +109,7 @@ impl Ledger {
         if item.record.invariant_broken {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
         }
-        if item.record.mode == Mode::Paused && !self.context.waives_sale_rules {
+        if item.record.mode == Mode::Paused {
             return refuse(Refusal::ItemPaused { reason: PauseReason::Operator });
         }
         Ok(())
@@ -123,7 +122,7 @@ impl Ledger {
         let now = self.context.now;
         let is_outside =
             opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end);
-        if is_outside && !self.context.waives_sale_rules {
+        if is_outside {
             // Report only a future opening: a finished sale does not reopen.
             let opens_at = opens_at.filter(|opens| now < *opens);
             return refuse(Refusal::SaleNotOpen { opens_at, closes_at });
@@ -159,7 +158,7 @@ impl Ledger {
         let now = self.context.now.0;
         let secret = &self.context.settings.tag_key;
         let mut allowance = None;
-        if let Some(limit) = limit.filter(|_| !self.context.waives_sale_rules) {
+        if let Some(limit) = limit {
             let (held, sold) = match buyer {
                 Some(buyer) => bucket.usage(location.slot, buyer, now, &self.context.hasher),
                 None => (0, 0),

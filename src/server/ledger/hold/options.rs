@@ -25,6 +25,9 @@ pub struct PlaceOptions {
     /// Whether the successor of `returns` is sold at once.
     #[serde(skip_serializing_if = "is_default")]
     pub confirm: bool,
+    /// Whether the placement records a sale that a lost log had granted (`paid.rs`).
+    #[serde(skip_serializing_if = "is_default")]
+    pub paid: bool,
 }
 
 impl PlaceOptions {
@@ -39,6 +42,7 @@ impl PlaceOptions {
             returns: None,
             bundle: None,
             confirm: false,
+            paid: false,
         }
     }
 
@@ -57,8 +61,9 @@ impl PlaceOptions {
     #[inline]
     pub(crate) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
-        let PlaceOptions { choice, wait_ms, cart, replaces, returns, bundle, confirm } = self;
-        if *confirm || returns.as_ref().is_some_and(|it| it.write_off || it.after_shipment) {
+        let PlaceOptions { choice, wait_ms, cart, replaces, returns, bundle, confirm, paid } = self;
+        if *confirm || *paid || returns.as_ref().is_some_and(|it| it.write_off || it.after_shipment)
+        {
             SchemaVersion::SEVENTH
         } else if replaces.is_some() || returns.is_some() || bundle.is_some() {
             SchemaVersion::SIXTH

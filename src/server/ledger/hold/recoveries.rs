@@ -1,13 +1,19 @@
-//! Keeps hold ids unique across `holdfast recover`.
+//! Keeps ids and revisions unique across `holdfast recover`, and has the reads that only it needs.
 //!
 //! Recovery from a minority can lose the newest holds, and later holds reuse their sequences.
 //! Callers may still have the lost ids. A tag therefore also covers the last recovery before the
 //! placement, so a lost id never matches a new hold.
 
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::page::PageId;
+use crate::server::ledger::page::value::encode_value_page;
 use crate::server::ledger::{
-    Batch, BucketRef, HoldId, HoldView, ItemName, Ledger, LogIndex, UnixMs,
+    Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, Ledger, LogIndex, SchemaVersion, UnixMs,
 };
+
+/// The least that a recovery adds to item numbers and revisions.
+const LOST_NUMBERS: u64 = 1_000_000;
 
 type KeyVisitor<'a> = dyn FnMut(&str, &dyn Fn() -> Option<HoldView>) + 'a;
 
@@ -27,11 +33,69 @@ impl Ledger {
         self.apply_entry(next, &Batch { stamp, commands: Vec::new() });
     }
 
-    /// Lets placements pass a pause, a closed region, the sale window, the buyer's limit and the
-    /// waiting list, until the ledger is next loaded from its pages. Stock still limits them. Only
-    /// for a recovery, which records sales that the lost log has already granted under those rules.
-    pub(crate) fn waive_sale_rules(&mut self) {
-        self.context.waives_sale_rules = true;
+    /// Passes the item numbers and revisions that were given out in the `lost_ms` since the data's
+    /// end, by the lost log or by an earlier recovery. An old count or `ETag` then matches nothing,
+    /// and a recreated item has a new stock id and inherits no copy. Item numbers rise by seconds,
+    /// which keeps hold ids short.
+    pub(crate) fn skip_lost_numbers(&mut self, lost_ms: u64) {
+        let meta = self.meta();
+        self.context.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
+        self.next_item =
+            self.next_item.saturating_add(LOST_NUMBERS).saturating_add(lost_ms / 1_000);
+        let step = LOST_NUMBERS.saturating_add(lost_ms);
+        self.skip_deleted_revisions(step);
+        for entry in self.roll().into_iter().filter(|entry| entry.is_home) {
+            let key = (entry.item.home, entry.item.item);
+            if let Some(item) = self.touch_item(key) {
+                item.record.revision = item.record.revision.saturating_add(step);
+            }
+            if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
+                bucket.skip_section_revisions(step, &mut self.context);
+            }
+        }
+        self.finish_entry();
+    }
+
+    /// Returns whether a counted item of one bucket has `units` only if some of its holds end.
+    pub(crate) fn needs_held_units(&self, item: ItemRef, units: u64) -> bool {
+        let key = (item.home, item.item);
+        self.live_item(key).is_some_and(|item| item.record.layout.len() == 1)
+            && self.buckets.get(&first_bucket(key)).is_some_and(|bucket| {
+                bucket.hall.is_none()
+                    && bucket.sellable(self.now().0) < units
+                    && units <= bucket.unsold()
+            })
+    }
+
+    /// Returns the items that have promised units beyond their stock, with those units.
+    pub(crate) fn deficits(&self) -> impl Iterator<Item = (ItemName, u64)> {
+        self.buckets.values().filter_map(|bucket| {
+            let units = bucket.excess().saturating_sub(bucket.free(self.now().0));
+            (units > 0).then(|| Some((self.name_at(bucket.key)?, units)))?
+        })
+    }
+
+    /// Returns the greatest schema version that an entry of this shard has named.
+    pub(crate) fn rules_version(&self) -> SchemaVersion {
+        *self.rules_version.get()
+    }
+
+    /// Returns the number of items that have had a count or an allowance.
+    pub(crate) fn tracked_items(&self) -> usize {
+        self.buckets
+            .values()
+            .filter(|it| it.stock.shelf.is_some() && self.name_at(it.key).is_some())
+            .count()
+    }
+
+    /// Returns each bucket with the units of its forgotten sales, and its remembered sales.
+    pub(crate) fn sales_by_bucket(
+        &self,
+    ) -> impl Iterator<Item = (BucketRef, u64, impl Iterator<Item = Box<HoldView>>)> {
+        self.buckets.values().map(|bucket| {
+            let sold = bucket.records().filter(|(_, record)| record.sold > 0);
+            (bucket.key, bucket.stock.sold_forgotten, sold.filter_map(|(at, _)| self.view_at(at)))
+        })
     }
 
     /// Calls `visit` with the key of each hold of the shard, and a way to get its view.

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::grant::KeyLocation;
+use super::paid::check_paused;
 use super::transitions::{HoldEffect, HoldRef};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress, ReturnTotals};
@@ -190,7 +191,9 @@ impl Ledger {
         let credit = self.credit(&old, options);
         let seats = old.exchange_units(place, credit, succession.parts.as_ref())?;
         let extra = place.quantity.saturating_sub(credit);
-        if seats.as_ref().map_or(extra > 0, |seats| seats.takes_others()) {
+        if options.paid {
+            check_paused(item)?;
+        } else if seats.as_ref().map_or(extra > 0, |seats| seats.takes_others()) {
             self.check_on_sale(item, location.region)?;
             self.check_sale_window(item)?;
         } else {
@@ -205,9 +208,13 @@ impl Ledger {
             options.returns.as_ref().map_or(extra, |it| place.quantity.saturating_sub(it.quantity));
         let keeps_buyer = place.buyer == old.record.buyer && (place.buyer.is_some() || more == 0);
         let counted = if keeps_buyer { more } else { place.quantity };
-        let limit = item.rules.limit.filter(|_| counted > 0);
+        let limit = item.rules.limit.filter(|_| counted > 0 && !options.paid);
         let buyer = self.check_allowance(location, bucket, place.buyer, limit, counted)?;
-        let free = if extra > 0 { self.check_extra_stock(location, bucket, extra)? } else { 0 };
+        let free = match extra {
+            0 => 0,
+            _ if options.paid => self.paid_demand((location, item, bucket), extra)?.free,
+            _ => self.check_extra_stock(location, bucket, extra)?,
+        };
         plan.demand = Demand { bucket: Some(location.bucket), quantity: extra, free, buyer };
         let is_live = succession.budget.is_some();
         plan.expires_at = is_live.then_some(old.record.expires_at);

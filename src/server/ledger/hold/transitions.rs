@@ -134,6 +134,7 @@ impl Ledger {
         validate::name("tenant", tenant)?;
         validate::key(key)?;
         let hold = self.hold(id, tenant)?;
+        self.check_not_substituted(&hold, arguments)?;
         let (key, known) = self.known_operation(&hold.record, key);
         if let Some(known) = known {
             check_retry(self.operation_conflict(arguments, &known, &hold.record))?;

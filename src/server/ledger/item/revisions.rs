@@ -53,6 +53,17 @@ impl Ledger {
         self.revisions.update(&mut self.context, |revisions| revisions.floor = floor);
     }
 
+    /// Raises the last revision of every name, also of those that only a lost log has used.
+    pub(in crate::server::ledger) fn skip_deleted_revisions(&mut self, step: u64) {
+        if self.has_v4_rules() {
+            self.revisions.update(&mut self.context, |DeletedRevisions { floor, by_name }| {
+                for last in by_name.values_mut().chain([floor]) {
+                    *last = last.saturating_add(step);
+                }
+            });
+        }
+    }
+
     /// Returns the revision with which a new item of this name starts.
     pub(in crate::server::ledger) fn first_revision(&self, name: &ItemName) -> u64 {
         self.revisions.get().last(name).saturating_add(1)

@@ -123,6 +123,11 @@ impl ItemLinks {
         known.copied().unwrap_or(PeerLink { peer, sent: 0, accepted: 0 })
     }
 
+    /// Returns the held and sold units that the item lacks, because paid sales found no stock.
+    pub fn short(&self) -> u64 {
+        self.held.saturating_add(self.sold).saturating_sub(self.total)
+    }
+
     /// Returns the total that the item would have without its transfers.
     pub fn quota(&self) -> i128 {
         let net = |link: &PeerLink| i128::from(link.sent).saturating_sub(link.accepted.into());

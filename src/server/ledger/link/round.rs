@@ -8,6 +8,7 @@
 //! | repair | a peer has accepted more than was sent, and the donor has free units | `sent` |
 //! | deliver | a donor has sent more than was accepted | `accepted` |
 //! | introduce | a region has no link to another | `accepted` of 0 |
+//! | cover | a region has sold units that it lacks, and another has free ones | `sent` |
 //! | level | an open region has fewer than `low` free units | `sent` |
 //!
 //! Every value of `accepted` is a `sent` that the donor has shown in this round. A region whose
@@ -82,6 +83,7 @@ impl LinkRound {
         first(repair)
             .or_else(|| first(deliver))
             .or_else(|| first(introduce))
+            .or_else(|| self.levelling.and_then(|_| first(cover)))
             .or_else(|| self.level())
     }
 
@@ -154,6 +156,13 @@ impl LinkRound {
 fn repair(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {
     let can_pay = if own.1.state == LinkState::Closed { 0 } else { own.1.free };
     send(LinkPurpose::Repair, own, peer, own.1.owed_to(peer.1).min(can_pay))
+}
+
+/// Both sides may have forgotten a transfer whose units were then sold. The donor would sell them
+/// again, so it gives even while it is paused, and keeps none.
+fn cover(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {
+    let is_closed = [own.1.state, peer.1.state].contains(&LinkState::Closed);
+    send(LinkPurpose::Level, own, peer, peer.1.short().min(own.1.free)).filter(|_| !is_closed)
 }
 
 fn deliver(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {

@@ -91,6 +91,20 @@ impl Bucket {
         self.earmark = hall.blocked();
     }
 
+    /// Raises the revision of every section.
+    pub(in crate::server::ledger) fn skip_section_revisions(
+        &mut self,
+        step: u64,
+        context: &mut LedgerContext,
+    ) {
+        for number in 0..self.hall.as_ref().map_or(0, |hall| hall.sections.len()) {
+            self.write_section(number, context, |hall, _| {
+                let record = &mut hall.sections[number].record;
+                record.revision = record.revision.saturating_add(step);
+            });
+        }
+    }
+
     pub(in crate::server::ledger) fn encode_section(&self, number: u64) -> Option<Vec<u8>> {
         let record = self.hall.as_ref()?.record(usize::try_from(number).ok()?)?;
         let mut page = vec![PAGE_VERSION];

@@ -11,7 +11,6 @@
 //! then missing from the shelf once or twice, but never not at all.
 
 mod deficit;
-pub(super) mod loans;
 pub(super) mod shipments;
 mod write_off;
 

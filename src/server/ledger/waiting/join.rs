@@ -45,7 +45,7 @@ impl Ledger {
         let Some(list) = self.context.waiting.lists.get(&bucket.key) else { return Ok(()) };
         let free = bucket.sellable(self.context.now.0);
         let promised = if planted(Fault::DueUnitsSniped) { bucket.stock.available } else { free };
-        if list.first_covered_by(promised).is_none() || self.context.waives_sale_rules {
+        if list.first_covered_by(promised).is_none() {
             return Ok(());
         }
         refuse(Refusal::InsufficientStock { available: free.saturating_sub(list.totals.units) })

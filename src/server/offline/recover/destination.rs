@@ -6,25 +6,38 @@
 //! | step | after an interruption |
 //! |---|---|
 //! | create `identity.unfinished` | no node starts here, and the next attempt may clear the data |
-//! | write the data and the resume file, hand them over and sync them | the same |
+//! | write the data and the operator's files, hand them over and sync them | the same |
 //! | fill that file, and rename it to `identity` | the whole result |
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::ownership::Ownership;
 use super::{RecoverError, refusal};
+use crate::server::ledger::Ledger;
 use crate::server::storage::data_dir::{LOCK_FILE, create_private_dir};
 use crate::server::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
 use crate::server::storage::{DataDir, Disk, Identity, RealDisk, create_dir_durably};
 
 /// The name of the resume file within the directory, and its suffix beside it.
-const RESUME_FILE: &str = "resume.csv";
+pub(crate) const RESUME_FILE: &str = "resume.csv";
+/// The same for the opening balance.
+pub(crate) const BOOKS_FILE: &str = "books.csv";
 /// The entries of a fresh file system, and of a node that has never had a cluster. They stay.
 const HARMLESS: [&str; 5] = ["lost+found", LOCK_FILE, "ballast", "ballast.tmp", "operator-token"];
+
+type ContentWriter<'a> = dyn Fn(&[Ledger], &mut dyn Write) -> io::Result<()> + Sync + 'a;
+
+/// A file for the operator, which is whole whenever the directory is.
+pub(crate) struct OperatorFile<'a> {
+    /// [`RESUME_FILE`] or [`BOOKS_FILE`].
+    pub(crate) name: &'static str,
+    /// Writes the content, given the new cluster's ledgers.
+    pub(crate) write: &'a ContentWriter<'a>,
+}
 
 /// A locked directory in which no node can start before [`NewDirectory::commit`].
 pub(super) struct NewDirectory {
@@ -35,7 +48,7 @@ pub(super) struct NewDirectory {
     ownership: Ownership,
     is_new: bool,
     had_lock: bool,
-    resume_file: Option<PathBuf>,
+    files: Vec<PathBuf>,
     _lock: DataDir,
 }
 
@@ -80,7 +93,7 @@ impl NewDirectory {
         require_empty(to)?;
         let given = if to.file_name().is_some() { to.to_owned() } else { dir.clone() };
         let claimed =
-            NewDirectory { given, dir, ownership, is_new, had_lock, resume_file: None, _lock };
+            NewDirectory { given, dir, ownership, is_new, had_lock, files: Vec::new(), _lock };
         match claimed.begin() {
             Ok(()) => Ok(claimed),
             Err(error) => {
@@ -104,28 +117,38 @@ impl NewDirectory {
         &self.dir
     }
 
-    /// Writes `DIR.resume.csv`, or `DIR/resume.csv` if the parent is on another volume or refuses
+    /// Writes `DIR.NAME`, or `DIR/NAME` if the parent is on another volume or refuses
     /// it. A container's own file system, for one, does not outlive the command.
-    pub(super) fn write_resume_file(&mut self, text: &str) -> io::Result<PathBuf> {
+    pub(super) fn write_file(
+        &mut self,
+        file: &OperatorFile<'_>,
+        ledgers: &[Ledger],
+    ) -> io::Result<PathBuf> {
+        let content = |out: &mut dyn Write| (file.write)(ledgers, out);
         let mut name = self.given.file_name().unwrap_or_default().to_owned();
-        name.push(format!(".{RESUME_FILE}"));
-        let mut file = self.given.with_file_name(name);
-        if is_mount_point(&self.dir)? || self.write_private(&file, text).is_err() {
-            file = self.given.join(RESUME_FILE);
-            self.write_private(&file, text)?;
+        name.push(format!(".{}", file.name));
+        let mut path = self.given.with_file_name(name);
+        if is_mount_point(&self.dir)? || self.write_private(&path, content).is_err() {
+            path = self.given.join(file.name);
+            self.write_private(&path, content)?;
         }
-        self.resume_file = Some(file.clone());
-        Ok(file)
+        self.files.push(path.clone());
+        Ok(path)
     }
 
     /// Replaces a file atomically and durably. Nobody else can read it at any moment.
-    fn write_private(&self, file: &Path, text: &str) -> io::Result<()> {
+    fn write_private(
+        &self,
+        file: &Path,
+        content: impl Fn(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<()> {
         let temporary = file.with_added_extension("tmp");
         let _ = fs::remove_file(&temporary);
         let write = || {
-            let mut new =
-                File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-            new.write_all(text.as_bytes())?;
+            let new = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+            let mut new = BufWriter::new(new);
+            content(&mut new)?;
+            new.flush()?;
             self.ownership.hand_over(&temporary)?;
             fs::rename(&temporary, file)?;
             RealDisk.sync_dir(file.parent().unwrap_or(file))
@@ -148,7 +171,7 @@ impl NewDirectory {
 
     /// Frees the space of a failed attempt. The next attempt removes whatever remains.
     pub(super) fn abandon(self) {
-        let _ = self.resume_file.as_ref().map(fs::remove_file);
+        self.files.iter().for_each(|file| drop(fs::remove_file(file)));
         // Data without the marker would look like that of a node which has lost its identity.
         if self.clear().is_ok() {
             let _ = fs::remove_file(self.dir.join(UNFINISHED_FILE));
@@ -199,7 +222,7 @@ fn names_in(dir: &Path) -> io::Result<Vec<OsString>> {
 fn is_written(name: &OsString) -> bool {
     let name = name.to_str().unwrap_or_default();
     let name = name.strip_suffix(".tmp").unwrap_or(name);
-    ["log", "members", "access", RESUME_FILE, UNFINISHED_FILE].contains(&name)
+    ["log", "members", "access", RESUME_FILE, BOOKS_FILE, UNFINISHED_FILE].contains(&name)
         || name.strip_prefix("shard-").is_some_and(|number| number.parse::<u16>().is_ok())
 }
 

@@ -38,7 +38,7 @@ use std::path::{Path, PathBuf, absolute};
 
 pub(crate) use self::addresses::members_in;
 use self::destination::NewDirectory;
-pub(crate) use self::destination::require_empty;
+pub(crate) use self::destination::{BOOKS_FILE, OperatorFile, RESUME_FILE, require_empty};
 use self::directory::write_new;
 pub use self::majority::Voters;
 pub use self::plan::{
@@ -212,7 +212,7 @@ impl ClusterRecovery {
             voters: Voters::count(&old.sources, members, &roster),
         };
         let unconfirmed_since = unconfirmed_since(&ledgers, &left.shards);
-        let tracked_items = shelves::count_tracked(&ledgers);
+        let tracked_items = ledgers.iter().map(Ledger::tracked_items).sum();
         Ok(ClusterRecovery { left, found, old, node, unconfirmed_since, tracked_items, ledgers })
     }
 
@@ -272,17 +272,17 @@ impl ClusterRecovery {
         wall: &WallClock,
         overrides: RecoverOverrides,
     ) -> Result<RecoveredCluster, RecoverError> {
-        Ok(self.write_with(to, wall, overrides, None).await?.0)
+        Ok(self.write_with(to, wall, overrides, &[]).await?.0)
     }
 
-    /// As [`ClusterRecovery::write`], with the text of a resume file. Also returns its path.
+    /// As [`ClusterRecovery::write`], with files for the operator. Also returns their paths.
     pub(crate) async fn write_with(
         mut self,
         to: &Path,
         wall: &WallClock,
         overrides: RecoverOverrides,
-        resume_text: Option<&str>,
-    ) -> Result<(RecoveredCluster, Option<PathBuf>), RecoverError> {
+        files: &[OperatorFile<'_>],
+    ) -> Result<(RecoveredCluster, Vec<PathBuf>), RecoverError> {
         // A bare file name has no parent to sync.
         let to = &absolute(to).map_err(|error| refusal(format!("{}: {error}", to.display())))?;
         if !overrides.again {
@@ -316,17 +316,18 @@ impl ClusterRecovery {
         let mark = access::secure(&mut self.ledgers, self.old.access).map_err(refusal)?;
         let (mut destination, old) = (NewDirectory::claim(to)?, self.old);
         let written = async {
+            let paths = files.iter().map(|file| destination.write_file(file, &self.ledgers));
+            let paths = paths.collect::<io::Result<Vec<_>>>()?;
             write_new(destination.path(), &identity, &spec, self.ledgers, old.term + 1).await?;
             if mark != Default::default() {
                 files::ACCESS.write(&RealDisk, destination.path(), &mark)?;
             }
-            let file = resume_text.map(|text| destination.write_resume_file(text)).transpose()?;
-            destination.settle().map(|()| file)
+            destination.settle().map(|()| paths)
         };
         let cluster_id = uuid_hex(&identity.cluster_id);
-        let retire = |file| retirement::retire(&old.sources, &cluster_id, to).map(|()| file);
-        let resume_file = match written.await.map_err(failed).and_then(retire) {
-            Ok(file) => file,
+        let retire = |paths| retirement::retire(&old.sources, &cluster_id, to).map(|()| paths);
+        let paths = match written.await.map_err(failed).and_then(retire) {
+            Ok(paths) => paths,
             Err(error) => {
                 destination.abandon();
                 return Err(error);
@@ -335,7 +336,7 @@ impl ClusterRecovery {
         destination.commit(&identity).map_err(failed)?;
         retirement::mark_complete(&old.sources, &cluster_id, to);
         let dir = to.display().to_string();
-        Ok((RecoveredCluster { cluster_id, node: self.node, dir }, resume_file))
+        Ok((RecoveredCluster { cluster_id, node: self.node, dir }, paths))
     }
 }
 

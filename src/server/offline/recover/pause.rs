@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 
 use super::ItemWarning;
 use crate::server::ledger::{
-    Answer, Batch, Command, CopyAnswered, Define, Definition, Delete, Duty, Found, ItemCursor,
-    ItemName, ItemNumber, ItemRef, ItemSummary, Ledger, LogIndex, Mode, Precheck, Query, Refusal,
-    Retire, SetMode, ShardId, home_shard,
+    Answer, Batch, Command, CopyAnswered, Delete, Duty, Found, ItemCursor, ItemName, ItemRef,
+    ItemSummary, Ledger, LogIndex, Mode, Precheck, Query, Refusal, SetMode, ShardId,
 };
 
 /// The most duties fetched by one query.
@@ -187,7 +186,6 @@ fn pause_directly(
     divergent_copies: Vec<(ShardId, ItemSummary)>,
 ) -> Vec<ItemWarning> {
     let mut doubts: BTreeMap<ItemRef, ItemWarning> = BTreeMap::new();
-    let mut unknown: BTreeMap<ShardId, ItemNumber> = BTreeMap::new();
     for (shard, copy) in divergent_copies {
         let (mut held, mut sold) = (0_u64, 0_u64);
         if let Some(ledger) = ledgers.get(usize::from(shard.0)) {
@@ -202,8 +200,6 @@ fn pause_directly(
             }
         }
         let why = if home_revision(ledgers, copy.item).is_none() {
-            let last = unknown.entry(copy.item.home).or_insert(copy.item.item);
-            *last = copy.item.item.max(*last);
             format!(
                 "it was created or deleted right before the loss: shard {shard} has it ({held} \
                  held, {sold} sold), and its home shard does not. It sells nothing; if it is still \
@@ -217,42 +213,7 @@ fn pause_directly(
         };
         doubts.entry(copy.item).or_insert_with(|| ItemWarning::new(&copy.name, 0, why));
     }
-    for (home, last) in unknown {
-        skip_item_numbers(ledgers, home, last);
-    }
     doubts.into_values().collect()
-}
-
-/// Consumes item numbers up to `last`. Otherwise the home shard would reuse them, and new items
-/// would inherit the orphaned copies and their counters.
-fn skip_item_numbers(ledgers: &mut [Ledger], home: ShardId, last: ItemNumber) {
-    let Some(ledger) = ledgers.get(usize::from(home.0)) else { return };
-    let shards = u16::try_from(ledgers.len()).unwrap_or(u16::MAX);
-    let names = (0_u64..).map(|number| ItemName {
-        tenant: "holdfast".to_owned(),
-        item: format!("number-not-to-be-used-{number}"),
-    });
-    let is_free = |name: &ItemName| {
-        home_shard(name.borrowed(), shards) == home
-            && ledger.run_query(&Query::Item(name.clone())) == Found::NotFound
-    };
-    let Some(name) = names.into_iter().find(is_free) else { return };
-    let definition = Definition::default();
-    let define = Define {
-        name: name.clone(),
-        total: Some(0),
-        regions: BTreeMap::new(),
-        definition,
-        if_revision: None,
-    };
-    while let Some(Answer::Item { item, created: true, .. }) =
-        apply_command(ledgers, home, Command::Define(define.clone()))
-    {
-        apply_command(ledgers, home, Command::Retire(Retire { name: name.clone() }));
-        if item.number >= last {
-            return;
-        }
-    }
 }
 
 /// Applies one command as the next entry of a shard's log would.

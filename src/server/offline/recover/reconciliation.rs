@@ -10,7 +10,7 @@
 //! | advance all shards to the latest one's time | expired holds block no deletion or transfer |
 //! | pause every item | the copies that it restores can receive stock |
 //! | reconcile transfers | |
-//! | set the lost ids aside | only this step reads a clock |
+//! | set the lost ids and numbers aside | only this step reads a clock |
 //! | place the other paid sales | their holds must not get the ids of lost ones |
 //! | repeat their shipments | |
 
@@ -73,11 +73,12 @@ pub(super) fn reconcile_shards(
     }
     let (paused, mut doubts) = pause::pause_all(ledgers)?;
     doubts.extend(transfers::reconcile(ledgers));
+    let deficits = shelves::deficits(ledgers);
     if let Some((_, wall)) = &options.sales {
         set_lost_ids_aside(ledgers, wall.now());
         sales.place_lost(ledgers, &mut broken_carts);
     }
-    let overdrawn = shelves::warnings(ledgers, &sales.overdrawn);
+    let overdrawn = shelves::warnings(ledgers, &deficits);
     let (sales, unrecorded) = sales.into_report();
     doubts.extend(unrecorded.into_iter().chain(overdrawn));
     for cart in &broken_carts {
@@ -93,12 +94,16 @@ pub(super) fn reconcile_shards(
     Ok(Reconciliation { paused, doubts, broken_carts, sales, has_own_ids })
 }
 
-/// Gives the new cluster hold ids of its own. They depend on the moment of the recovery, which must
-/// therefore differ between two recoveries of the same data, even if `wall` is behind that data.
+/// Gives the new cluster hold ids, item numbers and revisions of its own. They depend on the moment
+/// of the recovery, which must therefore differ between two recoveries of the same data, even if
+/// `wall` is behind that data.
 pub(super) fn set_lost_ids_aside(ledgers: &mut [Ledger], wall: UnixMs) {
     let end = latest_time(ledgers);
     let moment = if wall >= end { wall } else { UnixMs(end.0 + wall.0 % AHEAD_MS_MAX) };
-    ledgers.iter_mut().for_each(|ledger| ledger.set_lost_ids_aside(moment));
+    for ledger in ledgers {
+        ledger.skip_lost_numbers(moment.0 - end.0);
+        ledger.set_lost_ids_aside(moment);
+    }
 }
 
 fn latest_time(ledgers: &[Ledger]) -> UnixMs {

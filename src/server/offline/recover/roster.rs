@@ -5,21 +5,23 @@
 
 use super::pause::apply_command;
 use crate::server::ledger::{
-    Answer, Command, Ledger, OperationState, ROSTER_SHARD, RosterNode, RosterRole, SchemaVersion,
-    SetRoster, SetSchema,
+    Answer, Command, Ledger, LogIndex, OperationState, ROSTER_SHARD, RosterNode, RosterRole,
+    SchemaVersion, SetRoster, SetSchema,
 };
+use crate::server::raft::EntryBuilder;
 use crate::server::routing::MemberSpec;
 
-/// Repeats an upgrade to version 6 that shard 0 has lost, if another shard has entries of it. That
-/// shard's records need the commands of this version, and no older build reads them.
+/// Repeats an upgrade that shard 0 has lost, if another shard has entries of version 6 or later.
+/// That shard's records need the commands of its version, and no older build reads them. From
+/// version 7 on, the other shards then get the same rules, so that each can take a deficit.
 ///
 /// # Errors
 ///
 /// A message if the ledger refuses the upgrade.
 pub(super) fn restore_schema(ledgers: &mut [Ledger]) -> Result<(), String> {
-    while ledgers.iter().any(Ledger::has_v6_rules)
-        && let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0))
-        && ledger.schema() < SchemaVersion::SIXTH
+    let written = ledgers.iter().map(Ledger::rules_version).max().unwrap_or_default();
+    while let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0))
+        && ledger.schema() < written
     {
         let (to, mut roster) = (ledger.schema().next(), ledger.roster().clone());
         roster.next_operation = roster.next_operation.max(1);
@@ -29,6 +31,14 @@ pub(super) fn restore_schema(ledgers: &mut [Ledger]) -> Result<(), String> {
         if answer != Some(Answer::Noted) {
             return Err(format!("the schema version cannot be raised to {to}: {answer:?}"));
         }
+    }
+    let schema = ledgers.get(usize::from(ROSTER_SHARD.0)).map(Ledger::schema).unwrap_or_default();
+    let is_behind =
+        |it: &&mut Ledger| schema >= SchemaVersion::SEVENTH && it.rules_version() < schema;
+    for ledger in ledgers.iter_mut().filter(is_behind) {
+        let entry = EntryBuilder::new(usize::MAX, schema).finish(ledger.now());
+        let entry = entry.decode().expect("this build reads its own entries");
+        ledger.apply_entry(LogIndex(ledger.applied().0 + 1), &entry);
     }
     Ok(())
 }

@@ -1,31 +1,24 @@
-//! The tracked items of a recovery, whose figures depend on shipments and counts that may be lost.
+//! The items of a recovery whose figures depend on deliveries and counts that may be lost.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::ItemWarning;
-use crate::server::ledger::{Found, ItemName, Ledger, Query, ShelfFigures};
+use crate::server::collect::CollectTree;
+use crate::server::ledger::{ItemName, Ledger};
 
-fn shelf_of(ledger: &Ledger, name: &ItemName) -> Option<ShelfFigures> {
-    let Found::Stock(_, facts) = ledger.run_query(&Query::Stock(name.clone())) else { return None };
-    facts.shelf
+/// Returns the units that each item has promised beyond its stock.
+pub(super) fn deficits(ledgers: &[Ledger]) -> BTreeMap<ItemName, u64> {
+    ledgers.iter().flat_map(Ledger::deficits).collect_tree()
 }
 
-pub(super) fn count_tracked(ledgers: &[Ledger]) -> usize {
-    let count = |ledger: &Ledger| {
-        ledger.roll().iter().filter(|item| shelf_of(ledger, &item.name).is_some()).count()
-    };
-    ledgers.iter().map(count).sum()
-}
-
-/// Warns about the items that had too little stock for their paid sales.
-pub(super) fn warnings(ledgers: &[Ledger], overdrawn: &BTreeSet<ItemName>) -> Vec<ItemWarning> {
-    let warn = |name| {
-        let ShelfFigures { short, .. } = ledgers.iter().find_map(|it| shelf_of(it, name))?;
+/// Warns about the items whose deficits the paid sales have raised.
+pub(super) fn warnings(ledgers: &[Ledger], before: &BTreeMap<ItemName, u64>) -> Vec<ItemWarning> {
+    let warn = |(name, units): (ItemName, u64)| {
         let why = format!(
-            "its paid sales are recorded although they exceed its stock, and `short` is {short}. \
-             Repeat its lost deliveries and allowances, or count it"
+            "its paid sales are recorded although it lacks {units} of their units, which `short` \
+             shows. Repeat its lost deliveries, transfers and allowances, or count it"
         );
-        Some(ItemWarning::new(name, short, why))
+        (before.get(&name) < Some(&units)).then(|| ItemWarning::new(&name, units, why))
     };
-    overdrawn.iter().filter_map(warn).collect()
+    deficits(ledgers).into_iter().filter_map(warn).collect()
 }

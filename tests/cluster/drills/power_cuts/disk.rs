@@ -89,7 +89,8 @@ fn results(calls: &[FileCall], root: &Path, old: &BTreeSet<PathBuf>) -> Vec<(Pat
     if let Some((identity, commit)) = found.iter().find(|it| it.0.ends_with("identity")).cloned() {
         let dir = identity.parent().expect("a data directory");
         for (path, entry) in &mut found {
-            if path.starts_with(dir) || *path == dir.with_added_extension("resume.csv") {
+            let beside = ["resume.csv", "books.csv"].map(|it| dir.with_added_extension(it));
+            if path.starts_with(dir) || beside.contains(path) {
                 entry.named = commit.named;
             }
         }

@@ -149,11 +149,11 @@ async fn restored_and_recovered_directories_are_whole_or_absent() {
     fs::create_dir(fleet.dir().join("prepared")).expect("a directory");
     for to in ["far/new", "prepared"] {
         let line = format!("restore backup --to {to} --accept-loss");
-        survives(&fleet, &line, &["identity", "resume.csv"]);
+        survives(&fleet, &line, &["identity", "resume.csv", "books.csv"]);
     }
     let from = fleet.data_dir(1).canonicalize().expect("a directory");
     let line = format!("recover {} --to again --accept-loss --despite-majority", from.display());
-    survives(&fleet, &line, &["identity", "resume.csv"]);
+    survives(&fleet, &line, &["identity", "resume.csv", "books.csv"]);
 }
 
 #[tokio::test]

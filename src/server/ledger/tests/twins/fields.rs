@@ -81,7 +81,6 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         one_by_one: _,
         scratch: _,
         // Set only offline.
-        waives_sale_rules: _,
     } = context;
     let carts = (&carts.unfinished, Vec::from_iter(carts.owing.keys()));
     let timers = (due, forget, window_events, sweeps_left);

@@ -1,12 +1,13 @@
 //! Takes the units of a paid bundle again, with its parts, as a cart that can later be returned.
 
 use super::placing::SalePlacer;
-use super::{PaidSale, confirm, decide, describe};
+use super::{decide, describe};
 use crate::server::ledger::cart::{
     BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey,
 };
 use crate::server::ledger::{
-    Answer, HoldView, ItemName, Ledger, Place, Refusal, ShardId, UnixMs, home_shard,
+    Answer, Command, HoldId, HoldView, ItemName, Ledger, Place, Refusal, ShardId, UnixMs,
+    home_shard,
 };
 
 /// Returns the parts of a bundle. Any other item has none.
@@ -21,15 +22,14 @@ impl SalePlacer<'_> {
         &mut self,
         place: Place,
         includes: &[BundlePart],
-        sale: &PaidSale,
-    ) -> Result<(), String> {
+    ) -> Result<HoldId, String> {
         let mut order = CartOrder { cart: place, lines: Vec::new() };
         order.expand(|_, _| includes.to_vec());
-        let own = self.make_room(&order.cart)?;
+        let own = self.make_room(&order.cart, &order.cart.probe())?;
         let (mut sites, mut life_ms) = (Vec::new(), u64::MAX);
         for part in &order.lines {
             let of_part = |why| format!("its part {:?} does not fit: {why}", part.name.item);
-            let shard = self.make_room(part).map_err(of_part)?;
+            let shard = self.make_room(part, &part.probe()).map_err(of_part)?;
             let site = self.ledgers[usize::from(shard.0)].site_of(part);
             let (site, longest_ms) = site.ok_or_else(|| of_part(describe(Refusal::NotOwner)))?;
             sites.push(site);
@@ -38,17 +38,11 @@ impl SalePlacer<'_> {
         let (doubtful, open_by) = (Vec::new(), UnixMs(0));
         let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by };
         let cart = gather(self.ledgers, own, &order, &survey).map_err(describe)?;
-        confirm(self.ledgers, own, cart.id, sale).map_err(describe)?;
+        decide(self.ledgers, own, Command::Confirm(cart.paid_confirm())).map_err(describe)?;
         for line in cart.lines() {
             decide(self.ledgers, line.site.shard, line.end(true)).map_err(describe)?;
         }
-        decide(self.ledgers, own, cart.lines_ended(own)).map(drop).map_err(describe)
-    }
-
-    /// Frees the units for a placement, without taking them. Returns its shard.
-    fn make_room(&mut self, place: &Place) -> Result<ShardId, String> {
-        let probe = |ledgers: &mut [Ledger], shard| decide(ledgers, shard, place.probe()).map(drop);
-        self.with_room(&place.borrowed().key_scope().owned(), place.quantity, probe)
+        decide(self.ledgers, own, cart.lines_ended(own)).map(|_| cart.id).map_err(describe)
     }
 }
 

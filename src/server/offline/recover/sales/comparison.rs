@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::bundles::includes_of;
 use super::lookalikes::{Lookalike, OrphanedLines, lookalikes, repetitions};
 use super::orders::{CartMember, OrderCarts, unsold_part};
-use super::{
-    LostSale, OPERATION, PaidOrder, PaidSale, RowResult, SalesWork, hold_of, is_sold, seats_of,
-};
+use super::{LostSale, PaidOrder, PaidSale, RowResult, SalesWork, hold_of, is_sold, seats_of};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::BrokenCart;
 use crate::server::ledger::{HoldId, HoldView, ItemName, KeyScope, Ledger};
@@ -127,7 +125,7 @@ impl<'a> SalesWork<'a> {
         if rest.quantity == 0 || rest.is_substituted(ledgers) {
             // An earlier recovery may have sold the lost lines again, under either key.
             let is_again = |hold: &&HoldView| {
-                hold.note.as_deref() == Some(OPERATION) && lost.iter().all(|it| it.cart != hold.id)
+                hold.is_recorded_sale() && lost.iter().all(|it| it.cart != hold.id)
             };
             if rest.quantity > 0 || sold.iter().any(is_again) {
                 self.repaired.extend(replaced.unwrap_or_default().concat());

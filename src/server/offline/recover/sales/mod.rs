@@ -21,8 +21,6 @@ mod successors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use xxhash_rust::xxh3::xxh3_128;
-
 use self::comparison::{LineAddress, lacks_line};
 use self::lookalikes::ItemSpellings;
 use self::orders::{OrderCarts, without};
@@ -37,11 +35,8 @@ use crate::server::ledger::cart::BrokenCart;
 use crate::server::ledger::seats::UnitIds;
 use crate::server::ledger::{
     Answer, Command, Confirm, Found, Gathered, HoldId, HoldState, HoldView, ItemName, KeyScope,
-    Ledger, Query, Receipt, Refusal, ShardId,
+    Ledger, Query, Receipt, Refusal, ShardId, paid_key,
 };
-
-/// The key and the note of the confirms and releases in this folder.
-const OPERATION: &str = "holdfast --sales";
 
 /// A sale in the shop's own records. No two have the same item, region, buyer and key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,20 +56,21 @@ pub struct PaidSale {
 }
 
 impl PaidSale {
-    /// Returns the key under which the sale is placed if another hold has its own.
+    /// Returns the key under which the sale is placed if a sold cart has its own.
     fn substitute_key(&self) -> String {
         paid_key(&format!("{} {} {:?}", self.scope.key, self.quantity, self.seats))
     }
 
-    /// Returns whether an earlier recovery has sold these units under that key.
+    /// Returns whether an earlier recovery has sold these units under another key.
     fn is_substituted(&self, ledgers: &[Ledger]) -> bool {
         let scope = KeyScope { key: self.substitute_key(), ..self.scope.clone() };
-        hold_of(ledgers, &scope).is_some_and(|(_, hold)| is_sold(&hold))
+        let find = |it: &Ledger| it.substitute_view(self.scope.borrowed(), self.quantity);
+        let is_same = |it: &HoldView| it.quantity == self.quantity && it.requested_lines() == 0;
+        let found = hold_of(ledgers, &scope).map(|(_, hold)| hold);
+        found
+            .or_else(|| ledgers.iter().find_map(find))
+            .is_some_and(|it| is_sold(&it) && is_same(&it))
     }
-}
-
-fn paid_key(text: &str) -> String {
-    format!("paid-{:032x}", xxh3_128(text.as_bytes()))
 }
 
 /// The sales of one buyer and key: a single hold, or the items of a cart.
@@ -115,8 +111,6 @@ pub(super) struct SalesWork<'a> {
     outcomes: BTreeMap<usize, RowResult>,
     /// The listed rows that may need each item.
     withheld: BTreeMap<ItemName, BTreeSet<usize>>,
-    /// The tracked items that had too little stock for their sales.
-    pub(super) overdrawn: BTreeSet<ItemName>,
     report: SalesReport,
 }
 
@@ -140,7 +134,6 @@ pub(super) fn confirm_held<'a>(ledgers: &mut [Ledger], sales: &'a [PaidSale]) ->
         shipments: BTreeMap::new(),
         outcomes: BTreeMap::new(),
         withheld: BTreeMap::new(),
-        overdrawn: BTreeSet::new(),
         report: SalesReport::default(),
     };
     for rows in orders.into_values() {
@@ -184,8 +177,7 @@ fn confirm_if_held(
                 shard,
                 Command::Gathered(Gathered { cart, tenant, has_all: true }),
             );
-            let whole = PaidSale { quantity: hold.quantity, seats: Vec::new(), ..sale.clone() };
-            confirm(ledgers, shard, hold.id, &whole).map_err(describe)
+            confirm(ledgers, shard, hold.paid_confirm())
         }
         HoldState::Held => {
             // The row also has the units of its order's lines on this item.
@@ -193,7 +185,10 @@ fn confirm_if_held(
             let seats: Vec<_> = lines().flat_map(seats_of).collect();
             match without(sale, lines().map(|line| line.quantity).sum(), &seats) {
                 own if own.quantity == 0 => Ok(()),
-                own => confirm(ledgers, shard, hold.id, &own).map_err(describe),
+                own => {
+                    let (quantity, units) = (Some(own.quantity), unit_ids(&own.seats));
+                    confirm(ledgers, shard, Confirm { quantity, units, ..hold.paid_confirm() })
+                }
             }
         }
         HoldState::Sold | HoldState::Returned | HoldState::Expired | HoldState::Waiting => Ok(()),
@@ -203,17 +198,13 @@ fn confirm_if_held(
 impl SalesWork<'_> {
     /// Takes the units of the lost sales, and removes from `carts` the lines that this repairs.
     pub(super) fn place_lost(&mut self, ledgers: &mut [Ledger], carts: &mut Vec<BrokenCart>) {
-        ledgers.iter_mut().for_each(Ledger::waive_sale_rules);
         let mut placer = SalePlacer::new(ledgers);
         for LostSale { sale, key, replaces } in std::mem::take(&mut self.lost) {
             let is_row = key.is_none();
-            let placed = placer.place(&sale, key);
-            let borrowers = placer.end_loans();
-            match placed {
-                Ok(()) => {
-                    self.overdrawn.extend(borrowers);
+            match placer.place(&sale, key) {
+                Ok(hold) => {
                     if is_row {
-                        self.note_placed(placer.ledgers, &sale);
+                        self.note_placed(&sale, hold);
                     }
                     self.settle(&sale, RowResult::Placed);
                     self.repaired.extend(replaces);
@@ -254,12 +245,15 @@ fn seats_of(hold: &HoldView) -> &[String] {
     hold.facts.as_ref().and_then(|facts| facts.units.as_deref()).unwrap_or_default()
 }
 
-/// Finds the shard that owns a key, and the key's receipt.
+/// Finds the shard that owns a key, and the key's receipt. A whole cart that a running cluster has
+/// recorded as a substitute counts as the key's own.
 fn receipt(ledgers: &[Ledger], scope: &KeyScope) -> Option<(ShardId, Receipt)> {
     let query = Query::Receipt(scope.clone());
     (0..).map(ShardId).zip(ledgers).find_map(|(shard, ledger)| {
         let Found::Receipt(receipt) = ledger.run_query(&query) else { return None };
-        Some((shard, receipt))
+        let cart =
+            ledger.substitute_view(scope.borrowed(), 0).filter(|it| it.requested_lines() > 0);
+        Some((shard, cart.map_or(receipt, Receipt::Committed)))
     })
 }
 
@@ -268,27 +262,12 @@ fn hold_of(ledgers: &[Ledger], scope: &KeyScope) -> Option<(ShardId, Box<HoldVie
     Some((shard, hold))
 }
 
-/// Sells the paid units of a hold. An expired hold takes them again.
-fn confirm(
-    ledgers: &mut [Ledger],
-    shard: ShardId,
-    hold: HoldId,
-    sale: &PaidSale,
-) -> Result<(), Refusal> {
-    let confirm = Confirm {
-        hold,
-        tenant: sale.scope.name.tenant.clone(),
-        key: OPERATION.to_owned(),
-        quantity: Some(sale.quantity),
-        reacquire: true,
-        reference: Some(OPERATION.to_owned()),
-        units: unit_ids(sale),
-    };
-    decide(ledgers, shard, Command::Confirm(confirm)).map(drop)
+fn confirm(ledgers: &mut [Ledger], shard: ShardId, confirm: Confirm) -> Result<(), String> {
+    decide(ledgers, shard, Command::Confirm(confirm)).map(drop).map_err(describe)
 }
 
-fn unit_ids(sale: &PaidSale) -> Option<UnitIds> {
-    (!sale.seats.is_empty()).then(|| UnitIds(sale.seats.join("\n")))
+fn unit_ids(seats: &[String]) -> Option<UnitIds> {
+    (!seats.is_empty()).then(|| UnitIds(seats.join("\n")))
 }
 
 /// Applies a command, and separates its refusal from other answers.

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{PaidSale, hold_of, is_sold, paid_key, region_of, seats_of};
-use crate::server::ledger::{HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger};
+use super::{PaidSale, hold_of, is_sold, region_of, seats_of};
+use crate::server::ledger::{HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, paid_key};
 
 /// A cart's own hold, or one of its lines.
 pub(super) struct CartMember {

@@ -1,18 +1,16 @@
-//! Takes the units of a paid sale whose hold is lost or has expired.
+//! Makes room for a paid sale whose hold is lost or has expired, and lets the ledger record it.
 //!
-//! The lost log had granted the sale, so the rules of its time no longer apply. That log may also
-//! have moved units between buckets and released holds. Free units are therefore fetched from any
-//! bucket, and a hold that is not paid gives way. A tracked item can even borrow units.
+//! The lost log may have moved units between buckets and released holds. Free units are therefore
+//! fetched from any bucket, and a hold that is not paid gives way.
 
 use std::collections::BTreeMap;
 
 use super::bundles::includes_of;
 use super::successors::hold_by_id;
-use super::{OPERATION, PaidSale, confirm, decide, describe, hold_of, unit_ids};
-use crate::server::ledger::seats::UnitChoice;
+use super::{PaidSale, decide, describe, hold_of, is_sold};
 use crate::server::ledger::{
     Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, ItemName, ItemRef,
-    KeyScope, Ledger, Place, PlaceOptions, Query, Refusal, Release, ShardId, ShelfLoan, home_shard,
+    KeyScope, Ledger, PAID_NOTE, Place, Precheck, Query, Refusal, Release, ShardId, home_shard,
 };
 use crate::server::offline::recover::pause::apply_command;
 use crate::server::offline::recover::transfers;
@@ -24,97 +22,66 @@ pub(super) struct SalePlacer<'a> {
     searched: BTreeMap<(ItemRef, ShardId), Option<HoldId>>,
     /// The ids of the holds and carts that gave way.
     pub(super) released: Vec<String>,
-    /// The stock that tracked items have borrowed for the current sale.
-    loans: Vec<(ShardId, ItemName, ShelfLoan)>,
 }
 
 impl<'a> SalePlacer<'a> {
     pub(super) fn new(ledgers: &'a mut [Ledger]) -> SalePlacer<'a> {
-        SalePlacer { ledgers, searched: BTreeMap::new(), released: Vec::new(), loans: Vec::new() }
-    }
-
-    /// Takes back the stock that the last sale has borrowed. Returns the items concerned.
-    pub(super) fn end_loans(&mut self) -> Vec<ItemName> {
-        let end = |(shard, name, loan): (ShardId, _, _)| {
-            self.ledgers[usize::from(shard.0)].end_loan(loan);
-            name
-        };
-        self.loans.drain(..).rev().map(end).collect()
+        SalePlacer { ledgers, searched: BTreeMap::new(), released: Vec::new() }
     }
 
     /// Records a sale, or returns the reason why it does not fit. `key` replaces the sale's own.
-    pub(super) fn place(&mut self, sale: &PaidSale, key: Option<String>) -> Result<(), String> {
-        let (mut scope, name) = (sale.scope.clone(), &sale.scope.name);
-        let (mut expired, includes) = (None, includes_of(self.ledgers, name).to_vec());
-        if let Some(key) = key {
-            scope.key = key;
-        } else if let Some((shard, hold)) = hold_of(self.ledgers, &scope) {
-            if hold.state == HoldState::Expired && hold.cart().is_none() && includes.is_empty() {
-                expired = Some(hold.id);
-            } else {
-                // The key belongs to a wait, an ended cart or another line of the same cart.
-                if hold.state == HoldState::Waiting {
-                    self.release(shard, &hold);
-                }
-                scope.key = sale.substitute_key();
-            }
+    pub(super) fn place(&mut self, sale: &PaidSale, key: Option<String>) -> Result<HoldId, String> {
+        let mut place = sale.placement(self.ledgers);
+        // A sold cart has the key, and has lost a line on its own item.
+        let is_taken = hold_of(self.ledgers, &sale.scope).is_some_and(|(_, it)| is_sold(&it));
+        if let Some(key) = key.or_else(|| is_taken.then(|| sale.substitute_key())) {
+            place.reference = Some(std::mem::replace(&mut place.key, key));
         }
-        let (item, _) = self.owner(&scope)?;
-        let ledger = &self.ledgers[usize::from(item.home.0)];
-        if ledger.has_named_units(name.borrowed(), item.item)
-            && sale.seats.is_empty()
-            && expired.is_none()
-        {
-            return Err("the item's units have names, and the row has no `seats`".to_owned());
-        }
+        let includes = includes_of(self.ledgers, &place.name).to_vec();
         if !includes.is_empty() {
-            return self.sell_bundle(placement(&scope, sale), &includes, sale);
+            return self.sell_bundle(place, &includes);
         }
-        let take = |ledgers: &mut [Ledger], shard| match expired {
-            Some(hold) => confirm(ledgers, shard, hold, sale),
-            None => {
-                let place = sale.succeeding(ledgers, placement(&scope, sale));
-                sell(ledgers, shard, place, sale)
-            }
+        let command = Command::Place(place.clone());
+        let shard = self.make_room(&place, &command)?;
+        let answer = decide(self.ledgers, shard, command).map_err(describe)?;
+        let Answer::Hold { hold, replayed: false } = answer else {
+            return Err("its key bought other units".to_owned());
         };
-        let units =
-            if expired.is_some() { sale.quantity } else { sale.further_units(self.ledgers)? };
-        self.with_room(&scope, units, take).map(drop)
+        Ok(hold.id)
     }
 
-    /// Frees units in a key's bucket until `take` succeeds there. Returns that bucket's shard.
-    pub(super) fn with_room(
+    /// Frees units until the command of a placement would succeed, if possible without a deficit.
+    /// Returns its shard.
+    pub(super) fn make_room(
         &mut self,
-        scope: &KeyScope,
-        quantity: u64,
-        take: impl Fn(&mut [Ledger], ShardId) -> Result<(), Refusal>,
+        place: &Place,
+        command: &Command,
     ) -> Result<ShardId, String> {
-        let ((item, bucket), name) = (self.owner(scope)?, &scope.name);
-        let mut has_gathered = false;
+        let (item, bucket) = self.owner(&place.borrowed().key_scope().owned())?;
+        let (name, shard, mut has_gathered) = (&place.name, usize::from(bucket.shard.0), false);
         loop {
-            let Err(refusal) = take(self.ledgers, bucket.shard) else { return Ok(bucket.shard) };
-            let is_short = matches!(
-                refusal,
-                Refusal::SoldOut { .. }
-                    | Refusal::SoldOutWithList { .. }
-                    | Refusal::InsufficientStock { .. }
-            );
-            let home = &mut self.ledgers[usize::from(item.home.0)];
-            if is_short && let Some(loan) = home.lend_stock(name.borrowed(), quantity) {
-                self.loans.push((item.home, name.clone(), loan));
-                continue;
-            }
+            let ledger = &self.ledgers[shard];
+            let units = place.quantity.saturating_sub(ledger.given_back(place.borrowed()).units);
+            let Precheck::Answer(Answer::Refused(refusal)) = ledger.precheck(command) else {
+                if ledger.needs_held_units(item, units) && self.free_any(item, name) {
+                    continue;
+                }
+                return Ok(bucket.shard);
+            };
             let may_fit = if let Refusal::UnitsTaken { units, may_return } = &refusal {
                 *may_return && self.free_seats(item.home, name, units)
             } else {
-                is_short
-                    && transfers::reachable(self.ledgers, item, bucket.region) >= quantity
+                use Refusal::{InsufficientStock, SoldOut, SoldOutWithList};
+                matches!(
+                    refusal,
+                    SoldOut { .. } | SoldOutWithList { .. } | InsufficientStock { .. }
+                ) && transfers::reachable(self.ledgers, item, bucket.region) >= units
                     && (!std::mem::replace(&mut has_gathered, true) || self.free_any(item, name))
             };
             if !may_fit {
                 return Err(self.explain(refusal, item.home, name));
             }
-            transfers::gather(self.ledgers, item, bucket.bucket, quantity);
+            transfers::gather(self.ledgers, item, bucket.bucket, units);
         }
     }
 
@@ -140,7 +107,8 @@ impl<'a> SalePlacer<'a> {
         let Found::Item(view) = home.run_query(&Query::Item(scope.name.clone())) else {
             return Err(
                 "there is no such item: it is misspelt, was deleted, or was created later. \
-                        If it is a new bundle, keep its parts paused too"
+                 Create a lost item with a total of 0, pause it, and run `holdfast sales record`. \
+                 If it is a bundle, keep its parts paused too"
                     .to_owned(),
             );
         };
@@ -185,45 +153,14 @@ impl<'a> SalePlacer<'a> {
         let cart = hold.facts.as_ref().and_then(|facts| facts.line).map(|line| line.cart);
         let found = hold_by_id(self.ledgers, cart.unwrap_or(hold.id), &hold.name.tenant);
         let (shard, hold) = found.unwrap_or_else(|| (shard, Box::new(hold.clone())));
-        if self.release(shard, &hold) {
+        let (tenant, key) = (hold.name.tenant.clone(), PAID_NOTE.to_owned());
+        let release = Release { hold: hold.id, tenant, key, reason: Some(PAID_NOTE.to_owned()) };
+        let answer = decide(self.ledgers, shard, Command::Release(release));
+        if matches!(answer, Ok(Answer::Hold { replayed: false, .. })) {
             for line in hold.lines() {
                 apply_command(self.ledgers, line.site.shard, line.end(false));
             }
             self.released.push(hold.id.to_string());
         }
     }
-
-    /// Releases a hold. Returns whether this has ended it.
-    fn release(&mut self, shard: ShardId, hold: &HoldView) -> bool {
-        let (tenant, key) = (hold.name.tenant.clone(), OPERATION.to_owned());
-        let release = Release { hold: hold.id, tenant, key, reason: Some(OPERATION.to_owned()) };
-        let answer = decide(self.ledgers, shard, Command::Release(release));
-        matches!(answer, Ok(Answer::Hold { replayed: false, .. }))
-    }
-}
-
-fn placement(scope: &KeyScope, sale: &PaidSale) -> Place {
-    let KeyScope { name, region, buyer, key } = scope.clone();
-    // The shop finds a sale with a substitute key by its reference.
-    let reference = (key != sale.scope.key).then(|| sale.scope.key.clone());
-    let choice = unit_ids(sale).map(UnitChoice::Named);
-    let (quantity, options) = (sale.quantity, PlaceOptions { choice, ..PlaceOptions::default() });
-    Place { name, region, buyer, key, quantity, ttl_ms: None, reference, options }
-}
-
-fn sell(
-    ledgers: &mut [Ledger],
-    shard: ShardId,
-    place: Place,
-    sale: &PaidSale,
-) -> Result<(), Refusal> {
-    let answer = decide(ledgers, shard, Command::Place(place))?;
-    let id = if let Answer::Placed(placed) = &answer {
-        placed.id
-    } else if let Answer::Hold { hold, .. } = &answer {
-        hold.id
-    } else {
-        return Err(Refusal::HoldNotFound);
-    };
-    confirm(ledgers, shard, id, sale)
 }

@@ -42,6 +42,13 @@ pub struct UnfitSale {
     pub why: String,
 }
 
+impl UnfitSale {
+    pub(crate) fn new(sale: &PaidSale, why: String) -> UnfitSale {
+        let ItemName { tenant, item } = sale.scope.name.clone();
+        UnfitSale { row: sale.row, tenant, item, key: sale.scope.key.clone(), why }
+    }
+}
+
 /// The result of a recorded row. A row with several has the last of these.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RowResult {
@@ -58,9 +65,8 @@ impl SalesWork<'_> {
 
     /// Lists a sale, and keeps every item that it may need off sale.
     pub(super) fn refuse(&mut self, ledgers: &[Ledger], sale: &PaidSale, why: String) {
-        let (name, key) = (&sale.scope.name, sale.scope.key.clone());
-        let ItemName { tenant, item } = name.clone();
-        self.report.unfit.push(UnfitSale { row: sale.row, tenant, item, key, why });
+        let name = &sale.scope.name;
+        self.report.unfit.push(UnfitSale::new(sale, why));
         let meant = self.spellings.meant_by(name).into_iter().cloned();
         self.withhold(ledgers, sale.row, meant.chain([name.clone()]).collect());
         let Some(whole) = self.by_row.get(&sale.row).copied() else { return };
@@ -110,7 +116,7 @@ fn warnings(withheld: &BTreeMap<ItemName, BTreeSet<usize>>) -> Vec<ItemWarning> 
         let (count, first) = (rows.len(), rows.first().copied().unwrap_or_default());
         let why = format!(
             "{count} of the paid sales that may need it could not be recorded, the first in row \
-             {first}. Take their units off sale, or refund the buyers"
+             {first}. Record them with `holdfast sales record`, or refund the buyers"
         );
         ItemWarning::new(name, 0, why)
     };

@@ -4,8 +4,8 @@
 //! can take only unshipped units.
 
 use super::successors::hold_by_id;
-use super::{PaidSale, SalesWork, decide, describe, hold_of};
-use crate::server::ledger::{Answer, Command, HoldId, HoldState, HoldView, KeyScope, Ledger, Ship};
+use super::{PaidSale, SalesWork, decide, describe};
+use crate::server::ledger::{Answer, Command, HoldId, HoldState, HoldView, Ledger, Ship};
 
 /// The holds of one row, which share its shipped units in this order.
 pub(super) struct Shipment {
@@ -23,13 +23,10 @@ impl SalesWork<'_> {
     }
 
     /// Adds the hold that has taken a row's lost units.
-    pub(super) fn note_placed(&mut self, ledgers: &[Ledger], sale: &PaidSale) {
+    pub(super) fn note_placed(&mut self, sale: &PaidSale, hold: HoldId) {
         let is_own = |it: &&mut Shipment| it.sale.scope == sale.scope;
         let Some(shipment) = self.shipments.get_mut(&sale.row).filter(is_own) else { return };
-        let substitute = KeyScope { key: sale.substitute_key(), ..sale.scope.clone() };
-        let placed = hold_of(ledgers, &substitute).or_else(|| hold_of(ledgers, &sale.scope));
-        let new = placed.map(|(_, hold)| hold.id).filter(|id| !shipment.holds.contains(id));
-        shipment.holds.extend(new);
+        shipment.holds.extend(Some(hold).filter(|id| !shipment.holds.contains(id)));
     }
 
     /// Ships the units of every row that is recorded.
@@ -53,11 +50,12 @@ impl Shipment {
         let mut was_lost = false;
         for &hold in &self.holds {
             let found = hold_by_id(ledgers, hold, tenant);
-            let Some((shard, view)) = found.filter(|it| it.1.state == HoldState::Sold) else {
-                continue;
-            };
-            let units = left.min(view.sold);
+            let Some((shard, view)) = found else { continue };
+            let units = left.min(view.sold + view.came_back());
             left -= units;
+            if view.state != HoldState::Sold {
+                continue;
+            }
             let ship = Ship { hold, tenant: tenant.clone(), shipped: Some(units) };
             let answer = decide(ledgers, shard, Command::Ship(ship))
                 .map_err(|why| format!("it is sold, but not shipped: {}", describe(why)))?;

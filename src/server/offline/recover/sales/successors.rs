@@ -2,10 +2,11 @@
 //!
 //! Without it, the predecessor would keep those units: a hold until its deadline, a sale for good.
 
-use super::PaidSale;
-use crate::server::ledger::seats::UnitIds;
+use super::{PaidSale, unit_ids};
+use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Found, HoldId, HoldState, HoldView, Ledger, Place, Query, ReturnedUnits, ShardId,
+    Found, HoldId, HoldState, HoldView, KeyScope, Ledger, Place, PlaceOptions, Query,
+    ReturnedUnits, ShardId,
 };
 
 /// The hold that a paid sale has replaced, as the shop's records have it.
@@ -33,41 +34,22 @@ pub(super) fn hold_by_id(
 }
 
 impl PaidSale {
-    /// Returns the predecessor and its present state, unless it is lost too.
-    fn known_predecessor(&self, ledgers: &[Ledger]) -> Option<(&SalePredecessor, HoldState)> {
-        let old = self.predecessor.as_ref()?;
-        Some((old, hold_by_id(ledgers, old.hold, &self.scope.name.tenant)?.1.state))
-    }
-
-    /// Returns the units that the sale needs beyond those that a sold predecessor gives back.
-    pub(super) fn further_units(&self, ledgers: &[Ledger]) -> Result<u64, String> {
-        match self.known_predecessor(ledgers) {
-            Some((old, HoldState::Sold)) if old.returned == 0 => Err(format!(
-                "it replaces the sold hold {}. Give the units that came back in `returns`",
-                old.hold
-            )),
-            Some((old, HoldState::Sold)) => Ok(self.quantity.saturating_sub(old.returned)),
-            Some(_) | None => Ok(self.quantity),
-        }
-    }
-
-    /// Makes the sale's placement a replacement, if its predecessor has not ended.
-    pub(super) fn succeeding(&self, ledgers: &[Ledger], mut place: Place) -> Place {
-        let Some((old, state)) = self.known_predecessor(ledgers) else { return place };
-        match state {
-            HoldState::Held | HoldState::Expired => place.options.replaces = Some(old.hold),
-            HoldState::Sold => {
-                let units = (!old.seats.is_empty()).then(|| UnitIds(old.seats.join("\n")));
-                let returned = ReturnedUnits {
-                    hold: old.hold,
-                    quantity: old.returned,
-                    units,
-                    ..ReturnedUnits::default()
-                };
-                place.options.returns = Some(Box::new(returned));
+    /// Returns the sale's placement. It is a replacement unless its predecessor is lost too.
+    pub(super) fn placement(&self, ledgers: &[Ledger]) -> Place {
+        let KeyScope { name, region, buyer, key } = self.scope.clone();
+        let choice = unit_ids(&self.seats).map(UnitChoice::Named);
+        let mut options = PlaceOptions { choice, paid: true, ..PlaceOptions::default() };
+        if let Some(SalePredecessor { hold, returned, seats }) = &self.predecessor
+            && let Some((_, old)) = hold_by_id(ledgers, *hold, &name.tenant)
+        {
+            if old.state == HoldState::Sold && *returned > 0 {
+                let (hold, quantity, units) = (*hold, *returned, unit_ids(seats));
+                let returned = ReturnedUnits { hold, quantity, units, ..Default::default() };
+                options.returns = Some(Box::new(returned));
+            } else {
+                options.replaces = Some(*hold);
             }
-            HoldState::Released | HoldState::Returned | HoldState::Waiting => {}
         }
-        place
+        Place { name, region, buyer, key, quantity: self.quantity, options, ..Place::default() }
     }
 }

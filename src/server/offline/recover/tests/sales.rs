@@ -21,15 +21,15 @@ use crate::server::raft::EntryBuilder;
 use crate::server::routing::MemberSpec;
 
 /// Two shards whose time is the present, so that their holds are live at the recovery.
-struct Shop(Vec<Ledger>);
+pub(super) struct Shop(pub(super) Vec<Ledger>);
 
 /// Returns the name of an item. An item's number modulo 2 is its shard.
-fn item(number: u16) -> ItemName {
+pub(super) fn item(number: u16) -> ItemName {
     let mut names = (0..).map(|n| ItemName { tenant: "t".into(), item: format!("{number}-{n}") });
     names.find(|name| home_shard(name.borrowed(), 2).0 == number % 2).expect("some name")
 }
 
-fn place(number: u16, buyer: &str, quantity: u64) -> Place {
+pub(super) fn place(number: u16, buyer: &str, quantity: u64) -> Place {
     let (name, buyer, key) = (item(number), Some(buyer.to_owned()), format!("order-{buyer}"));
     Place { name, buyer, key, quantity, ..Place::default() }
 }
@@ -46,7 +46,7 @@ fn scope(place: &Place) -> KeyScope {
 
 impl Shop {
     /// Creates the items 0, 1 and 2, whose ledgers ended `age_ms` ago.
-    fn new(total: u64, definition: &Definition, age_ms: u64) -> Shop {
+    pub(super) fn new(total: u64, definition: &Definition, age_ms: u64) -> Shop {
         let mut shop = Shop([HOME, OTHER].map(|it| Ledger::new(it, settings(2))).into());
         shop.pass(WallClock::system().now().0 - age_ms);
         for number in 0..3 {
@@ -73,7 +73,7 @@ impl Shop {
         shop
     }
 
-    fn pass(&mut self, ms: u64) {
+    pub(super) fn pass(&mut self, ms: u64) {
         for ledger in &mut self.0 {
             let batch = Batch { stamp: UnixMs(ledger.now().0 + ms), commands: Vec::new() };
             ledger.apply_entry(LogIndex(ledger.applied().0 + 1), &batch);
@@ -81,14 +81,14 @@ impl Shop {
     }
 
     #[track_caller]
-    fn send(&mut self, number: u16, command: Command) -> Answer {
+    pub(super) fn send(&mut self, number: u16, command: Command) -> Answer {
         let answer = apply_command(&mut self.0, ShardId(number % 2), command.clone());
         let answer = answer.expect("such a shard").expanded_for(&command);
         assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");
         answer
     }
 
-    fn hold(&mut self, place: &Place) -> HoldId {
+    pub(super) fn hold(&mut self, place: &Place) -> HoldId {
         let shard = home_shard(place.name.borrowed(), 2).0;
         let answer = self.send(shard, Command::Place(place.clone()));
         let Answer::Hold { hold, .. } = answer else { panic!("{answer:?}") };
@@ -110,7 +110,7 @@ impl Shop {
     }
 
     /// Runs `steps` of a cart of item 0 with a line on item 1: the cart, the line, its completion.
-    fn cart(&mut self, buyer: &str, steps: usize) {
+    pub(super) fn cart(&mut self, buyer: &str, steps: usize) {
         self.cart_on(0, buyer, steps);
     }
 
@@ -119,7 +119,7 @@ impl Shop {
         self.drive(&order, steps);
     }
 
-    fn drive(&mut self, order: &CartOrder, steps: usize) {
+    pub(super) fn drive(&mut self, order: &CartOrder, steps: usize) {
         let (site, life_ms) = self.0[1].site_of(&order.lines[0]).expect("an item");
         let (sites, doubtful) = (vec![site], Vec::new());
         let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by: UnixMs(0) };
@@ -131,7 +131,7 @@ impl Shop {
         }
     }
 
-    fn recover(&mut self, paid: &[Place]) -> Reconciliation {
+    pub(super) fn recover(&mut self, paid: &[Place]) -> Reconciliation {
         let sale = |(row, place): (usize, &Place)| {
             let seats = match &place.options.choice {
                 Some(UnitChoice::Named(ids)) => ids.iter().map(str::to_owned).collect(),
@@ -150,7 +150,7 @@ impl Shop {
         reconcile_shards(&mut self.0, &RecoveryOptions { sales, closes: false }).expect("paused")
     }
 
-    fn holds(&self, name: &ItemName, state: HoldState) -> Vec<HoldView> {
+    pub(super) fn holds(&self, name: &ItemName, state: HoldState) -> Vec<HoldView> {
         let (name, state) = (name.clone(), Some(state));
         let query = Query::Holds { name, buyer: None, state, after: None, limit: 99 };
         let of = |ledger: &Ledger| {
@@ -172,7 +172,7 @@ impl Shop {
         holds.join(", ")
     }
 
-    fn sold(&self, number: u16) -> String {
+    pub(super) fn sold(&self, number: u16) -> String {
         self.show(number, HoldState::Sold)
     }
 }

@@ -1,0 +1,54 @@
+//! The opening balance of a restored or recovered cluster, whose events begin after its sales.
+//!
+//! Its rows and those of all later exports add up to each item's `sold`.
+
+use std::io::{self, Write};
+
+use super::row::{COLUMNS, header};
+use super::text::text_cell;
+use crate::api::Timestamp;
+use crate::cli::item::sheet::cells::{Delimiter, quoted};
+use crate::server::ledger::{HoldView, Ledger};
+
+/// Writes a row for each remembered sale, and one for the forgotten sales of each bucket.
+pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "{},tenant", header(Delimiter::Comma).trim_end())?;
+    let now = ledgers.iter().map(Ledger::now).max().unwrap_or_default().0;
+    let (time, mut number) = (quoted(&Timestamp(now).to_string()), 0_u64);
+    for (bucket, forgotten, sales) in ledgers.iter().flat_map(Ledger::sales_by_bucket) {
+        // An item that is deleted, or that its home shard has lost, has no `sold`.
+        let Some(name) = ledgers[usize::from(bucket.home.0)].name_at(bucket) else { continue };
+        let forgotten = (forgotten > 0).then_some((forgotten, None));
+        for (units, hold) in forgotten.into_iter().chain(sales.map(|it| (it.sold, Some(it)))) {
+            number += 1;
+            let cells = COLUMNS.map(|column| match column {
+                "time" => time.clone(),
+                "event" => text_cell(&format!("opening_{now}_{number}")),
+                "type" => quoted("opening"),
+                "item" => text_cell(&name.item),
+                "units" | "units_kept" => units.to_string(),
+                _ => {
+                    text_cell(&hold.as_ref().and_then(|it| text_of(it, column)).unwrap_or_default())
+                }
+            });
+            writeln!(out, "{},{}", cells.join(","), text_cell(&name.tenant))?;
+        }
+    }
+    Ok(())
+}
+
+fn text_of(hold: &HoldView, column: &str) -> Option<String> {
+    let facts = hold.facts.as_deref();
+    match column {
+        "region" => Some(hold.region.clone()),
+        "hold" => Some(hold.id.to_string()),
+        "cart" => Some(facts?.line.map(|it| it.cart).or(hold.cart().map(|_| hold.id))?.to_string()),
+        "buyer" => hold.buyer.clone(),
+        "reference" => hold.reference.clone(),
+        "confirm_reference" => hold.note.clone(),
+        "seats" | "seats_kept" => Some(facts?.units.as_ref()?.join(", ")),
+        "replaces" => Some(facts?.replaces?.to_string()),
+        "included" => hold.is_part().then(|| "yes".to_owned()),
+        _ => None,
+    }
+}

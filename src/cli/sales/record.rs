@@ -1,0 +1,266 @@
+//! `holdfast sales record`: records paid sales on a running cluster.
+//!
+//! Nothing is sent unless the whole file is valid. Each sale has its placement's key, so a second
+//! run completes an interrupted one.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use futures_util::{StreamExt, stream};
+use http::Method;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::api::UNITS_MAX;
+use crate::cli::item::concurrency_of;
+use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::output::format::counted;
+use crate::cli::output::{Console, advice, escape_controls, progress};
+use crate::cli::recover::sales::read_sales;
+use crate::cli::request::{item_path, repeatable};
+use crate::cli::{CliError, GlobalArgs};
+use crate::client::{Answered, CallError, Client, path_segment};
+use crate::server::ledger::{ItemName, KeyScope};
+use crate::server::offline::recover::{PaidSale, UnfitSale};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  holdfast sales record mug --key order-7 --buyer ann --quantity 2
+  holdfast sales record --from paid.csv
+
+Pause the items first. A sale that the cluster knows changes nothing, so the command is safe to
+repeat. It needs the scope `configure`, and `sell` for the column `shipped`.
+Exits 1 if a sale is refused, and 3 if the cluster does not answer.")]
+pub(in crate::cli) struct RecordArgs {
+    /// The item of one sale.
+    #[arg(required_unless_present = "from", requires_all = ["key", "amount"])]
+    item: Option<String>,
+    /// The idempotency key of the placement.
+    #[arg(long)]
+    key: Option<String>,
+    /// The buyer of the placement, if it had one.
+    #[arg(long)]
+    buyer: Option<String>,
+    /// The region of the placement, if it had one.
+    #[arg(long)]
+    region: Option<String>,
+    /// The units that were paid for.
+    #[arg(long, group = "amount", value_parser = clap::value_parser!(u64).range(1..=UNITS_MAX))]
+    quantity: Option<u64>,
+    /// The named units that were paid for, separated by commas.
+    #[arg(long, group = "amount", value_delimiter = ',', value_name = "IDS")]
+    units: Vec<String>,
+    /// A CSV file as for `holdfast restore --sales`, with all rows of each order: at most 128 MiB
+    /// and 1,000,000 rows.
+    #[arg(
+        long,
+        value_name = "FILE",
+        conflicts_with_all = ["item", "key", "buyer", "region", "amount"]
+    )]
+    from: Option<PathBuf>,
+}
+
+/// The numbers of rows with each result, and the output with `--json`.
+#[derive(Default, Serialize)]
+struct RecordReport {
+    recorded: usize,
+    known: usize,
+    /// Rows without a result, because the command stopped early.
+    remaining: usize,
+    refused: Vec<UnfitSale>,
+}
+
+/// The rows of one call: a hold, or a cart and then its lines.
+type SaleRows<'a> = Vec<&'a PaidSale>;
+
+impl RecordArgs {
+    pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
+        let (client, console) = (global.client()?, global.console());
+        let Some(file) = &self.from else {
+            let RecordArgs { item, key, buyer, region, quantity, units: seats, .. } = self;
+            let name = ItemName { tenant: String::new(), item: item.unwrap_or_default() };
+            let scope = KeyScope { name, region, buyer, key: key.unwrap_or_default() };
+            let quantity = quantity.unwrap_or(seats.len() as u64);
+            let sale = PaidSale { row: 0, scope, quantity, seats, shipped: 0, predecessor: None };
+            console.object(&repeatable(record(&client, &[&sale])).await??.body);
+            return Ok(());
+        };
+        let caller = client.get("/v1/self").await?;
+        let tenant = global.tenant.as_deref().or(caller.body["tenant"].as_str());
+        let sales = read_sales(file, tenant.unwrap_or("default"), console)?;
+        let mut report = RecordReport { remaining: sales.len(), ..RecordReport::default() };
+        let sent = repeatable(Box::pin(record_all(&sales, global, &mut report))).await;
+        report.print(console);
+        sent.flatten()?;
+        match report.refused.len() {
+            0 => Ok(()),
+            rows => Err(CliError::Broken(format!(
+                "{} could not be recorded: keep their items paused",
+                counted(rows, "row")
+            ))),
+        }
+    }
+}
+
+/// Records all sales, and stops at a failure that the remaining ones would meet too.
+async fn record_all(
+    sales: &[PaidSale],
+    global: &GlobalArgs,
+    report: &mut RecordReport,
+) -> Result<(), CliError> {
+    // A successor may take units of a predecessor that is sold only by this run.
+    let mut stages: BTreeMap<_, BTreeMap<_, SaleRows<'_>>> = BTreeMap::new();
+    for sale in sales {
+        let KeyScope { name, buyer, key, .. } = &sale.scope;
+        let orders = stages.entry((&name.tenant, sale.predecessor.is_some())).or_default();
+        orders.entry((buyer, key)).or_default().push(sale);
+    }
+    let bar = progress::bar(sales.len() as u64, "sales");
+    for ((tenant, _), orders) in stages {
+        let client = GlobalArgs { tenant: Some(tenant.clone()), ..global.clone() }.client()?;
+        let calls = concurrency_of(client.get("/v1/self").await.ok());
+        let orders = orders.into_values().map(|rows| Box::pin(record_order(&client, rows)));
+        let mut results = stream::iter(orders).buffer_unordered(calls);
+        while let Some(order) = results.next().await {
+            for (rows, result) in order {
+                report.add(&rows, result)?;
+                bar.inc(rows.len() as u64);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Records the rows of one buyer and key. Unless the cluster knows their cart, each becomes a sale
+/// of its own, as in a restore: the file does not say on which item the cart was placed.
+async fn record_order<'a>(
+    client: &Client,
+    mut rows: SaleRows<'a>,
+) -> Vec<(SaleRows<'a>, Result<Answered, CallError>)> {
+    let mut per_call = 1;
+    match position_of_cart(client, &rows).await {
+        Ok(Some(at)) => {
+            rows[..=at].rotate_right(1);
+            per_call = rows.len();
+        }
+        Ok(None) => {}
+        Err(failure) => return vec![(rows, Err(failure))],
+    }
+    let mut results = Vec::new();
+    for call in rows.chunks(per_call) {
+        results.push((call.to_vec(), record(client, call).await));
+    }
+    results
+}
+
+/// Finds the row whose key has a cart with requested lines.
+async fn position_of_cart(client: &Client, rows: &[&PaidSale]) -> Result<Option<usize>, CallError> {
+    for (at, sale) in rows.iter().enumerate().filter(|_| rows.len() > 1) {
+        let KeyScope { name, region, buyer, key } = &sale.scope;
+        let mut path =
+            format!("/v1/receipts/{}?item={}", path_segment(key), path_segment(&name.item));
+        for (name, value) in [("buyer", buyer), ("region", region)] {
+            path.extend(value.as_ref().map(|value| format!("&{name}={}", path_segment(value))));
+        }
+        let receipt = client.find(&path).await?.unwrap_or_default();
+        if receipt["hold"].has("line_count") {
+            let cart = client.get(&format!("/v1/holds/{}", receipt["hold"].text("id"))).await?.body;
+            let parts = cart.list("lines").iter().filter(|line| line.has("included")).count();
+            if cart.count("line_count") > parts as u64 {
+                return Ok(Some(at));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Records one hold or cart, and repeats its shipments.
+async fn record(client: &Client, rows: &[&PaidSale]) -> Result<Answered, CallError> {
+    let (scope, mut body) = (&rows[0].scope, body_of(rows[0]));
+    let line = |sale: &&PaidSale| {
+        let mut line = body_of(sale);
+        line["item"] = json!(sale.scope.name.item);
+        line
+    };
+    body["lines"] = rows[1..].iter().map(line).collect();
+    let (path, key) = (item_path(&scope.name.item, "/sales"), Some(scope.key.as_str()));
+    let sold = client.send(Method::POST, &path, Some(&body), key, client.deadline()).await?;
+    for sale in rows.iter().filter(|sale| sale.shipped > 0) {
+        let (KeyScope { name, region, .. }, mut left) = (&sale.scope, sale.shipped);
+        let is_own = |hold: &&Value| {
+            hold.text("item") == name.item
+                && region.as_ref().is_none_or(|region| hold.text("region") == region)
+                && hold.text("state") == "sold"
+                && !hold.has("included")
+        };
+        for hold in std::iter::once(&sold.body).chain(sold.body.list("lines")).filter(is_own) {
+            let units = left.min(hold.count("sold") + hold.count("came_back"));
+            left -= units;
+            let path = format!("/v1/holds/{}/ship", hold.text("id"));
+            let body = json!({"shipped": units});
+            client.send(Method::POST, &path, Some(&body), key, client.deadline()).await?;
+        }
+    }
+    Ok(sold)
+}
+
+fn body_of(PaidSale { scope, quantity, seats, predecessor, .. }: &PaidSale) -> Value {
+    let units = |quantity: u64, seats: &[String]| match seats {
+        [] => json!({"quantity": quantity}),
+        seats => json!({"units": seats}),
+    };
+    let mut body = units(*quantity, seats);
+    (body["buyer"], body["region"]) = (json!(scope.buyer), json!(scope.region));
+    match predecessor {
+        Some(old) if old.returned == 0 => body["replaces"] = json!(old.hold.to_string()),
+        Some(old) => {
+            body["returns"] = units(old.returned, &old.seats);
+            body["returns"]["hold"] = json!(old.hold.to_string());
+        }
+        None => {}
+    }
+    without_nulls(body)
+}
+
+impl RecordReport {
+    fn add(
+        &mut self,
+        rows: &[&PaidSale],
+        result: Result<Answered, CallError>,
+    ) -> Result<(), CliError> {
+        match result {
+            Ok(answer) if answer.replayed => self.known += rows.len(),
+            Ok(_) => self.recorded += rows.len(),
+            Err(CallError::Refused(problem))
+                if problem.status != 401
+                    && !matches!(problem.reason_code(), Some("scope" | "schema-version")) =>
+            {
+                let why = advice::describe(&problem);
+                self.refused.extend(rows.iter().map(|sale| UnfitSale::new(sale, why.clone())));
+            }
+            Err(CallError::Unavailable(last) | CallError::Unknown { last, .. }) => {
+                return Err(CliError::Unavailable(format!("{last}. Run the command again")));
+            }
+            Err(error @ (CallError::Refused(_) | CallError::Invalid(_))) => {
+                return Err(error.into());
+            }
+        }
+        self.remaining -= rows.len();
+        Ok(())
+    }
+
+    fn print(&mut self, console: Console) {
+        self.refused.sort_by_key(|sale| sale.row);
+        console.report(&json!(self), || {
+            let RecordReport { recorded, known, remaining, refused } = self;
+            let line = |UnfitSale { row, item, key, why, .. }: &UnfitSale| {
+                escape_controls(&format!("row {row}: key {key:?} on {item:?}: {why}")) + "\n"
+            };
+            let (rows, refused) = (refused.iter().map(line).collect::<String>(), refused.len());
+            format!(
+                "{rows}{recorded} recorded, {known} known, {refused} refused, {remaining} remaining"
+            )
+        });
+    }
+}

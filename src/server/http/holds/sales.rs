@@ -1,0 +1,58 @@
+//! Records a paid sale that the cluster has lost. `service/carts/sales.rs` does the work.
+
+use super::transitions::Conclusion;
+use super::{HoldAction, PlaceFields, respond};
+use crate::server::http::carts::{self, order};
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::request::fields::Fields;
+use crate::server::http::response::HandlerResult;
+use crate::server::http::state::HttpState;
+use crate::server::ledger::cart::CartOrder;
+use crate::server::ledger::{NameRef, SchemaVersion};
+use crate::server::raft::{PackedCommand, PackedPlace};
+use crate::server::runtime::Instant;
+
+/// `POST /v1/items/{item}/sales`
+pub(crate) async fn record(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
+    let mut fields = call.fields()?;
+    let order = read(&mut fields, NameRef { tenant, item: &item }, &key)?;
+    let order = order::checked(fields.finish_with(order)?)?;
+    let Conclusion { answer, origin, lines, .. } =
+        Box::pin(carts::conclude(state, order, call.deadline()?)).await?;
+    respond(call, HoldAction::Sale, answer, lines, &origin)
+}
+
+/// Reads the body of a placement as a paid order. The caller finishes `fields`.
+pub(crate) fn read(
+    fields: &mut Fields<'_>,
+    name: NameRef<'_>,
+    key: &str,
+) -> Result<Option<CartOrder>, HttpError> {
+    let mut order = match fields.list("lines").filter(|lines| !lines.is_empty()) {
+        Some(lines) => order::read(fields, lines, name, key)?,
+        None => PlaceFields::read(fields)
+            .map(|own| CartOrder { cart: own.of(name, key).owned(), lines: Vec::new() }),
+    };
+    if let Some(CartOrder { cart, lines }) = &mut order {
+        lines.iter_mut().chain([cart]).for_each(|place| place.options.paid = true);
+    }
+    Ok(order)
+}
+
+/// Checks the schema version, and spells the key as a placement would.
+pub(crate) async fn prepare(
+    state: &HttpState,
+    order: &mut CartOrder,
+    deadline: Instant,
+) -> Result<(), HttpError> {
+    state.require_schema("recording a paid sale", SchemaVersion::SEVENTH, deadline).await?;
+    let mut command = PackedCommand::Place(PackedPlace::of(order.cart.borrowed()));
+    state.prepare(&mut command, deadline).await?;
+    if let Some(place) = command.placing() {
+        order.cart.key = place.key.to_owned();
+    }
+    Ok(())
+}

@@ -1,0 +1,269 @@
+//! Records a sale that a lost log had granted: a placement with the option `paid`.
+//!
+//! The key is checked first and the pause second, both when the entry is applied. The sale window,
+//! the buyer's limit and the waiting list do not apply.
+//!
+//! | the key has | result |
+//! |---|---|
+//! | a sale | a replay |
+//! | a held, waiting or expired hold | that hold is sold |
+//! | a held cart | a replay; the caller confirms it |
+//! | nothing | a new hold is sold; a cart or a line is only held |
+//! | a hold that needs a substitute (`substitutes.rs`) | the same, under another key |
+//! | a released hold, or a void | refused |
+//!
+//! A counted item of one bucket takes the units that it lacks as a deficit. An unrecorded sale
+//! would let the next count, delivery or transfer put its units on sale again.
+
+use super::grant::KeyLocation;
+use super::replace::Successor;
+use super::transitions::{HoldEffect, HoldRef};
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
+use crate::server::ledger::item::StoredItem;
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::seats::{UnitChoice, UnitPlan};
+use crate::server::ledger::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
+use crate::server::ledger::{
+    Answer, Confirm, Demand, HoldView, HoldWait, Ledger, Mode, Obstacle, PauseReason, Place,
+    PlacePlan, PlaceRef, QUANTITY_MAX, Refusal, validate,
+};
+
+/// The note of a recorded sale, and the key of the operations that record one. Stored data has it.
+pub(crate) const PAID_NOTE: &str = "holdfast --sales";
+
+/// A checked paid placement.
+pub(in crate::server::ledger) struct PaidPlan {
+    /// Its location has a sequence if an existing hold is sold.
+    pub(in crate::server::ledger) plan: PlacePlan,
+    /// The placement as it is stored.
+    place: Place,
+    /// The hold that the placement is a substitute for.
+    lapsed: Option<RecordAddress>,
+}
+
+impl HoldRecord<'_> {
+    /// Returns whether the record is a sale that may lack fields of its original placement.
+    pub(in crate::server::ledger) fn is_recorded_sale(&self) -> bool {
+        self.confirmed > 0 && self.note == Some(PAID_NOTE)
+    }
+}
+
+impl HoldView {
+    /// Returns whether `--sales` or `/sales` has sold the hold.
+    pub(crate) fn is_recorded_sale(&self) -> bool {
+        self.sells_lines() == Some(true) && self.note.as_deref() == Some(PAID_NOTE)
+    }
+
+    /// Returns the confirm that sells all of a held hold or cart as a paid sale.
+    pub(crate) fn paid_confirm(&self) -> Confirm {
+        Confirm {
+            hold: self.id,
+            tenant: self.name.tenant.clone(),
+            key: PAID_NOTE.to_owned(),
+            quantity: None,
+            reacquire: false,
+            reference: Some(PAID_NOTE.to_owned()),
+            units: None,
+        }
+    }
+}
+
+impl Ledger {
+    #[inline(never)]
+    pub(in crate::server::ledger) fn plan_paid(&self, request: PlaceRef<'_>) -> Checked<PaidPlan> {
+        validate::quantity("quantity", request.quantity)?;
+        validate::reference("reference", request.reference)?;
+        let own = self.hold_of_key(request.key_scope())?;
+        let (mut place, mut lapsed) = (request.owned(), None);
+        // The lapsed hold may be forgotten before its substitute.
+        let mut known = self.substitute_for(request.key_scope(), request.quantity).or(own);
+        if let Some(hold) = known.take_if(|hold| hold.needs_substitute(self.now().0)) {
+            let Some(key) = self.unused_substitute_key(request.key_scope()) else {
+                return self.ended(&hold);
+            };
+            // The shop finds the sale by its reference.
+            place.reference.get_or_insert(std::mem::replace(&mut place.key, key));
+            lapsed = Some(hold.address());
+        }
+        let options = &mut place.options;
+        (options.wait_ms, options.confirm) = (None, false);
+        let old = options.predecessor().and_then(|id| self.hold(&id, request.name.tenant).ok());
+        let gives_way = |old: HoldRef<'_>| {
+            use RecordStatus::{Expired, Held, Sold};
+            matches!(old.record.status, Held | Expired | Sold)
+        };
+        if !old.is_some_and(gives_way) {
+            (options.replaces, options.returns) = (None, None);
+        }
+        // A file of sales does not say whether the units had shipped.
+        if let Some((returned, old)) = options.returns.as_mut().zip(old) {
+            returned.after_shipment |=
+                self.has_v7_rules() && returned.quantity > old.record.unshipped();
+        }
+        let plan = match known {
+            Some(hold) => self.plan_known_sale(request, &hold)?,
+            None => self.plan_lost_sale(place.borrowed())?,
+        };
+        Ok(PaidPlan { plan, place, lapsed })
+    }
+
+    fn plan_known_sale(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
+        let (record, now) = (&hold.record, self.now().0);
+        let (status, role) = (record.status_at(now), place.options.cart.as_deref());
+        if status == RecordStatus::Voided {
+            return refuse(Refusal::KeyVoided);
+        } else if status == RecordStatus::Released {
+            return self.ended(hold);
+        }
+        let is_sold = record.confirmed > 0;
+        if record.parts.has::<CartPart>() || record.parts.has::<LinePart>() {
+            if !is_sold && record.note != Some(PAID_NOTE) {
+                check_paused(hold.item)?;
+            }
+            if record.is_gathering(now) {
+                record.check_same_lines(role)?;
+            }
+            return self.already_done(hold);
+        }
+        check_retry((place.quantity > record.quantity).then_some("quantity"))?;
+        let named = match &place.options.choice {
+            Some(UnitChoice::Named(ids)) => Some(hold.unit_bits(ids, place.quantity)?.0),
+            Some(UnitChoice::Best(_)) | None => None,
+        };
+        if is_sold {
+            return self.already_done(hold);
+        }
+        record.check_same_lines(role)?;
+        check_paused(hold.item)?;
+        let parts = hold.sell_units(place.quantity, named, now)?;
+        let units = if status == RecordStatus::Held { 0 } else { place.quantity };
+        let demand = self.paid_demand((hold.location, hold.item, hold.bucket), units)?;
+        let mut plan = PlacePlan::new(hold.location, demand);
+        plan.parts = parts.unwrap_or_default();
+        // An item with named units has no waiting list.
+        if let Some(mut wait) = record.parts.get::<HoldWait>() {
+            wait.offered_at.get_or_insert(now);
+            plan.parts = record.parts.with(&wait);
+        }
+        Ok(plan)
+    }
+
+    fn plan_lost_sale(&self, place: PlaceRef<'_>) -> Checked<PlacePlan> {
+        let found @ (location, item, bucket) =
+            self.locate(self.hashes(place.buyer, place.key), place.key_scope())?;
+        self.check_cart_role(place, location, item)?;
+        check_paused(item)?;
+        let choice = place.options.choice.as_ref();
+        let is_named = bucket.hall.is_none() || matches!(choice, Some(UnitChoice::Named(_)));
+        require(is_named, "units", "is required: name the `seats` that the buyer has paid for")?;
+        if let Some(predecessor) = place.options.predecessor() {
+            return self.plan_replacement(place, predecessor, found);
+        }
+        item.check_expanded(place, bucket)?;
+        let units = bucket.plan_units(choice, place.quantity, &self.context)?;
+        let mut plan = PlacePlan::new(location, self.paid_demand(found, place.quantity)?);
+        if let UnitPlan::Chosen(units) = units {
+            plan.parts.set(&units);
+        }
+        if let Some(role) = &place.options.cart {
+            self.plan_cart_role(place, role, item, &mut plan)?;
+        }
+        Ok(plan)
+    }
+
+    /// Checks that a bucket can give units to a paid sale, if need be as a deficit.
+    pub(super) fn paid_demand(
+        &self,
+        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
+        quantity: u64,
+    ) -> Checked<Demand> {
+        let free = if !self.allows_deficit(item, bucket) {
+            self.check_stock(location, bucket, quantity)?
+        } else {
+            let missing = quantity.saturating_sub(bucket.stock.available);
+            let greatest = bucket.units().max(bucket.excess()).saturating_add(missing);
+            if greatest > QUANTITY_MAX || bucket.stock.received.checked_add(missing).is_none() {
+                return infeasible("quantity", Obstacle::LargestTotal);
+            }
+            u64::MAX
+        };
+        Ok(Demand { bucket: Some(location.bucket), quantity, free, buyer: None })
+    }
+
+    fn allows_deficit(&self, item: &StoredItem, bucket: &Bucket) -> bool {
+        item.record.home.as_ref().is_some_and(|home| home.lowering.is_none())
+            && item.record.layout.len() == 1
+            && bucket.pairs.is_empty()
+            && bucket.hall.is_none()
+            && (self.has_v7_rules() || bucket.stock.shelf.is_some())
+    }
+
+    /// Applies a paid placement.
+    #[inline(never)]
+    pub(in crate::server::ledger) fn place_paid(&mut self, request: PlaceRef<'_>) -> Answer {
+        let PaidPlan { plan, place, lapsed } = match self.plan_paid(request) {
+            Ok(checked) => checked,
+            Err(answer) => return *answer,
+        };
+        let place = place.borrowed();
+        self.provide_units(&plan);
+        let mut parts = Some(&plan.parts).filter(|parts| !parts.borrowed().is_empty());
+        let KeyLocation { bucket, slot, sequence, .. } = plan.location;
+        let sequence = sequence.or_else(|| {
+            parts = None;
+            self.apply_plan(place, self.hashes(place.buyer, place.key), &plan);
+            Some(self.hold_of_key(place.key_scope()).ok()??.sequence)
+        });
+        let Some((found, sequence)) = self.buckets.get_mut(&bucket).zip(sequence) else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        // Versions 1 to 3 store no notes.
+        let note = self.revisions.page().map(|_| PAID_NOTE);
+        let revision = self.context.index.0;
+        found.update_with(slot, sequence, note, parts, &mut self.context, |record| {
+            if place.options.cart.is_none() {
+                HoldEffect::Confirm { units: place.quantity }.on(record);
+                record.revision = revision;
+            }
+        });
+        if let Some(old) = lapsed.filter(|_| self.has_v7_rules()) {
+            let parts = self.buckets.get(&bucket).and_then(|found| {
+                let id = self.id_of(found, slot, sequence, self.now().0);
+                Some(found.record(old.1, old.2)?.parts.with(&Successor(id)))
+            });
+            self.set_parts(old, parts.as_ref());
+        }
+        let hold = self.view_at((bucket, slot, sequence));
+        hold.map_or(Answer::Settled, |hold| Answer::Hold { hold, replayed: false })
+    }
+
+    /// Makes the plan's units available. Due holds are swept first, the sale's own included, so
+    /// that their units count once.
+    fn provide_units(&mut self, PlacePlan { location, demand, parts, .. }: &PlacePlan) {
+        let Ledger { buckets, context, .. } = self;
+        let Some(bucket) = buckets.get_mut(&location.bucket) else { return };
+        if let Some(sequence) = location.sequence
+            && bucket.record(location.slot, sequence).is_some_and(|it| it.is_due(context.now.0))
+        {
+            bucket.sweep(location.slot, sequence, context);
+        }
+        bucket.reclaim_units(parts.borrowed(), context);
+        bucket.reclaim(demand.quantity, context);
+        if let missing @ 1.. = demand.quantity.saturating_sub(bucket.stock.available) {
+            self.take_deficit(location.item, missing);
+        }
+    }
+}
+
+/// Refuses unless an operator has paused the item. On sale, others could have bought the units.
+pub(super) fn check_paused(item: &StoredItem) -> Checked<()> {
+    if item.record.invariant_broken {
+        return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
+    }
+    match item.record.mode {
+        Mode::Paused => Ok(()),
+        Mode::Open => invalid("item", "must be paused while a paid sale is recorded"),
+        Mode::Closed => refuse(Refusal::ItemClosed),
+    }
+}

@@ -1,0 +1,121 @@
+//! Substitutes: paid sales whose own key has a hold that can never be sold.
+//!
+//! The end of a cart is final, because its lines follow it on other shards. A release is final too.
+//! The sale therefore gets a key that is derived from its own, and calls for the *lapsed* hold are
+//! answered with it. That needs no stored link, so it works in every schema version.
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::paid::PAID_NOTE;
+use super::replace::Successor;
+use super::transitions::HoldRef;
+use crate::server::ledger::cart::{CartPart, LinePart, RECOVERY_NOTE};
+use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
+use crate::server::ledger::validate::Checked;
+use crate::server::ledger::{HoldView, Ledger, ScopeRef, unquoted};
+
+/// The most substitutes of one key. An interrupted cart lapses, and uses up one of them.
+const SUBSTITUTES_MAX: usize = 8;
+
+/// Derives the key of a substitute. Stored data has such keys.
+pub(crate) fn paid_key(text: &str) -> String {
+    format!("paid-{:032x}", xxh3_128(text.as_bytes()))
+}
+
+fn substitute_keys(key: &str) -> impl Iterator<Item = String> {
+    let key = unquoted(key).unwrap_or(key);
+    (0..SUBSTITUTES_MAX).map(move |number| paid_key(&format!("{key} #{number}")))
+}
+
+impl HoldRecord<'_> {
+    fn has_recovery_note(&self) -> bool {
+        matches!(self.note, Some(PAID_NOTE | RECOVERY_NOTE))
+    }
+
+    /// Returns whether an unsold record names a substitute, and must be kept like a sale.
+    pub(in crate::server::ledger) fn names_substitute(&self) -> bool {
+        self.parts.has::<Successor>()
+            && (self.status != RecordStatus::Released || self.has_recovery_note())
+    }
+}
+
+impl HoldRef<'_> {
+    /// Returns whether the hold has ended for good, although its shop has not released it.
+    pub(super) fn needs_substitute(&self, now: u64) -> bool {
+        let (record, status) = (&self.record, self.record.status_at(now));
+        let has_lapsed = if status == RecordStatus::Released {
+            record.has_recovery_note()
+        } else {
+            status == RecordStatus::Expired
+                && (record.parts.has::<CartPart>() || self.item.is_bundle())
+        };
+        // Without a buyer, another key may belong to another bucket.
+        has_lapsed && record.buyer.is_some() && !record.parts.has::<LinePart>()
+    }
+}
+
+impl Ledger {
+    /// Finds the record of a placing key, which may be a void.
+    pub(super) fn hold_of_key(&self, scope: ScopeRef<'_>) -> Checked<Option<HoldRef<'_>>> {
+        let (location, item, bucket) = self.locate(self.hashes(scope.buyer, scope.key), scope)?;
+        Ok(location.sequence.and_then(|sequence| {
+            let record = bucket.record(location.slot, sequence)?;
+            Some(HoldRef { location, sequence, item, bucket, record })
+        }))
+    }
+
+    /// Finds the substitute of a placement, unless that has lapsed too or the key needs none.
+    pub(super) fn substitute_for(&self, scope: ScopeRef<'_>, units: u64) -> Option<HoldRef<'_>> {
+        let (now, own) = (self.now().0, self.hold_of_key(scope).ok()?);
+        if own.is_some_and(|own| !own.needs_substitute(now)) {
+            return None;
+        }
+        // The builds of schema version 6 derived the key from the units as well.
+        let older = paid_key(&format!("{} {units} []", scope.key));
+        let keys = substitute_keys(scope.key).chain([older]);
+        keys.filter_map(|key| self.hold_of_key(ScopeRef { key: &key, ..scope }).ok()?)
+            .find(|hold| !hold.needs_substitute(now))
+    }
+
+    pub(super) fn unused_substitute_key(&self, scope: ScopeRef<'_>) -> Option<String> {
+        substitute_keys(scope.key)
+            .find(|key| matches!(self.hold_of_key(ScopeRef { key, ..scope }), Ok(None)))
+    }
+
+    /// Returns the sale that stands in for a lapsed hold.
+    pub(in crate::server::ledger) fn sale_instead_of(
+        &self,
+        hold: &HoldRef<'_>,
+    ) -> Option<HoldRef<'_>> {
+        if !hold.needs_substitute(self.now().0) {
+            return None;
+        }
+        let HoldRef { item, record, location, .. } = hold;
+        let region = item.region_of(location.region).map(|region| &*region.name);
+        let name = item.record.name.borrowed();
+        let scope = ScopeRef { name, region, buyer: record.buyer, key: record.key };
+        self.substitute_for(scope, record.quantity).filter(|sale| sale.record.confirmed > 0)
+    }
+
+    /// Answers a call for a lapsed hold with its sale, so that the shop does not refund.
+    #[inline]
+    pub(super) fn check_not_substituted(
+        &self,
+        hold: &HoldRef<'_>,
+        call: HoldOperation,
+    ) -> Checked<()> {
+        let Some(sale) = self.sale_instead_of(hold) else { return Ok(()) };
+        match call {
+            HoldOperation::Confirm { .. } if sale.record.sold > 0 => self.already_done(&sale),
+            HoldOperation::Confirm { .. } | HoldOperation::Extend { .. } => self.ended(&sale),
+            // Only a release would change the hold, so only its refusal is a rule of the log.
+            HoldOperation::Release { .. } if self.has_v7_rules() => self.ended(&sale),
+            HoldOperation::Release { .. } | HoldOperation::Return { .. } => Ok(()),
+        }
+    }
+
+    /// Returns the substitute of a placement of `units`.
+    pub(crate) fn substitute_view(&self, scope: ScopeRef<'_>, units: u64) -> Option<Box<HoldView>> {
+        Some(self.view_of(&self.substitute_for(scope, units)?))
+    }
+}

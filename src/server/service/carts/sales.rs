@@ -1,0 +1,183 @@
+//! Records a paid sale on a running cluster. `ledger/hold/paid.rs` has the rules.
+//!
+//! A single hold takes one command. A cart takes its usual steps, and is then confirmed. A restore
+//! records the lines of a lost cart as separate sales with the cart's key; these count as lines.
+
+use futures_util::future::join_all;
+
+use super::bundles::needs_parts;
+use super::{CartDecision, CartError, RefusedLine};
+use crate::server::ledger::cart::CartOrder;
+use crate::server::ledger::seats::UnitChoice;
+use crate::server::ledger::{
+    Answer, Command, Found, HoldState, HoldView, PAID_NOTE, Place, Receipt, Refusal,
+};
+use crate::server::runtime::Instant;
+use crate::server::service::gateway::{FailedReply, Gateway, Origin};
+use crate::server::shard::{Consistency, Outcome};
+
+impl Gateway {
+    /// Records an order whose placements are `paid`. A decision with a hold has a sale. `order`
+    /// ends with the lines that a refusal refers to.
+    pub(crate) async fn record_sale(
+        &self,
+        order: &mut CartOrder,
+        deadline: Instant,
+    ) -> Result<(CartDecision, Origin), CartError> {
+        let reads = order.parts().map(|(_, place)| self.hold_of_key(place, deadline));
+        let known = join_all(reads.collect::<Vec<_>>()).await;
+        let mut known = known.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let own = known.remove(0);
+        let lapsed = own.as_ref().filter(|cart| cart.sells_lines() == Some(false));
+        let is_unrecorded =
+            |cart: &HoldView| cart.requested_lines() > 0 && cart.replaced_by().is_none();
+        if order.lines.is_empty() && lapsed.is_some_and(is_unrecorded) {
+            let rule = "is required, because the key has a cart that has ended";
+            return Ok((CartDecision::Refused(Refusal::invalid("lines", rule)), Origin::default()));
+        }
+        for hold in &mut known {
+            hold.take_if(|it| !it.is_recorded_sale() || it.requested_lines() > 0);
+        }
+        let open: Vec<_> = (0..known.len()).filter(|at| known[*at].is_none()).collect();
+        let lines = open.iter().map(|at| order.lines[*at].clone()).collect();
+        let mut rest = CartOrder { cart: order.cart.clone(), lines };
+        let (decision, origin) = Box::pin(self.place_paid(&mut rest, deadline)).await?;
+        let (cart, lines, is_new) = match decision {
+            CartDecision::Placed { cart, lines } => (cart, Some(lines), true),
+            CartDecision::Replayed { cart, lines } => (cart, lines, false),
+            CartDecision::StillSold(cart) => (cart, None, false),
+            CartDecision::Refused(_) => return Ok((decision, origin)),
+            CartDecision::LineRefused(RefusedLine { refused: (at, why), .. }) => {
+                let at = open.get(at).copied().unwrap_or(at + order.lines.len() - open.len());
+                order.lines.extend(rest.lines.drain(open.len()..));
+                return Ok((refused_line(at, why), origin));
+            }
+        };
+        if cart.sells_lines() == Some(false) {
+            return Ok((CartDecision::Refused(refusal_of(cart, lapsed)?), origin));
+        }
+        let lines = match lines {
+            None if cart.cart().is_some() => {
+                Some(self.settle_lines(&cart, deadline).await.ok_or(CartError::Unknown)?)
+            }
+            lines => lines,
+        };
+        // A restore has sold or listed each line of a lapsed cart, some under keys of their own.
+        let is_comparable = lapsed.is_none() || cart.requested_lines() > 0;
+        let holds = lines.iter().flatten().chain(known.iter().flatten()).chain([&*cart]).collect();
+        if is_comparable && let Some(refusal) = missing_from(holds, order) {
+            return Ok((refusal, origin));
+        }
+        match cart.sells_lines() {
+            Some(true) if is_new => Ok((CartDecision::Placed { cart, lines: Vec::new() }, origin)),
+            Some(true) => Ok((CartDecision::Replayed { cart, lines }, origin)),
+            None if cart.cart().is_some() => Box::pin(self.confirm_paid(&cart, deadline)).await,
+            // The command's answer was lost. A retry decides.
+            Some(false) | None => Err(CartError::Unknown),
+        }
+    }
+
+    /// Returns the hold that a placement's key has made.
+    async fn hold_of_key(
+        &self,
+        place: &Place,
+        deadline: Instant,
+    ) -> Result<Option<HoldView>, FailedReply> {
+        let scope = place.borrowed().key_scope().owned();
+        let reply = Box::pin(self.receipt(scope, Consistency::Leader, deadline)).await;
+        let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;
+        let Outcome::Found(Found::Receipt(Receipt::Committed(hold))) = outcome else {
+            return Ok(None);
+        };
+        Ok(Some(*hold))
+    }
+
+    /// Sells a single hold, or places a cart.
+    async fn place_paid(
+        &self,
+        order: &mut CartOrder,
+        deadline: Instant,
+    ) -> Result<(CartDecision, Origin), CartError> {
+        if order.lines.is_empty() {
+            let place = Command::Place(order.cart.clone());
+            let reply = self.forward(place.into(), Consistency::Leader, deadline).await;
+            if !needs_parts(&reply) {
+                let origin = Origin::of(&reply);
+                let Some(Answer::Hold { hold: cart, replayed }) =
+                    FailedReply::check(reply)?.into_answer()
+                else {
+                    return Err(CartError::Unknown);
+                };
+                let decision = match replayed {
+                    true => CartDecision::Replayed { cart, lines: None },
+                    false => CartDecision::Placed { cart, lines: Vec::new() },
+                };
+                return Ok((decision, origin));
+            }
+        }
+        self.place_cart(order, deadline).await
+    }
+
+    async fn confirm_paid(
+        &self,
+        cart: &HoldView,
+        deadline: Instant,
+    ) -> Result<(CartDecision, Origin), CartError> {
+        let confirm = Command::Confirm(cart.paid_confirm());
+        let reply = self.forward(confirm.into(), Consistency::Leader, deadline).await;
+        let origin = Origin::of(&reply);
+        let Some(Answer::Hold { hold: cart, replayed }) = reply.into_answer() else {
+            return Err(CartError::Unknown);
+        };
+        let lines = self.settle_lines(&cart, deadline).await.ok_or(CartError::Unknown)?;
+        let decision = match replayed {
+            true => CartDecision::Replayed { cart, lines: Some(lines) },
+            false => CartDecision::Placed { cart, lines },
+        };
+        Ok((decision, origin))
+    }
+}
+
+/// Refuses a sale whose hold has ended. If it ended during this attempt, a retry gets a substitute.
+fn refusal_of(hold: Box<HoldView>, before: Option<&HoldView>) -> Result<Refusal, CartError> {
+    let had_ended = before.is_some_and(|old| old.id == hold.id);
+    if hold.state == HoldState::Released && (had_ended || hold.note.as_deref() != Some(PAID_NOTE)) {
+        return Ok(Refusal::HoldReleased { hold });
+    }
+    had_ended.then_some(Refusal::HoldExpired { hold }).ok_or(CartError::Unknown)
+}
+
+/// A refused paid cart does not use up its key, because the next attempt gets a substitute.
+fn refused_line(at: usize, why: Refusal) -> CartDecision {
+    CartDecision::LineRefused(RefusedLine { refused: (at, why), is_cart_released: false })
+}
+
+/// Refuses the first placement of an order whose units the key's holds do not have.
+fn missing_from(mut holds: Vec<&HoldView>, order: &CartOrder) -> Option<CartDecision> {
+    holds.retain(|hold| !hold.is_part() && hold.sells_lines() != Some(false));
+    holds.sort_by_key(|hold| hold.id);
+    holds.dedup_by_key(|hold| hold.id);
+    let is_missing = |(_, place): &(_, &Place)| {
+        let holds = || holds.iter().filter(|hold| hold.name == place.name);
+        let wanted = order.parts().filter(|(_, other)| other.name == place.name);
+        let units: u64 = holds().map(|hold| hold.quantity).sum();
+        let seats = || holds().filter_map(|it| it.facts.as_ref()?.units.as_ref()).flatten();
+        let unknown = match &place.options.choice {
+            Some(UnitChoice::Named(ids)) => {
+                ids.iter().filter(|id| seats().all(|it| it != id)).count()
+            }
+            Some(UnitChoice::Best(_)) | None => 0,
+        };
+        // A hold no longer names the seats that it has given back.
+        units < wanted.map(|(_, other)| other.quantity).sum()
+            || units < (seats().count() + unknown) as u64
+    };
+    Some(match order.parts().find(is_missing)?.0 {
+        None => CartDecision::Refused(Refusal::KeyReused { field: "quantity".to_owned() }),
+        Some(at) => {
+            let rule = "has units that the key's hold lacks: record them alone, with the same key \
+                        and buyer, and repeat this call";
+            refused_line(at, Refusal::invalid("item", rule))
+        }
+    })
+}
