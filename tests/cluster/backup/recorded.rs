@@ -109,24 +109,33 @@ async fn all_are_sold(fleet: &Fleet, expired: &Value) {
     exits(fleet, "audit", 0);
 }
 
+fn books_add_up(fleet: &Fleet, file: &Value) {
+    let books = fs::read_to_string(fleet.dir().join(file.as_str().expect("a path"))).expect("text");
+    for (item, sold) in SOLD {
+        let rows = books.lines().map(|row| row.split(',').collect::<Vec<_>>());
+        let own = rows.filter(|row| row[3] == format!("{item:?}"));
+        assert_eq!(own.flat_map(|row| row[5].parse::<u64>()).sum::<u64>(), sold, "{books}");
+    }
+}
+
 #[tokio::test]
 async fn restored_orders_read_as_sold_and_open_the_books() {
     let mut fleet = Fleet::start(Plan::new(1, 2)).await;
     let expired = open_shop(&fleet).await;
     exits(&fleet, "backup --to backup", 0);
+    // The restore finds the line of the expired cart without its row.
+    let rows = fs::read_to_string(fleet.dir().join("paid.csv")).expect("a file");
+    let rows = rows.replace("cup,expired-cart,expired-cart,2,\n", "");
+    fs::write(fleet.dir().join("most.csv"), rows).expect("written");
     fleet.kill(1);
-    let report = report_of(&fleet, "restore backup --to a --accept-loss --sales paid.csv", 4);
+    let report = report_of(&fleet, "restore backup --to a --accept-loss --sales most.csv", 4);
     assert_eq!(report["sales"]["unfit"], json!([]));
     assert_eq!(report["left"]["doubts"][0]["units_over"], 2, "{report}");
-    let books = fs::read_to_string(report["books_file"].as_str().expect("a path")).expect("a file");
-    for (item, sold) in SOLD {
-        let rows = books.lines().map(|row| row.split(',').collect::<Vec<_>>());
-        let own =
-            rows.filter(|row| row[3] == format!("{item:?}") && row.ends_with(&["\"default\""]));
-        assert_eq!(own.flat_map(|row| row[5].parse::<u64>()).sum::<u64>(), sold, "{books}");
-    }
+    books_add_up(&fleet, &report["books_file"]);
     serve(&mut fleet, 1, "a").await;
     all_are_sold(&fleet, &expired).await;
+    let larger = json!({"quantity": 1, "lines": [{"item": "cup", "quantity": 3}]});
+    send(&fleet, "mug/sales", "expired-cart", &larger, 422).await;
 
     // The shop forgets `--sales`, and makes up for it. Then that cluster is lost too.
     fleet.kill(1);
@@ -167,6 +176,7 @@ async fn running_cluster_records_each_kind_of_order_once_and_only_while_paused()
     assert_eq!(results.iter().filter(|it| it["status"] == 201).count(), 9, "{results:?}");
     assert_eq!(send(&fleet, "mug/sales", "lost", &cart(), 422).await.body["line"], 0);
     all_are_sold(&fleet, &expired).await;
+    books_add_up(&fleet, &report_of(&fleet, "sales export --to books", 0)["files"][0]["path"]);
     fleet.digests_equal().await;
 }
 

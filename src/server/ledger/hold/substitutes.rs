@@ -12,7 +12,7 @@ use super::transitions::HoldRef;
 use crate::server::ledger::cart::{CartPart, LinePart, RECOVERY_NOTE};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
 use crate::server::ledger::validate::Checked;
-use crate::server::ledger::{HoldView, Ledger, ScopeRef, unquoted};
+use crate::server::ledger::{HoldId, HoldView, Ledger, ScopeRef, unquoted};
 
 /// The most substitutes of one key. An interrupted cart lapses, and uses up one of them.
 const SUBSTITUTES_MAX: usize = 8;
@@ -20,6 +20,11 @@ const SUBSTITUTES_MAX: usize = 8;
 /// Derives the key of a substitute. Stored data has such keys.
 pub(crate) fn paid_key(text: &str) -> String {
     format!("paid-{:032x}", xxh3_128(text.as_bytes()))
+}
+
+/// Returns the key under which a restore sells a cart's line that has no row.
+pub(crate) fn paid_line_key(cart: HoldId, line: Option<usize>) -> String {
+    paid_key(&format!("{cart} {line:?}"))
 }
 
 fn substitute_keys(key: &str) -> impl Iterator<Item = String> {

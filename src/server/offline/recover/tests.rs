@@ -268,6 +268,7 @@ fn copy_that_its_home_does_not_know_is_paused_and_named() {
     assert_eq!(modes(&left), [Mode::Paused]);
     assert_eq!(reconcile(&mut left), []);
     // The number is not reused, or a new item would inherit the copy's counters.
+    super::set_lost_ids_aside(&mut left, Default::default());
     let created = apply_command(&mut left, HOME, scenario.definition());
     let Some(Answer::Item { item, created: true, .. }) = created else { panic!("{created:?}") };
     assert!(item.number > ITEM.item, "{item:?}");

@@ -10,11 +10,12 @@ use super::{CartDecision, CartError, RefusedLine};
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Answer, Command, Found, HoldState, HoldView, PAID_NOTE, Place, Receipt, Refusal,
+    Answer, Command, Found, HoldState, HoldView, PAID_NOTE, Place, Receipt, Refusal, ScopeRef,
+    paid_line_key,
 };
 use crate::server::runtime::Instant;
 use crate::server::service::gateway::{FailedReply, Gateway, Origin};
-use crate::server::shard::{Consistency, Outcome};
+use crate::server::shard::{Consistency, Outcome, Reply};
 
 impl Gateway {
     /// Records an order whose placements are `paid`. A decision with a hold has a sale. `order`
@@ -24,9 +25,7 @@ impl Gateway {
         order: &mut CartOrder,
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
-        let reads = order.parts().map(|(_, place)| self.hold_of_key(place, deadline));
-        let known = join_all(reads.collect::<Vec<_>>()).await;
-        let mut known = known.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let mut known = self.holds_of_key(order, &order.cart.key, deadline).await?;
         let own = known.remove(0);
         let lapsed = own.as_ref().filter(|cart| cart.sells_lines() == Some(false));
         let is_unrecorded =
@@ -62,10 +61,8 @@ impl Gateway {
             }
             lines => lines,
         };
-        // A restore has sold or listed each line of a lapsed cart, some under keys of their own.
-        let is_comparable = lapsed.is_none() || cart.requested_lines() > 0;
         let holds = lines.iter().flatten().chain(known.iter().flatten()).chain([&*cart]).collect();
-        if is_comparable && let Some(refusal) = missing_from(holds, order) {
+        if let Some(refusal) = self.find_missing(holds, order, own.as_ref(), deadline).await? {
             return Ok((refusal, origin));
         }
         match cart.sells_lines() {
@@ -77,19 +74,45 @@ impl Gateway {
         }
     }
 
-    /// Returns the hold that a placement's key has made.
-    async fn hold_of_key(
+    /// As [`missing_from`], and also looks for the lines of `cart` that a restore has sold under
+    /// keys of their own.
+    async fn find_missing(
         &self,
-        place: &Place,
+        holds: Vec<&HoldView>,
+        order: &CartOrder,
+        cart: Option<&HoldView>,
         deadline: Instant,
-    ) -> Result<Option<HoldView>, FailedReply> {
-        let scope = place.borrowed().key_scope().owned();
-        let reply = Box::pin(self.receipt(scope, Consistency::Leader, deadline)).await;
-        let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;
-        let Outcome::Found(Found::Receipt(Receipt::Committed(hold))) = outcome else {
-            return Ok(None);
+    ) -> Result<Option<CartDecision>, FailedReply> {
+        let missing = missing_from(holds.clone(), order);
+        let Some(cart) = cart.filter(|_| missing.is_some()) else { return Ok(missing) };
+        let mut others = Vec::new();
+        for number in 0..cart.requested_lines() {
+            let key = paid_line_key(cart.id, Some(number));
+            others.extend(self.holds_of_key(order, &key, deadline).await?.into_iter().flatten());
+        }
+        Ok(missing_from(holds.into_iter().chain(&others).collect(), order))
+    }
+
+    /// Returns the hold that a key has made on the item of each of an order's placements.
+    async fn holds_of_key(
+        &self,
+        order: &CartOrder,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Vec<Option<HoldView>>, FailedReply> {
+        let mut reads = Vec::new();
+        for (_, place) in order.parts() {
+            let scope = ScopeRef { key, ..place.borrowed().key_scope() }.owned();
+            reads.push(self.receipt(scope, Consistency::Leader, deadline));
+        }
+        let hold = |reply: Reply| {
+            let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;
+            let Outcome::Found(Found::Receipt(Receipt::Committed(hold))) = outcome else {
+                return Ok(None);
+            };
+            Ok(Some(*hold))
         };
-        Ok(Some(*hold))
+        join_all(reads).await.into_iter().map(hold).collect()
     }
 
     /// Sells a single hold, or places a cart.

@@ -244,7 +244,8 @@ impl Market {
 
     /// Places a hold, a run of holds, or a void. Some go to a shard that does not own them.
     fn place(&mut self, goods: Goods, item: &ItemView) {
-        let place = self.wish(goods);
+        let mut place = self.wish(goods);
+        place.options.paid = item.mode == Mode::Paused && self.ledger(item.home).has_v7_rules();
         let owner = item.owner(place.region.as_deref(), place.buyer.as_deref(), &place.key);
         let shard = owner.filter(|_| !self.chance(12)).map_or(self.any_shard(), |it| it.shard);
         let commands = match self.below(8) {

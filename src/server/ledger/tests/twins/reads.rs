@@ -73,6 +73,11 @@ impl Twins {
         });
         self.agree("limits", |it| (it.capacity(), it.sales_older_than(0, it.now())));
         self.agree("links and leftovers", |it| (it.linked_items(), it.has_records_to_forget()));
+        self.agree("deficits", |it| (Vec::from_iter(it.deficits()), it.tracked_items()));
+        self.agree("opening balance", |it| {
+            let sales = it.sales_by_bucket().map(|(key, gone, kept)| (key, gone, kept.count()));
+            (it.rules_version(), Vec::from_iter(sales))
+        });
         self.agree("last change", |it| it.last_change());
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
@@ -181,7 +186,7 @@ impl Twins {
         self.compare_query(Query::Levels(item));
         self.compare_query(Query::Copy { item, shard: ShardId((item.home.0 + 1) % SHARDS) });
         self.agree(item, |it| (it.item_by_number(item.home, item.item), it.copy_pause(item)));
-        self.agree(item, |it| it.is_deleted(item));
+        self.agree(item, |it| (it.is_deleted(item), it.needs_held_units(item, 2)));
         self.agree(item, |it| (it.use_of(item), it.draw_of(item).map(facts_of_draw)));
         let stored = self.running.items.get(&(item.home, item.item)).expect("a listed item");
         let name = stored.record.name.borrowed();
@@ -240,6 +245,7 @@ impl Twins {
             self.agree(command, |it| it.precheck(command));
             if let Some(place) = command.placing() {
                 self.agree(command, |it| it.given_back(place));
+                self.agree(command, |it| it.substitute_view(place.key_scope(), place.quantity));
                 self.compare_query(Query::Receipt(place.key_scope().owned()));
             }
         }

@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::{PaidSale, hold_of, is_sold, region_of, seats_of};
-use crate::server::ledger::{HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, paid_key};
+use crate::server::ledger::{
+    HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, paid_line_key,
+};
 
 /// A cart's own hold, or one of its lines.
 pub(super) struct CartMember {
@@ -31,7 +33,7 @@ impl CartMember {
 
     /// Returns the key under which the member is sold again if it has no row.
     pub(super) fn substitute_key(&self) -> String {
-        paid_key(&format!("{} {:?}", self.cart, self.line))
+        paid_line_key(self.cart, self.line)
     }
 }
 

@@ -159,7 +159,9 @@ impl History {
     }
 
     fn open_shop(&self) -> Vec<Ledger> {
-        let first = EntryBuilder::new(usize::MAX, SchemaVersion::SIXTH).finish(self.start);
+        // Only version 7 has deficits and names substitutes.
+        let version = [SchemaVersion::SIXTH, SchemaVersion::SEVENTH][self.orders.len() % 2];
+        let first = EntryBuilder::new(usize::MAX, version).finish(self.start);
         let open = |shard| {
             let mut ledger = Ledger::new(ShardId(shard), settings(SHARDS));
             ledger.apply_entry(LogIndex(1), &first.decode().expect("a batch"));
