@@ -181,6 +181,7 @@ def test_long_list_of_changes_is_split_and_keeps_its_order(nodes, language):
     assert verdicts(results) == ["adjusted", *["not-found"] * 249] * 2 + ["adjusted"]
     assert verdicts(repeated) == ["unknown"]
     assert [it.path for it in proxy.requests].count(BATCH) == 3
+    assert len(proxy.requests) < len(changes)
 
 
 class WithTerms(Proxy):
