@@ -21,7 +21,7 @@ const WAIT_MS: u64 = 1_000;
 /// The pause after no node has answered.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The members of an event that its line shows.
-const LINE_MEMBERS: [&str; 17] = [
+const LINE_MEMBERS: [&str; 22] = [
     "id",
     "state",
     "total",
@@ -35,10 +35,15 @@ const LINE_MEMBERS: [&str; 17] = [
     "allowance",
     "short",
     "returned",
+    "after_shipment",
+    "restock",
+    "parcel",
+    "came_back",
     "buyer",
     "reference",
     "cart",
     "replaces",
+    "replaced_by",
 ];
 
 #[derive(Debug, Args)]
@@ -144,6 +149,8 @@ fn line(event: &Value) -> String {
     let members =
         LINE_MEMBERS.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
     let parts = data.has("includes").then(|| format!(" includes={}", parts_of(data).join(",")));
-    let members: String = members.chain(parts).collect();
+    let adjustments = data.list("adjustments").iter();
+    let causes = adjustments.map(|it| format!(" adjustment={}:{}", it.text("cause"), it["units"]));
+    let members: String = members.chain(parts).chain(causes).collect();
     format!("{time}  {kind:<14}  {item} {members}").replace('\n', "\\n")
 }

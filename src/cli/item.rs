@@ -11,6 +11,7 @@ pub(super) mod includes;
 mod layout;
 mod lookalikes;
 mod mode;
+mod movements;
 mod resume;
 mod rules;
 pub(super) mod sections;
@@ -130,6 +131,13 @@ hall.json:
     #[command(after_help = "Example:
   holdfast item adjustments ticket-1")]
     Adjustments(adjustments::ListAdjustments),
+    /// List the sales, shipments, returns, deliveries and counts that explain an item's stock.
+    ///
+    /// The newest come first. The list reaches as far back as the contacted node's events.
+    #[command(after_help = "Examples:
+  holdfast item movements mug
+  holdfast item movements mug --csv > mug.csv")]
+    Movements(movements::MovementsArgs),
     /// Show an item's draw, set its value, or print its key.
     ///
     /// A draw admits buyers in a random order that anyone can check. Add one with `item create
@@ -250,6 +258,7 @@ impl ItemVerb {
     pub(super) fn shows_progress(&self) -> bool {
         matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_) | ItemVerb::Sections(_))
             || matches!(self, ItemVerb::Close { .. } | ItemVerb::Delete { .. })
+            || matches!(self, ItemVerb::Movements(_))
             || matches!(self, ItemVerb::Resume(resume) if resume.has_file())
     }
 
@@ -276,6 +285,7 @@ impl ItemVerb {
             ItemVerb::Export(export) => return export.run(&client, console).await,
             ItemVerb::Adjust(adjust) => adjust.run(&client, console).await?,
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,
+            ItemVerb::Movements(list) => return Box::pin(list.run(&client, console)).await,
             ItemVerb::Draw(draw) => return draw.run(&client, console).await,
             ItemVerb::Pause(ItemArg { item }) => mode::set(&client, &item, "/pause").await?,
             ItemVerb::Resume(resume) => return Box::pin(resume.run(&client, &global)).await,

@@ -10,7 +10,7 @@ pub(super) mod opening;
 mod record;
 mod row;
 mod state;
-mod text;
+pub(super) mod text;
 
 use std::path::PathBuf;
 

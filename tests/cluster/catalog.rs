@@ -60,7 +60,8 @@ async fn catalogue_sums_and_filters_all_items_of_its_tenant_only() {
 
     let read = async |query: &str| fleet.read(1, &format!("/v1/catalog?{query}")).await.body;
     let all = read("order=rate&limit=5").await;
-    let items = json!({"all": 1102, "sold_out": 3, "low": 1, "short": 1, "paused": 1});
+    let items = json!({"all": 1102, "sold_out": 3, "low": 1, "short": 1, "paused": 1,
+        "deficit": 1});
     let totals = json!({"items": items, "available": 11_070, "held": 2, "sold": 22, "short": 3,
         "sold_last_minute": 22});
     assert_eq!(all["totals"], totals);
@@ -72,6 +73,7 @@ async fn catalogue_sums_and_filters_all_items_of_its_tenant_only() {
         ("filter=low", vec!["sku-0700"]),
         ("filter=low&low=8", vec!["sku-0700", "sku-0900"]),
         ("filter=short", vec!["sku-0003"]),
+        ("filter=deficit", vec!["sku-0003"]),
         ("filter=paused", vec!["sku-0500"]),
         ("limit=2&offset=1", vec!["sku-0000", "sku-0001"]),
         ("offset=999", vec!["sku-0998"]),

@@ -22,7 +22,7 @@ const NUMBER_WORDS: [&str; 15] =
     ["e", "t", "z", "a", "p", "am", "pm", "年", "月", "日", "eur", "usd", "chf", "kr", "zł"];
 
 /// Returns the cell for a text. An empty text has no quotes.
-pub(super) fn text_cell(text: &str) -> String {
+pub(in crate::cli) fn text_cell(text: &str) -> String {
     if text.is_empty() {
         return String::new();
     }

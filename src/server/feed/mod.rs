@@ -4,6 +4,7 @@
 //! ledger's lock, and one thread of low priority does all decoding and encoding.
 
 mod freshness;
+mod movements;
 mod page;
 mod peers;
 mod reader;
@@ -12,6 +13,7 @@ mod removal;
 mod retention;
 mod scan;
 
+pub(crate) use movements::{MovementQuery, MovementsEnd};
 #[cfg(all(test, not(feature = "sim")))]
 pub(crate) use page::FeedEvent;
 pub(crate) use page::{EventPage, FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};

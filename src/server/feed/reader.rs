@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::freshness::Freshness;
+use super::movements::{MovementBatch, MovementQuery};
 use super::page::{EventPage, FeedError, FeedQuery, FeedStart};
 use super::peers::{FeedPeers, FeedRequest, FeedResponse, KeptSpans, require_half};
 use super::readers::ReaderLimit;
@@ -111,6 +112,14 @@ impl EventFeed {
             self.expired.fetch_add(1, Ordering::Relaxed);
         }
         read
+    }
+
+    /// Reads a page of an item's movements. Returns `None` if the cursor is not the item's.
+    pub(crate) async fn movements(
+        &self,
+        query: MovementQuery<'_>,
+    ) -> Result<Option<MovementBatch>, FeedError> {
+        if self.store().is_on() { self.scanner.movements(query).await } else { Err(FeedError::Off) }
     }
 
     async fn read_now(&self) -> Result<EventPage, FeedError> {

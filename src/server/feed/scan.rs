@@ -56,9 +56,9 @@ pub(super) enum ScanOutcome {
 pub(super) struct EventScanner {
     pub(super) store: Arc<EventStore>,
     pub(super) cluster: u32,
-    tag_key: [u8; 16],
+    pub(super) tag_key: [u8; 16],
     encode: EventEncoder,
-    worker: PageWorker,
+    pub(super) worker: PageWorker,
 }
 
 /// The events of a scan in progress, each with its length in `json`.

@@ -167,6 +167,7 @@ routes! {
     PutLink PUT "/v1/items/{item}/links/{peer}" put_link => items::links::put;
     ReadCatalog GET "/v1/catalog" read_catalog => catalog::read;
     ReadSalesHistory GET "/v1/sales-history" read_sales_history => catalog::history::read;
+    ListMovements GET "/v1/items/{item}/movements" list_movements => events::movements::list;
     ListClusterViews GET "/admin/v1/cluster/views" list_cluster_views => admin::views;
     BatchAdjustments POST "/v1/adjustments:batch" batch_adjustments => items::adjustment_batch::run;
     RecordSale POST "/v1/items/{item}/sales" record_sale => holds::sales::record;

@@ -96,7 +96,9 @@ async fn another_tenants_data_cannot_be_told_from_no_data() {
         let results = &batch.gets(200, &fleet, 1).await.body["results"];
         assert_eq!([&results[0]["status"], &results[1]["status"]], [404, 422], "{results}");
     }
-    for tail in ["", "/availability", "/audit", "/layout", "/transfers", "/adjustments"] {
+    for tail in
+        ["", "/availability", "/audit", "/layout", "/transfers", "/adjustments", "/movements"]
+    {
         let of = |item| ask(format!("GET /v1/items/{item}{tail}"));
         assert_eq!(of("secret").await, of("absent").await, "{tail}");
     }

@@ -41,8 +41,8 @@ impl Route {
             }
             ListItems | ReadItem | Availability | Audit | ReadLayout | ReadItemOperation
             | ListTransfers | SoldOut | ListHolds | ReadHold | ReadReceipt | ListAdjustments
-            | ListStock | ListEvents | ReadSelf | ReadSection | ListSections | ReadUnits
-            | ReadDraw | ListWebhooks | ReadWebhook | ListLinks | ReadCatalog
+            | ListStock | ListEvents | ListMovements | ReadSelf | ReadSection | ListSections
+            | ReadUnits | ReadDraw | ListWebhooks | ReadWebhook | ListLinks | ReadCatalog
             | ReadSalesHistory => Permission::Tenant(Scopes::READ),
             PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
             | VoidKey | ShipHold => Permission::Tenant(Scopes::SELL),

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{CatalogFilter, CatalogOrder, CatalogTotals, LISTED_MAX};
+use super::{BundleOverlap, CatalogFilter, CatalogOrder, CatalogTotals, LISTED_MAX};
 use crate::api::SaleState;
 use crate::server::http::items::bundles::LocalParts;
 use crate::server::http::problem::HttpError;
@@ -27,7 +27,7 @@ const REUSE_FACTOR: u32 = 100;
 const REUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a request waits for a new census while it could answer with the previous one.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// The most censuses that a node keeps. Each has up to ten lists of [`LISTED_MAX`] names.
+/// The most censuses that a node keeps. Each has up to twelve lists of [`LISTED_MAX`] names.
 const CENSUSES_MAX: usize = 64;
 /// The spread items and bundles that are read between two turns of the event loop.
 const COMPOSITES_AT_ONCE: usize = 16;
@@ -54,7 +54,8 @@ pub(super) struct ListedItem {
 pub(super) struct Census {
     pub(super) began: Instant,
     pub(super) totals: CatalogTotals,
-    lists: [[Vec<ListedItem>; 2]; 5],
+    pub(super) overlap: BundleOverlap,
+    lists: [[Vec<ListedItem>; 2]; 6],
     expires: Instant,
 }
 
@@ -68,7 +69,8 @@ impl Census {
 #[derive(Default)]
 struct CensusDraft {
     totals: CatalogTotals,
-    lists: [[BinaryHeap<ListedItem>; 2]; 5],
+    overlap: BundleOverlap,
+    lists: [[BinaryHeap<ListedItem>; 2]; 6],
 }
 
 impl CensusDraft {
@@ -126,8 +128,12 @@ async fn count(state: &HttpState, scope: &CensusScope, shards: &[ShardId]) -> Ce
             after = state.gateway.catalog_step(*shard, names, from, &mut visit);
             for some in std::mem::take(&mut composites).chunks(COMPOSITES_AT_ONCE) {
                 for item in some {
-                    let found = composite(state, NameRef { tenant, item }, shards, now);
-                    found.into_iter().for_each(|figures| draft.add(item, figures, scope.low));
+                    let name = NameRef { tenant, item };
+                    let Some(figures) = composite(state, name, shards, now) else { continue };
+                    draft.add(item, figures, scope.low);
+                    if let Some(parts) = state.gateway.included_units(name) {
+                        draft.overlap.add(&figures, parts);
+                    }
                 }
                 clock.take_turn().await;
             }
@@ -140,7 +146,7 @@ async fn count(state: &HttpState, scope: &CensusScope, shards: &[ShardId]) -> Ce
     let lists = draft.lists.map(|lists| lists.map(BinaryHeap::into_sorted_vec));
     let worked = clock.worked + (runtime::now() - clock.since);
     let expires = runtime::now() + (worked * REUSE_FACTOR).min(REUSE_MAX);
-    Census { began, totals: draft.totals, lists, expires }
+    Census { began, totals: draft.totals, overlap: draft.overlap, lists, expires }
 }
 
 /// Reads a spread item or a bundle.
@@ -159,6 +165,10 @@ fn composite(
         held: stock.held,
         sold: stock.sold,
         short: stock.short.unwrap_or(0),
+        has_deficit: CatalogFigures::is_deficit(
+            stock.short.unwrap_or(0),
+            stock.allowance.unwrap_or(0),
+        ),
         rate: state.gateway.sales_rate(name, shards, now),
     })
 }

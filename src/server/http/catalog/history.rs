@@ -41,6 +41,19 @@ pub(crate) struct HistoryBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     complete_from: Option<Timestamp>,
+    /// The units that were sold as parts of bundles, if any. Subtract them to count a bundle once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    counted_twice: Option<PartsHistory>,
+}
+
+/// The parts of sold bundles, by their present `includes` and at the time of the bundle's sale.
+#[derive(Serialize, ToSchema)]
+struct PartsHistory {
+    /// The units in each of 60 minutes.
+    minutes: Vec<u64>,
+    /// The units in each of 180 seconds.
+    seconds: Vec<u64>,
 }
 
 type HistoryReports = Arc<[SalesHistory]>;
@@ -63,9 +76,11 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         let request = ReportRequest::Sales { tenant: tenant.to_owned(), item };
         borrow(state, request, deadline).await.iter().for_each(|it| history.complete_with(it));
     }
-    let SalesHistory { until, complete_from, minutes, seconds } = history;
+    let SalesHistory { until, complete_from, minutes, seconds, parts } = history;
+    let counted_twice = parts.map(|it| PartsHistory { minutes: it.minutes, seconds: it.seconds });
     let complete_from = (complete_from > start).then(|| response::time(complete_from));
-    response::ok(&HistoryBody { until: response::time(until), minutes, seconds, complete_from })
+    let until = response::time(until);
+    response::ok(&HistoryBody { until, minutes, seconds, complete_from, counted_twice })
 }
 
 async fn borrow(state: &HttpState, request: ReportRequest, deadline: Instant) -> HistoryReports {

@@ -31,10 +31,12 @@ enum CatalogFilter {
     Low,
     Short,
     Paused,
+    Deficit,
 }
 
 impl CatalogFilter {
-    const ALL: [Self; 5] = [Self::All, Self::SoldOut, Self::Low, Self::Short, Self::Paused];
+    const ALL: [Self; 6] =
+        [Self::All, Self::SoldOut, Self::Low, Self::Short, Self::Paused, Self::Deficit];
 
     fn matches(self, item: &CatalogFigures, low: u64) -> bool {
         match self {
@@ -43,6 +45,7 @@ impl CatalogFilter {
             CatalogFilter::Low => item.is_selling && (1..=low).contains(&item.available),
             CatalogFilter::Short => item.short > 0,
             CatalogFilter::Paused => item.is_paused,
+            CatalogFilter::Deficit => item.has_deficit,
         }
     }
 }
@@ -62,10 +65,12 @@ pub(crate) struct FilterCounts {
     sold_out: u64,
     /// The items on sale with at most `low` available units.
     low: u64,
-    /// The tracked items that have promised more units than their shelf has.
+    /// The items that have promised more units than they have, also as pre-orders.
     short: u64,
     /// The items whose state is `paused`.
     paused: u64,
+    /// The items that are short of more units than their allowance covers.
+    deficit: u64,
 }
 
 impl FilterCounts {
@@ -76,6 +81,7 @@ impl FilterCounts {
             CatalogFilter::Low => &mut self.low,
             CatalogFilter::Short => &mut self.short,
             CatalogFilter::Paused => &mut self.paused,
+            CatalogFilter::Deficit => &mut self.deficit,
         }
     }
 }
@@ -111,6 +117,33 @@ impl CatalogTotals {
     }
 }
 
+/// The units to subtract from the totals, so that each bundle counts once.
+#[derive(Debug, Clone, Copy, Default, Serialize, ToSchema)]
+pub(crate) struct BundleOverlap {
+    /// The available bundles, which consist of their parts' available units.
+    available: u64,
+    /// The parts of held bundles, by the present `includes`.
+    held: u64,
+    /// The parts of sold bundles, likewise.
+    sold: u64,
+    /// The parts of the bundles that were sold in the last 60 seconds.
+    sold_last_minute: u64,
+}
+
+impl BundleOverlap {
+    /// Adds a bundle whose every unit includes `parts` units.
+    fn add(&mut self, bundle: &CatalogFigures, parts: u64) {
+        for (sum, units) in [
+            (&mut self.available, bundle.available),
+            (&mut self.held, bundle.held.saturating_mul(parts)),
+            (&mut self.sold, bundle.sold.saturating_mul(parts)),
+            (&mut self.sold_last_minute, bundle.rate.last_minute.saturating_mul(parts)),
+        ] {
+            *sum = sum.saturating_add(units);
+        }
+    }
+}
+
 /// An item of the catalogue.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CatalogItem {
@@ -130,6 +163,8 @@ pub(crate) struct CatalogBody {
     age_ms: u64,
     /// The sums over all of the tenant's items, whatever `prefix` and `filter` are.
     totals: CatalogTotals,
+    /// The share of `totals` that repeats the units of bundles.
+    counted_twice: BundleOverlap,
     /// The items that begin with `prefix`, for each filter.
     matches: FilterCounts,
     /// The page.
@@ -145,8 +180,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Some("low") => CatalogFilter::Low,
         Some("short") => CatalogFilter::Short,
         Some("paused") => CatalogFilter::Paused,
+        Some("deficit") => CatalogFilter::Deficit,
         Some(_) => {
-            return Err(parameters.wrong("filter", "`all`, `sold-out`, `low`, `short` or `paused`"));
+            let rule = "`all`, `sold-out`, `low`, `short`, `deficit` or `paused`";
+            return Err(parameters.wrong("filter", rule));
         }
     };
     let order = match parameters.text("order") {
@@ -160,7 +197,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (tenant, deadline, shards) = (call.tenant()?, call.deadline()?, state.all_shards()?);
     let scope = |prefix| CensusScope { tenant: tenant.to_owned(), prefix, low };
     let whole = census::recent(state, scope(String::new()), &shards, deadline).await?;
-    let (totals, began) = (whole.totals, whole.began);
+    let (totals, counted_twice, began) = (whole.totals, whole.overlap, whole.began);
     let chosen = match prefix {
         Some(prefix) => census::recent(state, scope(prefix), &shards, deadline).await?,
         None => whole,
@@ -178,6 +215,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&CatalogBody {
         age_ms,
         totals,
+        counted_twice,
         matches: chosen.totals.items,
         items: items.collect(),
     })

@@ -8,7 +8,8 @@ import { show, table, verbatim } from "./dom.js";
  *   shipped?: number, units?: string[], buyer?: string, reference?: string, placed_at: string,
  *   confirm_reference?: string, release_reason?: string, expires_at: string, ahead?: number,
  *   wait_ms?: number, offered_at?: string, replaces?: string, cart?: string, line_count?: number,
- *   lines?: Hold[], included?: boolean, gathering?: boolean, returning?: boolean}} Hold
+ *   lines?: Hold[], included?: boolean, gathering?: boolean, returning?: boolean,
+ *   came_back?: number, replaced_by?: string, successor?: Hold}} Hold
  * @typedef {{holds: Hold[], remark: string}} Findings
  */
 
@@ -16,6 +17,8 @@ import { show, table, verbatim } from "./dom.js";
 const HOLDS_MAX = 1000;
 /** The newest carts whose lines are read at once. The others link to theirs. */
 const CARTS_MAX = 25;
+/** The same for successors. */
+const SUCCESSORS_MAX = 25;
 const FORGOTTEN = "Ended holds and old sales are forgotten after their retention.";
 
 /** @type {Record<string, string>} */
@@ -62,6 +65,7 @@ export class BuyerView {
     show("found");
     const found = await find(isWanted);
     const holds = found instanceof ReadError ? [] : await withLines(found.holds);
+    await addSuccessors(holds);
     if (!isWanted()) return;
     if (found instanceof ReadError && found.status !== 404) {
       const failure = "The search failed, so a hold may still exist.";
@@ -128,13 +132,46 @@ function withLines(holds) {
   }));
 }
 
+/** A successor may be another buyer's. @param {Hold[]} holds */
+function addSuccessors(holds) {
+  const replaced = holds.flatMap(withItsLines).filter((hold) => hold.replaced_by);
+  return Promise.all(replaced.map(async (hold, at) => {
+    /** @type {Hold | ReadError | undefined} */
+    const successor = holds.find(({ id }) => id === hold.replaced_by)
+      ?? (at < SUCCESSORS_MAX ? await read(`v1/holds/${hold.replaced_by}`) : undefined);
+    if (!(successor instanceof ReadError)) hold.successor = successor;
+  }));
+}
+
+/** @param {Hold} hold */
+const withItsLines = (hold) => [hold, ...hold.lines ?? []];
+
+/** Says what has taken the place of a hold's units. @param {Hold} hold */
+function successorLine({ item, buyer, state, replaced_by, successor }) {
+  if (!replaced_by) return [];
+  const verb = state === "sold" || state === "returned" ? "exchanged for" : "replaced by";
+  const name = successor ? successor.units?.join(", ") ?? plural(successor.quantity, "unit") : "";
+  const link = linkTo("buyer", replaced_by, verbatim(name || replaced_by));
+  const owner = successor?.buyer && successor.buyer !== buyer
+    ? [", passed on to ", linkTo("buyer", successor.buyer)] : [];
+  return el("p", verbatim(item), ` ${verb} `, link, ...owner, " ",
+    successor ? holdBadge(successor) : "");
+}
+
+/** @param {Hold} hold */
+const holdBadge = ({ state, replaced_by }) =>
+  badge(HOLD_TONES[state] ?? "plain", state === "returned" && replaced_by ? "exchanged" : state);
+
 /** Says what a hold, with its lines, means for its buyer. @param {Hold} hold */
 function holdSentence(hold) {
-  const [parts, deadline] = [[hold, ...hold.lines ?? []], clock(hold.expires_at)];
+  const [parts, deadline] = [withItsLines(hold), clock(hold.expires_at)];
+  // A bundle stands for its parts.
+  const ordered = parts.filter((part) => part === hold || !part.included);
   /** @param {(part: Hold) => number} figure */
-  const total = (figure) => parts.reduce((units, part) => units + figure(part), 0);
+  const total = (figure) => ordered.reduce((units, part) => units + figure(part), 0);
   const [quantity, sold] = [total((part) => part.quantity), total((part) => part.sold)];
-  const [units, shipped] = [plural(quantity, "unit"), total((part) => part.shipped ?? 0)];
+  const units = plural(quantity, "unit");
+  const shipped = total((part) => (part.shipped ?? 0) - (part.came_back ?? 0));
   if (hold.gathering) return "The cart is still gathering its lines. Search again in a moment.";
   if (hold.returning) return "A return is under way and has not reached every line yet.";
   if ((hold.line_count ?? 0) > (hold.lines?.length ?? 0)) {
@@ -148,6 +185,11 @@ function holdSentence(hold) {
     const shipping = shipped === sold ? ", all shipped" : `, ${count(shipped)} shipped`;
     return `Sold: the buyer has ${share}${shipped ? shipping : ""}.`;
   }
+  if (parts.some((part) => part.sold)) return "Returned, but some parts of a bundle stay sold.";
+  if (parts.some((part) => part.replaced_by)) {
+    return hold.state === "returned" ? "Exchanged: the order goes on in another hold."
+      : "Replaced: the order goes on in another hold.";
+  }
   const hasOnlyWaited = hold.wait_ms && !hold.offered_at;
   /** @type {Record<string, string>} */
   const sentences = {
@@ -158,22 +200,25 @@ function holdSentence(hold) {
       : `Released: the hold on ${units} was given up.`,
     expired: hasOnlyWaited ? `Expired: the wait ended at ${deadline} without units.`
       : `Expired: no confirmation came by ${deadline}, so ${units} went back to stock.`,
-    returned: "Returned: the sale was undone.",
+    returned: parts.some((part) => part.came_back) ? "Returned: the parcel came back."
+      : "Returned: the sale was undone.",
   };
   return sentences[hold.state] ?? hold.state;
 }
 
 /** @param {Hold} hold */
-function holdCells({ item, included, units, state, quantity, sold, shipped = 0 }) {
+function holdCells(hold) {
+  const { item, included, units, state, quantity, sold, shipped = 0, came_back } = hold;
   // A hold's record does not tell a partial confirmation from a partial return.
   const isSale = state === "sold" || state === "returned";
   return [
     el("span", linkTo("item", item), included ? el("span.quiet", " in a bundle") : ""),
     units && el("span", ...units.flatMap((unit, at) => [at ? ", " : "", verbatim(unit)])),
-    badge(HOLD_TONES[state] ?? "plain", state),
+    holdBadge(hold),
     count(quantity),
     isSale && count(sold),
     isSale && count(shipped),
+    !!came_back && count(came_back),
     isSale && count(quantity - sold),
   ];
 }
@@ -191,8 +236,9 @@ function holdCard(hold) {
     "line of the cart": cart && linkTo("buyer", cart),
     replaces: replaces && linkTo("buyer", replaces),
   }).flatMap(([name, value]) => value ? el("span", el("span.quiet", `${name} `), value) : []);
-  const heads =
-    ["Item", "Seats", "State", "#Asked for", "#Sold", "#Shipped", "#Returned or not bought"];
-  return el("li.card.hold", el("h3", holdSentence(hold)), el("p.counts", ...facts),
-    table(heads, [hold, ...hold.lines ?? []].map(holdCells)));
+  const heads = ["Item", "Seats", "State", "#Asked for", "#Sold", "#Shipped", "#Came back",
+    "#Returned or not bought"];
+  const parts = withItsLines(hold);
+  return el("li.card.hold", el("h3", holdSentence(hold)), ...parts.flatMap(successorLine),
+    el("p.counts", ...facts), table(heads, parts.map(holdCells)));
 }

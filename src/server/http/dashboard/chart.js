@@ -3,12 +3,30 @@ import { byId, clock, count, el, plural, show } from "./dom.js";
 
 /**
  * @typedef {{until: string, minutes: number[], seconds: number[],
- *   complete_from?: string}} SalesHistory
+ *   complete_from?: string, counted_twice?: {minutes: number[], seconds: number[]}}} SalesHistory
  * @typedef {{node: number, from: number, until?: number}} Outage
  */
 
 /** @param {number[]} values */
 export const sum = (values) => values.reduce((total, value) => total + value, 0);
+
+/**
+ * Takes the parts of bundles out of a history. A part may be sold a step later than its bundle.
+ * @param {SalesHistory} history @returns {SalesHistory}
+ */
+export function countedOnce(history) {
+  /** @param {"minutes" | "seconds"} series */
+  const net = (series) => {
+    let late = 0;
+    return history[series].map((units, at) => {
+      const parts = history.counted_twice?.[series][at] ?? 0;
+      const rest = units - parts - late;
+      late = Math.min(parts, Math.max(0, -rest));
+      return Math.max(0, rest);
+    });
+  };
+  return { ...history, minutes: net("minutes"), seconds: net("seconds") };
+}
 
 /** @param {SalesHistory} history @param {Outage[]} outages */
 export function drawCharts(history, outages) {

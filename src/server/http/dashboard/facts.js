@@ -1,6 +1,6 @@
 // The cards on an item's page: shelf, waiting list, draw, parts, rules, buckets and adjustments.
 import { clock, count, duration, el, factList, linkTo, plural, table, verbatim } from "./dom.js";
-import { admittedShare } from "./stock.js";
+import { admittedShare, shortfall } from "./stock.js";
 
 /**
  * @typedef {import("./stock.js").Stock} Stock
@@ -9,7 +9,7 @@ import { admittedShare } from "./stock.js";
  *   sale?: {opens_at?: string, closes_at?: string}, metadata: Record<string, string>,
  *   regions: Record<string, {floor?: number}>, layout: {buckets: unknown[]},
  *   waiting?: {max?: number, longest_ms?: number}, draw?: {source: string},
- *   includes?: {item: string, quantity: number}[]}} Definition
+ *   sold_retention_ms?: number, includes?: {item: string, quantity: number}[]}} Definition
  * @typedef {{source: string, commitment: string, value?: string, key?: string}} Draw
  * @typedef {{sold: number, held: number, available: number}} Units
  * @typedef {{regions: Record<string, Units>, buckets: (Units & {id: number, shard: number,
@@ -28,7 +28,7 @@ const optional = (value) => value !== undefined && count(value);
 export function factCards(stock, definition, draw) {
   const { waiting, includes } = definition;
   return [
-    stock.on_hand === undefined ? [] : shelfCard(stock),
+    stock.on_hand === undefined && !stock.short ? [] : shelfCard(stock),
     waiting || stock.waiting ? card("Waiting list", factList([
       ["Holds that wait", count(stock.waiting_holds ?? 0)],
       ["Units that they ask for", count(stock.waiting ?? 0)],
@@ -49,20 +49,24 @@ export function factCards(stock, definition, draw) {
 }
 
 /** @param {Stock} stock */
-function shelfCard({ on_hand, sold, shipped = 0, allowance = 0, short = 0 }) {
-  const lack = el("p.notice.bad", `The shelf lacks ${plural(short, "promised unit")}.`);
+function shelfCard(stock) {
+  const { on_hand, sold, shipped = 0, allowance = 0 } = stock;
+  const { preordered, deficit } = shortfall(stock);
+  const lack = el("p.notice.bad", `The shelf lacks ${plural(deficit, "promised unit")}`
+    + `${preordered ? " beyond the allowance" : ""}.`);
   return card("Shelf", factList([
     ["On hand", optional(on_hand)],
     ["Sold, not shipped", count(sold - shipped)],
     ["Shipped", count(shipped)],
     [allowance < 0 ? "Safety stock" : "Allowance", count(Math.abs(allowance))],
-    ["Short", count(short)],
-  ]), ...(short ? [lack] : []));
+    ["Pre-ordered", allowance > 0 && count(preordered)],
+    ["Deficit", count(deficit)],
+  ]), ...(deficit ? [lack] : []));
 }
 
 /** @param {Stock} stock @param {Definition} definition */
 function rulesCard({ on_request, on_hand, shipped }, definition) {
-  const { hold, limit_per_buyer, sale, created_at, metadata } = definition;
+  const { hold, limit_per_buyer, sale, created_at, metadata, sold_retention_ms } = definition;
   const notes = Object.entries(metadata).map(([name, value]) =>
     /** @type {[string, Node]} */ ([name, verbatim(value)]));
   return card("Rules", factList([
@@ -71,6 +75,7 @@ function rulesCard({ on_request, on_hand, shipped }, definition) {
     ["Limit for each buyer", limit_per_buyer ? plural(limit_per_buyer, "unit") : "none"],
     ["Sale opens", sale?.opens_at && clock(sale.opens_at)],
     ["Sale closes", sale?.closes_at && clock(sale.closes_at)],
+    ["Sales are kept at least", !!sold_retention_ms && duration(sold_retention_ms)],
     ["Available only on request", optional(on_request)],
     ["Shipped", on_hand === undefined && !!shipped && count(shipped)],
     ["Created", clock(created_at)],

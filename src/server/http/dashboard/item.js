@@ -2,6 +2,7 @@
 import { ReadError, itemPath, read } from "./api.js";
 import { byId, el, show, verbatim } from "./dom.js";
 import { adjustmentsCard, factCards, spreadCard } from "./facts.js";
+import { MovementList } from "./movements.js";
 import { Pace } from "./pace.js";
 import { SeatMap } from "./seats.js";
 import { outlook, showTotals, soldShare, stateBadge, stockBar, unitsLeft } from "./stock.js";
@@ -32,6 +33,7 @@ export class ItemView {
   constructor(item, button) {
     this.item = item;
     this.button = button;
+    this.movements = new MovementList(item);
     show("item-name", verbatim(item));
     this.#clear("Loading…");
   }
@@ -39,6 +41,7 @@ export class ItemView {
   close() {
     this.#isClosed = true;
     this.#map?.close();
+    this.movements.close();
     this.button.reset();
   }
 
@@ -52,7 +55,7 @@ export class ItemView {
   #clear(note) {
     show("item-state", note);
     ["item-bar", "totals", "spread", "details"].forEach((id) => show(id));
-    byId("hall").hidden = byId("switch").hidden = true;
+    byId("hall").hidden = byId("switch").hidden = byId("movements").hidden = true;
   }
 
   /** @returns {Promise<ReadError | undefined>} */
@@ -95,6 +98,7 @@ export class ItemView {
     show("spread", ...(spread ? [spreadCard(spread, definition)] : []));
     show("details", ...factCards(stock, definition, draw), adjustmentsCard(adjustments));
     this.button.offer(definition);
+    this.movements.follow(stock, Boolean(spread));
     byId("hall").hidden = !stock.named_units;
     if (!stock.named_units) return undefined;
     this.#map ??= new SeatMap(this.item);

@@ -1,7 +1,7 @@
 // Switches between the views, and polls while the page is visible.
 import { ReadError, credential, read, signIn } from "./api.js";
 import { BuyerView } from "./buyer.js";
-import { clearCharts, drawCharts, sum } from "./chart.js";
+import { clearCharts, countedOnce, drawCharts, sum } from "./chart.js";
 import { ClusterWatch } from "./cluster.js";
 import { byId, clock, el, field, show } from "./dom.js";
 import { ItemView } from "./item.js";
@@ -124,7 +124,7 @@ async function pollCharts() {
   /** @type {import("./chart.js").SalesHistory | ReadError} */
   const sales = await read("v1/sales-history", { item: item?.item ?? "" });
   if (sales instanceof ReadError || opened !== current) return;
-  drawCharts(sales, clusterWatch.outages);
+  drawCharts(countedOnce(sales), clusterWatch.outages);
   item?.showRate(sum(sales.seconds.slice(-60)));
   hasCharts = true;
 }

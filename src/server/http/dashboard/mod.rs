@@ -18,7 +18,7 @@ use super::state::HttpState;
 
 /// The modules of the script, each after those it imports. They are joined into one scope without
 /// their `import` lines, so an import must fit on one line and top-level names must be unique.
-const MODULES: [&str; 14] = [
+const MODULES: [&str; 15] = [
     include_str!("dom.js"),
     include_str!("api.js"),
     include_str!("pace.js"),
@@ -28,6 +28,7 @@ const MODULES: [&str; 14] = [
     include_str!("seats.js"),
     include_str!("pause.js"),
     include_str!("facts.js"),
+    include_str!("movements.js"),
     include_str!("item.js"),
     include_str!("members.js"),
     include_str!("cluster.js"),

@@ -7,9 +7,9 @@ import { outlook, showTotals, soldShare, stateBadge, stockBar } from "./stock.js
 /**
  * @typedef {{stock: import("./stock.js").Stock, sold_last_minute: number,
  *   sold_last_hour: number}} Listed
+ * @typedef {{sold: number, held: number, available: number, sold_last_minute: number}} Sums
  * @typedef {{age_ms: number, matches: Record<string, number>, items: Listed[],
- *   totals: {items: Record<string, number>, sold: number, held: number, available: number,
- *   sold_last_minute: number}}} Catalog
+ *   totals: Sums & {items: Record<string, number>}, counted_twice?: Sums}} Catalog
  */
 
 const PAGE_SIZE = 20;
@@ -24,6 +24,7 @@ const FILTERS = {
   "sold-out": ["Sold out", "No item is sold out."],
   low: ["Low", "No item is low."],
   short: ["Short", "No item has promised more than its shelf has."],
+  deficit: ["Deficit", "No item has promised more than its shelf and its allowance."],
   paused: ["Paused", "No item is paused."],
 };
 
@@ -84,15 +85,18 @@ export class SaleView {
   }
 
   /** @param {Catalog} catalog */
-  #showFigures({ totals, matches, age_ms }) {
+  #showFigures({ totals, counted_twice, matches, age_ms }) {
     const age = age_ms > COUNT_AGE_MS ? el("span.quiet", ` ${duration(age_ms)} ago`) : "";
     const all = totals.items.all;
     show("scope", all > 1 ? `All ${count(all)} items` : "All items", age);
-    showTotals(totals, totals.sold_last_minute);
+    /** @param {keyof Sums} name */
+    const once = (name) => Math.max(0, totals[name] - (counted_twice?.[name] ?? 0));
+    showTotals({ sold: once("sold"), held: once("held"), available: once("available") },
+      once("sold_last_minute"));
     show("filters", ...Object.entries(FILTERS).map(([filter, [label]]) => {
-      const found = matches[filter.replace("-", "_")];
+      const found = matches[filter.replace("-", "_")] ?? 0;
       const link = linkTo("sale", filter, `${label} `);
-      link.append(el(filter === "short" && found ? "b.alarm" : "b", count(found)));
+      link.append(el(filter === "deficit" && found ? "b.alarm" : "b", count(found)));
       link.id = `filter-${filter}`;
       link.setAttribute("aria-current", String(filter === this.#filter));
       return link;

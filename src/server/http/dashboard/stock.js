@@ -27,6 +27,15 @@ const SALE_STATES = {
 /** Units in transit between buckets count as available. @param {Stock} stock */
 export const unitsLeft = (stock) => stock.available + stock.in_transit;
 
+/**
+ * Splits `short` into the units that the allowance permits, and the rest.
+ * @param {Stock} stock
+ */
+export function shortfall({ short = 0, allowance = 0 }) {
+  const preordered = Math.min(short, Math.max(0, allowance));
+  return { preordered, deficit: short - preordered };
+}
+
 /** @param {Stock} stock */
 export const stateBadge = ({ state }) => badge(...SALE_STATES[state] ?? ["plain", state]);
 
@@ -69,10 +78,12 @@ export function stockBar(stock) {
 }
 
 /** Describes the item's shortfall, draw and waiting list. @param {Stock} stock */
-function stockBadges({ mark, waiting, state, short }) {
+function stockBadges(stock) {
+  const [{ mark, waiting, state }, { preordered, deficit }] = [stock, shortfall(stock)];
   const verb = state === "closed" || state === "over" ? "admitted" : "admits";
   return [
-    short ? badge("bad", `${count(short)} short`) : [],
+    preordered ? badge("plain", `${count(preordered)} pre-ordered`) : [],
+    deficit ? badge("bad", `Deficit of ${count(deficit)}`) : [],
     mark === 0 ? badge("warn", "The draw has no value yet") : [],
     mark ? badge("good", `Draw ${verb} ${admittedShare(mark)} of buyers`) : [],
     waiting ? badge("warn", `${plural(waiting, "unit")} waited for`) : [],

@@ -9,7 +9,9 @@ use crate::server::http::access::positions::Positions;
 use crate::server::http::holds::bodies::HoldBody;
 use crate::server::http::items::bodies::ItemBody;
 use crate::server::http::response;
-use crate::server::ledger::events::{EventCursor, EventData, LedgerEvent};
+use crate::server::ledger::events::{
+    EventCursor, EventData, HoldMovement, LedgerEvent, MovementKind, StockFigures,
+};
 
 /// A page of events.
 #[derive(Serialize, ToSchema)]
@@ -61,6 +63,18 @@ struct HoldEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     returned: Option<u64>,
+    /// Only in `hold.returned`, from schema version 7 on: whether those units had shipped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    after_shipment: Option<bool>,
+    /// Only in `hold.returned`, from schema version 7 on: false if those units were written off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    restock: Option<bool>,
+    /// Only in `hold.shipped`, from schema version 7 on: the units that left with this event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    parcel: Option<u64>,
     /// The number of the event within its revision.
     step: u32,
 }
@@ -82,6 +96,21 @@ struct StockEvent {
     held: u64,
     /// Units sold.
     sold: u64,
+    #[serde(flatten)]
+    shelf: ShelfMembers,
+    /// The changes of the stock other than by holds, from schema version 7 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    adjustments: Option<Vec<CauseBody>>,
+    /// The log index of the change.
+    revision: u64,
+    /// The number of the event within its revision.
+    step: u32,
+}
+
+/// The figures that only some items have.
+#[derive(Default, Serialize, ToSchema)]
+pub(super) struct ShelfMembers {
     /// Of a tracked item: the sold units that have shipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -98,10 +127,58 @@ struct StockEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     short: Option<u64>,
-    /// The log index of the change.
-    revision: u64,
-    /// The number of the event within its revision.
-    step: u32,
+}
+
+impl From<StockFigures> for ShelfMembers {
+    fn from(StockFigures { shelf, .. }: StockFigures) -> ShelfMembers {
+        ShelfMembers {
+            shipped: shelf.map(|shelf| shelf.shipped),
+            on_hand: shelf.map(|shelf| shelf.on_hand),
+            allowance: shelf.map(|shelf| shelf.allowance),
+            short: shelf.map(|shelf| shelf.short),
+        }
+    }
+}
+
+/// The cause and the size of a change of stock.
+#[derive(Serialize, ToSchema)]
+#[schema(as = StockCause)]
+pub(super) struct CauseBody {
+    /// `sale`, `shipment`, `return`, `write-off`, `delta`, `count`, `allowance`, `link` or `other`.
+    cause: &'static str,
+    /// With `other`: `created`, `transfer` or `seats`. With `shipment`: `forgotten`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    detail: Option<&'static str>,
+    /// Positive if units come, and negative if they go. May be absent before schema version 7.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    units: Option<i64>,
+    /// The reason that an adjustment gave.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    reason: Option<String>,
+}
+
+impl CauseBody {
+    pub(super) fn new(kind: MovementKind, units: Option<i64>, reason: String) -> CauseBody {
+        let (cause, detail) = match kind {
+            MovementKind::Sale => ("sale", None),
+            MovementKind::Shipment => ("shipment", None),
+            MovementKind::Forgotten => ("shipment", Some("forgotten")),
+            MovementKind::Return | MovementKind::ReturnAfterShipment => ("return", None),
+            MovementKind::WriteOff => ("write-off", None),
+            MovementKind::Delta => ("delta", None),
+            MovementKind::Count => ("count", None),
+            MovementKind::Allowance => ("allowance", None),
+            MovementKind::Link => ("link", None),
+            MovementKind::Created => ("other", Some("created")),
+            MovementKind::Transfer => ("other", Some("transfer")),
+            MovementKind::Seats => ("other", Some("seats")),
+            MovementKind::Unknown => ("other", None),
+        };
+        CauseBody { cause, detail, units, reason: Some(reason).filter(|it| !it.is_empty()) }
+    }
 }
 
 /// An item after a log entry.
@@ -123,12 +200,18 @@ struct ItemEvent {
 pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mut Vec<u8>) {
     let LedgerEvent { kind, index: revision, step, time, item, data } = event;
     let data = match data {
-        EventData::Hold { view, returned } => {
+        EventData::Hold { view, returned, effect } => {
+            let HoldMovement { parcel, after_shipment, restock } = effect;
             // A caller whose positions are hidden gets no events.
             let hold = HoldBody::new(*view, Positions::Visible);
-            EventState::Hold(Box::new(HoldEvent { hold, returned, step }))
+            let event = HoldEvent { hold, returned, after_shipment, restock, parcel, step };
+            EventState::Hold(Box::new(event))
         }
-        EventData::Stock { bucket, region, available, held, sold, shelf } => {
+        EventData::Stock { bucket, region, figures, adjustments } => {
+            let StockFigures { available, held, sold, .. } = figures;
+            let causes = adjustments
+                .iter()
+                .map(|it| CauseBody::new(it.kind, Some(it.units), it.reason.clone()));
             EventState::Stock(StockEvent {
                 item: item.to_owned(),
                 number: bucket.item.0,
@@ -137,10 +220,8 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
                 available,
                 held,
                 sold,
-                shipped: shelf.map(|shelf| shelf.shipped),
-                on_hand: shelf.map(|shelf| shelf.on_hand),
-                allowance: shelf.map(|shelf| shelf.allowance),
-                short: shelf.map(|shelf| shelf.short),
+                shelf: figures.into(),
+                adjustments: (!adjustments.is_empty()).then(|| causes.collect()),
                 revision,
                 step,
             })

@@ -2,8 +2,10 @@
 
 pub(super) mod bodies;
 mod frames;
+pub(super) mod movements;
 pub(super) mod stream;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderName, StatusCode};
@@ -16,7 +18,9 @@ use super::response::{self, HandlerResult};
 use super::route::Route;
 use super::state::HttpState;
 use crate::api::ProblemKind;
-use crate::server::feed::{FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX};
+use crate::server::feed::{
+    EventFeed, FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX, ReaderPermit,
+};
 use crate::server::ledger::NameRef;
 use crate::server::ledger::events::{EventFilter, EventKinds};
 
@@ -75,12 +79,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     // Only validated: `wait_ms` decides how long this call takes.
     call.deadline()?;
     refuse_hidden_positions(call)?;
-    let feed = state.node.events().ok_or_else(|| state.not_serving())?;
-    let permit = feed.readers.admit(call.clearance.principal.tenant()).ok_or_else(|| {
-        let detail = "This node has as many readers of events as `events.readers_max` allows; one \
-                      tenant gets half. Ask another node with the same cursor.";
-        HttpError::new(ProblemKind::Overloaded, detail).with_reason("readers")
-    })?;
+    let (feed, permit) = admit_reader(state, call)?;
     if call.accepts(EVENT_STREAM) {
         return stream::open(state, call, (feed, permit), start, query).await;
     }
@@ -93,6 +92,19 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut response = response::json_bytes(StatusCode::OK, body, &Origin::default());
     response::set_caching(&mut response, "no-store");
     Ok(response)
+}
+
+fn admit_reader(
+    state: &HttpState,
+    call: &HttpCall,
+) -> Result<(Arc<EventFeed>, ReaderPermit), HttpError> {
+    let feed = state.node.events().ok_or_else(|| state.not_serving())?;
+    let permit = feed.readers.admit(call.clearance.principal.tenant()).ok_or_else(|| {
+        let detail = "This node has as many readers of events as `events.readers_max` allows; one \
+                      tenant gets half. Ask another node with the same cursor.";
+        HttpError::new(ProblemKind::Overloaded, detail).with_reason("readers")
+    })?;
+    Ok((feed, permit))
 }
 
 /// Reads the query. A raw `+` is a plus if an item of that name exists.

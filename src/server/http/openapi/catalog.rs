@@ -8,7 +8,7 @@ use crate::server::http::catalog::history::HistoryBody;
 use crate::server::http::catalog::{CatalogBody, LISTED_MAX};
 
 pub(crate) fn read_catalog() -> RouteDoc {
-    let filters = one_of(&["all", "sold-out", "low", "short", "paused"]);
+    let filters = one_of(&["all", "sold-out", "low", "short", "deficit", "paused"]);
     let order = "`name` by default. `rate` ranks by the units sold in the last minute, then in the \
                  last hour, then by held and by sold units.";
     let low = "The most available units of an item that is low; 5 by default.";

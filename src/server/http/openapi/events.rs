@@ -1,4 +1,4 @@
-//! The description of the event feed.
+//! The descriptions of the event feed and of movements.
 
 use utoipa::openapi::path::ParameterIn;
 
@@ -6,6 +6,7 @@ use super::parameter::{integer, parameter, query, text, unicode_name};
 use super::route_doc::RouteDoc;
 use crate::api::ProblemKind as K;
 use crate::server::http::events::bodies::EventList;
+use crate::server::http::events::movements::MovementsBody;
 use crate::server::http::events::{CURSOR_EXPIRED, LIMIT_MAX, WAIT_MS_MAX};
 use crate::server::ledger::events::EventKinds;
 
@@ -29,4 +30,10 @@ pub(crate) fn list_events() -> RouteDoc {
         .returns::<EventList>(200, page)
         .or(&[CURSOR_EXPIRED])
         .or(&[K::Overloaded, K::NotServing])
+}
+
+pub(crate) fn list_movements() -> RouteDoc {
+    RouteDoc::read("items", "Lists the changes of an item's stock, from this node's events")
+        .paged()
+        .returns::<MovementsBody>(200, "A page, the newest movement first.")
 }

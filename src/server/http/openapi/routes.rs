@@ -10,7 +10,7 @@ pub(crate) use super::access::*;
 pub(crate) use super::backup::*;
 pub(crate) use super::catalog::*;
 pub(crate) use super::draws::*;
-pub(crate) use super::events::list_events;
+pub(crate) use super::events::{list_events, list_movements};
 pub(crate) use super::growth::*;
 use super::parameter::{
     consistency, cursor, dry_run, id, integer, item_in_query, limit, one_of, query, text,

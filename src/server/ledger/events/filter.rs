@@ -52,6 +52,7 @@ pub(crate) struct EventKinds(u32);
 
 impl EventKinds {
     pub(crate) const ALL: EventKinds = EventKinds(u32::MAX);
+    pub(super) const NONE: EventKinds = EventKinds(0);
     /// Describes the text that [`EventKinds::parse`] accepts.
     pub(crate) const RULE: &str = "a comma-separated list of hold, hold.waiting, hold.gathering, \
         hold.placed, hold.extended, hold.confirmed, hold.released, hold.expired, hold.returned, \

@@ -4,22 +4,28 @@
 //! same ones. The ledger writes compact notes while it applies an entry. Ids, order and views are
 //! computed only when the notes are read.
 //!
-//! The notes of an entry are three length-prefixed parts:
+//! The notes of an entry are length-prefixed parts:
 //!
 //! 1. Ledger time, then the times of all recoveries, which hold ids depend on.
 //! 2. A summary of each bucket and item that the entry touched.
 //! 3. The changes of holds, in the order in which the ledger made them.
+//! 4. From schema version 7 on, the causes of the changes of stock (`causes.rs`).
 
+mod causes;
 mod cursor;
 mod figures;
 mod filter;
 mod form;
+mod movements;
 mod reader;
 pub(super) mod recorder;
 
+pub(crate) use causes::MovementKind;
 pub(crate) use cursor::{EventCursor, EventPosition};
+pub(crate) use figures::StockFigures;
 pub(crate) use filter::{EventFilter, EventKind, EventKinds};
-pub(crate) use reader::{EntryEvents, EventData, LedgerEvent};
+pub(crate) use movements::{MovementFinder, StockMovement, entry_time};
+pub(crate) use reader::{EntryEvents, EventData, HoldMovement, LedgerEvent};
 
 /// The version of the notes. A node discards event files of any other version.
 pub(crate) const NOTES_VERSION: u8 = 1;

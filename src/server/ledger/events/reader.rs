@@ -7,17 +7,19 @@
 //! A successor may lie in an earlier slot than its predecessor, whose event must come first. The
 //! successors that an entry places therefore follow all other holds, in the order of the commands.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::causes::{CauseNote, MovementKind};
 use super::figures::StockFigures;
 use super::{EventFilter, EventKind, form, tag};
 use crate::server::ledger::hold::replace::Predecessor;
 use crate::server::ledger::hold::view::hold_view;
+use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::VarintReader;
 use crate::server::ledger::record::{HoldOperation, HoldRecord};
 use crate::server::ledger::{
     BucketId, BucketRef, HoldId, HoldView, ItemName, ItemNumber, ItemView, RegionOrdinal, ShardId,
-    ShelfFigures, UnixMs,
+    UnixMs,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -41,40 +43,67 @@ pub(crate) enum EventData<'a> {
         view: Box<HoldView>,
         /// The units that a `hold.returned` brought back, unless an older build wrote the note.
         returned: Option<u64>,
+        effect: HoldMovement,
     },
     /// A hold counts as held until its `hold.expired`, even past its deadline.
     Stock {
         bucket: BucketRef,
         region: &'a str,
-        available: u64,
-        held: u64,
-        sold: u64,
-        shelf: Option<ShelfFigures>,
+        figures: StockFigures,
+        /// Empty before schema version 7.
+        adjustments: Vec<&'a CauseNote>,
     },
     Item(&'a ItemView),
 }
 
-#[derive(Debug)]
-struct BucketNote<'a> {
-    key: BucketRef,
-    ordinal: RegionOrdinal,
-    tenant: &'a str,
-    item: &'a str,
-    region: &'a str,
-    figures: Option<StockFigures>,
-    is_wanted: bool,
+/// The details of a shipment or a return. All are absent before schema version 7.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct HoldMovement {
+    /// The units that have left.
+    pub(crate) parcel: Option<u64>,
+    pub(crate) after_shipment: Option<bool>,
+    pub(crate) restock: Option<bool>,
+}
+
+impl HoldMovement {
+    fn add(&mut self, CauseNote { kind, units, .. }: &CauseNote) {
+        let has_shipped = *kind == MovementKind::ReturnAfterShipment;
+        if has_shipped || *kind == MovementKind::Return {
+            (self.after_shipment, self.restock) = (Some(has_shipped), Some(true));
+        } else if *kind == MovementKind::WriteOff {
+            self.restock = Some(false);
+        } else if *kind == MovementKind::Shipment {
+            self.parcel = Some(units.unsigned_abs());
+        }
+    }
 }
 
 #[derive(Debug)]
-struct HoldNote<'a> {
+pub(super) struct BucketNote<'a> {
+    pub(super) key: BucketRef,
+    ordinal: RegionOrdinal,
+    tenant: &'a str,
+    item: &'a str,
+    pub(super) region: &'a str,
+    /// Present if the bucket has a `stock.changed`.
+    pub(super) figures: Option<StockFigures>,
+    /// The figures of a bucket that has causes and no such event.
+    pub(super) unchanged: Option<StockFigures>,
+    /// Read only if the bucket is wanted.
+    pub(super) causes: Vec<CauseNote>,
+    pub(super) is_wanted: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct HoldNote<'a> {
     /// The bucket's position in `EntryEvents::buckets`, the slot and the sequence.
-    at: (usize, u16, u64),
-    kind: EventKind,
+    pub(super) at: (usize, u16, u64),
+    pub(super) kind: EventKind,
     record: &'a [u8],
     /// For a placement in a run: the encoded fields that replace those of `record`.
     own: &'a [u8],
     /// The offset of the note's end.
-    end: usize,
+    pub(super) end: usize,
     /// The first byte and the content of the note with the hold's facts.
     facts: Option<(u8, &'a [u8])>,
 }
@@ -92,13 +121,17 @@ impl HoldNote<'_> {
 #[derive(Debug)]
 pub(crate) struct EntryEvents<'a> {
     index: u64,
-    time: UnixMs,
+    pub(super) time: UnixMs,
     filter: &'a EventFilter,
     tag_key: &'a [u8; 16],
     recoveries: Vec<UnixMs>,
-    holds: Vec<HoldNote<'a>>,
-    buckets: Vec<BucketNote<'a>>,
-    items: Vec<(EventKind, ItemView)>,
+    pub(super) holds: Vec<HoldNote<'a>>,
+    pub(super) buckets: Vec<BucketNote<'a>>,
+    pub(super) items: Vec<(EventKind, ItemView)>,
+    /// Whether the notes are of schema version 7 or later.
+    pub(super) has_causes: bool,
+    /// By the offset at which the hold's note ends.
+    effects: BTreeMap<usize, HoldMovement>,
 }
 
 impl<'a> EntryEvents<'a> {
@@ -111,6 +144,7 @@ impl<'a> EntryEvents<'a> {
     ) -> Option<EntryEvents<'a>> {
         let mut parts = VarintReader::new(notes);
         let mut times = VarintReader::new(parts.bytes()?);
+        let (summaries, holds, causes) = (parts.bytes()?, parts.bytes()?, parts.bytes());
         let mut entry = EntryEvents {
             index,
             time: UnixMs(times.u64()?),
@@ -120,15 +154,22 @@ impl<'a> EntryEvents<'a> {
             holds: Vec::new(),
             buckets: Vec::new(),
             items: Vec::new(),
+            has_causes: causes.is_some(),
+            effects: BTreeMap::new(),
         };
-        entry.parse_summaries(VarintReader::new(parts.bytes()?))?;
+        entry.parse_summaries(VarintReader::new(summaries))?;
         if !entry.items.is_empty() || entry.buckets.iter().any(|bucket| bucket.is_wanted) {
-            entry.parse_holds(VarintReader::new(parts.bytes()?))?;
+            entry.parse_holds(VarintReader::new(holds))?;
+            entry.parse_causes(VarintReader::new(causes.unwrap_or_default()))?;
         }
         Some(entry)
     }
 
     fn parse_summaries(&mut self, mut notes: VarintReader<'a>) -> Option<()> {
+        // Without causes, a changed item is the only sign of an adjustment.
+        let kinds = [EventKind::ItemChanged, EventKind::ItemDeleted];
+        let needs_items =
+            !self.has_causes || kinds.iter().any(|it| self.filter.kinds.contains(*it));
         while let Some(first) = notes.u8() {
             let kind = match first & !tag::TAGGED {
                 tag::BUCKET => {
@@ -139,7 +180,10 @@ impl<'a> EntryEvents<'a> {
                 tag::DELETED => EventKind::ItemDeleted,
                 _ => return None,
             };
-            self.items.push((kind, form::decode(first, notes.bytes()?)?));
+            let view = notes.bytes()?;
+            if needs_items {
+                self.items.push((kind, form::decode(first, view)?));
+            }
         }
         self.buckets.sort_by_key(|bucket| bucket.key);
         self.items.sort_by_key(|(_, item)| item.number);
@@ -188,6 +232,25 @@ impl<'a> EntryEvents<'a> {
         Some(())
     }
 
+    fn parse_causes(&mut self, mut notes: VarintReader<'a>) -> Option<()> {
+        while !notes.is_done() {
+            let key = bucket_key(&mut notes)?;
+            let at = self.buckets.binary_search_by_key(&key, |bucket| bucket.key).ok()?;
+            let bucket = &mut self.buckets[at];
+            bucket.unchanged = StockFigures::read(&mut notes)?;
+            let mut unread = notes.bytes()?;
+            while bucket.is_wanted && !unread.is_empty() {
+                let (note, rest) = value::split::<CauseNote>(unread)?;
+                if let Some(end) = note.hold.filter(|_| note.kind != MovementKind::Sale) {
+                    self.effects.entry(end).or_default().add(&note);
+                }
+                bucket.causes.push(note);
+                unread = rest;
+            }
+        }
+        Some(())
+    }
+
     fn sort_holds(&mut self) {
         let mut successors = BTreeSet::new();
         successors.extend(self.holds.iter().filter(|it| it.places_successor()).map(|it| it.at));
@@ -209,15 +272,18 @@ impl<'a> EntryEvents<'a> {
         let holds = self.holds.iter().zip(0..).filter_map(move |(hold, step)| {
             let (kind, bucket) = (hold.kind, &self.buckets[hold.at.0]);
             (bucket.is_wanted && wants(kind, step)).then(|| {
-                let data = self.hold_data(bucket, hold)?;
+                let (view, returned) = self.hold_of(bucket, hold)?;
+                let effect = self.effects.get(&hold.end).copied().unwrap_or_default();
+                let data = EventData::Hold { view, returned, effect };
                 Some(LedgerEvent { kind, index, step, time, item: bucket.item, data })
             })
         });
         let stock = changed().zip(first_stock..).filter_map(move |((note, figures), step)| {
-            let (kind, StockFigures { available, held, sold, shelf }) =
-                (EventKind::StockChanged, figures);
+            let kind = EventKind::StockChanged;
+            let adjustments =
+                note.causes.iter().filter(|it| it.kind.is_adjustment() && !it.is_mark()).collect();
             let BucketNote { key: bucket, item, region, is_wanted, .. } = *note;
-            let data = EventData::Stock { bucket, region, available, held, sold, shelf };
+            let data = EventData::Stock { bucket, region, figures, adjustments };
             let event = LedgerEvent { kind, index, step, time, item, data };
             (is_wanted && wants(kind, step)).then_some(event)
         });
@@ -229,7 +295,12 @@ impl<'a> EntryEvents<'a> {
         holds.chain(stock.chain(items).map(Some))
     }
 
-    fn hold_data(&self, note: &BucketNote<'_>, hold: &HoldNote<'_>) -> Option<EventData<'_>> {
+    /// Returns the hold after its change, and the units of a return.
+    pub(super) fn hold_of(
+        &self,
+        note: &BucketNote<'_>,
+        hold: &HoldNote<'_>,
+    ) -> Option<(Box<HoldView>, Option<u64>)> {
         let mut record = HoldRecord::decode(hold.record)?;
         let mut own = VarintReader::new(hold.own);
         if let Some(quantity) = own.u64() {
@@ -252,7 +323,7 @@ impl<'a> EntryEvents<'a> {
             let HoldOperation::Return { quantity, .. } = receipt.arguments else { return None };
             Some(quantity)
         });
-        Some(EventData::Hold { view, returned })
+        Some((view, returned))
     }
 }
 
@@ -261,7 +332,8 @@ fn bucket_note<'a>(notes: &mut VarintReader<'a>, filter: &EventFilter) -> Option
     let (tenant, item, region) = (text(notes)?, text(notes)?, text(notes)?);
     let figures = StockFigures::read(notes)?;
     let is_wanted = filter.admits(tenant, item);
-    Some(BucketNote { key, ordinal, tenant, item, region, figures, is_wanted })
+    let (unchanged, causes) = (None, Vec::new());
+    Some(BucketNote { key, ordinal, tenant, item, region, figures, unchanged, causes, is_wanted })
 }
 
 fn bucket_key(notes: &mut VarintReader<'_>) -> Option<BucketRef> {

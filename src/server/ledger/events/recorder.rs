@@ -6,13 +6,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use super::causes::{CauseNote, MovementKind, PendingCauses, StockBalance};
 use super::figures::StockFigures;
 use super::{EventKind, form, tag};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::{ItemKey, ItemRecord};
+use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::{put_bytes, put_u64};
 use crate::server::ledger::record::encoding::{OperationReceipts, RecordTemplate};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
+use crate::server::ledger::shelf::signed;
 use crate::server::ledger::{BucketRef, Ledger, ReturnOptions};
 
 /// Stands in for the idempotency key, without which a record does not decode.
@@ -25,6 +28,7 @@ pub(in crate::server::ledger) struct HoldMark {
     is_gathering: bool,
     sold: u64,
     shipped: u64,
+    came_back: u64,
     expires_at: u64,
     revision: u64,
 }
@@ -34,7 +38,8 @@ impl HoldMark {
         let HoldRecord { status, sold, expires_at, revision, .. } = *record;
         // The stored state counts, even past the deadline.
         let is_gathering = record.is_gathering(0);
-        HoldMark { status, is_gathering, sold, shipped: record.shipped(), expires_at, revision }
+        let (shipped, came_back) = (record.shipped(), record.came_back());
+        HoldMark { status, is_gathering, sold, shipped, came_back, expires_at, revision }
     }
 
     /// Returns the event that leads from `before` to this state.
@@ -57,6 +62,20 @@ impl HoldMark {
             RecordStatus::Voided => return None,
         };
         (before != Some(self)).then_some(kind)
+    }
+
+    /// Returns the movements that lead from `before` to this state, with their units.
+    fn movements_since(self, before: Option<HoldMark>) -> [(MovementKind, i64); 4] {
+        let (sold, shipped, came_back) =
+            before.map_or((0, 0, 0), |it| (it.sold, it.shipped, it.came_back));
+        let rise = |from: u64, to: u64| signed(to.saturating_sub(from));
+        let parcel = rise(came_back, self.came_back);
+        [
+            (MovementKind::Sale, rise(sold, self.sold).saturating_neg()),
+            (MovementKind::Shipment, rise(shipped, self.shipped).saturating_neg()),
+            (MovementKind::Return, rise(self.sold, sold).saturating_sub(parcel)),
+            (MovementKind::ReturnAfterShipment, parcel),
+        ]
     }
 }
 
@@ -87,19 +106,22 @@ fn figures(bucket @ Bucket { stock, hall, .. }: &Bucket) -> StockFigures {
 pub(in crate::server::ledger) struct EventRecorder {
     summaries: Vec<u8>,
     holds: Vec<u8>,
+    pub(super) causes: PendingCauses,
+    /// The encoded causes of the buckets that are summarised.
+    settled: Vec<u8>,
     scratch: Vec<u8>,
     selected: Option<BucketRef>,
     has_events: bool,
     /// The records in `holds` whose facts must still be looked up.
     with_parts: BTreeMap<BucketRef, Vec<Range<usize>>>,
     /// In the order of their first changes, in which the entry also summarises them.
-    buckets_before: VecDeque<(BucketRef, StockFigures)>,
+    buckets_before: VecDeque<(BucketRef, (StockFigures, StockBalance))>,
     items_before: BTreeMap<ItemKey, ItemMark>,
 }
 
 impl EventRecorder {
     pub(in crate::server::ledger) fn before_bucket(&mut self, bucket: &Bucket) {
-        self.buckets_before.push_back((bucket.key, figures(bucket)));
+        self.buckets_before.push_back((bucket.key, (figures(bucket), StockBalance::of(bucket))));
     }
 
     pub(in crate::server::ledger) fn before_item(&mut self, key: ItemKey, record: &ItemRecord) {
@@ -120,7 +142,8 @@ impl EventRecorder {
         before: Option<HoldMark>,
         record: &HoldRecord<'_>,
     ) {
-        let Some(kind) = HoldMark::of(record).event_since(before) else { return };
+        let mark = HoldMark::of(record);
+        let Some(kind) = mark.event_since(before) else { return };
         self.select(bucket);
         self.holds.extend_from_slice(&[tag::HOLD, kind as u8]);
         self.holds.extend_from_slice(&slot.to_le_bytes());
@@ -134,8 +157,11 @@ impl EventRecorder {
         }
         HoldRecord { key: NO_KEY, operations, ..*record }.encode(&mut self.scratch);
         put_bytes(&mut self.holds, &self.scratch);
+        let end = self.holds.len();
+        for (kind, units) in mark.movements_since(before).into_iter().filter(|it| it.1 != 0) {
+            self.causes.push(bucket, CauseNote::new(kind, units, Some(end)));
+        }
         if !record.parts.is_empty() {
-            let end = self.holds.len();
             self.with_parts
                 .entry(bucket)
                 .or_default()
@@ -175,6 +201,16 @@ impl EventRecorder {
         }
     }
 
+    /// Encodes a bucket's causes, with the figures that its summary lacks.
+    fn put_causes(&mut self, key: BucketRef, figures: Option<StockFigures>, causes: &[CauseNote]) {
+        put_bucket(&mut self.settled, key);
+        StockFigures::write(figures, &mut self.settled);
+        self.scratch.clear();
+        causes.iter().for_each(|note| value::encode(note, &mut self.scratch));
+        put_bytes(&mut self.settled, &self.scratch);
+        self.has_events = true;
+    }
+
     fn select(&mut self, bucket: BucketRef) {
         if self.selected.replace(bucket) != Some(bucket) {
             self.has_events = true;
@@ -198,6 +234,7 @@ impl Ledger {
 
     /// Appends the notes of the entry that was applied last, or nothing if it has no events.
     pub(crate) fn take_events(&mut self, out: &mut Vec<u8>) {
+        let has_causes = self.has_v7_rules();
         let Some(events) = &mut self.context.events else { return };
         if std::mem::take(&mut events.has_events) {
             events.scratch.clear();
@@ -207,9 +244,14 @@ impl Ledger {
             for part in [&events.scratch, &events.summaries, &events.holds] {
                 put_bytes(out, part);
             }
+            if has_causes {
+                put_bytes(out, &events.settled);
+            }
         }
         events.summaries.clear();
         events.holds.clear();
+        events.settled.clear();
+        events.causes = PendingCauses::default();
         events.selected = None;
     }
 
@@ -231,6 +273,7 @@ impl Ledger {
     /// Notes a touched bucket at the end of the entry, or before the bucket is erased.
     pub(in crate::server::ledger) fn summarise_bucket(&mut self, key: BucketRef) {
         self.note_facts(key);
+        let has_causes = self.has_v7_rules();
         let Some(events) = &mut self.context.events else { return };
         let at = events.buckets_before.iter().position(|(bucket, _)| *bucket == key);
         let before = at.and_then(|at| events.buckets_before.remove(at)).map(|before| before.1);
@@ -244,10 +287,17 @@ impl Ledger {
         for text in [&*name.tenant, &*name.item, region] {
             put_bytes(out, text.as_bytes());
         }
-        let now = figures(bucket);
-        let has_changed = before != Some(now) && !item.record.retired;
+        let ((before, balance), now) = (before.unzip(), figures(bucket));
+        let is_explained = has_causes && !item.record.retired;
+        let causes = if is_explained { events.causes.settle(bucket, balance) } else { Vec::new() };
+        // Adjustments that cancel each other still make an event.
+        let is_adjusted = causes.iter().any(|note| note.kind.is_adjustment());
+        let has_changed = (before != Some(now) || is_adjusted) && !item.record.retired;
         StockFigures::write(has_changed.then_some(now), out);
         events.has_events |= has_changed;
+        if !causes.is_empty() {
+            events.put_causes(key, (!has_changed).then_some(now), &causes);
+        }
     }
 
     /// Notes a touched item at the end of the entry. Only its home shard has events of an item.

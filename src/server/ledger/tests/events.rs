@@ -44,14 +44,14 @@ impl Fold {
             assert_eq!(event.step, step);
             self.kinds.insert(event.kind.name());
             match event.data {
-                EventData::Hold { view, returned } => {
+                EventData::Hold { view, returned, .. } => {
                     let known = self.holds.insert(view.id, timeless(&view));
                     assert_eq!(known.is_none(), event.kind == EventKind::Placed);
                     let before = known.filter(|_| event.kind == EventKind::Returned);
                     assert_eq!(returned, before.map(|before| before.sold - view.sold));
                 }
-                EventData::Stock { bucket, available, held, sold, .. } => {
-                    let figures = [available, held, sold];
+                EventData::Stock { bucket, figures, .. } => {
+                    let figures = [figures.available, figures.held, figures.sold];
                     assert_ne!(self.stock.insert(bucket, figures), Some(figures));
                 }
                 EventData::Item(item) if event.kind == EventKind::ItemDeleted => {
@@ -151,7 +151,7 @@ fn two_returns_in_one_entry_each_say_their_units() {
     let (filter, key) = (EventFilter { tenant: tenant(), item: None, kinds }, settings().tag_key);
     let entry = EntryEvents::parse(shard.index, &notes, &filter, &key).expect("valid notes");
     let units = entry.events(0).flatten().map(|event| {
-        let EventData::Hold { view, returned } = event.data else { panic!("not a hold") };
+        let EventData::Hold { view, returned, .. } = event.data else { panic!("not a hold") };
         (view.sold, returned)
     });
     assert_eq!(Vec::from_iter(units), [(3, None), (1, Some(2)), (0, Some(1))]);

@@ -16,6 +16,9 @@ pub(crate) struct SalesHistory {
     pub(crate) minutes: Vec<u64>,
     /// By second. The last one contains `until`.
     pub(crate) seconds: Vec<u64>,
+    /// The share of the units that are parts of bundles, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) parts: Option<Box<SalesHistory>>,
 }
 
 /// Returns the step that lies `back` steps before the last.
@@ -24,6 +27,15 @@ fn step_at(steps: &mut [u64], back: u64) -> Option<&mut u64> {
 }
 
 impl SalesHistory {
+    fn empty(until: UnixMs) -> SalesHistory {
+        let (minutes, seconds) = (vec![0; MINUTES_KEPT as usize], vec![0; SECONDS_KEPT as usize]);
+        SalesHistory { until, complete_from: UnixMs(0), minutes, seconds, parts: None }
+    }
+
+    fn parts_mut(&mut self) -> &mut SalesHistory {
+        self.parts.get_or_insert_with(|| Box::new(SalesHistory::empty(self.until)))
+    }
+
     fn add(&mut self, SalesPoint { second, units }: SalesPoint) {
         let last = self.until.0 / 1000;
         let second = second.min(last);
@@ -41,6 +53,9 @@ impl SalesHistory {
             return;
         }
         self.complete_from = self.complete_from.min(other.complete_from);
+        if let Some(parts) = &other.parts {
+            self.parts_mut().complete_with(parts);
+        }
         let series = [
             (&mut self.minutes, &other.minutes, 60_000),
             (&mut self.seconds, &other.seconds, 1000),
@@ -70,12 +85,11 @@ impl Gateway {
         item: Option<&str>,
         shards: &[ShardId],
     ) -> SalesHistory {
-        let mut history = SalesHistory {
-            until: self.sales_time(shards),
-            complete_from: UnixMs(0),
-            minutes: vec![0; MINUTES_KEPT as usize],
-            seconds: vec![0; SECONDS_KEPT as usize],
-        };
+        let mut history = SalesHistory::empty(self.sales_time(shards));
+        let bundles = if item.is_none() { self.bundle_names(tenant) } else { Vec::new() };
+        for item in &bundles {
+            self.add_parts(&mut history, NameRef { tenant, item }, shards);
+        }
         for shard in shards {
             self.node.read_replica(*shard, &mut |ledger, _| {
                 history.complete_from = history.complete_from.max(ledger.sales_complete_from());
@@ -83,6 +97,26 @@ impl Gateway {
             });
         }
         history
+    }
+
+    /// Adds the parts of a bundle's recent sales to `history.parts`.
+    fn add_parts(&self, history: &mut SalesHistory, bundle: NameRef<'_>, shards: &[ShardId]) {
+        let Some(parts) = self.included_units(bundle) else { return };
+        for shard in shards {
+            self.node.read_replica(*shard, &mut |ledger, _| {
+                for point in ledger.recent_sales(bundle.tenant, Some(bundle.item)) {
+                    let units = point.units.saturating_mul(parts);
+                    history.parts_mut().add(SalesPoint { units, ..*point });
+                }
+            });
+        }
+    }
+
+    /// Returns the units of parts in one unit of an item, if it is a bundle.
+    pub(crate) fn included_units(&self, name: NameRef<'_>) -> Option<u64> {
+        self.read_local(self.home_of(name), |ledger| {
+            ledger.includes_of(name)?.iter().map(|part| part.quantity).reduce(u64::saturating_add)
+        })?
     }
 
     /// Returns an item's recent sales, given every shard of the cluster.

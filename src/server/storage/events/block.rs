@@ -49,7 +49,7 @@ impl EntrySpan {
 #[derive(Debug, Clone)]
 pub(crate) struct EventBlock {
     pub(crate) span: EntrySpan,
-    pub(super) bytes: Bytes,
+    pub(crate) bytes: Bytes,
 }
 
 impl EventBlock {

@@ -273,6 +273,14 @@ impl ShardEvents {
         Ok(None)
     }
 
+    /// Returns the whole block with the entry at `index`, or `None` in a hole. Blocks on the disk.
+    pub(crate) fn block_with(&self, index: u64) -> io::Result<Option<EventBlock>> {
+        let (open, before) = (self.record().tail.lock().open_span(), index.saturating_sub(1));
+        // Of the open block, only the entries after the given index are copied.
+        let block = self.block_after(if open.continues(before) { open.after } else { before })?;
+        Ok(block.filter(|block| block.span.continues(before)))
+    }
+
     pub(crate) fn figures(&self) -> EventFigures {
         let record = self.record();
         let memory_bytes = record.tail.lock().bytes() as u64;

@@ -73,7 +73,7 @@ impl EventTail {
         self.sealed.iter().map(|block| block.span).chain([self.open_span()]).collect()
     }
 
-    fn open_span(&self) -> EntrySpan {
+    pub(super) fn open_span(&self) -> EntrySpan {
         EntrySpan { after: self.open_after, through: self.end }
     }
 

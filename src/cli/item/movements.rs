@@ -1,0 +1,135 @@
+//! `holdfast item movements`: lists the changes of an item's stock, as a table or as CSV.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::sheet::cells::{Delimiter, quoted};
+use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
+use crate::cli::CliError;
+use crate::cli::json::JsonFields;
+use crate::cli::output::{Console, cell, escape_controls, lost_output, present, rows};
+use crate::cli::request::item_path;
+use crate::cli::sales::text::text_cell;
+use crate::client::{Client, path_segment};
+
+/// The columns of the CSV. New ones go last, because spreadsheets refer to columns by position.
+const COLUMNS: &str = "at cause detail units after_shipment reason hold buyer reference replaces \
+    region bucket available held sold shipped on_hand allowance short";
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct MovementsArgs {
+    /// The item's id.
+    item: String,
+    /// The most movements, 1 to 1000000. Default: 100, and all with --csv.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    limit: Option<u64>,
+    /// Continue with older movements: the cursor that the previous run printed.
+    #[arg(long)]
+    cursor: Option<String>,
+    /// Write CSV. Exits 4 if the node lacks older movements, or a row lacks its units.
+    #[arg(long)]
+    csv: bool,
+    /// The separator of cells. Spreadsheets that use a decimal comma expect semicolons.
+    #[arg(long, value_enum, default_value = "comma", requires = "csv")]
+    delimiter: Delimiter,
+}
+
+impl MovementsArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        if self.csv && console.is_json() {
+            return Err(CliError::Usage("use either --csv or --json".to_owned()));
+        }
+        // Without the byte order mark, Excel assumes the system's code page.
+        let mut header = Some(format!("\u{feff}{}", COLUMNS.replace(' ', self.delimiter.as_str())));
+        let (mut all, mut lacks_units) = (Vec::new(), false);
+        let take = |movements: &[Value]| {
+            lacks_units |= movements.iter().any(|movement| !movement.has("units"));
+            if self.csv {
+                let lines = movements.iter().map(|movement| csv_line(movement, self.delimiter));
+                header.take().into_iter().chain(lines).for_each(|line| console.line(&line));
+            } else {
+                all.extend_from_slice(movements);
+            }
+        };
+        let mut last = self.read_pages(client, take).await?;
+        if !self.csv {
+            last["movements"] = all.into();
+            console.data(&last, || table_of(last.list("movements")));
+        }
+        if let Some(cursor) = last["next_cursor"].as_str().filter(|_| lost_output().is_none()) {
+            console.message(&format!("older movements may follow: add --cursor {cursor}"));
+        }
+        let Some(gap) = gap_of(&last, lacks_units) else { return Ok(()) };
+        if self.csv {
+            return Err(CliError::Attention(gap));
+        }
+        console.message(&format!("note: {gap}"));
+        Ok(())
+    }
+
+    /// Passes each page's movements to `take`, up to the limit. Returns the last page.
+    async fn read_pages(
+        &self,
+        client: &Client,
+        mut take: impl FnMut(&[Value]),
+    ) -> Result<Value, CliError> {
+        let usual = if self.csv { u64::MAX } else { LIST_LIMIT_DEFAULT.into() };
+        let (mut left, mut cursor) = (self.limit.unwrap_or(usual), self.cursor.clone());
+        loop {
+            let mut tail = format!("/movements?limit={}", left.min(LIST_LIMIT_MAX.into()));
+            tail.extend(cursor.map(|cursor| format!("&cursor={}", path_segment(&cursor))));
+            let page = client.get(&item_path(&self.item, &tail)).await?.body;
+            let Some(movements) = page["movements"].as_array() else {
+                let cause = "the answer is not a list of movements. Check --url";
+                return Err(CliError::Unavailable(cause.to_owned()));
+            };
+            take(movements);
+            left = left.saturating_sub(movements.len() as u64);
+            cursor = page["next_cursor"].as_str().map(str::to_owned);
+            if left == 0 || cursor.is_none() || lost_output().is_some() {
+                return Ok(page);
+            }
+        }
+    }
+}
+
+/// Says why the movements do not add up to the item's figures, if that is so.
+fn gap_of(last: &Value, lacks_units: bool) -> Option<String> {
+    let cause = if last["complete"] == false {
+        let since = last.text("since");
+        format!("the node lacks events from before {since}. Another node may reach further back")
+    } else if lacks_units {
+        "some events are from before `holdfast cluster upgrade`, and have no `units`".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!("the rows may not add up to the item's figures: {cause}"))
+}
+
+fn csv_line(movement: &Value, delimiter: Delimiter) -> String {
+    let cells = COLUMNS.split(' ').map(|column| match movement[column].as_str() {
+        Some(time) if column == "at" => quoted(time),
+        Some(text) => text_cell(text),
+        None if movement[column] == true => quoted("yes"),
+        None => cell(&movement[column]),
+    });
+    cells.collect::<Vec<_>>().join(delimiter.as_str())
+}
+
+fn table_of(movements: &[Value]) -> comfy_table::Table {
+    let is_spread = movements.iter().any(|movement| movement.count("bucket") > 0);
+    let row = |movement: &Value| {
+        let parcel = if movement.has("after_shipment") { " after shipment" } else { "" };
+        let mut notes = ["hold", "reason", "detail"].into_iter().map(|name| movement.text(name));
+        let mut row = movement.clone();
+        row["cause"] = json!(format!("{}{parcel}", movement.text("cause")));
+        row["units"] = json!(movement["units"].as_i64().map(|units| format!("{units:+}")));
+        row["hold or reason"] = json!(notes.find(|note| !note.is_empty()).map(escape_controls));
+        row["bucket"] = json!(is_spread.then(|| movement.count("bucket")));
+        row
+    };
+    let list: Vec<Value> = movements.iter().map(row).collect();
+    let optional = present(&list, &["bucket", "on_hand"]);
+    let figures = ["available", "held", "sold", "hold or reason"];
+    rows(&list, &[&["at", "cause", "units"], &optional[..], &figures].concat())
+}
