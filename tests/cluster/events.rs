@@ -166,8 +166,9 @@ async fn tenant_reads_only_its_own_events_and_only_while_it_may() {
     place(OPERATOR, "bob", "k").header("Holdfast-Tenant", "own").gets(201, &fleet, 1).await;
     assert_eq!(stream.data()["reason"], "revoked");
     everywhere(&fleet, "PUT /admin/v1/tenants/other", json!({"hide_positions": true})).await;
-    let hidden = call(&other, "GET /v1/events").gets(403, &fleet, 1).await;
-    assert_eq!(hidden.text_of("reason"), "positions");
+    for line in ["GET /v1/events", "GET /v1/items/ticket/movements"] {
+        assert_eq!(call(&other, line).gets(403, &fleet, 1).await.text_of("reason"), "positions");
+    }
 }
 
 #[tokio::test]

@@ -24,6 +24,7 @@ mod links;
 mod machine;
 mod many_items;
 mod monitoring;
+mod movements;
 mod on_request;
 mod race;
 mod released;

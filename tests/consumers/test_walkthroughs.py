@@ -18,7 +18,7 @@ from servers import free_ports
 ROOT = Path(__file__).parent.parent.parent
 TOPICS = (
     "tour checkout holds changes items stock returns import seats carts bundles waiting crowds "
-    "spread events books"
+    "spread events movements books"
 )
 PAGES = ["README.md", *(f"docs/{topic}.md" for topic in TOPICS.split())]
 CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]

@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use crate::access::{OPERATOR, call, id_of, secured, shop, token};
 use crate::catalog::{count, import, sell};
-use crate::draw;
 use crate::harness::{Browser, Buying, Fleet, Plan, SOON, seed, wait_for};
+use crate::movements::adjust;
+use crate::{draw, sales};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
 
@@ -194,6 +195,7 @@ async fn owner_and_support_find_items_seats_and_holds() {
     check_item(&browser, &fleet).await;
     check_hall(&browser, &fleet).await;
     check_buyer(&browser, &fleet).await;
+    check_after_the_sale(&browser, &fleet).await;
 }
 
 async fn check_catalogue(browser: &Browser) {
@@ -220,9 +222,10 @@ async fn check_catalogue(browser: &Browser) {
 /// Follows the link in the catalogue's only row.
 async fn check_item(browser: &Browser, fleet: &Fleet) {
     browser.type_at("prefix", "\t\n").await;
+    browser.sees("back to the item's creation").await;
     let text = browser.sees("The shelf lacks 2 promised units.").await;
     assert!(text.contains("On hand\n1") && text.contains("counted 1"), "{text}");
-    assert_eq!(text.matches(MARKUP).count(), 4, "the name, the metadata and the reason: {text}");
+    assert_eq!(text.matches(MARKUP).count(), 6, "name, metadata, buyer and reason: {text}");
     browser.sees("3 in the last hour").await;
     check_view(browser).await;
     browser.send("/refresh", json!({})).await;
@@ -298,6 +301,32 @@ async fn check_buyer(browser: &Browser, fleet: &Fleet) {
     browser.sees("line of the cart hld_").await;
     retype(browser, "who", "nobody\n").await;
     browser.sees("No hold of this buyer is known").await;
+}
+
+async fn check_after_the_sale(browser: &Browser, fleet: &Fleet) {
+    let days = json!([{"item": "sku-0010"}, {"item": "sku-0011", "quantity": 2}]);
+    fleet.put_item("pass", &json!({"total": 9, "includes": days})).await;
+    sell(fleet, "pass", json!({"quantity": 2, "buyer": "eve"})).await;
+    adjust(fleet, "sku-0020", json!({"allowance": 50})).await;
+    sales::sell_many(fleet, "sku-0020", 12).await;
+    open(browser, fleet, "sale/short").await;
+    // Before: 14 sold, and one more that was returned. Since: 2 passes, and 36 units less 3.
+    for text in ["Sold\n49\n", "53 in the last hour", "23 pre-ordered", "Short 2\nDeficit 1"] {
+        browser.sees(text).await;
+    }
+    open(browser, fleet, "item/sku-0020").await;
+    assert!(!browser.sees("Older").await.contains("The shelf lacks"));
+    browser.type_at("older", "\n").await;
+    assert!(browser.sees("back to the item's creation").await.contains("+10"));
+
+    let seat = sell(fleet, "hall", json!({"units": ["wide.1"], "buyer": "eve"})).await;
+    let returns = json!({"hold": seat, "quantity": 1});
+    let gift = json!({"units": ["wide.2"], "buyer": MARKUP, "confirm": true, "returns": returns});
+    sales::place(fleet, "hall", gift).await;
+    open(browser, fleet, "buyer/eve").await;
+    let text = browser.sees(&format!("exchanged for wide.2, passed on to {MARKUP} sold")).await;
+    assert!(text.contains("the buyer has 2 units.") && !text.contains("undone"), "{text}");
+    check_view(browser).await;
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@
 //! | `twins/bundles.rs` | the buyers of a bundle |
 //! | `twins/growth.rs` | new limits, and a link to another cluster |
 //! | `twins/leaders.rs` | the leaders' duties, done late and in any order |
+//! | `twins/movements.rs` | the sums of each entry's movements |
 //! | `twins/reads.rs` | every read of a ledger; `tests/tidy/reads.rs` keeps the list complete |
 //! | `twins/fields.rs` | every field of a ledger, and the states that a load must have met |
 
@@ -23,6 +24,8 @@ mod growth;
 mod history;
 #[cfg(test)]
 mod leaders;
+#[cfg(test)]
+mod movements;
 #[cfg(test)]
 mod reads;
 #[cfg(test)]
@@ -124,12 +127,14 @@ impl Twins {
         }
         let index = LogIndex(self.running.applied().0 + 1);
         let entry = BudgetedBatch(Batch { stamp: UnixMs(now), commands });
+        let sums = movements::sums_of(&self.running);
         let [loaded, running] = [&mut self.loaded, &mut self.running].map(|ledger| {
             let (answers, mut events) = (ledger.apply_entry(index, &entry), Vec::new());
             ledger.take_events(&mut events);
             (entry.0.expand(answers), events, ledger.digest())
         });
         assert_eq!(loaded, running, "loaded and running, entry {index}: {:?}", entry.0);
+        movements::assert_explained(&sums, &running.1, &self.running);
         let is_noted = self.running.last_change() == Some(index);
         assert!(is_noted || running.1.is_empty(), "events without a change: {:?}", entry.0);
         self.agree("timers", |it| (it.next_due(), it.next_turn()));
