@@ -123,19 +123,19 @@ pub(super) struct ShelfMembers {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     allowance: Option<i64>,
-    /// Of a tracked item: the held and unshipped units that the shelf lacks.
+    /// Of a tracked item, or one with a deficit: the held and unshipped units that it lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     short: Option<u64>,
 }
 
 impl From<StockFigures> for ShelfMembers {
-    fn from(StockFigures { shelf, .. }: StockFigures) -> ShelfMembers {
+    fn from(StockFigures { shelf, short, .. }: StockFigures) -> ShelfMembers {
         ShelfMembers {
             shipped: shelf.map(|shelf| shelf.shipped),
             on_hand: shelf.map(|shelf| shelf.on_hand),
             allowance: shelf.map(|shelf| shelf.allowance),
-            short: shelf.map(|shelf| shelf.short),
+            short: shelf.map(|shelf| shelf.short).or(short),
         }
     }
 }

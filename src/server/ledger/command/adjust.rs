@@ -7,6 +7,7 @@ use super::manual_transfer::move_of;
 use super::prelude::*;
 use super::send_stock::SendPlan;
 use crate::server::ledger::bucket::{Bucket, shift};
+use crate::server::ledger::events::MovementKind;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::item::lowering::receipt_of;
 use crate::server::ledger::shelf::{ShelfChange, signed};
@@ -219,6 +220,8 @@ impl Ledger {
         let is_no_op = before == change.wanted;
         if !is_no_op {
             self.set_shelf(change);
+            let units = change.wanted.saturating_sub(before);
+            self.note_adjustment(change.item, MovementKind::Delta, units, &adjust.reason);
         }
         self.remember_adjustment(change.item, adjust, u64::try_from(before).ok());
         self.answer_item(change.item, false, is_no_op)
@@ -232,6 +235,7 @@ impl Ledger {
         delta: TotalDelta,
     ) -> Answer {
         let is_no_op = delta.raise == 0 && delta.lower == 0;
+        self.note_adjustment(key, MovementKind::Delta, delta.units(), &adjust.reason);
         let rest = self.pay_deficit(key, delta);
         let total_before = self.shift_total(key, rest);
         self.remember_adjustment(key, adjust, total_before);
@@ -328,6 +332,13 @@ pub(crate) struct TotalDelta {
     pub(crate) lower: u64,
     /// The region whose quota changes with the total.
     pub(crate) region: Option<String>,
+}
+
+impl TotalDelta {
+    /// Returns the change as one signed number.
+    pub(super) fn units(&self) -> i64 {
+        signed(self.raise).saturating_sub_unsigned(self.lower)
+    }
 }
 
 /// Resolves a change of the total. The quota of a sole region follows the total. With several

@@ -80,6 +80,7 @@ impl Handler for Count {
             // The new revision fails an older count, which would undo this one.
             ledger.revise_without_event(change.item);
         } else {
+            ledger.note_count(count, change);
             ledger.set_shelf(change);
         }
         let recorded = RecordedChange::Count(Box::new(receipt));

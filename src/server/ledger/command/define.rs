@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::prelude::*;
+use crate::server::ledger::events::MovementKind;
 use crate::server::ledger::item::definition::{DEFAULT_REGION, StoredDefinition};
 use crate::server::ledger::item::layout::{NewRegion, check_floor, extended, require_in};
 use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::shelf::signed;
 
 /// Creates an item, or configures the one that has this name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,6 +149,7 @@ impl Ledger {
             bucket.stock.available = total;
             bucket.stock.credits = total;
         }
+        self.note_adjustment(key, MovementKind::Created, signed(total), "");
         key
     }
 }

@@ -2,6 +2,7 @@
 
 use super::adjust::TotalDelta;
 use super::prelude::*;
+use crate::server::ledger::events::MovementKind;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::link::{LINKS_MAX, LinkCounter, StockId};
 
@@ -65,6 +66,7 @@ impl Handler for SetLink {
             if let Some(item) = ledger.touch_item(key) {
                 item.revise();
             }
+            ledger.note_adjustment(key, MovementKind::Link, delta.units(), "");
             let rest = ledger.pay_deficit(key, delta);
             ledger.shift_total(key, rest);
         }

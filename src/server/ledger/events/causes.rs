@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::item::lookup::first_bucket;
-use crate::server::ledger::shelf::signed;
-use crate::server::ledger::{BucketRef, Ledger};
+use crate::server::ledger::shelf::{ShelfChange, signed};
+use crate::server::ledger::{BucketRef, Count, Ledger};
 
 /// The cause of a movement. Its number is stored, so new kinds go last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,6 +141,17 @@ impl Ledger {
             let note = CauseNote { kind, units, hold: None, reason: reason.to_owned() };
             events.causes.push(first_bucket(item), note);
         }
+    }
+
+    /// Notes a count and its allowance. Call this before the shelf changes.
+    pub(in crate::server::ledger) fn note_count(&mut self, count: &Count, change: ShelfChange) {
+        let Some(bucket) = self.buckets.get(&first_bucket(change.item)) else { return };
+        let allowed = change.allowance.saturating_sub(bucket.shelf_allowance());
+        let found = change.wanted.saturating_sub(bucket.wanted()).saturating_sub(allowed);
+        if found != 0 || (count.report.counted.is_some() && !bucket.is_tracked()) {
+            self.note_adjustment(change.item, MovementKind::Count, found, &count.reason);
+        }
+        self.note_adjustment(change.item, MovementKind::Allowance, allowed, &count.reason);
     }
 
     /// Notes that the units of a bucket's latest return stay off sale.

@@ -9,6 +9,8 @@ const UNCHANGED: u8 = 0;
 const COUNTERS: u8 = 1;
 /// The tagged shelf follows the counters.
 const WITH_SHELF: u8 = 2;
+/// The units that an untracked item lacks follow the counters. Schema version 7.
+const WITH_DEFICIT: u8 = 3;
 
 /// A bucket's figures. A hold counts as held until its `hold.expired`, even past its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,20 +20,28 @@ pub(crate) struct StockFigures {
     pub(crate) sold: u64,
     /// Present if the item is tracked.
     pub(crate) shelf: Option<ShelfFigures>,
+    /// The promised units that an untracked item lacks, while it has a deficit.
+    pub(crate) short: Option<u64>,
 }
 
 impl StockFigures {
     /// Appends the figures, or the mark that they have not changed.
     pub(super) fn write(changed: Option<StockFigures>, out: &mut Vec<u8>) {
-        let Some(StockFigures { available, held, sold, shelf }) = changed else {
+        let Some(StockFigures { available, held, sold, shelf, short }) = changed else {
             return out.push(UNCHANGED);
         };
-        out.push(if shelf.is_some() { WITH_SHELF } else { COUNTERS });
+        out.push(match (shelf, short) {
+            (Some(_), _) => WITH_SHELF,
+            (None, Some(_)) => WITH_DEFICIT,
+            (None, None) => COUNTERS,
+        });
         [available, held, sold].into_iter().for_each(|units| put_u64(out, units));
         if let Some(shelf) = shelf {
             let mut bytes = Vec::new();
             tagged::encode(&shelf, &mut bytes);
             put_bytes(out, &bytes);
+        } else if let Some(short) = short {
+            put_u64(out, short);
         }
     }
 
@@ -43,6 +53,7 @@ impl StockFigures {
         }
         let (available, held, sold) = (notes.u64()?, notes.u64()?, notes.u64()?);
         let shelf = if first == WITH_SHELF { Some(tagged::decode(notes.bytes()?)?) } else { None };
-        Some(Some(StockFigures { available, held, sold, shelf }))
+        let short = if first == WITH_DEFICIT { Some(notes.u64()?) } else { None };
+        Some(Some(StockFigures { available, held, sold, shelf, short }))
     }
 }

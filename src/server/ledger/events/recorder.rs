@@ -97,8 +97,8 @@ impl ItemMark {
 fn figures(bucket @ Bucket { stock, hall, .. }: &Bucket) -> StockFigures {
     let off_sale = hall.as_ref().map_or(bucket.excess(), |hall| hall.blocked());
     let available = stock.available.saturating_sub(off_sale);
-    let shelf = bucket.shelf_figures(stock.held);
-    StockFigures { available, held: stock.held, sold: stock.sold, shelf }
+    let (shelf, short) = (bucket.shelf_figures(stock.held), bucket.untracked_short(stock.held));
+    StockFigures { available, held: stock.held, sold: stock.sold, shelf, short }
 }
 
 /// The notes of the current entry.

@@ -20,7 +20,15 @@ pub(crate) struct CatalogFigures {
     pub(crate) held: u64,
     pub(crate) sold: u64,
     pub(crate) short: u64,
+    pub(crate) has_deficit: bool,
     pub(crate) rate: SalesRate,
+}
+
+impl CatalogFigures {
+    /// Returns whether an item is short of more units than it may sell as pre-orders.
+    pub(crate) fn is_deficit(short: u64, allowance: i64) -> bool {
+        short > allowance.max(0).unsigned_abs()
+    }
 }
 
 impl Ledger {
@@ -67,6 +75,8 @@ impl Ledger {
             held,
             sold: bucket.map_or(0, |it| it.stock.sold),
             short: bucket.map_or(0, |it| it.short(held)),
+            has_deficit: bucket
+                .is_some_and(|it| CatalogFigures::is_deficit(it.short(held), it.shelf_allowance())),
             rate: SalesRate::of(self.context.totals.sales.of_item(key), now.max(applied)),
         }
     }

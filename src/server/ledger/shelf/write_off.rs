@@ -44,6 +44,7 @@ impl Ledger {
         } else {
             self.shift_sole_total(item, 0, units);
         }
+        self.note_write_off(key, units);
         answer
     }
 }
