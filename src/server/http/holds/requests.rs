@@ -174,7 +174,7 @@ pub(crate) struct BatchRequest {
 #[derive(Serialize, ToSchema)]
 #[serde(tag = "op", rename_all = "lowercase")]
 #[schema(as = Operation)]
-#[expect(dead_code, clippy::large_enum_variant, reason = "only the schema is used")]
+#[expect(dead_code, reason = "only the schema is used")]
 enum OperationRequest {
     /// Places a hold.
     Place {
