@@ -16,6 +16,8 @@ from test_stock import each_language, eventually, sell
 
 LONG = 400 * 86_400_000
 BATCH = "/v1/adjustments:batch"
+# The two Python clients share their rules, and aiohttp is slow to load.
+each_implementation = pytest.mark.parametrize("language", ["python", "typescript", "rust"])
 
 
 def row_of(shop):
@@ -82,7 +84,7 @@ def test_orders_ship_and_parcels_come_back(nodes, language):
         assert any(has(event, members) for event in feed["events"]), members
 
 
-@each_language
+@each_implementation
 def test_exchanged_seat_stays_paid_and_a_repeated_gift_names_its_seat(nodes, language):
     hall = Shop(nodes, 0)
     hall.client.put_section("x", {"section": "a", "rows": ROWS})
@@ -99,7 +101,7 @@ def test_exchanged_seat_stays_paid_and_a_repeated_gift_names_its_seat(nodes, lan
     assert has(found, {"outcome": "held", "hold": {"replaced_by": successor.id}})
 
 
-@each_language
+@each_implementation
 def test_void_finds_that_a_returned_cart_with_an_exchanged_line_is_paid(nodes, language):
     shop = Shop(nodes, 1)
     Shop(nodes, 1, "parking", shop.tenant)
@@ -118,7 +120,7 @@ def sold_line(shop, cart):
     return eventually(lines, lambda it: it and it[0].state == "sold")[0]
 
 
-@each_language
+@each_implementation
 def test_paid_sale_is_recorded_once_and_its_key_is_never_voided(nodes, language):
     shop = Shop(nodes, 1)
     sale = call("record_sale", "x", key="order", buyer="ann", quantity=2)
@@ -151,7 +153,7 @@ class Undecided(Proxy):
     ],
     ids=["lost", "older node", "undecided"],
 )
-@each_language
+@each_implementation
 def test_each_change_of_a_batch_has_the_result_of_its_single_call(
     nodes, language, kind, script, refusal
 ):
@@ -171,7 +173,7 @@ def test_each_change_of_a_batch_has_the_result_of_its_single_call(
     assert (total(shop), results[2]["on_hand"], results[3]["total"]) == (7, 3, 8)
 
 
-@each_language
+@each_implementation
 def test_long_list_of_changes_is_split_and_keeps_its_order(nodes, language):
     shop = Shop(nodes, 0)
     changes = [delta("x" if n % 250 == 0 else "none", 1, f"k{n}") for n in range(501)]

@@ -310,7 +310,15 @@ impl HoldArgs {
         let key = self.key.or_fresh(client);
         let returning = send_change(client, &self.id, ChangeCall::of_return(order, &key));
         let (body, changed) = with_key(&key, returning).await?;
-        show_change(console, &body, changed).map(drop)
+        let (hold, _) = show_change(console, &body, changed)?;
+        let was_for_all = order.quantity.is_none() && order.units.is_none();
+        if body["returning"] == true {
+            let read = format!("holdfast hold get {}", hold.id);
+            console.message(&format!("the lines are still coming back. Before a refund: {read}"));
+        } else if body.has("stayed_sold") || (was_for_all && hold.sold > 0) {
+            console.message("some units are still sold: refund only those that came back");
+        }
+        Ok(())
     }
 }
 

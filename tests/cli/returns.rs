@@ -26,6 +26,26 @@ fn repeated_exchange_succeeds_and_its_predecessor_stays_paid() {
 }
 
 #[test]
+fn return_of_everything_says_when_units_stay_sold() {
+    let url = shop();
+    run(&url, "item create mug --total 5", 0);
+    let id = sell(&url, "mug --quantity 2");
+    run(&url, &format!("hold ship {id} --shipped 1"), 0);
+    assert!(text(&url, &format!("hold return {id}"), 0).contains("still sold"));
+    assert!(!text(&url, &format!("hold return {id} --after-shipment"), 0).contains("still sold"));
+}
+
+#[test]
+fn shipment_without_its_lines_says_so() {
+    let url = shop();
+    run(&url, "item create mug --total 5", 0);
+    let mut cart = run(&url, &format!("hold ship {}", sell(&url, "mug")), 0);
+    cart["lines_not_shipped"] = json!(true);
+    let server = Scripted::start(vec![answer(200, &cart.to_string())]);
+    assert!(text(&server.url(), "hold ship hld_1", 0).contains("the lines were not shipped"));
+}
+
+#[test]
 fn flags_that_would_be_ignored_are_refused() {
     let server = Scripted::start(Vec::new());
     for line in [
