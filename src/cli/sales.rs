@@ -208,7 +208,8 @@ impl SalesExport {
                 "The earlier files are from another cluster, or from before a restore or recovery. \
                  No file will show the sales and returns between {since} and the oldest event of \
                  this cluster, nor those added with `--sales`. Earlier files may show sales and \
-                 returns that this cluster has lost."
+                 returns that this cluster has lost. Begin again from the opening balance, the \
+                 `books.csv` that the restore or recovery wrote."
             ),
         }
     }

@@ -67,6 +67,7 @@ async fn life_of_a_hold_is_read_by_pages_filters_and_waits() {
         answer["step"] = 0.into();
         if event["type"] == "hold.returned" {
             answer["returned"] = 1.into();
+            (answer["after_shipment"], answer["restock"]) = (false.into(), true.into());
         }
         assert_eq!((&event["data"], &event["subject"]), (&answer, &json!("ticket")));
     }

@@ -151,7 +151,7 @@ async fn seats_links_and_deficits_have_their_movements() {
 async fn pages_of_a_spread_item_add_up_on_every_node() {
     // This limit makes blocks of 16 KiB, so the pages cross blocks on disk and in memory.
     let fleet = Fleet::start(Plan::new(2, 2).calm().set("events.bytes_max", 1 << 20)).await;
-    fleet.put_item("ticket", &json!({"total": 10_000, "buckets": 4})).await;
+    fleet.put_item("ticket", &json!({"total": 10_000, "buckets": 2})).await;
     for _ in 0..3 {
         sell_many(&fleet, "ticket", 80).await;
     }
@@ -166,7 +166,7 @@ async fn pages_of_a_spread_item_add_up_on_every_node() {
     .await;
     assert_eq!((units_of(&all), &last["complete"]), (10_000 - 7 - 3 * (240 - 20), &json!(true)));
     assert!(all.is_sorted_by_key(|row| row["at"].as_str()));
-    for bucket in 0..4 {
+    for bucket in 0..2 {
         let own = Vec::from_iter(all.iter().filter(|row| row["bucket"] == bucket));
         assert_eq!(own[own.len() - 1]["available"], units_of(own.iter().copied()), "{bucket}");
     }

@@ -155,7 +155,16 @@ impl Consumer {
         let row = |of: &Consumer, id: &String| {
             let (_, hold) = of.holds.get(id).filter(|(version, _)| version.0 > 0)?;
             let mut hold = hold.as_object()?.clone();
-            let of_the_moment = ["step", "returned", "revision", "expires_in_ms", "returning"];
+            let of_the_moment = [
+                "step",
+                "returned",
+                "after_shipment",
+                "restock",
+                "parcel",
+                "revision",
+                "expires_in_ms",
+                "returning",
+            ];
             hold.retain(|name, _| !of_the_moment.contains(&name.as_str()));
             Some(hold)
         };

@@ -187,8 +187,8 @@ function holdSentence(hold) {
   }
   if (parts.some((part) => part.sold)) return "Returned, but some parts of a bundle stay sold.";
   if (parts.some((part) => part.replaced_by)) {
-    return hold.state === "returned" ? "Exchanged: the order goes on in another hold."
-      : "Replaced: the order goes on in another hold.";
+    return hold.state === "returned" ? "Exchanged: another hold has taken its place."
+      : "Replaced: another hold has taken its place.";
   }
   const hasOnlyWaited = hold.wait_ms && !hold.offered_at;
   /** @type {Record<string, string>} */
