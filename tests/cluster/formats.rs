@@ -6,6 +6,7 @@
 //! `HOLDFAST_MAKE_FORMATS=vN` creates the files of a new version, once, and `vN-NAME` those of
 //! further records of that version.
 
+mod after_sale;
 mod backup;
 mod doors;
 mod sales;
@@ -20,7 +21,7 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, wait_for};
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u16 = 6;
+const NEWEST: u16 = 7;
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
@@ -157,10 +158,12 @@ async fn ask(fleet: &Fleet, path: &str, key: &str, body: &Value) -> Value {
     answer.body
 }
 
-/// Founds a cluster of one node at a schema version.
+/// Founds a cluster of one node at a schema version. From version 7 on, it has an old sale.
 async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
-    let mut fleet =
-        Fleet::start_empty(plan.set("events.webhook_origins", sales::WEBHOOK_ORIGIN)).await;
+    let mut fleet = Fleet::prepare(plan.set("events.webhook_origins", sales::WEBHOOK_ORIGIN));
+    let clock = (version >= 7).then(|| after_sale::turn_back(&mut fleet));
+    fleet.start_node(1);
+    fleet.wait_up(1).await;
     // The retention is years long, so no record expires.
     let settings = json!({"shards": shards, "tag_key": "5a".repeat(16), "slots": 16,
         "sweep_max": 512, "receipt_retention_ms": 366 * 86_400_000_u64,
@@ -173,6 +176,10 @@ async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
     fleet.wait_ready().await;
     for next in 1..version {
         ask(&fleet, "/admin/v1/cluster/upgrade", &format!("k{next}"), &json!({})).await;
+    }
+    if let Some(clock) = clock {
+        after_sale::add_old_sale(&fleet).await;
+        clock.restart_at(&mut fleet, 0).await;
     }
     fleet
 }
@@ -189,29 +196,7 @@ async fn make(name: &str) {
     fleet.put_item("ticket", &json!({"total": 100, "limit_per_buyer": 90})).await;
     let (mut sold, mut tokens, mut reads) = (Vec::new(), Vec::new(), serde_json::Map::new());
     for round in 0..2 {
-        let mut holds = Vec::new();
-        for n in 0..10 {
-            let key = format!("{round}-{n}");
-            let body = json!({"quantity": 1 + n % 3, "buyer": "ann", "reference": key});
-            holds.push(ask(&fleet, "/v1/items/ticket/holds", &key, &body).await["id"].clone());
-        }
-        let path = |at: usize, verb: &str| {
-            format!("/v1/holds/{}/{verb}", holds[at].as_str().expect("an id"))
-        };
-        let place = |n: u64| {
-            json!({"op": "place", "item": "ticket", "key": format!("b{round}-{n}"), "quantity": n,
-                   "buyer": format!("bob{n}")})
-        };
-        let operations: Vec<Value> = (1..=3).map(place).collect();
-        ask(&fleet, "/v1/holds:batch", "k", &json!({"operations": operations})).await;
-        ask(&fleet, &path(0, "extend"), &format!("e{round}"), &json!({})).await;
-        ask(&fleet, &path(1, "confirm"), &format!("c{round}"), &json!({"reference": "paid"})).await;
-        ask(&fleet, &path(2, "release"), &format!("r{round}"), &json!({})).await;
-        ask(&fleet, &path(3, "confirm"), &format!("d{round}"), &json!({})).await;
-        ask(&fleet, &path(3, "return"), &format!("t{round}"), &json!({})).await;
-        sold.push(holds[1].clone());
-        let raise = json!({"delta": 5, "reason": "more"});
-        ask(&fleet, "/v1/items/ticket/adjustments", &format!("a{round}"), &raise).await;
+        sold.push(add_version_1_records(&fleet, round).await);
         if version >= 4 {
             add_version_4_records(&fleet, round).await;
         }
@@ -222,6 +207,9 @@ async fn make(name: &str) {
         if version >= 6 {
             Box::pin(shop::add_records(&fleet, round)).await;
             shop::add_growth(&fleet, round, &mut reads).await;
+        }
+        if version >= 7 {
+            Box::pin(after_sale::add_records(&fleet, round)).await;
         }
         if round == 0 {
             wait_for("a purged log", SOON, async || {
@@ -242,6 +230,9 @@ async fn make(name: &str) {
         let noted = shop::note_reads(&fleet, 2, true).await;
         reads.extend(noted.as_object().cloned().unwrap_or_default());
     }
+    if version >= 7 {
+        reads.extend(after_sale::note_reads(&fleet, 2, true).await);
+    }
     fleet.terminate(1);
     fleet.wait_exit(1, Duration::from_secs(10)).await;
     let data = fleet.data_dir(1);
@@ -255,6 +246,32 @@ async fn make(name: &str) {
     fs::write(formats().join(format!("{name}.bin")), pack(&data)).expect("written");
     let text = serde_json::to_string_pretty(&report).expect("JSON") + "\n";
     fs::write(formats().join(format!("{name}.json")), text).expect("written");
+}
+
+/// Writes holds in every state and an adjustment. Returns the id of the sold hold.
+async fn add_version_1_records(fleet: &Fleet, round: u32) -> Value {
+    let mut holds = Vec::new();
+    for n in 0..10 {
+        let key = format!("{round}-{n}");
+        let body = json!({"quantity": 1 + n % 3, "buyer": "ann", "reference": key});
+        holds.push(ask(fleet, "/v1/items/ticket/holds", &key, &body).await["id"].clone());
+    }
+    let path =
+        |at: usize, verb: &str| format!("/v1/holds/{}/{verb}", holds[at].as_str().expect("an id"));
+    let place = |n: u64| {
+        json!({"op": "place", "item": "ticket", "key": format!("b{round}-{n}"), "quantity": n,
+                   "buyer": format!("bob{n}")})
+    };
+    let operations: Vec<Value> = (1..=3).map(place).collect();
+    ask(fleet, "/v1/holds:batch", "k", &json!({"operations": operations})).await;
+    ask(fleet, &path(0, "extend"), &format!("e{round}"), &json!({})).await;
+    ask(fleet, &path(1, "confirm"), &format!("c{round}"), &json!({"reference": "paid"})).await;
+    ask(fleet, &path(2, "release"), &format!("r{round}"), &json!({})).await;
+    ask(fleet, &path(3, "confirm"), &format!("d{round}"), &json!({})).await;
+    ask(fleet, &path(3, "return"), &format!("t{round}"), &json!({})).await;
+    let raise = json!({"delta": 5, "reason": "more"});
+    ask(fleet, "/v1/items/ticket/adjustments", &format!("a{round}"), &raise).await;
+    holds[1].clone()
 }
 
 /// Writes a conditional deletion, a required buyer and a total that was set.
@@ -313,7 +330,7 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
     if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
         make(&name.into_string().expect("a name")).await;
     }
-    for name in ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth"] {
+    for name in ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7"] {
         goes_on(name, version_of(name)).await;
     }
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Fleet, SOON, binary, wait_for};
+use crate::harness::{Clock, Fleet, SOON, binary, wait_for};
 use crate::workload::{self, SHARDS, Workload};
 
 /// The features that each leading build must grant in each phase.
@@ -75,7 +75,8 @@ async fn released_and_todays_nodes_sell_together_through_upgrades_and_downgrades
     println!("released: {released}today: {today}");
     assert_ne!(released, today, "both builds are of the same commit");
 
-    let mut cluster = Box::pin(MixedCluster::found()).await;
+    let fleet = Fleet::prepare(workload::plan().set("checkpoint.interval_ms", 2_000));
+    let mut cluster = Box::pin(MixedCluster::found(fleet, [Build::Released; 3])).await;
     let founded = cluster.schema().await["active"].clone();
     Box::pin(cluster.sell()).await;
     for build in [Build::Today, Build::Released] {
@@ -94,17 +95,33 @@ async fn released_and_todays_nodes_sell_together_through_upgrades_and_downgrades
     Box::pin(cluster.sell()).await;
 }
 
+/// Forgetting is part of the digest, so a new rule for it must wait for the upgrade.
+#[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn released_and_todays_nodes_compact_and_forget_the_same_records() {
+    let mut fleet = Fleet::prepare(workload::plan());
+    let Some(clock) = Clock::new(fleet.dir().join("clock")) else { return };
+    fleet.ids().for_each(|node| clock.drive(&mut fleet, node));
+    let builds = [Build::Released, Build::Released, Build::Today];
+    let mut cluster = Box::pin(MixedCluster::found(fleet, builds)).await;
+    let changes = ["return", "return of a line", "successor of a sale", "ship", "count"];
+    cluster.workload.reach(VERBS_PER_ROUND, &changes).await;
+    for days in [3, 93] {
+        clock.restart_at(&mut cluster.fleet, days * 86_400).await;
+        cluster.compare().await;
+    }
+}
+
 impl MixedCluster {
-    async fn found() -> MixedCluster {
-        let mut fleet = Fleet::prepare(workload::plan().set("checkpoint.interval_ms", 2_000));
-        for node in fleet.ids() {
-            fleet.binary_on(node, Build::Released.binary());
+    async fn found(mut fleet: Fleet, builds: [Build; 3]) -> MixedCluster {
+        for (node, build) in fleet.ids().zip(builds) {
+            fleet.binary_on(node, build.binary());
         }
         fleet.unite().await;
         let mut workload = Box::pin(Workload::start(fleet.all_http())).await;
         workload.keep_stock().await;
         let first_indexes = std::array::from_fn(|_| vec![0; SHARDS.into()]);
-        MixedCluster { fleet, workload, builds: [Build::Released; 3], first_indexes }
+        MixedCluster { fleet, workload, builds, first_indexes }
     }
 
     /// Sells under a leader of each running build. In a mixed cluster, each is then killed.

@@ -379,10 +379,10 @@ impl Plan {
     }
 }
 
-/// Half of the seeds begin with the newest rules of stock; operators upgrade the others.
+/// A quarter of the seeds begin with the newest rules; operators upgrade the others.
 fn first_schema(seed: u64) -> u16 {
     let newest = SchemaVersion::NEWEST.0;
-    [1, 3, newest - 1, newest][(seed / 4 % 4) as usize]
+    [1, 3, newest - 1, newest, 1, 3, 5, newest][(seed / 4 % 8) as usize]
 }
 
 fn calm_wire() -> SimDefaults {

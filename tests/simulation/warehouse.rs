@@ -289,8 +289,11 @@ impl<'a> Depot<'a> {
                 continue;
             };
             self.world.ordered("count", answer.status == 200);
-            // Only a new revision keeps an older count from arriving after this one.
-            if answer.status == 200 && answer.body["revision"] != read["revision"] {
+            if answer.status == 200 {
+                // Only a new revision keeps an older count from arriving after this one.
+                if answer.body["revision"] == read["revision"] {
+                    return Err(format!("a count keeps its revision: {answer:?}"));
+                }
                 self.model.lock().found_lost = lost;
             }
         }

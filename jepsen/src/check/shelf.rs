@@ -24,8 +24,8 @@ struct ShelfChange {
     sent: u64,
     /// The first success, or `u64::MAX`.
     acknowledged: u64,
-    /// The last response, or `u64::MAX` if one is missing. A count that changed nothing has no
-    /// receipt, so its unanswered attempt can take effect even after an acknowledged one.
+    /// The last response, or `u64::MAX` if one is missing. Before schema version 7, an equal count
+    /// has no receipt, so its unanswered attempt can take effect even after an acknowledged one.
     settled: u64,
 }
 

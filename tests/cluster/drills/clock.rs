@@ -4,52 +4,17 @@
 //! Covers these faults of other systems:
 //! - Case C20: A clock set back freezes nothing (etcd-io/etcd #12291).
 
-use std::fs;
-use std::path::{Path, PathBuf};
-
-use crate::harness::{Buying, Fleet, Plan, SOON, holdfast, seed, wait_for};
-use crate::skip::skip;
+use crate::harness::{Buying, Clock, Fleet, Plan, SOON, holdfast, seed, wait_for};
 use serde_json::Value;
-
-/// Finds libfaketime where Debian puts it.
-fn faketime() -> Option<PathBuf> {
-    let dirs = [
-        "/usr/lib/x86_64-linux-gnu/faketime",
-        "/usr/lib/aarch64-linux-gnu/faketime",
-        "/usr/lib/faketime",
-        "/usr/local/lib/faketime",
-    ];
-    let paths = dirs.iter().map(|dir| Path::new(dir).join("libfaketimeMT.so.1"));
-    paths.into_iter().find(|path| path.is_file())
-}
-
-/// A node's wall clock: a file that libfaketime reads on every call.
-struct Clock(PathBuf);
-
-impl Clock {
-    fn set(&self, offset_s: i64) {
-        let next = self.0.with_extension("next");
-        fs::write(&next, format!("{offset_s:+}\n")).expect("a file for a clock");
-        fs::rename(&next, &self.0).expect("a file for a clock");
-    }
-}
 
 /// Three nodes whose clocks can be set; `None` without libfaketime.
 async fn fleet_with_clocks(plan: Plan) -> Option<(Fleet, Vec<Clock>)> {
-    let Some(library) = faketime() else {
-        skip("libfaketime");
-        return None;
-    };
     let mut fleet = Fleet::prepare(plan);
     let mut clocks = Vec::new();
     for id in fleet.ids() {
-        let clock = Clock(fleet.dir().join(format!("clock-{id}")));
-        clock.set(0);
-        fleet.environment_on(id, "LD_PRELOAD", library.display());
-        fleet.environment_on(id, "FAKETIME_TIMESTAMP_FILE", clock.0.display());
+        let clock = Clock::new(fleet.dir().join(format!("clock-{id}")))?;
+        clock.drive(&mut fleet, id);
         fleet.environment_on(id, "FAKETIME_NO_CACHE", 1);
-        fleet.environment_on(id, "FAKETIME_DONT_FAKE_MONOTONIC", 1);
-        fleet.environment_on(id, "DONT_FAKE_MONOTONIC", 1);
         clocks.push(clock);
     }
     fleet.unite().await;

@@ -42,3 +42,4 @@ mod stopped;
 mod traces;
 mod versions;
 mod waiting;
+mod year;

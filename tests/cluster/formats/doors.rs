@@ -1,4 +1,4 @@
-//! At schema version 5, every change of version 6 is refused at every door and leaves no trace.
+//! Before the upgrade to its schema version, a change is refused at every door and leaves no trace.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use crate::access::{Call, call};
 use crate::backup::command_in;
 use crate::cart_rules::{hall, in_batch};
 use crate::harness::{Fleet, Plan, finish};
-use crate::sales::{place, sell};
+use crate::sales::{change, place, post, sell};
 
 /// A way to ask for one change.
 #[derive(Debug)]
@@ -51,6 +51,7 @@ fn door(mut operation: Value, key: &str, is_batched: bool) -> Door {
     }
     let mut take = |name| members.remove(name)?.as_str().map(str::to_owned);
     let line = match (take("op").expect("a verb"), take("item"), take("hold")) {
+        (verb, Some(item), _) if verb == "sale" => format!("POST /v1/items/{item}/sales"),
         (_, Some(item), _) => format!("POST /v1/items/{item}/holds"),
         (verb, None, hold) => format!("POST /v1/holds/{}/{verb}", hold.expect("a hold")),
     };
@@ -130,17 +131,65 @@ async fn each_change_of_version_6_is_refused_at_version_5_and_made_after_the_upg
     for is_batched in [false, true] {
         doors.extend(Box::pin(changes_of_holds(&fleet, is_batched)).await);
     }
+    // An import sees that the figures of a count are missing, and sends none.
+    open_with_the_upgrade(&fleet, &doors, &["needs schema version 6", "cannot take counts"]).await;
+}
+
+/// Prepares a sale for each operation of version 7, and returns its door.
+async fn changes_of_sales(fleet: &Fleet, is_batched: bool) -> Vec<Door> {
+    let sold = async |item| sell(fleet, item, json!({"buyer": "ann", "quantity": 1})).await;
+    let shipped = async |item| change(fleet, &sold(item).await, "ship", json!({})).await;
+    let exchange = |old: Value, mut returns: Value| {
+        (returns["hold"], returns["quantity"]) = (old["id"].clone(), json!(1));
+        json!({"op": "place", "item": "mug", "buyer": "bob", "quantity": 1, "returns": returns})
+    };
+    let (seat, mut gift) = (shipped("hall").await, exchange(sold("mug").await, json!({})));
+    gift["confirm"] = json!(true);
+    let operations = [
+        json!({"op": "return", "hold": shipped("mug").await["id"], "after_shipment": true}),
+        json!({"op": "return", "hold": seat["id"], "units": seat["units"], "after_shipment": true}),
+        exchange(shipped("mug").await, json!({"after_shipment": true})),
+        exchange(sold("mug").await, json!({"restock": false})),
+        gift,
+        json!({"op": "sale", "item": "cup", "buyer": "ann", "quantity": 1}),
+    ];
+    let numbered = operations.into_iter().enumerate();
+    numbered.map(|(n, it)| door(it, &format!("{is_batched}-{n}"), is_batched)).collect()
+}
+
+#[tokio::test]
+async fn each_change_of_version_7_is_refused_at_version_6_and_made_after_the_upgrade() {
+    let fleet = start_sample(Plan::new(1, 2), 2, 6).await;
+    fleet.put_units("mug", 100).await;
+    fleet.put_units("cup", 100).await;
+    post(&fleet, "/v1/items/cup/pause", json!({})).await;
+    hall(&fleet, "hall", json!({"rows": [{"numbers": [1, 9]}]})).await;
+    let kept = 400 * 86_400_000_u64;
+    let changes = [
+        ("PUT /v1/items/gig", json!({"total": 5, "sold_retention_ms": kept})),
+        ("PUT /v1/items/fair", json!({"total": 8, "buckets": 2, "sold_retention_ms": kept})),
+        ("PUT /v1/items/mug", json!({"sold_retention_ms": kept})),
+        ("POST /v1/items/mug/adjustments", json!({"delta": -1, "only_free": true})),
+    ];
+    let single = |(line, body)| Door::Single(call("", line).key("k").json(body));
+    let mut doors = Vec::from(changes.map(single));
+    for is_batched in [false, true] {
+        doors.extend(Box::pin(changes_of_sales(&fleet, is_batched)).await);
+    }
+    open_with_the_upgrade(&fleet, &doors, &["needs schema version 7"]).await;
+}
+
+/// Checks that each door refuses with one of `causes`, and accepts after one upgrade.
+async fn open_with_the_upgrade(fleet: &Fleet, doors: &[Door], causes: &[&str]) {
     let now = fleet.read(1, "/v1/events?after=now").await;
-    for door in &doors {
-        let refusal = door.refusal(&fleet).await.unwrap_or_default();
-        // An import sees that the figures of a count are missing, and sends none.
-        let causes = ["needs schema version 6", "cannot take counts"];
+    for door in doors {
+        let refusal = door.refusal(fleet).await.unwrap_or_default();
         assert!(causes.iter().any(|cause| refusal.contains(cause)), "{door:?}: {refusal}");
     }
     let since = fleet.read(1, &format!("/v1/events?after={}", now.text_of("next"))).await;
     assert_eq!(since.body["events"], json!([]));
-    ask(&fleet, "/admin/v1/cluster/upgrade", "up", &json!({})).await;
-    for door in &doors {
-        assert_eq!(door.refusal(&fleet).await, None, "{door:?}");
+    ask(fleet, "/admin/v1/cluster/upgrade", "up", &json!({})).await;
+    for door in doors {
+        assert_eq!(door.refusal(fleet).await, None, "{door:?}");
     }
 }

@@ -96,7 +96,7 @@ pub(crate) async fn note_reads(fleet: &Fleet, rounds: u32, has_events: bool) -> 
 }
 
 /// Reads a path, and returns the members with these names.
-async fn note(fleet: &Fleet, path: &str, members: &str) -> Value {
+pub(super) async fn note(fleet: &Fleet, path: &str, members: &str) -> Value {
     let (body, mut values) = (fleet.read(fleet.running()[0], path).await.body, Map::new());
     collect(&body, "", &Vec::from_iter(members.split(' ')), &mut values);
     assert!(!values.is_empty(), "{path}: {body}");

@@ -7,6 +7,7 @@
 #![allow(dead_code, unused_imports, reason = "each test file uses its own part")]
 
 mod browser;
+mod clock;
 mod command;
 mod fleet;
 mod metrics;
@@ -23,6 +24,7 @@ mod witness;
 
 pub(crate) use crate::dice::Dice;
 pub(crate) use browser::Browser;
+pub(crate) use clock::Clock;
 pub(crate) use command::{Finished, binary, command, finish, holdfast, holdfast_with_cluster};
 pub(crate) use fleet::{Fleet, Plan, try_again};
 pub(crate) use metrics::Metrics;

@@ -94,7 +94,7 @@ impl Accountant {
     }
 }
 
-fn read_rows(path: &Path, delimiter: u8) -> Vec<SalesRow> {
+pub(crate) fn read_rows(path: &Path, delimiter: u8) -> Vec<SalesRow> {
     let reader = csv::ReaderBuilder::new().delimiter(delimiter).from_path(path);
     let rows: Result<Vec<_>, _> = reader.expect("a file").deserialize().collect();
     let rows = rows.expect("whole rows");

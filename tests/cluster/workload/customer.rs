@@ -336,8 +336,7 @@ impl Customer {
     ) -> bool {
         let key = market.record.borrow_mut().fresh_key();
         let mut ask = Ask::post(format!("/v1/holds/{}/{verb}", hold.id), &key, body);
-        // A shipment takes no key in a batch.
-        if verb != "ship" && self.dice.chance(20) {
+        if self.dice.chance(20) {
             ask = ask.in_batch(&[("op", verb), ("hold", &hold.id)]);
         }
         let is_done = market.operate(link, &hold.id, &ask, effect).await;

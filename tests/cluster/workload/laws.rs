@@ -74,21 +74,14 @@ pub(super) fn by_id(holds: &[SeenHold]) -> BTreeMap<&str, &SeenHold> {
     holds.iter().map(|hold| (hold.id.as_str(), hold)).collect()
 }
 
-fn agrees(is_so: bool, complaint: impl FnOnce() -> String) -> Result<(), String> {
+pub(super) fn agrees(is_so: bool, complaint: impl FnOnce() -> String) -> Result<(), String> {
     if is_so { Ok(()) } else { Err(complaint()) }
 }
 
 impl Market {
     /// Lists all holds of an item.
     pub(super) async fn list(&self, link: &mut Link, at: usize) -> Vec<SeenHold> {
-        let first = format!("/v1/holds?item={}&limit=1000", self.name(at));
-        let (mut holds, mut cursor) = (Vec::new(), String::new());
-        loop {
-            let page = link.read(&format!("{first}{cursor}")).await;
-            holds.extend(page.body["holds"].as_array().expect("a list").iter().map(SeenHold::of));
-            let Some(next) = page.body["next_cursor"].as_str() else { return holds };
-            cursor = format!("&cursor={next}");
-        }
+        link.holds(&format!("item={}", self.name(at))).await
     }
 
     /// Judges every item and every order. No request may be under way.

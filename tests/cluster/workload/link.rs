@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::record::SeenHold;
 use crate::harness::{Answer, Caller, Dice, Lost, SOON, Sent, pass};
 
 /// The deadline of an attempt that is meant to be answered, in ms.
@@ -34,7 +35,9 @@ impl Ask {
     /// Wraps the request in a batch. `members` replace its path.
     pub(super) fn in_batch(&self, members: &[(&str, &str)]) -> Ask {
         let mut operation = self.body.clone().unwrap_or_default();
-        for (name, value) in members.iter().chain(&[("key", self.key.as_str())]) {
+        // A shipment takes no key in a batch.
+        let key = (!members.contains(&("op", "ship"))).then_some(("key", self.key.as_str()));
+        for (name, value) in members.iter().chain(&key) {
             operation[*name] = json!(value);
         }
         Ask::post("/v1/holds:batch".to_owned(), &self.key, json!({"operations": [operation]}))
@@ -119,5 +122,23 @@ impl Link {
         let answer = self.find(path).await;
         assert_eq!(answer.status, 200, "{path}: {answer:?}");
         answer
+    }
+
+    /// Reads every page of a list, and returns the elements of `member`. `path` has a query.
+    pub(super) async fn pages(&mut self, path: &str, member: &str) -> Vec<Value> {
+        let (mut all, mut cursor) = (Vec::new(), String::new());
+        loop {
+            let read = Ask::new("GET", format!("{path}{cursor}"), "read", None);
+            let page = self.enforce(&read).await;
+            all.extend_from_slice(page.body[member].as_array().expect("a list"));
+            let Some(next) = page.body["next_cursor"].as_str() else { return all };
+            cursor = format!("&cursor={next}");
+        }
+    }
+
+    /// Lists the holds that a query selects, by linearizable reads.
+    pub(super) async fn holds(&mut self, query: &str) -> Vec<SeenHold> {
+        let path = format!("/v1/holds?{query}&limit=1000&consistency=linearizable");
+        self.pages(&path, "holds").await.iter().map(SeenHold::of).collect()
     }
 }

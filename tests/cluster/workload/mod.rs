@@ -12,6 +12,7 @@
 //! | a verb of an operator | `operator.rs` |
 //! | a law | `record.rs` for one hold, `laws.rs` for an item or a cart |
 //! | a count, or a law of bundles or successors | `stock_keeping.rs` |
+//! | anything that happens days after a sale | `year/` |
 
 mod catalog;
 mod customer;
@@ -21,6 +22,7 @@ mod operator;
 mod record;
 mod recovery;
 mod stock_keeping;
+pub(crate) mod year;
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -110,6 +112,10 @@ pub(crate) struct Workload {
 impl Workload {
     /// Creates the items on the cluster at `nodes`.
     pub(crate) async fn start(nodes: Vec<SocketAddr>) -> Workload {
+        Box::pin(Workload::start_with(nodes, catalog::wares())).await
+    }
+
+    async fn start_with(nodes: Vec<SocketAddr>, wares: Vec<Ware>) -> Workload {
         let seed = seed();
         println!("HOLDFAST_CLUSTER_SEED={seed}");
         let mut dice = Dice(seed);
@@ -118,7 +124,7 @@ impl Workload {
         let market = Market {
             nodes: RefCell::new(nodes),
             leaders: RefCell::default(),
-            wares: catalog::wares().into_iter().map(RefCell::new).collect(),
+            wares: wares.into_iter().map(RefCell::new).collect(),
             record: RefCell::default(),
             spotlight: Cell::new(0),
             steps: Cell::new(0),

@@ -44,6 +44,8 @@ pub(super) struct SeenHold {
     #[serde(default)]
     pub(super) gathering: bool,
     #[serde(default)]
+    pub(super) included: bool,
+    #[serde(default)]
     pub(super) lines: Vec<SeenHold>,
 }
 

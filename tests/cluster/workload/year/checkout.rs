@@ -1,0 +1,172 @@
+//! The checkout of `docs/checkout.md`, and the shop's records of its sales.
+
+use serde_json::{Value, json};
+
+use super::Year;
+use super::goods::{Good, WAIT_MS};
+use crate::workload::link::Ask;
+use crate::workload::record::{HoldPhase, SeenHold};
+
+/// A placement that was paid, or an exchange.
+#[derive(Debug, Clone)]
+pub(super) struct Purchase {
+    pub(super) placement: Ask,
+    pub(super) buyer: String,
+    /// Its places in [`Year::sales`], the cart's own first.
+    pub(super) sales: std::ops::Range<usize>,
+}
+
+/// One item of a purchase. A bundle's parts have no record of their own.
+#[derive(Debug, Clone)]
+pub(super) struct Sale {
+    pub(super) good: Good,
+    /// The hold as it was sold, with the seats that it still has.
+    pub(super) hold: SeenHold,
+    /// The ids of a bundle's parts.
+    pub(super) parts: Vec<String>,
+    /// Its place in [`Year::payments`]. An exchange keeps the payment.
+    pub(super) payment: usize,
+    /// The last hour at which the cluster must remember it.
+    pub(super) kept_until: u64,
+    /// The units that the shop still owes, and those that are with the buyer.
+    pub(super) owed: u64,
+    pub(super) delivered: u64,
+    /// The running total of its parcels.
+    pub(super) shipped: u64,
+}
+
+impl Sale {
+    pub(super) fn units(&self) -> u64 {
+        self.owed + self.delivered
+    }
+
+    /// Takes the ids of the sale and its parts from the holds of its purchase.
+    pub(super) fn identify(&mut self, holds: &[SeenHold]) {
+        let find = |good: Good, is_part: bool| {
+            let found = holds.iter().find(|it| it.item == good.name() && it.included == is_part);
+            found.unwrap_or_else(|| panic!("a paid {good:?} has no hold: {holds:?}"))
+        };
+        self.parts = self.good.parts().iter().map(|it| find(it.0, true).id.clone()).collect();
+        self.hold = find(self.good, false).clone();
+    }
+}
+
+/// A placement that is not paid yet.
+pub(super) struct Basket {
+    pub(super) placement: Ask,
+    pub(super) hold: SeenHold,
+    pub(super) goods: Vec<(Good, u64)>,
+}
+
+impl Year {
+    pub(super) async fn sell(&mut self, items_max: usize) -> Option<()> {
+        let basket = self.fill_basket(items_max).await?;
+        self.pay(basket).await;
+        Some(())
+    }
+
+    /// Holds free units of up to `items_max` items that share no stock.
+    pub(super) async fn fill_basket(&mut self, items_max: usize) -> Option<Basket> {
+        let mut goods: Vec<(Good, u64)> = Vec::new();
+        for _ in 0..items_max {
+            let taken: Vec<_> = goods.iter().flat_map(|it| it.0.contents()).collect();
+            let is_new = |(good, _)| taken.iter().all(|it| it.0 != good);
+            let mut offer = self.goods(|it| self.free(it) > 0 && it.contents().all(is_new));
+            // Bundles have the most ways to go wrong, so they sell twice as often.
+            offer.extend(offer.clone().into_iter().filter(|it| !it.parts().is_empty()));
+            let Some(good) = self.choose(&offer) else { break };
+            let wanted = if items_max == 1 { 3 } else { 1 + self.dice.below(2) };
+            goods.push((good, wanted.min(self.free(good))));
+        }
+        let line = |(good, units): &(Good, u64)| json!({"item": good.name(), "quantity": units});
+        let lines: Vec<_> = goods.get(1..)?.iter().map(line).collect();
+        Some(self.place(goods, json!({"lines": (!lines.is_empty()).then_some(lines)})).await)
+    }
+
+    /// Places the first of `goods` with these further members, by default for a new buyer.
+    pub(super) async fn place(&mut self, goods: Vec<(Good, u64)>, mut body: Value) -> Basket {
+        body["quantity"] = json!(goods[0].1);
+        if body["buyer"].is_null() {
+            body["buyer"] = json!(format!("buyer-{:x}", self.dice.roll()));
+        }
+        let placement = self.request("POST", goods[0].0.path("/holds"), body);
+        let hold = SeenHold::of(&self.demand(&placement).await.body);
+        Basket { placement, hold, goods }
+    }
+
+    /// Lets a buyer wait for one lamp more than there are.
+    pub(super) async fn join_list(&mut self) -> Option<Basket> {
+        let units = self.free(Good::Lamp) + 1;
+        let total = self.stock[&Good::Lamp].shelf + self.units_of(Good::Lamp, |it| it.delivered);
+        if Some(units) > Good::Lamp.limit() || units > total {
+            return None;
+        }
+        let basket = self.place(vec![(Good::Lamp, units)], json!({"wait_ms": WAIT_MS})).await;
+        assert_eq!(basket.hold.state, HoldPhase::Waiting, "a lamp is promised twice");
+        Some(basket)
+    }
+
+    /// Returns the delivery that serves the buyer of [`Year::join_list`], and leaves two lamps.
+    pub(super) fn lamps_needed(&self) -> u64 {
+        3 + self.spare(Good::Lamp).min(0).unsigned_abs()
+    }
+
+    pub(super) async fn sell_after_wait(&mut self) -> Option<()> {
+        let basket = self.join_list().await?;
+        self.deliver(Good::Lamp, self.lamps_needed()).await;
+        self.pay(basket).await;
+        Some(())
+    }
+
+    pub(super) async fn pay(&mut self, basket: Basket) {
+        self.payments.push(basket.goods.iter().map(|it| it.1).sum());
+        self.demand(&confirm(&basket.placement, &basket.hold.id)).await;
+        self.record(basket, self.payments.len() - 1);
+    }
+
+    /// Records a basket as sold.
+    pub(super) fn record(&mut self, basket: Basket, payment: usize) {
+        let Basket { placement, mut hold, goods } = basket;
+        let (first, mut holds) = (self.sales.len(), std::mem::take(&mut hold.lines));
+        holds.push(hold.clone());
+        for (good, owed) in goods {
+            let (hold, parts, kept_until) = (hold.clone(), vec![], self.hour + good.retention());
+            let mut sale =
+                Sale { good, hold, parts, payment, kept_until, owed, delivered: 0, shipped: 0 };
+            sale.identify(&holds);
+            self.sales.push(sale);
+        }
+        let sales = first..self.sales.len();
+        self.purchases.push(Purchase { placement, buyer: hold.buyer, sales });
+    }
+
+    /// Repeats a placement as a background job does, and its confirm as a payment's webhook does.
+    /// Refunds the payment if an answer means "not sold" in the manual's tables.
+    pub(super) async fn repeat_checkout(&mut self, purchase: usize) {
+        let Purchase { placement, sales, .. } = &self.purchases[purchase];
+        let own = &self.sales[sales.start];
+        if own.kept_until < self.hour {
+            return;
+        }
+        for ask in [placement, &confirm(placement, &own.hold.id)] {
+            let answer = self.link.insist(ask).await;
+            match (answer.status, answer.slug()) {
+                (200, _) if ask.key != placement.key => {}
+                (409, "hold-confirmed") => {}
+                // The successor of a sale has no payment of its own.
+                (409, "hold-released") if own.hold.replaces.is_some() && own.units() == 0 => {}
+                (409, "hold-released") | (410, "hold-expired") => {
+                    if std::mem::take(&mut self.payments[own.payment]) > 0 {
+                        println!("a refund follows {ask:?}: {}", answer.text);
+                    }
+                }
+                _ => panic!("a paid order is not recognised: {ask:?}: {}", answer.text),
+            }
+        }
+        self.judge_payment(own.payment);
+    }
+}
+
+pub(super) fn confirm(placement: &Ask, id: &str) -> Ask {
+    Ask::post(format!("/v1/holds/{id}/confirm"), &format!("{}-confirm", placement.key), json!({}))
+}

@@ -1,0 +1,224 @@
+//! A shop's year: the workload's part after the sale.
+//!
+//! The workload's customers crowd the opening day. Then one shop trades on a few days of a year,
+//! one call at a time. It knows its shelves and each buyer's money, and refunds exactly when the
+//! manual says so. Between those days the whole cluster restarts under a later clock.
+//!
+//! | to add | open |
+//! |---|---|
+//! | an item | `goods.rs` |
+//! | a step of the checkout | `checkout.rs` |
+//! | a change of a sale | `parcels.rs` |
+//! | a report about the shelf | `warehouse.rs` |
+//! | a step after the loss of the cluster | `restore.rs` |
+//! | a law | `laws.rs` |
+
+mod checkout;
+mod goods;
+mod laws;
+mod parcels;
+mod restore;
+mod warehouse;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use self::checkout::{Purchase, Sale};
+pub(crate) use self::goods::Good;
+pub(crate) use self::restore::PaidSales;
+use self::warehouse::Stock;
+use super::link::{Ask, Link};
+use super::{SHARDS, Workload, catalog};
+use crate::backup::checkpoint;
+use crate::harness::{Answer, Clock, Dice, Fleet, Plan};
+use crate::sales::Accountant;
+
+/// The year's times are hours since the opening.
+pub(crate) const DAY: u64 = 24;
+/// The members that a shop omits while its cluster writes schema version 6.
+const MEMBERS_OF_VERSION_7: [&str; 4] =
+    ["sold_retention_ms", "after_shipment", "confirm", "only_free"];
+
+/// One piece of the shop's work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Chore {
+    Sell,
+    SellCart,
+    SellAfterWait,
+    Ship,
+    ShipCart,
+    Cancel,
+    CancelCart,
+    CancelOrphans,
+    TakeBack,
+    Exchange,
+    Deliver,
+    Count,
+    Recount,
+    CountAcrossParcels,
+    OfferPreOrders,
+    Move,
+}
+
+/// An acknowledged call that the shop will send again.
+struct OldCall {
+    ask: Ask,
+    /// The last hour at which the manual promises that a repetition succeeds.
+    until: u64,
+}
+
+/// The shop, its cluster, and everything that the shop knows without asking the cluster.
+pub(crate) struct Year {
+    workload: Workload,
+    fleet: Fleet,
+    shards: u16,
+    has_version_7: bool,
+    clock: Clock,
+    hour: u64,
+    link: Link,
+    dice: Dice,
+    accountant: Accountant,
+    /// The units of each item in the opening balance of the last restore.
+    opening_balance: BTreeMap<String, i64>,
+    stock: BTreeMap<Good, Stock>,
+    purchases: Vec<Purchase>,
+    sales: Vec<Sale>,
+    /// For each payment, the units that are paid and not refunded. All units have one price.
+    payments: Vec<u64>,
+    old_calls: Vec<OldCall>,
+}
+
+impl Year {
+    /// Starts a cluster and creates `goods`. Returns `None` without libfaketime.
+    pub(crate) async fn open(plan: Plan, goods: &[Good]) -> Option<Box<Year>> {
+        let (shards, mut fleet) = (plan.shards, Fleet::prepare(plan));
+        let clock = Clock::new(fleet.dir().join("clock"))?;
+        fleet.ids().for_each(|id| clock.drive(&mut fleet, id));
+        fleet.unite().await;
+        let has_crowd = shards >= SHARDS;
+        let wares = if has_crowd { catalog::wares() } else { Vec::new() };
+        let mut workload = Box::pin(Workload::start_with(fleet.all_http(), wares)).await;
+        if has_crowd {
+            workload.keep_stock().await;
+            Box::pin(workload.round_with(11, async {})).await;
+        }
+        let schema = fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"].as_u64();
+        let mut year = Box::new(Year {
+            link: workload.market.link(),
+            accountant: Accountant::new(&fleet, "books"),
+            workload,
+            fleet,
+            shards,
+            has_version_7: schema >= Some(7),
+            clock,
+            hour: 0,
+            dice: Dice(super::seed() ^ u64::from(shards) << 32),
+            opening_balance: BTreeMap::new(),
+            stock: BTreeMap::new(),
+            purchases: Vec::new(),
+            sales: Vec::new(),
+            payments: Vec::new(),
+            old_calls: Vec::new(),
+        });
+        for good in goods {
+            year.create(*good).await;
+        }
+        Some(year)
+    }
+
+    /// Does the chores in their order, and compares the figures after each.
+    pub(crate) async fn work(&mut self, chores: &[Chore]) {
+        for &chore in chores {
+            if Box::pin(self.perform(chore)).await.is_some() {
+                self.note(&format!("{chore:?}"));
+                self.judge_figures(&format!("{chore:?}")).await;
+            }
+        }
+    }
+
+    /// Does the chores in a random order.
+    pub(crate) async fn trade(&mut self, chores: &[Chore]) {
+        let mut chores = chores.to_vec();
+        chores.sort_by_cached_key(|_| self.dice.roll());
+        self.work(&chores).await;
+    }
+
+    /// Returns `None` if the shop has no occasion for the chore.
+    async fn perform(&mut self, chore: Chore) -> Option<()> {
+        match chore {
+            Chore::Sell => self.sell(1).await,
+            Chore::SellCart => self.sell(3).await,
+            Chore::SellAfterWait => self.sell_after_wait().await,
+            Chore::Ship => self.ship().await,
+            Chore::ShipCart => self.ship_cart().await,
+            Chore::Cancel => self.cancel().await,
+            Chore::CancelCart => self.cancel_cart().await,
+            Chore::CancelOrphans => self.cancel_orphans().await,
+            Chore::TakeBack => self.take_back().await,
+            Chore::Exchange => self.exchange().await,
+            Chore::Deliver => self.replenish().await,
+            Chore::Count => self.count_after_theft().await,
+            Chore::Recount => self.recount().await,
+            Chore::CountAcrossParcels => self.count_across_parcels().await,
+            Chore::OfferPreOrders => self.offer_pre_orders().await,
+            Chore::Move => self.move_cups().await,
+        }
+    }
+
+    /// Restarts the cluster at a later hour, and repeats the old calls and checkouts.
+    pub(crate) async fn jump_to(&mut self, hour: u64) {
+        // Node 1 then loads pages, while the others replay their logs to the same digests.
+        if self.dice.chance(50) {
+            checkpoint(&self.fleet, self.shards).await;
+        }
+        self.clock.restart_at(&mut self.fleet, (hour * 3_600).cast_signed()).await;
+        (self.hour, self.link) = (hour, self.workload.market.link());
+        Box::pin(self.repeat_calls()).await;
+    }
+
+    async fn repeat_calls(&mut self) {
+        self.old_calls.retain(|call| call.until >= self.hour);
+        for OldCall { ask, .. } in &self.old_calls {
+            let answer = self.link.insist(ask).await;
+            assert_eq!(answer.status, 200, "a repeated call fails: {ask:?}: {}", answer.text);
+        }
+        for purchase in 0..self.purchases.len() {
+            self.repeat_checkout(purchase).await;
+        }
+        self.judge_figures("repeated calls").await;
+    }
+
+    /// Checks that the year has had an occasion for each chore.
+    pub(crate) fn assert_reached(&self, chores: &[Chore]) {
+        let reached = &self.workload.market.record.borrow().reached;
+        for chore in chores {
+            assert!(reached.contains_key(&format!("{chore:?}")), "not reached: {chore:?}");
+        }
+    }
+
+    fn note(&self, feature: &str) {
+        self.workload.market.note(feature);
+    }
+
+    /// Makes a request with a new key. It omits null members, and those that the cluster lacks.
+    fn request(&self, method: &'static str, path: String, mut body: Value) -> Ask {
+        body.as_object_mut().expect("an object").retain(|name, value| {
+            !value.is_null() && (self.has_version_7 || !MEMBERS_OF_VERSION_7.contains(&&**name))
+        });
+        Ask::new(method, path, &self.workload.market.record.borrow_mut().fresh_key(), Some(body))
+    }
+
+    /// Sends a request that the manual allows, and prints it for the reader of a failure.
+    async fn demand(&mut self, ask: &Ask) -> Answer {
+        let (answer, body) = (self.link.insist(ask).await, ask.body.clone().unwrap_or_default());
+        println!("hour {}: {} {} {body} {}", self.hour, ask.key, ask.path, answer.text_of("id"));
+        assert!(answer.status < 300, "the shop is refused: {ask:?}: {}", answer.text);
+        answer
+    }
+
+    /// Picks one of the candidates, if there are any.
+    fn choose<T: Copy>(&mut self, candidates: &[T]) -> Option<T> {
+        (!candidates.is_empty()).then(|| *self.dice.pick(candidates))
+    }
+}
