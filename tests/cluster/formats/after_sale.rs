@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::shop::{count, note};
+use crate::access::call;
 use crate::cart_rules::hall;
 use crate::harness::{Clock, Fleet, SOON, wait_for};
 use crate::sales::{change, place, post, sell};
@@ -68,7 +69,7 @@ pub(super) async fn add_records(fleet: &Fleet, round: u32) {
 
     let shards = fleet.view(1).await.expect("it answers").shards.len();
     for (item, buckets) in [(&fair, shards), (&stay, 1)] {
-        let kept = 36_500 * 86_400_000_u64;
+        let kept = 3_660 * 86_400_000_u64;
         let rules = json!({"total": 20, "buckets": buckets, "sold_retention_ms": kept});
         fleet.put_item(item, &rules).await;
     }
@@ -78,6 +79,20 @@ pub(super) async fn add_records(fleet: &Fleet, round: u32) {
     sell(fleet, &stay, json!({"buyer": "dee", "quantity": 1, "returns": line})).await;
     change(fleet, &cart, "return", json!({"lines": true})).await;
     add_paid_sales(fleet, &owed, &paid).await;
+    add_orphan(fleet, &stay).await;
+}
+
+/// Writes the return of a part whose bundle was deleted.
+async fn add_orphan(fleet: &Fleet, part: &str) {
+    let bundle = format!("with-{part}");
+    fleet.put_item(&bundle, &json!({"total": 1, "includes": [{"item": part}]})).await;
+    let sale = sell(fleet, &bundle, json!({"buyer": "eve", "quantity": 1})).await;
+    wait_for("the bundle is deleted", SOON, async || {
+        let answer = call("", &format!("DELETE /v1/items/{bundle}")).to(fleet, 1).await;
+        if answer.status == 200 { Ok(()) } else { Err(answer.text) }
+    })
+    .await;
+    change(fleet, &sale["lines"][0], "return", json!({})).await;
 }
 
 /// Writes a paid cart, and a paid sale that leaves the untracked item `owed` with a deficit.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
-use crate::harness::{Fleet, Plan};
+use crate::harness::{Fleet, Plan, SOON, wait_for};
 
 const SHARDS: u16 = 2;
 /// The records of the first round are pages, those of the second are entries of the base, and those
@@ -29,7 +29,11 @@ async fn add_spread_records(fleet: &Fleet, round: u32) {
     let regions = json!({"eu": {"quota": 60, "floor": 4, "buckets": 2}, "us": {"quota": 40}});
     fleet.put_item(&item, &json!({"total": 100, "limit_per_buyer": 4, "regions": regions})).await;
     let moved = json!({"from": 0, "to": 1, "quantity": 2});
-    ask(fleet, &format!("/v1/items/{item}/transfers"), "move", &moved).await;
+    wait_for("the quotas are no longer in transit", SOON, async || {
+        let answer = fleet.insist(1, &format!("/v1/items/{item}/transfers"), "move", &moved).await;
+        if answer.status < 300 { Ok(()) } else { Err(answer.text) }
+    })
+    .await;
     for (buyer, region) in [("ann", "eu"), ("bob", "eu"), ("cem", "eu"), ("zoë", "us")] {
         let lines = json!([{"item": format!("hall-{round}"), "quantity": 1}]);
         let order = json!({"quantity": 2, "buyer": buyer, "region": region, "lines": lines});

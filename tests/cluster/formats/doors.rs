@@ -169,7 +169,10 @@ async fn each_change_of_version_7_is_refused_at_version_6_and_made_after_the_upg
         ("PUT /v1/items/gig", json!({"total": 5, "sold_retention_ms": kept})),
         ("PUT /v1/items/fair", json!({"total": 8, "buckets": 2, "sold_retention_ms": kept})),
         ("PUT /v1/items/mug", json!({"sold_retention_ms": kept})),
-        ("POST /v1/items/mug/adjustments", json!({"delta": -1, "only_free": true})),
+        (
+            "POST /v1/items/mug/adjustments",
+            json!({"delta": -1, "only_free": true, "reason": "van"}),
+        ),
     ];
     let single = |(line, body)| Door::Single(call("", line).key("k").json(body));
     let mut doors = Vec::from(changes.map(single));

@@ -84,7 +84,7 @@ impl Accountant {
     }
 
     pub(crate) fn units_of(&self, item: &str) -> i64 {
-        let rows = self.rows.iter().filter(|row| row["item"] == item);
+        let rows = self.rows.iter().filter(|row| row["item"].trim_start_matches('\'') == item);
         rows.map(|row| row["units"].parse::<i64>().expect("a number")).sum()
     }
 

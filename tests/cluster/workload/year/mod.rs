@@ -31,7 +31,7 @@ use self::warehouse::Stock;
 use super::link::{Ask, Link};
 use super::{SHARDS, Workload, catalog};
 use crate::backup::checkpoint;
-use crate::harness::{Answer, Clock, Dice, Fleet, Plan};
+use crate::harness::{Answer, Clock, Dice, Fleet, Plan, SOON, wait_for};
 use crate::sales::Accountant;
 
 /// The year's times are hours since the opening.
@@ -101,7 +101,7 @@ impl Year {
         let mut workload = Box::pin(Workload::start_with(fleet.all_http(), wares)).await;
         if has_crowd {
             workload.keep_stock().await;
-            Box::pin(workload.round_with(11, async {})).await;
+            Box::pin(workload.round_with(4, async {})).await;
         }
         let schema = fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"].as_u64();
         let mut year = Box::new(Year {
@@ -211,7 +211,13 @@ impl Year {
 
     /// Sends a request that the manual allows, and prints it for the reader of a failure.
     async fn demand(&mut self, ask: &Ask) -> Answer {
-        let (answer, body) = (self.link.insist(ask).await, ask.body.clone().unwrap_or_default());
+        let answer = wait_for("the stock in transit arrives", SOON, async || {
+            let answer = self.link.insist(ask).await;
+            let may_arrive = self.shards > 1 && answer.body["retryable"] == true;
+            if may_arrive { Err(format!("{ask:?}: {}", answer.text)) } else { Ok(answer) }
+        })
+        .await;
+        let body = ask.body.clone().unwrap_or_default();
         println!("hour {}: {} {} {body} {}", self.hour, ask.key, ask.path, answer.text_of("id"));
         assert!(answer.status < 300, "the shop is refused: {ask:?}: {}", answer.text);
         answer

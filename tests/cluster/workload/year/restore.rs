@@ -65,11 +65,12 @@ impl Year {
         Box::pin(self.repeat_calls()).await;
     }
 
-    /// Runs a command under the cluster's clock. It may list items in doubt.
-    fn run(&self, line: &str) {
+    /// Runs a command under the cluster's clock. It may list items in doubt. Returns its output.
+    fn run(&self, line: &str) -> String {
         let finished = finish(command_in(&self.fleet, line).envs(self.clock.environment()));
         println!("{line}: {}", finished.output());
         assert!(matches!(finished.code, Some(0 | 4)), "{line}: {}", finished.output());
+        finished.output()
     }
 
     /// Replaces the cluster by its backup and the paid sales, and finds their holds.
@@ -81,8 +82,11 @@ impl Year {
             fs::write(self.fleet.dir().join("paid.csv"), self.file_of(paid)).expect("written");
             line += " --sales paid.csv";
         }
-        self.run(&line);
+        let advice = self.run(&line);
         serve(&mut self.fleet, 1, &new).await;
+        if way == PaidSales::File && advice.contains("could not be recorded") {
+            self.run("sales record --from paid.csv");
+        }
         self.workload.turn_to(vec![self.fleet.http(1)]);
         self.link = self.workload.market.link();
         for purchase in paid {
