@@ -3,7 +3,7 @@
 //! Nothing is sent unless the whole file is valid. Each sale has its placement's key, so a second
 //! run completes an interrupted one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -109,9 +109,29 @@ async fn record_all(
     global: &GlobalArgs,
     report: &mut RecordReport,
 ) -> Result<(), CliError> {
+    let mut open: Vec<_> = sales.iter().collect();
+    loop {
+        let before = report.recorded;
+        record_each(&open, global, report).await?;
+        // An exchange may have freed the units of a row that was refused before it.
+        if report.recorded == before || open.iter().all(|sale| sale.predecessor.is_none()) {
+            return Ok(());
+        }
+        let refused: BTreeSet<_> = report.refused.drain(..).map(|sale| sale.row).collect();
+        open.retain(|sale| refused.contains(&sale.row));
+        report.remaining = open.len();
+    }
+}
+
+/// Sends each sale once.
+async fn record_each(
+    sales: &[&PaidSale],
+    global: &GlobalArgs,
+    report: &mut RecordReport,
+) -> Result<(), CliError> {
     // A successor may take units of a predecessor that is sold only by this run.
     let mut stages: BTreeMap<_, BTreeMap<_, SaleRows<'_>>> = BTreeMap::new();
-    for sale in sales {
+    for &sale in sales {
         let KeyScope { name, buyer, key, .. } = &sale.scope;
         let orders = stages.entry((&name.tenant, sale.predecessor.is_some())).or_default();
         orders.entry((buyer, key)).or_default().push(sale);
