@@ -89,7 +89,8 @@ impl Year {
         let cart = self.pick_cart(|sale| stocked.contains(&sale.good))?;
         cart.clone().for_each(|at| self.pack(at, self.sales[at].owed));
         let id = self.sales[cart.start].hold.id.clone();
-        self.change(cart.start, &id, "ship", json!({"lines": true})).await;
+        let first_forgotten = cart.min_by_key(|at| self.sales[*at].kept_until)?;
+        self.change(first_forgotten, &id, "ship", json!({"lines": true})).await;
         Some(())
     }
 
