@@ -1,6 +1,7 @@
 //! The HTTP interface: its contract, bad input, sockets and the OpenAPI document.
 
 mod adjustments;
+mod after_sale;
 mod backend;
 mod bad_input;
 mod bodies;

@@ -131,7 +131,8 @@ async fn wrong_replacement_is_refused_by_field() {
         (json!({"returns": {"hold": id, "quantity": 2, "units": ["s.1"]}}), "returns.quantity"),
         (json!({"returns": {"hold": id, "units": ["s.1"]}}), "returns.units"),
         (json!({"returns": {"hold": id, "units": vec!["s.1"; 65]}}), "returns.units"),
-        (json!({"returns": {"hold": id, "quantity": 1, "restock": false}}), "returns.restock"),
+        (json!({"returns": {"hold": id, "quantity": 1, "restock": "no"}}), "returns.restock"),
+        (json!({"returns": {"hold": id, "quantity": 1, "lines": true}}), "returns.lines"),
         (json!({"returns": one, "units": ["s.1"]}), "units"),
     ] {
         body["quantity"] = 1.into();

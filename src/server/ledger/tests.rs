@@ -52,6 +52,8 @@ mod twins;
 #[cfg(test)]
 mod version_6;
 #[cfg(test)]
+mod version_7;
+#[cfg(test)]
 mod waiting;
 #[cfg(test)]
 mod waiting_model;

@@ -11,8 +11,8 @@ use axum::{Router, http};
 use futures_util::future::BoxFuture;
 use holdfast::server::http::{HttpState, Limits, router};
 use holdfast::server::ledger::{
-    Answer, Command, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, SchemaVersion, Settings,
-    ShardId, UnixMs,
+    Answer, Command, CommitPoint, LeaderId, Ledger, LinesEnded, LogIndex, NodeId, SchemaVersion,
+    Settings, ShardId, UnixMs,
 };
 use holdfast::server::raft::{EntryBuilder, PackedCommand, packed};
 use holdfast::server::routing::MemberSpec;
@@ -121,6 +121,13 @@ impl LedgerBackend {
         let mut state = self.state();
         state.now = UnixMs(state.now.0 + ms);
         state.apply(&packed(Command::Advance));
+    }
+
+    /// Does a leader's duty for a cart whose lines have ended, so that it can be forgotten.
+    pub fn finish_cart(&self, id: &str) {
+        let (cart, tenant) = (id.parse().expect("a hold's id"), "default".to_owned());
+        let last = LinesEnded { shard: ShardId(0), cart, tenant };
+        self.state().apply(&packed(Command::LinesEnded(last)));
     }
 
     /// Answers the next request with this outcome, without applying it.

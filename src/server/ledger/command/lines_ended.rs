@@ -8,9 +8,9 @@ use crate::server::ledger::record::parts::OwnedParts;
 /// Lets a cart be forgotten and its item be deleted. Callers see no change in the cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinesEnded {
-    pub(crate) shard: ShardId,
-    pub(crate) cart: HoldId,
-    pub(crate) tenant: String,
+    pub shard: ShardId,
+    pub cart: HoldId,
+    pub tenant: String,
 }
 
 impl Handler for LinesEnded {

@@ -132,3 +132,22 @@ fn oversized_command_of_version_5_is_refused_before_the_log_and_in_it() {
         matches!(answer, Answer::Refused(Refusal::Invalid { field, .. }) if field == "command")
     );
 }
+
+/// The nodes of version 6 would read a tagged `Return` without its options.
+#[test]
+fn return_is_written_in_the_oldest_form_that_has_it() {
+    use crate::server::ledger::{Return, ReturnOptions};
+    for bits in 0..16 {
+        let [is_named, write_off, after_shipment, is_orphan] =
+            [1, 2, 4, 8].map(|it| bits & it != 0);
+        let options = ReturnOptions { write_off, after_shipment, lines: false };
+        let units = is_named.then(Default::default);
+        let command = Command::Return(Return { units, options, is_orphan, ..Return::default() });
+        assert_eq!(command, transmitted(&command));
+        let bytes = codec::encode(&command).expect("within the limit");
+        let has = |name| String::from_utf8_lossy(&bytes).contains(name);
+        assert_eq!(command.since().0, [1, 5, 6, 6, 7][bits.min(4)]);
+        assert_eq!(codec::decode::<super::Command>(&bytes).is_ok(), bits < 2);
+        assert_eq!((has("ReturnWith"), has("after_shipment")), (bits / 2 == 1, after_shipment));
+    }
+}

@@ -76,7 +76,7 @@ pub enum ReplaceObstacle {
     /// The hold was released, returned or replaced.
     Ended,
     Waiting,
-    /// The hold is a bundle or a part, or `replaces` names a cart or a line.
+    /// The hold is a bundle or a part, or a cart or a line whose sale is not exchanged.
     InCart,
     OtherItem,
     /// The successor is for another region, or for a buyer whom another bucket may own.
@@ -254,8 +254,10 @@ impl Ledger {
         // An expired hold may be older than its item's `includes`. Its successor would lack parts.
         let parts = old.record.parts;
         let is_in_cart = parts.has::<CartPart>() || parts.has::<LinePart>();
-        let may_leave =
-            place.options.returns.is_some() && self.has_v7_rules() && !old.record.is_bundled();
+        let may_leave = place.options.returns.is_some()
+            && old.record.confirmed > 0
+            && self.has_v7_rules()
+            && !old.record.is_bundled();
         if (is_in_cart && !may_leave) || old.item.is_bundle() {
             return ReplaceObstacle::InCart.refuse(id);
         }

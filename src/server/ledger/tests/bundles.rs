@@ -11,7 +11,7 @@ use crate::server::ledger::record::encoding::RECORD_BYTES_MAX;
 /// Each ticket includes two parking places and a shirt.
 const PARTS: Parts = &[(PARKING, 2), (SHIRT, 1)];
 
-fn unlimited() -> Definition {
+pub(super) fn unlimited() -> Definition {
     Definition { limit_per_buyer: None, ..definition() }
 }
 
@@ -26,7 +26,7 @@ fn two_bundles() -> CartOrder {
 }
 
 /// Sells an order, and returns its cart.
-fn sell(shop: &mut TestShop, order: &CartOrder) -> HoldId {
+pub(super) fn sell(shop: &mut TestShop, order: &CartOrder) -> HoldId {
     let outcome = shop.attempt(order, &[]);
     let CartOutcome::Gathered { cart, .. } = outcome else { panic!("{outcome:?}") };
     shop.send(confirm(cart.id, "c", None, false));
@@ -34,14 +34,14 @@ fn sell(shop: &mut TestShop, order: &CartOrder) -> HoldId {
     cart.id
 }
 
-fn sold_shop() -> (TestShop, HoldId) {
+pub(super) fn sold_shop() -> (TestShop, HoldId) {
     let mut shop = shop_with(PARTS);
     let cart = sell(&mut shop, &two_bundles());
     (shop, cart)
 }
 
 /// Does the leaders' duties, and returns the sold units of each hold.
-fn sold(shop: &mut TestShop) -> Vec<u64> {
+pub(super) fn sold(shop: &mut TestShop) -> Vec<u64> {
     shop.settle();
     assert_eq!(shop.0.each_ref().map(|ledger| ledger.cart_backlog().0), [0; 2]);
     shop.holds().iter().map(|hold| hold.sold).collect()

@@ -54,17 +54,13 @@ pub(super) const WRITE_OFF: ReturnOptions =
     ReturnOptions { write_off: true, lines: false, after_shipment: false };
 pub(super) const WHOLE: ReturnOptions =
     ReturnOptions { write_off: false, lines: true, after_shipment: false };
+pub(super) const PARCEL: ReturnOptions = ReturnOptions { after_shipment: true, ..RESTOCK };
+pub(super) const DAMAGED_PARCEL: ReturnOptions = ReturnOptions { write_off: true, ..PARCEL };
 
 /// Returns units under a key that depends on the options.
 pub(super) fn take_back(hold: HoldId, quantity: Option<u64>, options: ReturnOptions) -> Command {
-    let returned = Return {
-        hold,
-        tenant: "t".into(),
-        key: format!("{options:?}"),
-        quantity,
-        ..Return::default()
-    };
-    Command::Return(Return { options, ..returned })
+    let (tenant, key) = ("t".into(), format!("{options:?}"));
+    Command::Return(Return { hold, tenant, key, quantity, options, ..Return::default() })
 }
 
 pub(super) fn ship(hold: HoldId, shipped: u64) -> Command {

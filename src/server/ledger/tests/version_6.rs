@@ -8,7 +8,7 @@ use crate::server::raft::EntryBuilder;
 const HOUR_MS: u64 = 3_600_000;
 const VERSIONS: [SchemaVersion; 2] = [SchemaVersion::FIFTH, SchemaVersion::SIXTH];
 
-fn switch_rules(ledger: &mut Ledger, version: SchemaVersion) {
+pub(super) fn switch_rules(ledger: &mut Ledger, version: SchemaVersion) {
     let empty = EntryBuilder::new(usize::MAX, version).finish(UnixMs(0));
     ledger.apply_entry(ledger.applied(), &empty.decode().expect("a batch"));
 }

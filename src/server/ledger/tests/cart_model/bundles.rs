@@ -34,6 +34,12 @@ pub(super) fn scenes() -> Vec<CartScene> {
     let one_damaged = OnItem(TICKET, |hold| take_back(hold, Some(1), WRITE_OFF));
     let (part_ships, one_ships) =
         (OnItem(PARKING, |hold| ship(hold, 3)), OnItem(TICKET, |hold| ship(hold, 1)));
+    let (all_ship, parcel) = (
+        OnItem(TICKET, |hold| ship(hold, 2)),
+        OnItem(TICKET, |hold| take_back(hold, Some(1), PARCEL)),
+    );
+    let damaged_parcel = OnItem(TICKET, |hold| take_back(hold, Some(1), DAMAGED_PARCEL));
+    let late_part = OnItem(PARKING, |hold| ship(hold, 2));
     let ends = [Clock(0, AFTER_SALES), Clock(1, AFTER_SALES), Delete(TICKET), Delete(PARKING)];
     vec![
         changing(&[TICKET], TWICE, &[Rival(TICKET)], &[StaleExpansion, ResumesOtherParts]),
@@ -46,6 +52,8 @@ pub(super) fn scenes() -> Vec<CartScene> {
         ),
         selling(&[TICKET], &[&[Operation(0, give_back)], &ends[..]].concat(), &[]),
         selling(&[SHIRT, TICKET], &[Whole, one_ships, one_back], &[]),
+        selling(&[TICKET], &[one_ships, late_part, parcel, one_back], &[]),
+        selling(&[TICKET], &[all_ship, parcel, damaged_parcel], &[]),
     ]
 }
 
@@ -65,8 +73,9 @@ fn taken(hold: &HoldView) -> u64 {
     if hold.state == Held { hold.quantity } else { hold.sold }
 }
 
+/// Returns the shipped units that have not come back.
 fn shipped(hold: &HoldView) -> u64 {
-    hold.facts.as_ref().map_or(0, |facts| facts.shipped)
+    hold.shipped() - hold.came_back()
 }
 
 fn cart_id(hold: &HoldView) -> Option<HoldId> {

@@ -127,7 +127,8 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
     let counts = (holds.counts.held, holds.counts.sold, holds.counts.ended, holds.shipped);
     let hours = [&holds.generations, &holds.sales, &holds.unshipped]
         .map(|hours| Vec::from_iter(hours.iter()));
-    let timers = (Vec::from_iter(holds.due_order.keys()), holds.forget_at);
+    let timers =
+        (Vec::from_iter(holds.due_order.keys()), holds.forget_at, holds.kept_until.to_tree());
     (accepted, sent, earmark, hall, counts, hours, timers, digest_share, counted_available)
 }
 
@@ -150,6 +151,9 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("sales without receipts", bucket(&|it| !it.holds.sales.is_empty())),
         ("forgotten sales", bucket(&|it| it.stock.sold_forgotten > 0)),
         ("shipped units", bucket(&|it| it.holds.shipped > 0)),
+        ("a parcel that came back", bucket(&|it| it.records().any(|(_, it)| it.came_back() > 0))),
+        ("a sale that is kept for a retry", bucket(&|it| !it.holds.kept_until.is_empty())),
+        ("a retention on a copy", copy(|it| it.settings().sold_retention_ms.is_some())),
         ("a short item", bucket(&|it| it.excess() > 0)),
         ("a kept pre-order", bucket(&|it| it.holds.sales.keys().any(|at| it.keeps_sales_of(*at)))),
         ("quoted keys", bucket(&|it| it.has_quoted_keys)),

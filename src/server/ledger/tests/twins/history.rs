@@ -195,7 +195,7 @@ impl Market {
         let soon = Some(UnixMs(self.now + 10 + self.below(800)));
         match goods {
             Goods::Plain | Goods::Hall => new.limit_per_buyer = self.chance(2).then_some(8),
-            Goods::Spread => {}
+            Goods::Spread => settings.sold_retention_ms = Some(self.below(3) * 9_000_000),
             Goods::Regions => new.buyer_required = true,
             Goods::Window => {
                 (new.opens_at, new.closes_at) = (soon, Some(UnixMs(self.now + 15_000)))
@@ -293,6 +293,7 @@ impl Market {
             let returned =
                 ReturnedUnits { hold: old.id, quantity: 1, units, ..ReturnedUnits::default() };
             place.options.returns = Some(Box::new(returned));
+            place.options.confirm = self.chance(2);
         } else {
             place.options.replaces = Some(old.id);
         }

@@ -18,20 +18,16 @@ impl Market {
         }
         let (shard, view) = self.pick(&sales);
         let (hold, tenant, some) = (view.id, view.name.tenant.clone(), self.chance(3).then_some(1));
-        let command = if self.chance(4) {
-            let returned = Return {
-                hold,
-                tenant,
-                key: operation_key(&view, 3),
-                quantity: some,
-                ..Return::default()
-            };
-            let options = ReturnOptions { write_off: true, ..ReturnOptions::default() };
-            Command::Return(Return { options, ..returned })
-        } else {
-            Command::Ship(Ship { hold, tenant, shipped: some })
-        };
-        self.send(shard, command);
+        let (ships, after_shipment) = (!self.chance(4), self.chance(3));
+        if ships {
+            self.send(shard, Command::Ship(Ship { hold, tenant: tenant.clone(), shipped: some }));
+        }
+        if !ships || after_shipment {
+            let options = ReturnOptions { write_off: !ships, after_shipment, lines: false };
+            let (key, quantity) = (operation_key(&view, 3), some);
+            let returned = Return { hold, tenant, key, quantity, options, ..Return::default() };
+            self.send(shard, Command::Return(returned));
+        }
     }
 
     fn count(&mut self) {
