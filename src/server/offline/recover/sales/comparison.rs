@@ -20,6 +20,7 @@ fn address(member: &CartMember) -> LineAddress {
 /// The facts that the rows of one order are compared with.
 struct OrderFacts<'a, 'b> {
     ledgers: &'b [Ledger],
+    rows: Vec<&'a PaidSale>,
     carts: OrderCarts<'a>,
     orphans: &'b OrphanedLines,
     /// The lines that sold carts lack, other than those which are forgotten or deleted.
@@ -53,6 +54,22 @@ impl OrderFacts<'_, '_> {
         Ok(parts.iter().map(|(part, _)| *part).chain([member]).map(address).collect())
     }
 
+    /// Returns whether the order has rows for a bundle with the part `item`, and for exactly all
+    /// its parts. One part alone proves nothing: buyers often add a single item to a bundle.
+    fn spells_out_bundle(&self, item: &str) -> bool {
+        self.rows.iter().any(|bundle| {
+            let parts = includes_of(self.ledgers, &bundle.scope.name);
+            parts.len() > 1
+                && parts.iter().any(|part| part.item == item)
+                && parts.iter().all(|part| {
+                    let units = part.quantity.saturating_mul(bundle.quantity);
+                    self.rows
+                        .iter()
+                        .any(|it| it.scope.name.item == part.item && it.quantity == units)
+                })
+        })
+    }
+
     /// Refuses a row whose unsold units may be those of a hold that it does not stand for.
     fn check_unclaimed(&self, sale: &PaidSale, holds: &[&HoldView]) -> Result<(), String> {
         let KeyScope { name, buyer, .. } = &sale.scope;
@@ -67,7 +84,8 @@ impl OrderFacts<'_, '_> {
         let parts = parts.filter_map(|(it, ..)| it.hold.as_ref()).filter(|it| it.name == *name);
         let in_bundles: u64 = parts.map(|part| part.quantity).sum();
         let requested: u64 = holds.iter().map(|hold| hold.quantity).sum();
-        if in_bundles > 0 && sale.quantity == requested + in_bundles {
+        let is_known_part = in_bundles > 0 && sale.quantity == requested + in_bundles;
+        if is_known_part || (holds.is_empty() && self.spells_out_bundle(&name.item)) {
             return Err("it may be the part of a bundle with this key. Delete a part's row, or \
                         give a further sale another key"
                 .to_owned());
@@ -89,7 +107,7 @@ impl<'a> SalesWork<'a> {
         for PaidOrder { rows, fitting, was_unsold } in std::mem::take(&mut self.orders) {
             let carts = OrderCarts::find(ledgers, &fitting, &rows);
             paid_carts.extend(carts.members.iter().map(|(member, ..)| member.cart));
-            let facts = OrderFacts { ledgers, carts, orphans, missing };
+            let facts = OrderFacts { ledgers, rows, carts, orphans, missing };
             for sale in fitting {
                 match self.compare(&facts, sale) {
                     Ok(true) if was_unsold => self.settle(sale, RowResult::Confirmed),

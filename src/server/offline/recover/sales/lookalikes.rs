@@ -99,7 +99,8 @@ fn unclaimed_items(
         let is_open = has_units(hold) && !claimed.contains(&hold.id);
         return Vec::from_iter(is_open.then(|| hold.name.clone()));
     }
-    let members = members_of(ledgers, hold).into_iter().filter(|member| !member.is_part);
+    // The row of a bundle's cart stands for its parts.
+    let members = members_of(ledgers, hold).into_iter().filter(|it| !(it.is_part && is_paid));
     let open = members.filter(|member| match &member.hold {
         Some(own) if claimed.contains(&own.id) => false,
         Some(own) => is_paid || member.line.is_none() || has_units(own),

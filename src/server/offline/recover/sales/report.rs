@@ -116,7 +116,8 @@ fn warnings(withheld: &BTreeMap<ItemName, BTreeSet<usize>>) -> Vec<ItemWarning> 
         let (count, first) = (rows.len(), rows.first().copied().unwrap_or_default());
         let why = format!(
             "{count} of the paid sales that may need it could not be recorded, the first in row \
-             {first}. Record them with `holdfast sales record`, or refund the buyers"
+             {first}. Read each row's reason first: a misspelt or repeated row may mean a sale \
+             that is recorded. Record the others with `holdfast sales record`, or refund them"
         );
         ItemWarning::new(name, 0, why)
     };

@@ -423,17 +423,34 @@ fn upgrade_that_only_another_shard_remembers_is_repeated() {
     assert_eq!(roster::reset(&mut shop.0, &own, [1; 16]), Ok(()));
 }
 
-/// Item 0 includes two units of item 1, which has four.
-#[test]
-fn lost_or_expired_bundle_is_sold_with_its_parts_or_not_at_all() {
+/// Returns a shop whose item 0 includes two of each part's four units. Ann holds one bundle.
+fn shop_with_bundle(parts: &[u16]) -> Shop {
     let mut shop = Shop::plain(4);
-    let includes = vec![BundlePart { item: item(1).item, quantity: 2 }];
+    let includes =
+        Vec::from_iter(parts.iter().map(|it| BundlePart { item: item(*it).item, quantity: 2 }));
     let settings = ItemSettings { includes: Some(includes.clone()), ..ItemSettings::default() };
     let definition = Definition { settings, ..Definition::default() };
     shop.send(0, Command::Define(Define { name: item(0), definition, ..Define::default() }));
     let mut order = CartOrder { cart: place(0, "ann", 1), lines: Vec::new() };
     order.expand(|_, _| includes.clone());
     shop.drive(&order, 3);
+    shop
+}
+
+#[test]
+fn row_that_may_be_a_part_is_listed_and_sells_nothing() {
+    let of_lost_bundle = vec![place(0, "bob", 1), place(1, "bob", 2), place(2, "bob", 2)];
+    for (rows, bundles) in [(vec![place(1, "ann", 2)], 0), (of_lost_bundle, 1)] {
+        let mut shop = shop_with_bundle(&[1, 2]);
+        let report = shop.recover(&rows).sales;
+        assert_eq!(report.unfit.len(), rows.len() - bundles, "{report:?}");
+        assert_eq!(shop.holds(&item(1), HoldState::Sold).len(), bundles);
+    }
+}
+
+#[test]
+fn lost_or_expired_bundle_is_sold_with_its_parts_or_not_at_all() {
+    let mut shop = shop_with_bundle(&[1]);
     shop.pass(600_000);
     let unpaid = shop.hold(&place(1, "eve", 2));
     let report = shop.recover(&["ann", "bob", "cy"].map(|buyer| place(0, buyer, 1))).sales;

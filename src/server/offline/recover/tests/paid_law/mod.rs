@@ -59,7 +59,15 @@ impl Case {
         let contradicts = |it: &Order| {
             matches!(it.fate, Fate::PaidButReleased | Fate::ConfirmedInPart) || !it.is_granted
         };
+        // These rows could also come from an export that lists a bundle's parts.
+        let spells_out_bundle = |order: &Order| {
+            let is_ordered =
+                |(part, _): &(&str, u64)| order.requested().any(|it| it.name.item == *part);
+            let mut bundles = order.requested().map(|it| includes(&it.name.item));
+            bundles.any(|parts| parts.len() > 1 && parts.iter().all(is_ordered))
+        };
         let is_clean = !(shares_keys
+            || orders.iter().any(spells_out_bundle)
             || is_sloppy
             || diverges
             || history.is_tight
