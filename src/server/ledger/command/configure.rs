@@ -29,6 +29,13 @@ pub struct Configure {
 impl Handler for Configure {
     type Plan = ();
 
+    fn since(configure: &Self) -> SchemaVersion {
+        // The released settings reach a copy even while its leader lags on shard 0.
+        Some(configure.definition.since())
+            .filter(|it| *it > SchemaVersion::SIXTH)
+            .unwrap_or_default()
+    }
+
     fn destination(_: &Self) -> Destination<'_> {
         Destination::Unspecified
     }

@@ -69,7 +69,7 @@ impl Twins {
         self.compare_query(Query::Duties { after: None, limit: 100 });
         self.agree("position", |it| (it.now(), it.applied(), it.digest(), it.cluster_key()));
         self.agree("versions", |it| {
-            (it.schema(), it.has_v4_rules(), it.has_v6_rules(), it.roster())
+            (it.schema(), it.has_v4_rules(), it.has_v6_rules(), it.has_v7_rules(), it.roster())
         });
         self.agree("limits", |it| (it.capacity(), it.sales_older_than(0, it.now())));
         self.agree("links and leftovers", |it| (it.linked_items(), it.has_records_to_forget()));
