@@ -105,7 +105,7 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
     let hold = match (action, hold.state) {
         (HoldAction::Confirm, HoldState::Sold) => hold,
         (HoldAction::Confirm, HoldState::Returned)
-            if hold.is_returned_cart() || hold.is_exchanged() =>
+            if hold.is_returned_cart() || hold.pays_for_others() =>
         {
             hold
         }

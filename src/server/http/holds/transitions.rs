@@ -100,7 +100,7 @@ pub(crate) async fn conclude(
     let (origin, mut lines) = (Origin::of(&reply), None);
     if let Outcome::Answered(answer) = &mut reply.outcome {
         if let Answer::Refused(Refusal::HoldReleased { hold }) = answer
-            && (hold.is_returned_cart() || hold.is_exchanged())
+            && (hold.is_returned_cart() || hold.pays_for_others())
         {
             lines = Box::pin(state.gateway.settle_lines(hold, deadline)).await;
             if hold.may_be_sold(lines.as_deref()) {

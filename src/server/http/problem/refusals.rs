@@ -83,7 +83,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         }
         Refusal::HoldExpired { hold } => hold_problem(K::HoldExpired, hold),
         Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
-        Refusal::HoldReleased { hold } if hold.is_exchanged() => {
+        Refusal::HoldReleased { hold } if hold.pays_for_others() => {
             hold_problem(K::HoldConfirmed, hold)
         }
         Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
@@ -253,6 +253,11 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
              names the hold to ship or return instead."
                 .to_owned()
         }
+        HoldState::Returned if hold.pays_for_others() => {
+            "The hold's units were returned. It was recorded after a restore, so other lines of \
+             its order may be separate sales: list the buyer's holds before you refund more."
+                .to_owned()
+        }
         HoldState::Returned if kind == K::HoldConfirmed => {
             "The cart is sold. Its own units were returned, but not all its lines: read the cart \
              to see them. `\"lines\": true` returns their unshipped units."
@@ -274,7 +279,7 @@ pub(crate) fn require_held(hold: Box<HoldView>) -> Result<Box<HoldView>, HttpErr
     let kind = match hold.state {
         HoldState::Held | HoldState::Waiting => return Ok(hold),
         HoldState::Sold => K::HoldConfirmed,
-        HoldState::Returned if hold.is_exchanged() => K::HoldConfirmed,
+        HoldState::Returned if hold.pays_for_others() => K::HoldConfirmed,
         HoldState::Expired => K::HoldExpired,
         HoldState::Released | HoldState::Returned => K::HoldReleased,
     };

@@ -200,7 +200,7 @@ impl HoldView {
         let lacks_line = lines.iter().filter(|it| !it.is_part()).count() < self.requested_lines();
         let debt = self.bundle().and_then(|facts| facts.returns).unwrap_or_default();
         let is_all_back = debt.owed.whole.is_some() && debt.is_delivered && debt.stayed_sold == 0;
-        self.is_exchanged() || lines.iter().any(is_sold) || (lacks_line && !is_all_back)
+        self.pays_for_others() || lines.iter().any(is_sold) || (lacks_line && !is_all_back)
     }
 
     /// Returns the delivery of the hold's returns, unless every line has acknowledged them.

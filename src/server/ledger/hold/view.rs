@@ -123,6 +123,12 @@ impl HoldView {
         matches!(self.state, HoldState::Sold | HoldState::Returned) && self.replaced_by().is_some()
     }
 
+    /// Returns whether the hold's payment may cover units that no return of it reaches: those of a
+    /// successor, or the other lines of a lost cart, which a restore sells separately.
+    pub(crate) fn pays_for_others(&self) -> bool {
+        self.is_exchanged() || (self.is_recorded_sale() && self.requested_lines() == 0)
+    }
+
     /// Returns whether the hold joined a waiting list, and has got no units from it.
     pub(crate) fn lacks_offer(&self) -> bool {
         let wait = self.facts.as_ref().and_then(|facts| facts.wait);
