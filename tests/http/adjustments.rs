@@ -164,3 +164,60 @@ async fn batch_has_a_limit_and_its_own_members_have_rules() {
     shop.backend.force(Outcome::Unknown);
     assert_eq!(batch(&shop, many(1)).await[0]["status"], 504);
 }
+
+/// Opens with a mug of which 2 were in stock and 5 are paid for, and returns the sale's path.
+async fn with_deficit() -> (Shop, String) {
+    let shop = Shop::selling("mug", 2).await;
+    shop.post("/v1/items/mug/pause", "-", "{}").await;
+    let sale = shop.post("/v1/items/mug/sales", "paid", r#"{"quantity": 5}"#).await.json();
+    shop.post("/v1/items/mug/resume", "-", "{}").await;
+    (shop, format!("/v1/holds/{}", sale["id"].as_str().expect("an id")))
+}
+
+async fn figures(shop: &Shop) -> Value {
+    let stock = read(shop, "/availability").await;
+    json!([stock["total"], stock["available"], stock["short"], stock["on_hand"]])
+}
+
+#[tokio::test]
+async fn deficit_stays_off_sale_and_fixes_the_item_until_a_delivery_pays_it() {
+    let (shop, sale) = with_deficit().await;
+    assert_eq!(figures(&shop).await, json!([5, 0, 3, null]));
+    shop.post(&format!("{sale}/return"), "r", r#"{"quantity": 1}"#).await;
+    assert_eq!(figures(&shop).await, json!([5, 0, 2, null]));
+    assert_eq!(adjust(&shop, "v", delta(-1)).await.slug(), "stock-committed");
+    let item = adjust(&shop, "d1", delta(1)).await.json();
+    assert_eq!([&item["total"], &item["short"]], [5, 1]);
+    let set_total = async |item: &Value| {
+        adjust(&shop, "t", json!({"set_total": 9, "revision": item["revision"]})).await
+    };
+    let tag = item["revision"].to_string();
+    let regions = r#"{"regions": {"default": {"quota": 5}, "eu": {"quota": 0}}}"#;
+    let layout =
+        shop.call("PUT", "/v1/items/mug/layout", &[JSON, ("If-Match", &tag)], regions).await;
+    for refused in [set_total(&item).await, layout] {
+        assert!(refused.status == 422 && refused.text.contains("deficit of 2"), "{}", refused.text);
+    }
+    let rows = r#"{"rows": [{"numbers": [1, 4]}]}"#;
+    assert_eq!(shop.call("PUT", "/v1/items/mug/sections/A", &[JSON], rows).await.status, 422);
+    let item = adjust(&shop, "d2", delta(3)).await.json();
+    assert_eq!(figures(&shop).await, json!([6, 2, null, null]));
+    assert_eq!(set_total(&item).await.status, 200);
+}
+
+#[tokio::test]
+async fn link_pays_a_deficit_and_never_sends_it() {
+    let (shop, sale) = with_deficit().await;
+    shop.post(&format!("{sale}/return"), "r", r#"{"quantity": 1}"#).await;
+    let links = read(&shop, "/links").await;
+    assert_eq!([&links["total"], &links["free"]], [2, 0]);
+    let raise = async |counter: &str, units: u64| {
+        let body = json!({"stock_id": links["stock_id"], counter: units}).to_string();
+        shop.call("PUT", "/v1/items/mug/links/0000000000000007", &[JSON], body).await
+    };
+    assert_eq!(raise("sent", 1).await.slug(), "stock-committed");
+    assert_eq!(raise("accepted", 2).await.json()["total"], 4);
+    assert_eq!(figures(&shop).await, json!([5, 0, 0, null]));
+    raise("accepted", 4).await;
+    assert_eq!(figures(&shop).await, json!([6, 2, null, null]));
+}

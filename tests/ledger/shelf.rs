@@ -1,9 +1,12 @@
-//! A modelled shelf beside a tracked item: sales, expiry, deliveries, breakage, and late
-//! reports.
+//! A modelled shelf beside an item: sales, waits, expiry, deliveries, breakage, moves, parcels that
+//! come back, paid sales without stock, and late reports.
 //!
 //! `LAWS_SEED` and `LAWS_CASES` choose the histories.
 
+use std::collections::BTreeSet;
+
 use holdfast::server::ledger::*;
+use holdfast::server::raft::{EntryBuilder, packed};
 
 use crate::dice::Dice;
 use crate::model::laws;
@@ -17,9 +20,17 @@ fn name() -> ItemName {
 /// A hold as the shop knows it.
 struct Order {
     id: HoldId,
-    /// The units that the buyer has paid for, and those of them that have really left.
+    /// The units that the buyer has paid for, and those of them that really are with the buyer.
     sold: u64,
     left: u64,
+    came_back: u64,
+}
+
+impl Order {
+    fn shipment(&self) -> Command {
+        let shipped = Some(self.left + self.came_back);
+        Command::Ship(Ship { hold: self.id, tenant: name().tenant, shipped })
+    }
 }
 
 /// A stock-take in progress.
@@ -30,43 +41,90 @@ enum StockTake {
 
 struct Warehouse {
     ledger: Ledger,
+    shards: u16,
+    schema: SchemaVersion,
+    /// A replica that is loaded from its pages after every entry.
+    replica: Option<Ledger>,
     now: u64,
     dice: Dice,
     /// The units that are really there.
     shelf: i64,
     allowance: i64,
     orders: Vec<Order>,
+    waiting: Vec<HoldId>,
     take: Option<StockTake>,
     /// Reports that were made. Any of them may arrive at any time, again and again.
     reports: Vec<Command>,
     keys: u64,
+    /// The rare situations that the history has reached.
+    seen: BTreeSet<&'static str>,
+}
+
+fn reload(ledger: &mut Ledger, shards: u16) -> Ledger {
+    laws::reload(home_shard(name().borrowed(), shards), &laws::settings(shards), ledger)
 }
 
 impl Warehouse {
-    fn new(seed: u64) -> Warehouse {
+    /// Opens with an item that is not tracked, and mostly has a waiting list.
+    fn new(seed: u64, schema: SchemaVersion) -> Warehouse {
+        let shards = if seed.is_multiple_of(2) { 1 } else { 4 };
+        let empty = || Ledger::new(home_shard(name().borrowed(), shards), laws::settings(shards));
         let mut warehouse = Warehouse {
-            ledger: Ledger::new(ShardId(0), laws::settings(1)),
+            ledger: empty(),
+            shards,
+            schema,
+            replica: seed.is_multiple_of(9).then(empty),
             now: 1_000,
             dice: Dice(seed),
             shelf: 12,
             allowance: 0,
             orders: Vec::new(),
+            waiting: Vec::new(),
             take: None,
             reports: Vec::new(),
             keys: 0,
+            seen: BTreeSet::new(),
         };
-        warehouse.one(Command::Define(Define {
-            name: name(),
-            total: Some(0),
-            ..Define::default()
-        }));
-        warehouse.count_at_rest();
+        let mut define = Define { name: name(), total: Some(12), ..Define::default() };
+        if !seed.is_multiple_of(5) {
+            define.definition.settings.waiting = Some(Default::default());
+            define.definition.limit_per_buyer = Some(3);
+        }
+        warehouse.one(Command::Define(define));
         warehouse
     }
 
     fn apply(&mut self, commands: Vec<Command>) -> Vec<Answer> {
-        let batch = Batch { stamp: UnixMs(self.now), commands };
-        batch.expand(self.ledger.apply_entry(LogIndex(self.ledger.applied().0 + 1), &batch))
+        let mut builder = EntryBuilder::new(usize::MAX, self.schema);
+        assert!(commands.iter().all(|command| builder.push(&packed(command.clone()))));
+        let (stamp, index) = (UnixMs(self.now), LogIndex(self.ledger.applied().0 + 1));
+        let payload = builder.finish(stamp);
+        let (entry, before) = (payload.decode().expect("a batch"), self.real_and_written_off());
+        let answers = self.ledger.apply_entry(index, &entry);
+        if let Some(replica) = &mut self.replica {
+            assert_eq!(replica.apply_entry(index, &entry), answers);
+            *replica = reload(replica, self.shards);
+            assert_eq!(replica.digest(), self.ledger.digest());
+        }
+        if self.schema >= SchemaVersion(7) {
+            let after = self.real_and_written_off();
+            assert_eq!(
+                after.1 - before.1,
+                (before.0 - after.0).max(0),
+                "only a loss is written off"
+            );
+        }
+        Batch { stamp, commands }.expand(answers)
+    }
+
+    /// Returns the units that the ledger believes to be on the shelf or shipped, and its losses.
+    fn real_and_written_off(&self) -> (i64, i64) {
+        let Found::Audit(audit) = self.ledger.run_query(&Query::Sums(name())) else {
+            return (0, 0);
+        };
+        let BucketAudit { received, written_off, excess, .. } = audit.buckets[0];
+        let allowance = self.stock().1.shelf.map_or(0, |shelf| shelf.allowance);
+        ((received - written_off) as i64 - excess as i64 - allowance, written_off as i64)
     }
 
     fn one(&mut self, command: Command) -> Answer {
@@ -101,46 +159,91 @@ impl Warehouse {
     }
 
     fn step(&mut self) {
-        match self.dice.below(20) {
-            0..5 => self.sell(),
-            5..11 if !self.orders.is_empty() => self.handle_order(),
-            11..13 => self.report(),
-            13..16 => self.take_stock(),
-            16 => self.deliver_or_break(),
-            17 => {
+        let is_tracked = self.stock().1.shelf.is_some();
+        let is_upgraded = self.schema >= SchemaVersion(7);
+        match self.dice.below(50) {
+            0..8 => self.sell(),
+            8..22 if !self.orders.is_empty() => self.handle_order(),
+            22..26 => self.report(),
+            26..35 if is_tracked => self.take_stock(),
+            35..38 => self.deliver_or_break(is_tracked),
+            38 if is_tracked => {
                 self.allowance = self.dice.below(8) as i64 - 3;
                 let report = ShelfReport { counted: None, allowance: Some(self.allowance) };
                 let count = self.count_of(self.stock().1, report);
                 assert!(matches!(self.one(Command::Count(count)), Answer::Item { .. }));
             }
-            _ => {
-                self.now += self.dice.pick(&[1_000, 400_000, 400_000, 50 * DAY_MS]);
+            39 if is_tracked && is_upgraded => self.recount(),
+            40 if is_upgraded => self.move_away(),
+            41 if is_upgraded => self.record_paid_sale(),
+            42..45 if is_upgraded => self.take_parcel_back(),
+            45.. => {
+                // An untracked item would forget its unshipped sales.
+                let longest = if is_tracked { 50 * DAY_MS } else { 1_000 };
+                self.now += self.dice.pick(&[1_000, 400_000, 400_000, longest]);
                 self.one(Command::Advance);
+            }
+            _ => {}
+        }
+        self.check_offers();
+        let ((stock, facts), spare) = (self.stock(), self.spare());
+        assert!(stock.available as i64 <= spare.max(0), "{stock:?} is on sale, of {spare}");
+        if !is_tracked {
+            assert_eq!(stock.available as i64 - facts.untracked_short.unwrap_or(0) as i64, spare);
+            self.seen.extend((spare < 0).then_some("an untracked deficit"));
+        }
+    }
+
+    /// Turns each waiting hold that has got its units into an order.
+    fn check_offers(&mut self) {
+        for id in std::mem::take(&mut self.waiting) {
+            let found = self.ledger.run_query(&Query::Hold { id, tenant: name().tenant });
+            if let Found::Hold(hold) = found {
+                self.seen.extend((hold.state == HoldState::Held).then_some("an offer"));
+                self.accept(&hold);
             }
         }
     }
 
+    fn accept(&mut self, hold: &HoldView) {
+        if hold.state == HoldState::Waiting {
+            self.waiting.push(hold.id);
+        } else if hold.state == HoldState::Held {
+            self.orders.push(Order { id: hold.id, sold: 0, left: 0, came_back: 0 });
+            assert!(self.spare() >= 0, "a grant exceeds the shelf by {}", -self.spare());
+        }
+    }
+
+    fn placement(&mut self) -> Place {
+        let (key, quantity) = (self.key(), 1 + self.dice.below(3));
+        Place { name: name(), buyer: Some(key.clone()), key, quantity, ..Place::default() }
+    }
+
     /// Places one hold, or a run.
     fn sell(&mut self) {
-        let commands: Vec<Command> = (0..1 + self.dice.below(3))
-            .map(|_| {
-                let (key, quantity) = (self.key(), 1 + self.dice.below(3));
-                Command::Place(Place { name: name(), key, quantity, ..Place::default() })
-            })
-            .collect();
-        for answer in self.apply(commands) {
+        let mut places = Vec::from_iter((0..1 + self.dice.below(3)).map(|_| self.placement()));
+        places[0].options.wait_ms = self.dice.chance(25).then_some(600_000);
+        for answer in self.apply(places.into_iter().map(Command::Place).collect()) {
             if let Answer::Hold { hold, .. } = answer {
-                self.orders.push(Order { id: hold.id, sold: 0, left: 0 });
-                assert!(self.spare() >= 0, "a grant exceeds the shelf by {}", -self.spare());
+                self.accept(&hold);
             }
         }
+    }
+
+    fn record_paid_sale(&mut self) {
+        let mut place = self.placement();
+        place.options.paid = true;
+        let mode = |mode| Command::SetMode(SetMode { name: name(), mode });
+        let answers = self.apply(vec![mode(Mode::Paused), Command::Place(place), mode(Mode::Open)]);
+        let Answer::Hold { hold, .. } = &answers[1] else { panic!("{answers:?}") };
+        self.orders.push(Order { id: hold.id, sold: hold.quantity, left: 0, came_back: 0 });
     }
 
     fn handle_order(&mut self) {
         let recent = if self.dice.chance(70) { 4 } else { self.orders.len() as u64 };
         let back = self.dice.below(recent.min(self.orders.len() as u64));
         let at = self.orders.len() - 1 - back as usize;
-        let Order { id: hold, sold, left } = self.orders[at];
+        let Order { id: hold, sold, left, .. } = self.orders[at];
         let (tenant, key) = (name().tenant, self.key());
         let command = match (sold - left, self.dice.below(4)) {
             (0, 0) => Command::Release(Release { hold, tenant, key, reason: None }),
@@ -153,33 +256,60 @@ impl Warehouse {
                 reference: None,
                 units: None,
             }),
-            (_, 0) => Command::Return(Return {
-                hold,
-                tenant,
-                key,
-                quantity: Some(1),
-                ..Return::default()
-            }),
+            (_, 0) => self.return_of(hold, ReturnOptions::default()),
             (_, 1) if self.shelf > 0 && self.dice.chance(40) => {
-                self.shelf -= 1;
-                let returned = Return { hold, tenant, key, quantity: Some(1), ..Return::default() };
-                let options = ReturnOptions { write_off: true, ..ReturnOptions::default() };
-                self.one(Command::Return(Return { options, ..returned }));
-                self.orders[at].sold -= 1;
-                return;
+                (self.shelf, self.orders[at].sold) = (self.shelf - 1, sold - 1);
+                self.return_of(hold, ReturnOptions { write_off: true, ..ReturnOptions::default() })
             }
             _ if self.shelf > 0 => {
                 (self.shelf, self.orders[at].left) = (self.shelf - 1, left + 1);
-                let shipped = Some(left + 1);
-                return self.reports.push(Command::Ship(Ship { hold, tenant, shipped }));
+                if self.dice.chance(60) {
+                    self.one(self.orders[at].shipment());
+                }
+                return self.reports.push(self.orders[at].shipment());
             }
             _ => return,
         };
         let spare = self.spare();
         if let Answer::Hold { hold, .. } = self.one(command) {
             self.orders[at].sold = hold.sold;
-            assert!(self.spare() >= spare.min(0), "a reacquired hold exceeds the shelf");
+            assert!(self.spare() >= spare.min(0), "a reacquired or offered hold exceeds the shelf");
         }
+    }
+
+    fn return_of(&mut self, hold: HoldId, options: ReturnOptions) -> Command {
+        let (tenant, key, quantity) = (name().tenant, self.key(), Some(1));
+        Command::Return(Return { hold, tenant, key, quantity, options, ..Return::default() })
+    }
+
+    /// Takes back a shipped unit, fit for sale or broken. Its report may be repeated later.
+    fn take_parcel_back(&mut self) {
+        let Some(at) = self.orders.iter().rposition(|order| order.left > 0) else { return };
+        self.one(self.orders[at].shipment());
+        let write_off = self.dice.chance(25);
+        let options = ReturnOptions { write_off, after_shipment: true, ..ReturnOptions::default() };
+        let command = self.return_of(self.orders[at].id, options);
+        let answer = self.one(command.clone());
+        if answer == Answer::Refused(Refusal::HoldNotFound) {
+            return;
+        }
+        assert!(matches!(answer, Answer::Hold { .. }), "{answer:?}");
+        let Order { sold, left, came_back, .. } = &mut self.orders[at];
+        (*sold, *left, *came_back) = (*sold - 1, *left - 1, *came_back + 1);
+        self.shelf += i64::from(!write_off);
+        self.reports.push(command);
+        self.seen.insert("a parcel that came back");
+    }
+
+    /// Counts two units too many, and counts again. The first count arrives last.
+    fn recount(&mut self) {
+        let read = self.stock().1;
+        let counted = Some(CountedUnits { on_hand: self.shelf + 2, shipped: read.shipped });
+        let wrong = self.count_of(read, ShelfReport { counted, allowance: None });
+        let right = self.count_shelf(read);
+        self.one(Command::Count(right));
+        self.reports.push(Command::Count(wrong));
+        self.seen.extend((self.stock().1.shelf == read.shelf).then_some("an equal count"));
     }
 
     fn report(&mut self) {
@@ -203,19 +333,28 @@ impl Warehouse {
         };
     }
 
-    fn deliver_or_break(&mut self) {
-        let units = 1 + self.dice.below(6);
-        let is_loss = self.dice.chance(35) && self.shelf >= units as i64;
-        self.shelf += if is_loss { -(units as i64) } else { units as i64 };
-        let change = if is_loss { Change::Lower(units) } else { Change::Raise(units) };
-        let command = Command::Adjust(Adjust {
-            name: name(),
-            key: self.key(),
-            change,
-            only_free: false,
-            reason: String::new(),
-        });
-        assert!(matches!(self.one(command), Answer::Item { .. }), "a report was refused");
+    /// Returns whether the adjustment is accepted, and then changes the shelf too.
+    fn adjust(&mut self, delta: i64, only_free: bool) -> bool {
+        let change = if delta < 0 { Change::Lower } else { Change::Raise }(delta.unsigned_abs());
+        let (name, key, reason) = (name(), self.key(), String::new());
+        let answer = self.one(Command::Adjust(Adjust { name, key, change, reason, only_free }));
+        let is_accepted = matches!(answer, Answer::Item { .. });
+        self.shelf += if is_accepted { delta } else { 0 };
+        is_accepted
+    }
+
+    fn deliver_or_break(&mut self, is_tracked: bool) {
+        let units = 1 + self.dice.below(6) as i64;
+        let is_loss = is_tracked && self.dice.chance(35) && self.shelf >= units;
+        assert!(self.adjust(if is_loss { -units } else { units }, false), "a report was refused");
+    }
+
+    fn move_away(&mut self) {
+        let units = 1 + self.dice.below(3) as i64;
+        if self.adjust(-units, true) {
+            assert!(self.spare() >= self.allowance.max(0), "a promised or absent unit has moved");
+            self.seen.insert("a move");
+        }
     }
 
     /// Reports every shipment, counts, and compares all figures with the shelf.
@@ -225,6 +364,7 @@ impl Warehouse {
         }
         let count = self.count_shelf(self.stock().1);
         self.one(Command::Count(count));
+        self.check_offers();
         let (stock, facts) = self.stock();
         let shipped = self.orders.iter().map(|order| order.left).sum();
         let short = (self.allowance - self.spare()).max(0) as u64;
@@ -236,7 +376,7 @@ impl Warehouse {
     /// Goes on with a ledger from the pages, whose digest `reload` compares.
     fn restart(&mut self) {
         let before = self.stock();
-        self.ledger = laws::reload(ShardId(0), &laws::settings(1), &mut self.ledger);
+        self.ledger = reload(&mut self.ledger, self.shards);
         assert_eq!(self.stock(), before);
         let audit = laws::audit(&self.ledger, &name()).expect("the item");
         assert!(audit.buckets[0].holds, "{audit:?}");
@@ -246,11 +386,13 @@ impl Warehouse {
 #[test]
 fn no_grant_exceeds_the_shelf_and_a_count_at_rest_is_exact() {
     let setting = |name, default| std::env::var(name).map_or(default, |it| it.parse().expect(name));
-    let (first, mut shipped, mut forgotten) = (setting("LAWS_SEED", 1), 0, 0);
-    for seed in first..first + setting("LAWS_CASES", 40) {
+    let (first, cases) = (setting("LAWS_SEED", 1), setting("LAWS_CASES", 40));
+    let mut seen = BTreeSet::new();
+    for seed in first..first + cases {
         println!("LAWS_SEED={seed}");
-        let mut warehouse = Warehouse::new(seed);
-        for step in 1..=600 {
+        let schema = if seed % 4 == 3 { SchemaVersion(6) } else { SchemaVersion(7) };
+        let mut warehouse = Warehouse::new(seed, schema);
+        for step in 1..=750 {
             warehouse.step();
             if step % 50 == 0 {
                 warehouse.restart();
@@ -258,10 +400,14 @@ fn no_grant_exceeds_the_shelf_and_a_count_at_rest_is_exact() {
             if step % 150 == 0 {
                 warehouse.count_at_rest();
             }
+            if step == 500 {
+                warehouse.schema = SchemaVersion(7);
+            }
         }
         let audit = laws::audit(&warehouse.ledger, &name()).expect("the item");
-        shipped += audit.buckets[0].shipped;
-        forgotten += audit.buckets[0].sold_forgotten;
+        seen.extend((audit.buckets[0].shipped > 0).then_some("a shipment"));
+        seen.extend((audit.buckets[0].sold_forgotten > 0).then_some("a forgotten sale"));
+        seen.append(&mut warehouse.seen);
     }
-    assert!(shipped > 0 && forgotten > 0, "{shipped} shipped, {forgotten} forgotten");
+    assert!(seen.len() == 7 || cases < 40, "the histories reached only {seen:?}");
 }
