@@ -128,10 +128,14 @@ async fn batch_reaches_every_shard_and_its_equal_counts_make_no_event() {
     let body = json!({"adjustments": [van("mug")]});
     fleet.insist(follower, "/v1/adjustments:batch", "-", &body).await;
     let seen = async |types, member: &str| -> Value {
-        events(&fleet, "mug", types, 3).await.iter().map(|it| it["data"][member].clone()).collect()
+        events(&fleet, "mug", types, 3)
+            .await
+            .iter()
+            .map(|it| it["data"].pointer(member).cloned())
+            .collect()
     };
-    assert_eq!(seen("item", "total").await, json!([10, 9, 1]));
-    assert_eq!(seen("stock", "available").await, json!([10, 9, 1]));
+    assert_eq!(seen("item", "/definition/revision").await, json!([1, 2, 5]));
+    assert_eq!(seen("stock", "/available").await, json!([10, 9, 1]));
 }
 
 #[tokio::test]

@@ -73,7 +73,7 @@ impl Warehouse {
             ledger: empty(),
             shards,
             schema,
-            replica: seed.is_multiple_of(9).then(empty),
+            replica: (seed <= 2).then(empty),
             now: 1_000,
             dice: Dice(seed),
             shelf: 12,
@@ -261,20 +261,35 @@ impl Warehouse {
                 (self.shelf, self.orders[at].sold) = (self.shelf - 1, sold - 1);
                 self.return_of(hold, ReturnOptions { write_off: true, ..ReturnOptions::default() })
             }
-            _ if self.shelf > 0 => {
-                (self.shelf, self.orders[at].left) = (self.shelf - 1, left + 1);
-                if self.dice.chance(60) {
-                    self.one(self.orders[at].shipment());
-                }
-                return self.reports.push(self.orders[at].shipment());
-            }
-            _ => return,
+            _ => return self.ship(at),
         };
         let spare = self.spare();
         if let Answer::Hold { hold, .. } = self.one(command) {
             self.orders[at].sold = hold.sold;
             assert!(self.spare() >= spare.min(0), "a reacquired or offered hold exceeds the shelf");
         }
+    }
+
+    /// Sends one unit of an order, if the shelf has one. The report may be late.
+    fn ship(&mut self, at: usize) {
+        if self.shelf > 0 {
+            self.shelf -= 1;
+            self.orders[at].left += 1;
+            if self.dice.chance(60) {
+                self.one(self.orders[at].shipment());
+            }
+            self.reports.push(self.orders[at].shipment());
+        }
+    }
+
+    /// Cancels all unshipped units, which would keep every later sale from being forgotten.
+    fn cancel_backlog(&mut self) {
+        while let Some(at) = self.orders.iter().position(|order| order.sold > order.left) {
+            let command = self.return_of(self.orders[at].id, ReturnOptions::default());
+            assert!(matches!(self.one(command), Answer::Hold { .. }));
+            self.orders[at].sold -= 1;
+        }
+        self.check_offers();
     }
 
     fn return_of(&mut self, hold: HoldId, options: ReturnOptions) -> Command {
@@ -321,11 +336,20 @@ impl Warehouse {
         }
     }
 
+    /// Takes the next step of a stock-take, while parcels come back and leave.
     fn take_stock(&mut self) {
         self.take = match self.take.take() {
             None => Some(StockTake::Read(self.stock().1)),
-            Some(StockTake::Read(read)) => Some(StockTake::Counted(self.count_shelf(read))),
+            Some(StockTake::Read(read)) => {
+                if self.schema >= SchemaVersion(7) && self.dice.chance(30) {
+                    self.take_parcel_back();
+                }
+                Some(StockTake::Counted(self.count_shelf(read)))
+            }
             Some(StockTake::Counted(count)) => {
+                if let Some(at) = self.orders.iter().position(|order| order.sold > order.left) {
+                    self.ship(at);
+                }
                 self.reports.push(Command::Count(count.clone()));
                 self.one(Command::Count(count));
                 None
@@ -400,7 +424,12 @@ fn no_grant_exceeds_the_shelf_and_a_count_at_rest_is_exact() {
             if step % 150 == 0 {
                 warehouse.count_at_rest();
             }
+            if step == 300 {
+                // A load takes longer with each order.
+                warehouse.replica = None;
+            }
             if step == 500 {
+                warehouse.cancel_backlog();
                 warehouse.schema = SchemaVersion(7);
             }
         }
