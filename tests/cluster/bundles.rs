@@ -151,7 +151,8 @@ async fn returns_reach_parts_and_lines_and_show_what_stayed_sold() {
         if seen == json!([[0, 1, 0], [0]]) { Ok(()) } else { Err(read.text) }
     })
     .await;
-    assert_eq!(place(&fleet, 1, "weekend", "k", buying("ann", 3)).await.slug(), "hold-released");
+    // Ann keeps a part, so a repeated checkout must not refund her order.
+    assert_eq!(place(&fleet, 1, "weekend", "k", buying("ann", 3)).await.slug(), "hold-confirmed");
     let events =
         fleet.read(1, "/v1/events?item=sunday&type=hold.returned").await.body["events"].take();
     let seen = |at: usize| json!([events[at]["data"]["sold"], events[at]["data"]["included"]]);

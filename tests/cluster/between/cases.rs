@@ -9,8 +9,18 @@ use serde_json::{Value, json};
 pub(super) const AMPLE: u64 = 1_000;
 
 /// The verbs of `item` and `unit` that change nothing.
-pub(super) const READING_VERBS: [&str; 9] =
-    ["get", "list", "stock", "export", "adjustments", "availability", "layout", "audit", "help"];
+pub(super) const READING_VERBS: [&str; 10] = [
+    "get",
+    "list",
+    "stock",
+    "export",
+    "adjustments",
+    "movements",
+    "availability",
+    "layout",
+    "audit",
+    "help",
+];
 
 /// A command and its starting state. In a line, `ITEM` stands for the item, and `FILE` for a file
 /// with the text after ` < `.

@@ -120,11 +120,13 @@ impl Shop {
     }
 
     pub(super) fn drive(&mut self, order: &CartOrder, steps: usize) {
-        let (site, life_ms) = self.0[1].site_of(&order.lines[0]).expect("an item");
-        let (sites, doubtful) = (vec![site], Vec::new());
+        let site = |line| self.0.iter().find_map(|it| it.site_of(line)).expect("an item");
+        let (sites, lives): (Vec<_>, Vec<_>) = order.lines.iter().map(site).unzip();
+        let shards = [vec![0], sites.iter().map(|site| site.shard.0).collect(), vec![0]].concat();
+        let (life_ms, doubtful) = (lives[0], Vec::new());
         let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by: UnixMs(0) };
         let mut driver = CartDriver::new(order, survey);
-        for number in [0, 1, 0].into_iter().take(steps) {
+        for number in shards.into_iter().take(steps) {
             let (step, command) = driver.pending().remove(0);
             let answer = self.send(number, command);
             driver.advance(step, answer);
@@ -433,7 +435,7 @@ fn shop_with_bundle(parts: &[u16]) -> Shop {
     shop.send(0, Command::Define(Define { name: item(0), definition, ..Define::default() }));
     let mut order = CartOrder { cart: place(0, "ann", 1), lines: Vec::new() };
     order.expand(|_, _| includes.clone());
-    shop.drive(&order, 3);
+    shop.drive(&order, parts.len() + 2);
     shop
 }
 
