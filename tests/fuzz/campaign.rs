@@ -17,6 +17,8 @@ pub(crate) static TURN: Mutex<()> = Mutex::new(());
 
 /// The default duration of a campaign.
 const SECONDS: u64 = 5;
+/// Fewer rounds prove nothing, so a busy machine takes longer.
+const ROUNDS_MIN: u64 = 21;
 
 fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
@@ -41,12 +43,11 @@ pub(crate) fn campaign(name: &str, mut round: impl FnMut(&mut SmallRng)) {
     // The default run is reproducible; a long run explores new seeds.
     let first: u64 = if requested.is_some() { rand::random::<u64>() >> 16 } else { 1 };
     let (began, mut rounds) = (Instant::now(), 0);
-    while began.elapsed() < time {
+    while began.elapsed() < time || rounds < ROUNDS_MIN {
         once(first + rounds);
         rounds += 1;
     }
     println!("{name}: {rounds} rounds from seed {first} in {:?}", began.elapsed());
-    assert!(rounds > 20, "{name}: only {rounds} rounds prove nothing");
 }
 
 /// Runs a step and asserts that its peak allocation is at most `bytes_max`.
