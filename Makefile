@@ -209,15 +209,17 @@ target/released/holdfast: | released-source
 		--config profile.dev.package.holdfast.incremental=false
 	cp target/released/debug/holdfast $@
 
-# The released cases use today's .ci/clusters.py, which starts the nodes and with CI=true fails a skip.
+# With CI=true the released cases fail a skip. Those of installation need a git repository, and test
+# the release's packages instead of today's nodes.
 test-released: released-source $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
 	@[ -x target/released/holdfast ] || $(MAKE) target/released/holdfast
 	$(RELEASED_TEST) --list | grep ': test$$'
 	$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") \
 		HOLDFAST_RELEASED_BINARY="$(abspath target/released/holdfast)" $(RELEASED_TEST)
-	$(TSC) --project target/released/source/clients/typescript
-	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" PYTHONPATH="$(CURDIR)/.ci" \
-		$(PYTHON_BIN)/pytest --quiet --noconftest -p clusters target/released/source/clients/tests
+	ln -sfn "$(CURDIR)/.ci/node_modules" target/released/source/.ci/node_modules
+	$(MAKE) --directory target/released/source --assume-old=$(NODE_TOOLS) typescript
+	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
+		$(PYTHON_BIN)/pytest --quiet --ignore-glob='*/test_install_*' target/released/source/clients/tests
 
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast --test tidy
