@@ -114,7 +114,7 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
 }
 
 /// Three days of trade under faults. The first day's pre-orders outlive the retention of sales,
-/// ship after the third, and are forgotten only then.
+/// ship after the third, and are forgotten a day later.
 pub(super) fn pre_orders(seed: u64, trace: Trace) -> Verdict {
     let mut plan = side_sale::plan(seed);
     // No operator replaces a node here, and one that cannot start would try all day.
@@ -137,6 +137,10 @@ pub(super) fn pre_orders(seed: u64, trace: Trace) -> Verdict {
         depot.count_at_rest().await?;
         decided(&world, &pre_order, &[200]).await?;
         depot.clear().await?;
+        // The shipment keeps its sale for a retry.
+        decided(&world, &pre_order, &[200]).await?;
+        retention::idle(&world).await;
+        depot.count_at_rest().await?;
         finale::ask_until(&world, 0, pre_order, &[404]).await?;
         depot.count_exactly().await
     })
