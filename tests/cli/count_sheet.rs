@@ -86,14 +86,17 @@ fn rows_travel_together_and_alone_only_if_their_batch_fails() {
     let shelf = |item| json!({"item": item, "on_hand": 5, "shipped": 0, "revision": 2});
     let ok = |body: Value| answer(200, &body.to_string());
     let written = json!({"status": 200, "item": shelf("a")});
-    for (batch, alone) in [
-        (ok(json!({"results": [written, written]})), 0),
-        (ok(json!({"results": [{"status": 504}, written]})), 1),
-        (problem(404, "not-found"), 1),
-        (problem(413, "too-large"), 2),
+    let results = |list: Value| ok(json!({"results": list}));
+    for (batches, alone) in [
+        (vec![results(json!([written, written]))], 0),
+        (vec![results(json!([written, {"status": 503}])), results(json!([written]))], 0),
+        (vec![results(json!([{"status": 412}, written]))], 1),
+        (vec![problem(404, "not-found")], 1),
+        (vec![problem(413, "too-large")], 2),
     ] {
         let stock = ok(json!({"items": [shelf("a"), shelf("b")]}));
-        let mut steps = vec![ok(json!({})), stock, ok(json!({})), batch];
+        let mut steps = vec![ok(json!({})), stock, ok(json!({}))];
+        steps.extend(batches);
         steps.extend((0..5).map(|_| ok(shelf("a"))));
         let node = Scripted::start(steps);
         let report =

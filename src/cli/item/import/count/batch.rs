@@ -4,6 +4,7 @@
 //! current figures, and so learns why it failed. The row's revision makes that second attempt safe.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use http::Method;
@@ -15,11 +16,14 @@ use crate::cli::CliError;
 use crate::cli::item::sheet::count::{CountBasis, CountRow};
 use crate::cli::json::JsonFields;
 use crate::client::{CallError, Client};
+use crate::server::runtime::{now, sleep};
 
 const PATH: &str = "/v1/adjustments:batch";
 /// The rows of one request, and the concurrent requests. More would delay a running sale.
 const ROWS_AT_ONCE: u64 = 250;
 const BATCHES_AT_ONCE: usize = 4;
+/// The pause before undecided rows are repeated, in which a full queue can drain.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A row to send, as planned from a replica's figures.
 pub(super) struct PlannedCount<'a> {
@@ -37,6 +41,8 @@ enum BatchObstacle {
     OlderNode,
     /// A limit or a proxy refuses batches, and may let single calls pass.
     Refused,
+    /// Rows stayed undecided until the timeout. Single calls try other nodes, or name the outage.
+    Undecided,
 }
 
 /// Sends the rows, and calls `settle` with each one's outcome, or `None` if it must be sent alone.
@@ -59,7 +65,7 @@ pub(super) async fn send_all<'a>(
         let (answer, is_older) = (answer?, obstacle.get() == Some(BatchObstacle::OlderNode));
         for (at, count) in batch.into_iter().enumerate() {
             let row = count.row;
-            let outcome = match answer["results"][at].get("item") {
+            let outcome = match answer[at].get("item") {
                 Some(item) => count.outcome_with(item),
                 None => Some(count.outcome)
                     .filter(|it| is_older && matches!(it, CountOutcome::Unchanged)),
@@ -80,36 +86,51 @@ async fn pace(client: &Client) -> (usize, usize) {
     }
 }
 
-/// Returns the answer to a batch, or `null` if batches are refused.
+/// Returns each row's result, or `null` if batches are refused. Rows that a busy or absent leader
+/// has left undecided are repeated together, because single calls would add to its load.
 async fn send(
     client: &Client,
     batch: &[PlannedCount<'_>],
     obstacle: &Cell<Option<BatchObstacle>>,
-) -> Result<Value, CallError> {
-    if obstacle.get().is_some() {
-        return Ok(Value::Null);
-    }
+) -> Result<Vec<Value>, CallError> {
     // A key's scope is its item, and a sheet names each item once.
-    let key = client.fresh_key();
-    let adjustments = batch.iter().map(|PlannedCount { row, basis, .. }| {
-        let mut body = body_of(row, *basis);
-        (body["item"], body["key"]) = (json!(row.item), json!(key));
-        body["revision"] = basis.revision.into();
-        body
-    });
-    let body = Value::from_iter([("adjustments", Value::from_iter(adjustments))]);
-    match client.send(Method::POST, PATH, Some(&body), None, client.deadline()).await {
-        Ok(answer) => return Ok(answer.body),
-        Err(CallError::Refused(problem)) if problem.slug == "not-found" => {
-            obstacle.set(Some(BatchObstacle::OlderNode));
+    let (key, until) = (client.fresh_key(), client.deadline());
+    let (mut results, mut open) = (vec![Value::Null; batch.len()], Vec::from_iter(0..batch.len()));
+    while obstacle.get().is_none() {
+        let adjustments: Value = open.iter().map(|at| batch[*at].adjustment(&key)).collect();
+        let body = Value::from_iter([("adjustments", adjustments)]);
+        match client.send(Method::POST, PATH, Some(&body), None, client.deadline()).await {
+            Ok(mut answer) => {
+                let list = answer.body.get_mut("results").and_then(Value::as_array_mut);
+                for (at, result) in open.iter().zip(list.into_iter().flatten()) {
+                    results[*at] = result.take();
+                }
+            }
+            Err(CallError::Refused(problem)) if problem.slug == "not-found" => {
+                obstacle.set(Some(BatchObstacle::OlderNode));
+            }
+            Err(CallError::Refused(_)) => obstacle.set(Some(BatchObstacle::Refused)),
+            Err(error) => return Err(error),
         }
-        Err(CallError::Refused(_)) => obstacle.set(Some(BatchObstacle::Refused)),
-        Err(error) => return Err(error),
+        open.retain(|at| matches!(results[*at].count("status"), 503 | 504));
+        if open.is_empty() {
+            break;
+        } else if now() >= until {
+            obstacle.set(Some(BatchObstacle::Undecided));
+        }
+        sleep(RETRY_PAUSE).await;
     }
-    Ok(Value::Null)
+    Ok(results)
 }
 
 impl PlannedCount<'_> {
+    fn adjustment(&self, key: &str) -> Value {
+        let mut body = body_of(self.row, self.basis);
+        (body["item"], body["key"]) = (json!(self.row.item), json!(key));
+        body["revision"] = self.basis.revision.into();
+        body
+    }
+
     /// Returns the outcome with the figures of the written item. Returns `None` if the row needs
     /// the present `shipped`, and the replica's was outdated.
     fn outcome_with(mut self, item: &Value) -> Option<CountOutcome> {

@@ -201,7 +201,7 @@ impl<'a> CountReport<'a> {
             if_any(self.skipped, "skipped")
         ));
         if self.counted == 0 && self.unchanged + self.already_counted > 0 && self.error.is_none() {
-            console.message("the items already have these counts: nothing was changed");
+            console.message("the items already have these counts: no figure was changed");
         }
     }
 }
