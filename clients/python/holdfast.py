@@ -99,6 +99,7 @@ _IDLE_SECONDS = 30.0
 _CONNECT_SECONDS_MAX = 1.0
 # Many proxies end a request after 30 seconds of silence.
 _FOLLOW_WAIT_MS = 20_000
+_RESTORED = "holdfast --sales"
 _UNIT_STATES: Sequence[UnitState] = ("free", "held", "sold", "blocked")
 # The node answers by the deadline; the answer then needs time to arrive.
 _GRACE_SECONDS = 0.05
@@ -722,6 +723,12 @@ def _is_exchanged(hold: Json) -> bool:
     return hold["state"] == "returned" and "replaced_by" in hold
 
 
+def _is_restored_alone(hold: Json) -> bool:
+    """Returns whether a returned sale may be one line of a lost cart, which is still paid."""
+    is_restored = hold["state"] == "returned" and hold.get("confirm_reference") == _RESTORED
+    return is_restored and all(it.get("included") for it in hold.get("lines", ()))
+
+
 def _may_be_sold(cart: Json) -> bool:
     """Returns whether a returned cart may have a sold line. A held line is about to be sold."""
     return "lines" not in cart or any(
@@ -1102,7 +1109,7 @@ class _BaseClient(ABC):
                 if _may_be_sold(found):
                     live.add("returned")
             hold = _hold(found)
-            if hold.state in live or _is_exchanged(found):
+            if hold.state in live or _is_exchanged(found) or _is_restored_alone(found):
                 return Held(hold, replayed=True)
             # The refusal of a line is the reason that its cart has ended.
             if "line" in last.body:

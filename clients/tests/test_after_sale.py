@@ -129,6 +129,11 @@ def test_paid_sale_is_recorded_once_and_its_key_is_never_voided(nodes, language)
     sold = run(shop, language, sale, script=["lose-answer", "pass"])
     assert has(sold, {"outcome": "done", "replayed": True, "hold": {"state": "sold"}})
     assert shop.figures() == {"held": 0, "sold": 2}
+    # The sale may be the first line of a lost cart, so its return does not refund the order.
+    shop.client.return_units(sold["hold"]["id"], key="back")
+    order = call("place", "x", key="order", buyer="ann", quantity=2)
+    found = run(shop, language, order, script=["break", "409 sold-out", "pass"])
+    assert has(found, {"outcome": "held", "hold": {"state": "returned"}})
 
 
 class Undecided(Proxy):

@@ -645,6 +645,11 @@ function isExchanged({ state, replaced_by }: Hold): boolean {
   return state === "returned" && replaced_by !== undefined;
 }
 
+/** Returns whether a sale may be one line of a lost cart, which stays paid after its return. */
+function isRestoredAlone({ confirm_reference, lines = [] }: Hold): boolean {
+  return confirm_reference === "holdfast --sales" && lines.every((it) => it.included);
+}
+
 /** Returns whether a returned cart may have a sold line. A held line is about to be sold. */
 function mayBeSold({ lines }: Hold): boolean {
   return lines?.some((it) => it.state === "sold" || it.state === "held" || isExchanged(it)) ?? true;
@@ -1138,7 +1143,7 @@ export class Client {
         hold = (await this.#readHold(hold, deadline)) ?? hold;
         if (mayBeSold(hold)) live.push("returned");
       }
-      if (isExchanged(hold)) live.push("returned");
+      if (isExchanged(hold) || isRestoredAlone(hold)) live.push("returned");
       if (live.includes(hold.state)) return { outcome: "held", hold, replayed: true };
       // The refusal of a line is the reason that its cart has ended.
       if ("line" in last.body) return refusal(last);

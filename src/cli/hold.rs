@@ -17,17 +17,21 @@ use super::request::{KeyArg, repeatable, with_key};
 use super::{CliError, GlobalArgs};
 use crate::client::{
     CallError, ChangeCall, Changed, Client, Hold, Placing, Problem, ReturnOrder, Step, is_cart,
-    is_exchanged, path_segment,
+    is_exchanged, is_restored_alone, path_segment,
 };
 
 /// The note for a cart in the state `returned`.
 const CART_IS_PAID: &str =
     "the cart was sold, and its own item was returned: do not refund a line that is still sold";
 
+/// The note for a sale in the state `returned` that a restore has recorded.
+const RESTORED_IS_PAID: &str = "a restore recorded this sale, and it was returned. It may be one \
+                                line of an order: do not refund the others";
+
 /// Explains why a hold in the state `returned` counts as paid.
 fn why_paid(hold: &Value) -> String {
     if !is_exchanged(hold) {
-        return CART_IS_PAID.to_owned();
+        return if is_cart(hold) { CART_IS_PAID } else { RESTORED_IS_PAID }.to_owned();
     }
     let successor = hold.text("replaced_by");
     format!("the hold was sold, and then exchanged for {successor}: keep its payment")
@@ -398,6 +402,7 @@ async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<
         "returned" if is_cart(&hold) => {
             format!("{CART_IS_PAID}. To see the lines: holdfast hold get {id}")
         }
+        "returned" if is_restored_alone(&hold) => RESTORED_IS_PAID.to_owned(),
         state => format!("the key had already created this {kind}, which is {state}"),
     });
     Ok(())

@@ -3,6 +3,8 @@
 //! Nothing is sent unless the whole file is valid. Each sale has its placement's key, so a second
 //! run completes an interrupted one.
 
+mod lookalikes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -12,6 +14,7 @@ use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use self::lookalikes::KnownHolds;
 use crate::api::UNITS_MAX;
 use crate::cli::item::concurrency_of;
 use crate::cli::json::{JsonFields, without_nulls};
@@ -21,7 +24,7 @@ use crate::cli::recover::sales::read_sales;
 use crate::cli::request::{item_path, repeatable};
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Answered, CallError, Client, path_segment};
-use crate::server::ledger::{ItemName, KeyScope};
+use crate::server::ledger::{HoldId, ItemName, KeyScope, paid_line_key};
 use crate::server::offline::recover::{PaidSale, UnfitSale};
 
 #[derive(Debug, Args)]
@@ -73,6 +76,13 @@ struct RecordReport {
 
 /// The rows of one call: a hold, or a cart and then its lines.
 type SaleRows<'a> = Vec<&'a PaidSale>;
+
+/// The result for the rows of one call, unless the cluster refuses them or fails.
+enum CallResult {
+    Sold(Answered),
+    /// The rows were not sent, for this reason.
+    Doubtful(String),
+}
 
 impl RecordArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
@@ -140,7 +150,9 @@ async fn record_each(
     for ((tenant, _), orders) in stages {
         let client = GlobalArgs { tenant: Some(tenant.clone()), ..global.clone() }.client()?;
         let calls = concurrency_of(client.get("/v1/self").await.ok());
-        let orders = orders.into_values().map(|rows| Box::pin(record_order(&client, rows)));
+        let rows: Vec<_> = orders.values().flatten().copied().collect();
+        let known = KnownHolds::read(&client, &rows).await?;
+        let orders = orders.into_values().map(|rows| Box::pin(record_order(&client, &known, rows)));
         let mut results = stream::iter(orders).buffer_unordered(calls);
         while let Some(order) = results.next().await {
             for (rows, result) in order {
@@ -156,8 +168,12 @@ async fn record_each(
 /// of its own, as in a restore: the file does not say on which item the cart was placed.
 async fn record_order<'a>(
     client: &Client,
+    known: &KnownHolds<'_>,
     mut rows: SaleRows<'a>,
-) -> Vec<(SaleRows<'a>, Result<Answered, CallError>)> {
+) -> Vec<(SaleRows<'a>, Result<CallResult, CallError>)> {
+    if let Some(doubt) = known.doubt_about(client, &rows).await.transpose() {
+        return vec![(rows, doubt.map(CallResult::Doubtful))];
+    }
     let mut per_call = 1;
     match position_of_cart(client, &rows).await {
         Ok(Some(at)) => {
@@ -169,7 +185,7 @@ async fn record_order<'a>(
     }
     let mut results = Vec::new();
     for call in rows.chunks(per_call) {
-        results.push((call.to_vec(), record(client, call).await));
+        results.push((call.to_vec(), record(client, call).await.map(CallResult::Sold)));
     }
     results
 }
@@ -177,15 +193,9 @@ async fn record_order<'a>(
 /// Finds the row whose key has a cart with requested lines.
 async fn position_of_cart(client: &Client, rows: &[&PaidSale]) -> Result<Option<usize>, CallError> {
     for (at, sale) in rows.iter().enumerate().filter(|_| rows.len() > 1) {
-        let KeyScope { name, region, buyer, key } = &sale.scope;
-        let mut path =
-            format!("/v1/receipts/{}?item={}", path_segment(key), path_segment(&name.item));
-        for (name, value) in [("buyer", buyer), ("region", region)] {
-            path.extend(value.as_ref().map(|value| format!("&{name}={}", path_segment(value))));
-        }
-        let receipt = client.find(&path).await?.unwrap_or_default();
-        if receipt["hold"].has("line_count") {
-            let cart = client.get(&format!("/v1/holds/{}", receipt["hold"].text("id"))).await?.body;
+        let hold = hold_of_key(client, &sale.scope).await?.unwrap_or_default();
+        if hold.has("line_count") {
+            let cart = client.get(&format!("/v1/holds/{}", hold.text("id"))).await?.body;
             let parts = cart.list("lines").iter().filter(|line| line.has("included")).count();
             if cart.count("line_count") > parts as u64 {
                 return Ok(Some(at));
@@ -214,15 +224,50 @@ async fn record(client: &Client, rows: &[&PaidSale]) -> Result<Answered, CallErr
                 && hold.text("state") == "sold"
                 && !hold.has("included")
         };
-        for hold in std::iter::once(&sold.body).chain(sold.body.list("lines")).filter(is_own) {
+        let mut holds: Vec<_> = std::iter::once(&sold.body)
+            .chain(sold.body.list("lines"))
+            .filter(is_own)
+            .cloned()
+            .collect();
+        if holds.is_empty() && rows.len() > 1 {
+            holds = separate_sales(client, scope, &sale.scope).await?;
+        }
+        for hold in holds.iter().filter(is_own) {
             let units = left.min(hold.count("sold") + hold.count("came_back"));
             left -= units;
             let path = format!("/v1/holds/{}/ship", hold.text("id"));
-            let body = json!({"shipped": units});
+            let body = json!({"shipped": units, "lines": true});
             client.send(Method::POST, &path, Some(&body), key, client.deadline()).await?;
         }
     }
     Ok(sold)
+}
+
+/// Finds the sales that a restore has made of a cart's line.
+async fn separate_sales(
+    client: &Client,
+    cart: &KeyScope,
+    line: &KeyScope,
+) -> Result<Vec<Value>, CallError> {
+    let cart = hold_of_key(client, cart).await?.unwrap_or_default();
+    let id = cart.text("id").parse::<HoldId>().ok();
+    let numbers = 0..cart.count("line_count") as usize;
+    let derived = numbers.filter_map(|number| Some(paid_line_key(id?, Some(number))));
+    let mut sales = Vec::new();
+    for key in derived.chain([line.key.clone()]) {
+        sales.extend(hold_of_key(client, &KeyScope { key, ..line.clone() }).await?);
+    }
+    Ok(sales)
+}
+
+/// Returns the hold that a placing key has made.
+async fn hold_of_key(client: &Client, scope: &KeyScope) -> Result<Option<Value>, CallError> {
+    let KeyScope { name, region, buyer, key } = scope;
+    let mut path = format!("/v1/receipts/{}?item={}", path_segment(key), path_segment(&name.item));
+    for (name, value) in [("buyer", buyer), ("region", region)] {
+        path.extend(value.as_ref().map(|value| format!("&{name}={}", path_segment(value))));
+    }
+    Ok(client.find(&path).await?.and_then(|mut receipt| receipt.get_mut("hold").map(Value::take)))
 }
 
 fn body_of(PaidSale { scope, quantity, seats, predecessor, .. }: &PaidSale) -> Value {
@@ -247,17 +292,17 @@ impl RecordReport {
     fn add(
         &mut self,
         rows: &[&PaidSale],
-        result: Result<Answered, CallError>,
+        result: Result<CallResult, CallError>,
     ) -> Result<(), CliError> {
         match result {
-            Ok(answer) if answer.replayed => self.known += rows.len(),
-            Ok(_) => self.recorded += rows.len(),
+            Ok(CallResult::Sold(answer)) if answer.replayed => self.known += rows.len(),
+            Ok(CallResult::Sold(_)) => self.recorded += rows.len(),
+            Ok(CallResult::Doubtful(why)) => self.refuse(rows, &why),
             Err(CallError::Refused(problem))
                 if problem.status != 401
                     && !matches!(problem.reason_code(), Some("scope" | "schema-version")) =>
             {
-                let why = advice::describe(&problem);
-                self.refused.extend(rows.iter().map(|sale| UnfitSale::new(sale, why.clone())));
+                self.refuse(rows, &advice::describe(&problem));
             }
             Err(CallError::Unavailable(last) | CallError::Unknown { last, .. }) => {
                 return Err(CliError::Unavailable(format!("{last}. Run the command again")));
@@ -268,6 +313,10 @@ impl RecordReport {
         }
         self.remaining -= rows.len();
         Ok(())
+    }
+
+    fn refuse(&mut self, rows: &[&PaidSale], why: &str) {
+        self.refused.extend(rows.iter().map(|sale| UnfitSale::new(sale, why.to_owned())));
     }
 
     fn print(&mut self, console: Console) {

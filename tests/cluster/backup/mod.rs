@@ -7,6 +7,7 @@ mod living;
 mod members;
 mod paid;
 mod recorded;
+mod recorded_files;
 mod status;
 
 use std::fs::{self, File};

@@ -11,7 +11,13 @@ use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
 use crate::sales::{change, place, sell};
 
 /// Sends an order of the buyer `who`, who is also its key, to `ITEM/holds` or `ITEM/sales`.
-async fn send(fleet: &Fleet, path: &str, who: &str, body: &Value, status: u16) -> Answer {
+pub(super) async fn send(
+    fleet: &Fleet,
+    path: &str,
+    who: &str,
+    body: &Value,
+    status: u16,
+) -> Answer {
     let (mut body, node) = (body.clone(), *fleet.ids().end());
     body["buyer"] = json!(who);
     let answer = fleet.insist(node, &format!("/v1/items/{path}"), who, &body).await;
@@ -19,12 +25,12 @@ async fn send(fleet: &Fleet, path: &str, who: &str, body: &Value, status: u16) -
     answer
 }
 
-async fn figure(fleet: &Fleet, item: &str, name: &str) -> u64 {
+pub(super) async fn figure(fleet: &Fleet, item: &str, name: &str) -> u64 {
     let path = format!("/v1/items/{item}/availability?consistency=linearizable");
     fleet.read(1, &path).await.body[name].as_u64().unwrap_or(0)
 }
 
-fn cart() -> Value {
+pub(super) fn cart() -> Value {
     json!({"quantity": 1, "reference": "r", "lines": [{"item": "cup", "quantity": 2}]})
 }
 
@@ -49,7 +55,7 @@ fn orders() -> Vec<(&'static str, &'static str, Value)> {
 const SOLD: [(&str, u64); 5] = [("mug", 5), ("cup", 8), ("set", 2), ("gig", 2), ("hall", 1)];
 
 /// Places the orders that are not lost, and writes all into `paid.csv`. Returns the expired cart.
-async fn open_shop(fleet: &Fleet) -> Value {
+pub(super) async fn open_shop(fleet: &Fleet) -> Value {
     fleet.put_units("mug", 9).await;
     fleet.put_units("cup", 9).await;
     fleet.put_item("set", &json!({"total": 9, "includes": [{"item": "cup"}]})).await;
@@ -75,7 +81,7 @@ async fn open_shop(fleet: &Fleet) -> Value {
     holds.remove(0)
 }
 
-async fn set_all(fleet: &Fleet, verb: &str) {
+pub(super) async fn set_all(fleet: &Fleet, verb: &str) {
     for (item, _) in SOLD {
         let answer = fleet.insist(1, &format!("/v1/items/{item}/{verb}"), verb, &json!({})).await;
         assert_eq!(answer.status, 200, "{}", answer.text);

@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::batcher::BatchOperation;
 use super::request::ClientRequest;
 use super::retry::RetryOutcome;
-use super::returned::{is_cart, is_exchanged, may_be_sold};
+use super::returned::{is_cart, is_exchanged, is_restored_alone, may_be_sold};
 use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
 use crate::planted::{FORGETS_DOUBT, planted};
 use crate::runtime::{Instant, now};
@@ -311,7 +311,9 @@ impl Client {
                     let whole =
                         if has_lines { self.read_whole(&hold, deadline).await } else { None };
                     let whole = whole.as_ref().unwrap_or(&hold);
-                    let is_paid = is_exchanged(whole) || (has_lines && may_be_sold(whole));
+                    let is_paid = is_exchanged(whole)
+                        || is_restored_alone(whole)
+                        || (has_lines && may_be_sold(whole));
                     if hold["state"] != "returned" || is_paid {
                         return Ok(RawHold::found(whole));
                     }

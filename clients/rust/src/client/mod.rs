@@ -73,7 +73,7 @@ pub use movements::{Movement, MovementPage, StockCause};
 pub use orders::{HoldDetails, HoldOrder, LineDetails, OrderLine, Selection, SoldUnits};
 pub use problem::{Problem, WAS_REMOVED};
 #[doc(hidden)]
-pub use returned::{is_cart, is_exchanged};
+pub use returned::{is_cart, is_exchanged, is_restored_alone};
 pub use sections::{RowPlace, Section, SectionRow, UnitState};
 pub use stock::{Counted, StockReport};
 pub use stock_batch::{StockChange, StockChanged};

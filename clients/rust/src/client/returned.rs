@@ -35,6 +35,14 @@ pub fn is_exchanged(hold: &Value) -> bool {
     hold["state"] == "returned" && hold["replaced_by"].is_string()
 }
 
+/// Returns whether a restore has recorded a sale by itself. It may be one line of a lost cart, so
+/// its order still counts as paid after its return.
+#[doc(hidden)]
+pub fn is_restored_alone(hold: &Value) -> bool {
+    let mut lines = hold["lines"].as_array().into_iter().flatten();
+    hold["confirm_reference"] == "holdfast --sales" && lines.all(|line| line["included"] == true)
+}
+
 /// Returns whether a returned cart may have a sold line. A held line is about to be sold.
 pub(super) fn may_be_sold(cart: &Value) -> bool {
     let is_sold = |line: &Value| {

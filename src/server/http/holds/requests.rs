@@ -169,14 +169,26 @@ pub(crate) struct BatchRequest {
     operations: Vec<OperationRequest>,
 }
 
-/// One operation of a batch. Each carries its idempotency key; the other fields are those of the
-/// single call of that name.
-#[derive(Serialize, ToSchema)]
-#[serde(tag = "op", rename_all = "lowercase")]
-#[schema(as = Operation)]
-#[expect(dead_code, reason = "only the schema is used")]
-enum OperationRequest {
-    /// Places a hold.
+/// Declares the operations of a batch, and gives `Sale` the members of `Place`.
+macro_rules! operations {
+    (Place $members:tt, $($others:tt)*) => {
+        /// One operation of a batch. Each carries its idempotency key; the other fields are
+        /// those of the single call of that name.
+        #[derive(Serialize, ToSchema)]
+        #[serde(tag = "op", rename_all = "lowercase")]
+        #[schema(as = Operation)]
+        #[expect(dead_code, reason = "only the schema is used")]
+        enum OperationRequest {
+            /// Places a hold.
+            Place $members,
+            $($others)*
+            /// Records a paid sale. Needs the scope `configure` too.
+            Sale $members,
+        }
+    };
+}
+
+operations! {
     Place {
         /// The idempotency key.
         key: String,
@@ -289,29 +301,5 @@ enum OperationRequest {
         shipped: Option<u64>,
         /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
         lines: Option<bool>,
-    },
-    /// Records a paid sale, with the members of its placement. Needs the scope `configure` too.
-    Sale {
-        key: String,
-        item: String,
-        #[schema(required = false)]
-        quantity: u64,
-        buyer: Option<String>,
-        region: Option<String>,
-        ttl_ms: Option<u64>,
-        reference: Option<String>,
-        #[schema(schema_with = named_units)]
-        units: Option<Vec<String>>,
-        category: Option<String>,
-        section: Option<String>,
-        row: Option<String>,
-        adjacent: Option<bool>,
-        #[schema(value_type = Option<usize>, minimum = 1, maximum = 31_622_400_000_i64)]
-        wait_ms: Option<u64>,
-        replaces: Option<String>,
-        returns: Option<ReturnedRequest>,
-        confirm: Option<bool>,
-        #[schema(max_items = 32)]
-        lines: Option<Vec<LineRequest>>,
     },
 }

@@ -312,9 +312,9 @@ impl Bucket {
         let is_kept_return = status == RecordStatus::Returned
             && (retention.keeps_returns || (retention.keeps_carts && has_sold_lines()));
         let is_substituted = || self.record(slot, sequence).is_some_and(|it| it.names_substitute());
-        if (status == RecordStatus::Sold || is_kept_return || is_substituted())
-            && !compacted
+        if !compacted
             && !retention.retired
+            && (status == RecordStatus::Sold || is_kept_return || is_substituted())
         {
             self.compact(slot, sequence, retention.keeps_returns, context);
         } else {

@@ -196,7 +196,7 @@ impl Ledger {
             && item.record.layout.len() == 1
             && bucket.pairs.is_empty()
             && bucket.hall.is_none()
-            && (self.has_v7_rules() || bucket.stock.shelf.is_some())
+            && (self.has_v7_rules() || bucket.is_tracked())
     }
 
     /// Applies a paid placement.
@@ -215,11 +215,11 @@ impl Ledger {
             self.apply_plan(place, self.hashes(place.buyer, place.key), &plan);
             Some(self.hold_of_key(place.key_scope()).ok()??.sequence)
         });
+        // Versions 1 to 3 store no notes.
+        let note = self.has_v4_rules().then_some(PAID_NOTE);
         let Some((found, sequence)) = self.buckets.get_mut(&bucket).zip(sequence) else {
             return Answer::Refused(Refusal::NotOwner);
         };
-        // Versions 1 to 3 store no notes.
-        let note = self.revisions.page().map(|_| PAID_NOTE);
         let revision = self.context.index.0;
         found.update_with(slot, sequence, note, parts, &mut self.context, |record| {
             if place.options.cart.is_none() {

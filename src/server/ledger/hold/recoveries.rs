@@ -82,10 +82,7 @@ impl Ledger {
 
     /// Returns the number of items that have had a count or an allowance.
     pub(crate) fn tracked_items(&self) -> usize {
-        self.buckets
-            .values()
-            .filter(|it| it.stock.shelf.is_some() && self.name_at(it.key).is_some())
-            .count()
+        self.buckets.values().filter(|it| it.is_tracked() && self.name_at(it.key).is_some()).count()
     }
 
     /// Returns each bucket with the units of its forgotten sales, and its remembered sales.

@@ -108,9 +108,14 @@ impl HoldView {
         self.facts.as_ref().map_or(0, |facts| facts.came_back)
     }
 
+    /// Returns the limit of [`HoldView::shipped`]: the sold units, and those that came back.
+    pub(crate) fn shippable(&self) -> u64 {
+        self.sold.saturating_add(self.came_back())
+    }
+
     /// Returns the sold units that have not left.
     pub fn unshipped(&self) -> u64 {
-        self.sold.saturating_add(self.came_back()).saturating_sub(self.shipped())
+        self.shippable().saturating_sub(self.shipped())
     }
 
     /// Returns the hold's latest successor.

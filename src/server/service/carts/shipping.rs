@@ -121,7 +121,7 @@ impl Gateway {
                     line.clone().end(true)
                 }
                 Some(Answer::Hold { hold, .. }) => {
-                    let total = most.min(hold.sold.saturating_add(hold.came_back()));
+                    let total = most.min(hold.shippable());
                     if total == 0 {
                         return (LineShipment::Returned, None);
                     } else if hold.shipped() >= total {

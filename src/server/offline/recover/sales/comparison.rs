@@ -217,8 +217,8 @@ impl<'a> SalesWork<'a> {
             std::mem::take(&mut self.lost).into_iter().partition(|lost| lost.key.is_none());
         let sales: Vec<_> = rows.iter().map(|lost| &lost.sale).collect();
         let found = lookalikes(ledgers, (&sales, &self.spellings), &self.claimed, paid_carts);
-        let repeated =
-            repetitions(ledgers, self.sales, &sales.iter().map(|it| it.row).collect_tree());
+        let lost_rows = sales.iter().map(|it| it.row).collect_tree();
+        let repeated = repetitions(ledgers, self.sales.iter().collect(), &lost_rows);
         let order = |sale: &PaidSale| {
             let KeyScope { name, buyer, key, .. } = sale.scope.clone();
             (name.tenant, buyer, key)

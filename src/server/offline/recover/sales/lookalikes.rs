@@ -111,16 +111,15 @@ fn unclaimed_items(
 
 /// Returns, by row, another row that each `lost` one repeats in another spelling. Of two lost rows,
 /// the later is the repetition.
-pub(super) fn repetitions(
+pub(crate) fn repetitions(
     ledgers: &[Ledger],
-    sales: &[PaidSale],
+    mut sales: Vec<&PaidSale>,
     lost: &BTreeSet<usize>,
 ) -> BTreeMap<usize, usize> {
-    let mut sorted: Vec<_> = sales.iter().collect();
-    sorted.sort_by_key(|sale| (lost.contains(&sale.row), sale.row));
+    sales.sort_by_key(|sale| (lost.contains(&sale.row), sale.row));
     let (mut exact, mut found) = (BTreeMap::new(), BTreeMap::new());
     let mut similar: BTreeMap<_, BTreeMap<Option<String>, usize>> = BTreeMap::new();
-    for PaidSale { row, scope, quantity, seats, .. } in sorted {
+    for PaidSale { row, scope, quantity, seats, .. } in sales {
         let place = (&scope.name, region_of(ledgers, scope));
         let same = *exact.entry((place, &scope.buyer, &scope.key)).or_insert(*row);
         let buyers = similar.entry((place, loose(&scope.key), quantity, seats)).or_default();
@@ -157,7 +156,7 @@ impl OrphanedLines {
 }
 
 /// Removes what spreadsheets and exports add to a name or take from it.
-fn loose(name: &str) -> String {
+pub(crate) fn loose(name: &str) -> String {
     let name = unquoted(name).unwrap_or(name);
     name.strip_suffix(".0").unwrap_or(name).trim_start_matches(['\'', '#', '0']).to_lowercase()
 }

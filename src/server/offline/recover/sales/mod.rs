@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::comparison::{LineAddress, lacks_line};
 use self::lookalikes::ItemSpellings;
+pub(crate) use self::lookalikes::{loose, repetitions};
 use self::orders::{OrderCarts, without};
 use self::placing::SalePlacer;
 use self::report::RowResult;
@@ -37,6 +38,9 @@ use crate::server::ledger::{
     Answer, Command, Confirm, Found, Gathered, HoldId, HoldState, HoldView, ItemName, KeyScope,
     Ledger, Query, Receipt, Refusal, ShardId, paid_key,
 };
+
+/// The longest chain of lost exchanges that each need a seat of the next. The rest is listed.
+const EXCHANGE_ROUNDS_MAX: usize = 16;
 
 /// A sale in the shop's own records. No two have the same item, region, buyer and key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -199,18 +203,18 @@ impl SalesWork<'_> {
     /// Takes the units of the lost sales, and removes from `carts` the lines that this repairs.
     pub(super) fn place_lost(&mut self, ledgers: &mut [Ledger], carts: &mut Vec<BrokenCart>) {
         let mut placer = SalePlacer::new(ledgers);
-        for LostSale { sale, key, replaces } in std::mem::take(&mut self.lost) {
-            let is_row = key.is_none();
-            match placer.place(&sale, key) {
-                Ok(hold) => {
-                    if is_row {
-                        self.note_placed(&sale, hold);
-                    }
-                    self.settle(&sale, RowResult::Placed);
-                    self.repaired.extend(replaces);
-                }
-                Err(why) => self.refuse(placer.ledgers, &sale, why),
+        let lost = std::mem::take(&mut self.lost);
+        let mut failed = self.place_each(&mut placer, lost);
+        // An exchange may have freed the seats of a sale that failed before it.
+        for _ in 0..EXCHANGE_ROUNDS_MAX {
+            let before = failed.len();
+            failed = self.place_each(&mut placer, failed.into_iter().map(|it| it.0).collect());
+            if failed.len() == before {
+                break;
             }
+        }
+        for (lost, why) in failed {
+            self.refuse(placer.ledgers, &lost.sale, why);
         }
         self.report.released = placer.released;
         self.ship_all(ledgers);
@@ -228,6 +232,28 @@ impl SalesWork<'_> {
             }
         }
         carts.retain(|cart| !cart.missing.is_empty());
+    }
+
+    /// Tries each sale once. Returns those that do not fit, with the reasons.
+    fn place_each(
+        &mut self,
+        placer: &mut SalePlacer<'_>,
+        sales: Vec<LostSale>,
+    ) -> Vec<(LostSale, String)> {
+        let mut failed = Vec::new();
+        for lost in sales {
+            match placer.place(&lost.sale, lost.key.clone()) {
+                Ok(hold) => {
+                    if lost.key.is_none() {
+                        self.note_placed(&lost.sale, hold);
+                    }
+                    self.settle(&lost.sale, RowResult::Placed);
+                    self.repaired.extend(lost.replaces);
+                }
+                Err(why) => failed.push((lost, why)),
+            }
+        }
+        failed
     }
 }
 

@@ -3,6 +3,7 @@
 //! This is the last step, because a sale that is placed again has a new id, and because a successor
 //! can take only unshipped units.
 
+use super::orders::members_of;
 use super::successors::hold_by_id;
 use super::{PaidSale, SalesWork, decide, describe};
 use crate::server::ledger::{Answer, Command, HoldId, HoldState, HoldView, Ledger, Ship};
@@ -49,18 +50,39 @@ impl Shipment {
         let (tenant, mut left) = (&self.sale.scope.name.tenant, self.sale.shipped);
         let mut was_lost = false;
         for &hold in &self.holds {
-            let found = hold_by_id(ledgers, hold, tenant);
-            let Some((shard, view)) = found else { continue };
-            let units = left.min(view.sold + view.came_back());
+            let Some((_, view)) = hold_by_id(ledgers, hold, tenant) else { continue };
+            let units = left.min(view.shippable());
             left -= units;
-            if view.state != HoldState::Sold {
-                continue;
+            for (hold, each) in with_parts(ledgers, &view) {
+                was_lost |= ship(ledgers, hold, tenant, units.saturating_mul(each))?;
             }
-            let ship = Ship { hold, tenant: tenant.clone(), shipped: Some(units) };
-            let answer = decide(ledgers, shard, Command::Ship(ship))
-                .map_err(|why| format!("it is sold, but not shipped: {}", describe(why)))?;
-            was_lost |= matches!(answer, Answer::Hold { replayed: false, .. });
         }
         Ok(was_lost)
     }
+}
+
+/// Returns a hold and, if it is a bundle, its parts: each with its units in one unit of the hold.
+fn with_parts(ledgers: &[Ledger], hold: &HoldView) -> Vec<(HoldId, u64)> {
+    let (mut all, parts) = (vec![(hold.id, 1)], hold.bundle_parts());
+    let cart = hold.facts.as_ref().and_then(|facts| facts.line).map_or(hold.id, |line| line.cart);
+    if !parts.is_empty()
+        && let Some((_, cart)) = hold_by_id(ledgers, cart, &hold.name.tenant)
+    {
+        let members = members_of(ledgers, &cart);
+        all.extend(parts.iter().filter_map(|part| {
+            let member = members.iter().find(|it| it.line == Some(usize::from(part.line)))?;
+            Some((member.hold.as_ref()?.id, part.each))
+        }));
+    }
+    all
+}
+
+/// Raises the running total of a sale to at most `units`. Returns whether it was lower.
+fn ship(ledgers: &mut [Ledger], hold: HoldId, tenant: &str, units: u64) -> Result<bool, String> {
+    let found = hold_by_id(ledgers, hold, tenant).filter(|(_, it)| it.state == HoldState::Sold);
+    let Some((shard, view)) = found else { return Ok(false) };
+    let ship = Ship { hold, tenant: tenant.to_owned(), shipped: Some(units.min(view.shippable())) };
+    let answer = decide(ledgers, shard, Command::Ship(ship))
+        .map_err(|why| format!("it is sold, but not shipped: {}", describe(why)))?;
+    Ok(matches!(answer, Answer::Hold { replayed: false, .. }))
 }

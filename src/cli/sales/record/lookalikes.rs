@@ -1,0 +1,179 @@
+//! Finds the rows that would count a known sale twice, because the file spells it differently.
+//!
+//! A hold does not show its key. So for a row whose key is unknown, the other spellings of that key
+//! are looked up wherever nearly the same buyer has units of the row's item.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::hold_of_key;
+use crate::api::ID_BYTES_MAX;
+use crate::cli::json::JsonFields;
+use crate::client::{CallError, Client, path_segment};
+use crate::server::ledger::{ItemName, KeyScope};
+use crate::server::offline::recover::{PaidSale, loose, repetitions};
+
+/// The most owners of one buyer and item that a row is compared with. The last listed ones count.
+const OWNERS_MAX: usize = 16;
+/// The most digits of a number from which a spreadsheet drops only the leading zeros.
+const DIGITS_MAX: usize = 15;
+
+/// The place of a key that has bought units.
+#[derive(PartialEq)]
+enum KeyOwner {
+    Hold { buyer: Option<String>, region: String },
+    Cart { id: String },
+}
+
+/// The holds that the rows of one tenant may mean.
+pub(super) struct KnownHolds<'a> {
+    /// By item and loose buyer.
+    owners: BTreeMap<&'a str, BTreeMap<Option<String>, Vec<KeyOwner>>>,
+    /// By row, the earlier row that it repeats.
+    repeated: BTreeMap<usize, usize>,
+}
+
+impl<'a> KnownHolds<'a> {
+    /// Lists the holds of the rows' items once, and keeps those of the rows' buyers.
+    pub(super) async fn read(client: &Client, rows: &[&'a PaidSale]) -> Result<Self, CallError> {
+        let mut owners: BTreeMap<_, BTreeMap<_, Vec<_>>> = BTreeMap::new();
+        for PaidSale { scope, .. } in rows {
+            let buyers = owners.entry(scope.name.item.as_str()).or_default();
+            buyers.insert(scope.buyer.as_deref().map(loose), Vec::new());
+        }
+        for (item, buyers) in &mut owners {
+            let first = format!("/v1/holds?item={}&limit=1000", path_segment(item));
+            let mut next = Some(first.clone());
+            while let Some(path) = next {
+                let page = client.find(&path).await?.unwrap_or_default();
+                for hold in page.list("holds").iter().filter(|hold| has_units(hold)) {
+                    if let Some(own) = buyers.get_mut(&hold["buyer"].as_str().map(loose)) {
+                        KeyOwner::of(hold).add_to(own);
+                    }
+                }
+                let cursor = page["next_cursor"].as_str();
+                next = cursor.map(|cursor| format!("{first}&cursor={}", path_segment(cursor)));
+            }
+        }
+        let all: BTreeSet<_> = rows.iter().map(|sale| sale.row).collect();
+        Ok(KnownHolds { owners, repeated: repetitions(&[], rows.to_vec(), &all) })
+    }
+
+    /// Returns the reason why the rows of one buyer and key must not be recorded, if there is one.
+    pub(super) async fn doubt_about(
+        &self,
+        client: &Client,
+        order: &[&PaidSale],
+    ) -> Result<Option<String>, CallError> {
+        for &sale in order {
+            let PaidSale { row, scope, .. } = sale;
+            let owners = &self.owners[scope.name.item.as_str()][&scope.buyer.as_deref().map(loose)];
+            let repeated = self.repeated.get(row);
+            if (owners.is_empty() && repeated.is_none())
+                || hold_of_key(client, scope).await?.is_some()
+            {
+                continue;
+            }
+            let mut doubt =
+                repeated.map(|other| format!("repeats row {other} in another spelling"));
+            for owner in owners {
+                if doubt.is_none() {
+                    doubt = owner.compare(client, sale, order).await?;
+                }
+            }
+            if let Some(doubt) = doubt {
+                return Ok(Some(format!(
+                    "row {row} {doubt}. Correct or delete it. If it is a further sale, record it \
+                     without --from"
+                )));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl KeyOwner {
+    fn of(hold: &Value) -> KeyOwner {
+        match hold["cart"].as_str() {
+            Some(id) => KeyOwner::Cart { id: id.to_owned() },
+            None => {
+                KeyOwner::Hold { buyer: buyer_of(hold), region: hold.text("region").to_owned() }
+            }
+        }
+    }
+
+    fn add_to(self, owners: &mut Vec<KeyOwner>) {
+        owners.retain(|other| *other != self);
+        owners.insert(0, self);
+        owners.truncate(OWNERS_MAX);
+    }
+
+    /// Describes the hold of this owner that a row with an unknown key may mean.
+    async fn compare(
+        &self,
+        client: &Client,
+        sale: &PaidSale,
+        order: &[&PaidSale],
+    ) -> Result<Option<String>, CallError> {
+        let cart = match self {
+            KeyOwner::Cart { id } => client.find(&format!("/v1/holds/{id}")).await?,
+            KeyOwner::Hold { .. } => None,
+        };
+        let (item, buyer, region) = match (self, &cart) {
+            (_, Some(cart)) => (cart.text("item"), buyer_of(cart), cart.text("region")),
+            (KeyOwner::Hold { buyer, region }, None) => {
+                (sale.scope.name.item.as_str(), buyer.clone(), region.as_str())
+            }
+            (KeyOwner::Cart { .. }, None) => return Ok(None),
+        };
+        let name = ItemName { item: item.to_owned(), ..sale.scope.name.clone() };
+        let mut scope =
+            KeyScope { name, region: Some(region.to_owned()), buyer, key: String::new() };
+        for key in spellings(&sale.scope.key) {
+            scope.key = key;
+            let is_owner =
+                |it: &Value| cart.as_ref().map_or(has_units(it), |cart| cart["id"] == it["id"]);
+            let Some(hold) = hold_of_key(client, &scope).await?.filter(is_owner) else { continue };
+            let (id, KeyScope { name, buyer, key, .. }) = (hold.text("id"), &scope);
+            let has_row = (buyer, key) == (&sale.scope.buyer, &sale.scope.key)
+                && order.iter().any(|other| other.row != sale.row && other.scope.name == *name);
+            return Ok(if has_row {
+                let is_part = cart.as_ref().is_some_and(|cart| is_part_of(cart, sale));
+                is_part.then(|| format!("may be a part of a bundle in hold {id}"))
+            } else {
+                let buyer = buyer.as_deref().unwrap_or_default();
+                Some(format!(
+                    "looks like hold {id} or a line of it, on {item:?} with key {key:?}, buyer \
+                     {buyer:?} and region {region:?}"
+                ))
+            });
+        }
+        Ok(None)
+    }
+}
+
+/// Returns whether a row has exactly a cart's units of its item, and some of these are parts.
+fn is_part_of(cart: &Value, sale: &PaidSale) -> bool {
+    let lines = || cart.list("lines").iter().filter(|it| it.text("item") == sale.scope.name.item);
+    lines().any(|line| line.has("included"))
+        && lines().map(|line| line.count("quantity")).sum::<u64>() == sale.quantity
+}
+
+fn has_units(hold: &Value) -> bool {
+    matches!(hold.text("state"), "held" | "sold" | "returned")
+}
+
+fn buyer_of(hold: &Value) -> Option<String> {
+    hold["buyer"].as_str().map(str::to_owned)
+}
+
+/// Returns a key, and then the keys from which a spreadsheet or an export may have made it.
+fn spellings(key: &str) -> Vec<String> {
+    let (bare, core) = (key.trim_start_matches(['\'', '#']), loose(key));
+    let mut others = BTreeSet::from([bare.to_owned(), format!("#{bare}"), core.to_uppercase()]);
+    let widest = if core.bytes().all(|it| it.is_ascii_digit()) { DIGITS_MAX } else { 0 };
+    others.extend((0..=widest).map(|width| format!("{core:0>width$}")));
+    others.retain(|other| other != key && (1..=ID_BYTES_MAX).contains(&other.len()));
+    std::iter::once(key.to_owned()).chain(others).collect()
+}
