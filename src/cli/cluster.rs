@@ -106,6 +106,12 @@ impl ClusterVerb {
             return Ok(());
         }
         console.message("the cluster is ready");
+        if explicit_shards.is_none() && shards > 1 {
+            console.message(&format!(
+                "it has {shards} shards, for good. A shop sells faster on one: to change, empty \
+                 the nodes now and pass --shards 1 (docs/performance.md)"
+            ));
+        }
         if init.nodes.len() < 3 {
             console.message("it pauses if a node fails: grow it to three with `holdfast node add`");
         }

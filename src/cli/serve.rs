@@ -32,7 +32,7 @@ const SIGTERM: &str = "SIGTERM";
   HOLDFAST_NODE__DATA_DIR=/var/lib/holdfast holdfast serve --set http.listen=0.0.0.0:7101
 
   holdfast serve --config n4.toml --join http://127.0.0.1:7101 --token hfj-...
-  holdfast serve --dev
+  holdfast serve --dev --shards 1
 
 Without --dev, a new node is empty until `holdfast cluster init` creates a cluster with it, or
 --join adds it to a running cluster (`holdfast node add` prints the token).
@@ -45,6 +45,9 @@ pub(super) struct Serve {
     /// variables are ignored.
     #[arg(long, conflicts_with = "join")]
     dev: bool,
+    /// With --dev: the number of shards, like `--set cluster.shards=N`. A shop takes 1.
+    #[arg(long, value_name = "N", requires = "dev")]
+    shards: Option<u16>,
     /// The TOML configuration file. Without it, only defaults and the environment apply.
     #[arg(long, value_name = "FILE", env = "HOLDFAST_CONFIG")]
     config: Option<PathBuf>,
@@ -75,13 +78,14 @@ pub(super) struct Serve {
 }
 
 impl Serve {
-    pub(super) fn run(self, global: GlobalArgs) -> Result<(), CliError> {
+    pub(super) fn run(mut self, global: GlobalArgs) -> Result<(), CliError> {
         if self.dev {
             let inherited = std::env::var_os("HOLDFAST_CONFIG").map(PathBuf::from);
             if self.config.is_some() && self.config != inherited {
                 let message = "--dev reads no configuration file: pass each key with --set";
                 return Err(CliError::Usage(message.to_owned()));
             }
+            self.set.extend(self.shards.map(|it| ("cluster.shards".to_owned(), it.to_string())));
             return dev::run(self.set, self.stop_with_stdin, global);
         }
         let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)

@@ -43,4 +43,5 @@ mod tls;
 mod total;
 mod waiting;
 mod webhooks;
+mod whole_carts;
 mod workload;

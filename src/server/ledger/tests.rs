@@ -59,6 +59,8 @@ mod waiting;
 mod waiting_model;
 #[cfg(test)]
 pub(crate) mod webhooks;
+#[cfg(test)]
+mod whole_carts;
 
 use std::collections::BTreeMap;
 

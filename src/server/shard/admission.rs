@@ -186,8 +186,10 @@ fn would_compete(answer: &Answer, state: &AppliedState) -> bool {
     if let Answer::Refused(Refusal::SaleNotOpen { opens_at, .. }) = answer {
         return opens_at.zip(state.time()).is_some_and(|(opens_at, now)| opens_at <= now);
     }
-    // The probe of a cart's line answers `Noted` in place of a grant.
-    refuses_new_attempt(answer) || matches!(answer, Answer::Noted)
+    // The probe of a cart's line answers `Noted` in place of a grant. A line refuses a whole
+    // cart only after the cart's own item has granted it.
+    refuses_new_attempt(answer)
+        || matches!(answer, Answer::Noted | Answer::Refused(Refusal::Line { .. }))
 }
 
 /// Returns whether a refused request for stock may meet a draw in entries that are not applied yet.

@@ -299,10 +299,10 @@ impl Batcher {
                 Some(answer) => {
                     self.gate.meter.answered(&answer, false);
                     if let Answer::Hold { hold, replayed: false } = &answer
-                        && queued.command().is_place()
+                        && let Some(place) = queued.command().placing()
                         && hold.state != HoldState::Waiting
                     {
-                        self.gate.meter.granted_with_facts();
+                        self.gate.meter.granted_with_facts(place.whole_lines().len());
                     }
                     Outcome::Answered(answer)
                 }

@@ -5,7 +5,7 @@ use super::call::Addressed;
 use super::deadline::{is_expired, late_or_paused};
 use super::gate::{fenced_reply, flight_key, reply_at};
 use super::handle::ShardHandle;
-use super::quotas::{is_new_attempt, refuses_new_attempt};
+use super::quotas::AttemptedItems;
 use super::request::{Consistency, Outcome, Reply, Statement};
 use crate::server::ledger::{PauseReason, Precheck, Query};
 use crate::server::planted::{Fault, planted};
@@ -61,8 +61,9 @@ impl ShardHandle {
     pub(crate) fn count_refusal(&self, statement: &Statement, reply: &mut Reply) {
         if let (Statement::Command(command), Outcome::Answered(answer)) =
             (statement, &reply.outcome)
-            && let Some(over) =
-                self.quotas.throttle_buyer(command, &self.fence, || refuses_new_attempt(answer))
+            && let Some(over) = self
+                .quotas
+                .throttle_buyer(command, &self.fence, || AttemptedItems::refused_by(answer))
         {
             *reply = over;
         }
@@ -77,9 +78,9 @@ impl ShardHandle {
             let key = flight_key(&state.ledger, command.scope());
             let precheck = command.precheck(&state.ledger);
             let excluded = self.admission.exclude(command, &precheck, &state);
-            key.is_some_and(|key| !self.filter.may_hold(key))
-                && is_new_attempt(&excluded.map_or(precheck, |it| Precheck::Answer(it.answer)))
-                && self.fence.may_answer(state.applied).is_ok()
+            key.filter(|key| !self.filter.may_hold(*key))?;
+            AttemptedItems::after(&excluded.map_or(precheck, |it| Precheck::Answer(it.answer)))
+                .filter(|_| self.fence.may_answer(state.applied).is_ok())
         })
     }
 

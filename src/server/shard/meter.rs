@@ -24,6 +24,7 @@ macro_rules! refusal_labels {
         fn refusal_kind(refusal: &Refusal) -> usize {
             enum Kind { $($variant,)* }
             match refusal {
+                Refusal::Line { why, .. } => refusal_kind(why),
                 $(Refusal::$variant { .. } $(| Refusal::$alike { .. })* => Kind::$variant as _,)*
             }
         }
@@ -54,7 +55,7 @@ refusal_labels! {
     OpenHolds => "open-holds",
     UseAdjustments => "use-adjustments",
     RevisionMismatch => "revision-mismatch",
-    NotOwner | Unexpanded => "not-owner",
+    NotOwner | Unexpanded | NotLocal => "not-owner",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",
     NotUnderWay => "not-under-way",
@@ -206,8 +207,8 @@ impl Meter {
         }
         if let Answer::Placed(_) = answer {
             self.granted.fetch_add(1, Ordering::Relaxed);
-        } else if let Answer::Refused(Refusal::Unexpanded { .. }) = answer {
-            // No caller sees it: the placement comes again as a cart.
+        } else if let Answer::Refused(Refusal::Unexpanded { .. } | Refusal::NotLocal) = answer {
+            // No caller sees it: the placement comes again in another form.
         } else if let Answer::Refused(refusal) = answer {
             self.refused.0[refusal_kind(refusal)].fetch_add(1, Ordering::Relaxed);
         } else if let Answer::Hold { replayed, .. }
@@ -219,9 +220,10 @@ impl Meter {
         }
     }
 
-    /// Counts a new hold whose answer is a whole view instead of `Answer::Placed`.
-    pub(crate) fn granted_with_facts(&self) {
-        self.granted.fetch_add(1, Ordering::Relaxed);
+    /// Counts a new hold whose answer is a whole view instead of `Answer::Placed`, and the
+    /// `lines` that its command has placed.
+    pub(crate) fn granted_with_facts(&self, lines: usize) {
+        self.granted.fetch_add(1 + lines as u64, Ordering::Relaxed);
         self.grants_in_row.fetch_add(1, Ordering::Relaxed);
     }
 

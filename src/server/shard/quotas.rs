@@ -10,7 +10,7 @@ use super::fence::Fence;
 use super::request::{Outcome, Reply};
 use crate::server::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
 use crate::server::ledger::cart::{CartRole, LinePart, is_line_key};
-use crate::server::ledger::{Answer, LeaderId, Ledger, PlaceRef, Precheck, Refusal};
+use crate::server::ledger::{Answer, LeaderId, Ledger, NameRef, PlaceRef, Precheck, Refusal};
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
@@ -48,16 +48,61 @@ impl Quotas {
         &self,
         command: &PackedCommand,
         fence: &Fence,
-        counts: impl FnOnce() -> bool,
+        counts: impl FnOnce() -> Option<AttemptedItems>,
     ) -> Option<Reply> {
         let (access, place) = (self.active()?, command.placing()?);
         let buyer = place.buyer.filter(|_| !place.options.paid)?;
         let quota = access.limits_of(place.name.tenant).buyer_attempts_per_minute?;
-        let attempt = attempt_of(place).filter(|it| *it == AttemptKind::Probe || counts())?;
+        let attempt = attempt_of(place)?;
+        let items = if attempt == AttemptKind::Probe { AttemptedItems::Own } else { counts()? };
         let leadership = fence.leadership().map(|leadership| leadership.id);
         let leadership = leadership.filter(|_| !planted(Fault::AttemptsKept));
-        let scope = AttemptScope { item: place.name, buyer, leadership };
-        access.count_attempt(scope, attempt, quota.get()).err().map(refusal)
+        let count = |(line, item), attempt| {
+            let scope = AttemptScope { item: NameRef { item, ..place.name }, buyer, leadership };
+            access.count_attempt(scope, attempt, quota.get()).err().map(|over| refusal(over, line))
+        };
+        // A cart that one item throttles counts on none.
+        let mut lines = items.of(place).filter(|(line, _)| line.is_some());
+        lines
+            .find_map(|it| count(it, AttemptKind::Probe))
+            .or_else(|| items.of(place).find_map(|it| count(it, attempt)))
+    }
+}
+
+/// The items on which a placement competes for stock, unlike a replay or an invalid request.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum AttemptedItems {
+    Own,
+    /// The item of the line that has refused a whole cart.
+    Line(usize),
+    /// The placement's own item, and those of a whole cart's lines.
+    All,
+}
+
+impl AttemptedItems {
+    pub(super) fn after(precheck: &Precheck) -> Option<AttemptedItems> {
+        match precheck {
+            Precheck::Admit(_) => Some(AttemptedItems::All),
+            Precheck::Answer(answer) => AttemptedItems::refused_by(answer),
+        }
+    }
+
+    pub(super) fn refused_by(answer: &Answer) -> Option<AttemptedItems> {
+        if let Answer::Refused(Refusal::Line { line, why }) = answer {
+            return competes(why).then_some(AttemptedItems::Line(*line));
+        }
+        refuses_new_attempt(answer).then_some(AttemptedItems::Own)
+    }
+
+    /// Iterates over the different items, each with the index of its line.
+    fn of(self, place: PlaceRef<'_>) -> impl Iterator<Item = (Option<usize>, &str)> {
+        let lines = place.whole_lines().iter().enumerate().map(|(at, it)| (Some(at), &*it.item));
+        let all = std::iter::once((None, place.name.item)).chain(lines);
+        all.clone().filter(move |&(line, item)| match self {
+            AttemptedItems::Own => line.is_none(),
+            AttemptedItems::Line(at) => line == Some(at),
+            AttemptedItems::All => all.clone().find(|it| it.1 == item) == Some((line, item)),
+        })
     }
 }
 
@@ -69,14 +114,19 @@ fn attempt_of(place: PlaceRef<'_>) -> Option<AttemptKind> {
             let is_carts_item = (cart.home, cart.item) == (bucket.home, bucket.item);
             (!is_carts_item).then_some(AttemptKind::OfCart(*cart))
         }
-        Some(CartRole::Probe { .. } | CartRole::Cart(_)) | None => Some(AttemptKind::Single),
+        Some(CartRole::Probe { .. } | CartRole::Cart(_) | CartRole::Whole { .. }) | None => {
+            Some(AttemptKind::Single)
+        }
     }
 }
 
 /// Returns whether an answer refuses an unused key on the shard that owns it.
 pub(super) fn refuses_new_attempt(answer: &Answer) -> bool {
+    matches!(answer, Answer::Refused(refusal) if competes(refusal))
+}
+
+fn competes(refusal: &Refusal) -> bool {
     use Refusal::{BuyerLimit, InsufficientStock, SaleNotOpen, SoldOut};
-    let Answer::Refused(refusal) = answer else { return false };
     matches!(
         refusal,
         SoldOut { .. } | InsufficientStock { .. } | BuyerLimit { .. } | SaleNotOpen { .. }
@@ -84,16 +134,14 @@ pub(super) fn refuses_new_attempt(answer: &Answer) -> bool {
         || matches!(refusal, Refusal::NotAdmitted(_))
 }
 
-/// Returns whether a placement competes for stock, unlike a replay or an invalid request.
-pub(super) fn is_new_attempt(precheck: &Precheck) -> bool {
-    match precheck {
-        Precheck::Admit(_) => true,
-        Precheck::Answer(answer) => refuses_new_attempt(answer),
-    }
-}
-
-fn refusal(throttled: Throttled) -> Reply {
-    Reply::bare(Outcome::Answered(Answer::Refused(Refusal::Throttled(throttled))))
+/// Refuses a placement, or a whole cart because of a `line`.
+fn refusal(throttled: Throttled, line: Option<usize>) -> Reply {
+    let why = Refusal::Throttled(throttled);
+    let why = match line {
+        Some(line) => Refusal::Line { line, why: Box::new(why) },
+        None => why,
+    };
+    Reply::bare(Outcome::Answered(Answer::Refused(why)))
 }
 
 /// Estimates each limited tenant's holds as its last count plus the placements admitted since.
@@ -116,25 +164,29 @@ impl HoldEstimates {
         leader: Option<LeaderId>,
     ) -> Option<Reply> {
         let is_counted = |it: &PlaceRef<'_>| !(planted(Fault::LineIsNoHold) && is_line_key(it.key));
-        let tenant = command.placing().filter(is_counted)?.name.tenant;
+        let place = command.placing().filter(is_counted)?;
+        let (tenant, lines) = (place.name.tenant, place.whole_lines().len() as u64);
         let quota = access.limits_of(tenant).holds?.get();
         let leader = leader.filter(|_| !planted(Fault::HoldCountKept));
         let valid_for = Some((leader, access.generation()));
         if self.valid_for != valid_for {
             *self = HoldEstimates { valid_for, tenants: BTreeMap::new() };
         }
-        let is_due =
-            |&(holds, at): &(u64, Instant)| holds >= quota && runtime::now() - at >= RECOUNT_AFTER;
+        let is_due = |&(holds, at): &(u64, Instant)| {
+            holds + lines >= quota && runtime::now() - at >= RECOUNT_AFTER
+        };
         if self.tenants.get(tenant).is_none_or(is_due) {
             let counted = (ledger.remembered_holds(tenant), runtime::now());
             self.tenants.insert(tenant.to_owned(), counted);
         }
         let (holds, _) = self.tenants.get_mut(tenant)?;
-        if *holds < quota {
-            *holds += 1;
+        if *holds + lines < quota {
+            *holds += 1 + lines;
             return None;
         }
         let throttled = Throttled::new(LimitPolicy::Holds, quota, HOLDS_WAIT);
-        is_new_attempt(&command.precheck(ledger)).then(|| refusal(throttled))
+        let first_line_over = quota.checked_sub(*holds + 1).map(|line| line as usize);
+        AttemptedItems::after(&command.precheck(ledger))
+            .map(|_| refusal(throttled, first_line_over))
     }
 }

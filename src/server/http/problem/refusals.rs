@@ -45,6 +45,7 @@ fn failure_of(refused: Refusal) -> HttpError {
             return waiting::sold_out(may_return, waiting);
         }
         Refusal::OpenWaits { waiting } => return waiting::open_waits(waiting),
+        Refusal::Line { why, .. } => return failure_of(*why),
         Refusal::Gathering => return holds::gathering(),
         Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
         Refusal::HoldShipped { hold } => return holds::shipped(*hold),
@@ -118,9 +119,10 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::TransferRefused { rule } => {
             ProblemBody::new(K::StockCommitted, format!("Nothing was moved: {rule}."))
         }
-        Refusal::NotOwner | Refusal::UnderWay { .. } | Refusal::NotAnswered { .. } => {
-            paused("moving")
-        }
+        Refusal::NotOwner
+        | Refusal::NotLocal
+        | Refusal::UnderWay { .. }
+        | Refusal::NotAnswered { .. } => paused("moving"),
         Refusal::NotUnderWay | Refusal::LowerInSteps => {
             ProblemBody::new(K::Internal, "The steps of an operation ran out of order.")
         }

@@ -85,7 +85,7 @@ pub struct PartSite {
 
 impl Expansion {
     /// Returns the lines that were added for the bundle `of`, given the sites of all lines.
-    fn parts_of(&self, of: Option<u8>, sites: &[LineSite]) -> Vec<PartSite> {
+    pub(super) fn parts_of(&self, of: Option<u8>, sites: &[LineSite]) -> Vec<PartSite> {
         let first = sites.len().saturating_sub(self.lines.len());
         let added = (0..=u8::MAX).zip(sites).skip(first).zip(&self.lines);
         let own = added.filter(|(_, added)| added.of == of);

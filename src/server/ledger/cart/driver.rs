@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{BundleRole, CartRole, CartTerms, LinePart, LineSite, line_key};
+use super::{BundleRole, CartRole, CartTerms, LinePart, LineSite, WholeLine, line_key};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::page::value;
 use crate::server::ledger::seats::{UnitChoice, UnitIds, UnitWish};
@@ -66,6 +66,12 @@ impl CartOrder {
         std::iter::once((None, &self.cart)).chain(lines)
     }
 
+    /// Returns the command that places the whole cart, if it is local.
+    pub(crate) fn whole(&self) -> Command {
+        let lines = self.lines.iter().map(WholeLine::of).collect();
+        self.cart.command(&self.cart.key, CartRole::Whole { request: self.hash(), lines })
+    }
+
     /// Returns the items of which one part could take the units that another needs.
     pub(crate) fn contested_items(&self) -> BTreeSet<&ItemName> {
         let count = |name: &ItemName| self.parts().filter(|(_, it)| it.name == *name).count();
@@ -109,6 +115,8 @@ pub(crate) struct CartSurvey {
 /// Identifies a pending command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CartStep {
+    /// The one command of a local cart, which needs no driver.
+    Whole,
     Probe(usize),
     Cart,
     Line(usize),
@@ -128,6 +136,29 @@ pub(crate) enum CartOutcome {
     Refused(Refusal),
     /// The key has a gathering cart with other added lines. See [`CartDriver::resume`].
     OtherParts(Box<HoldView>),
+}
+
+impl CartOutcome {
+    /// Reads the answer to [`CartOrder::whole`]. Returns `None` if the cart needs the steps, also
+    /// if an earlier attempt has left it gathering.
+    pub(crate) fn of_whole(answer: Answer) -> Option<CartOutcome> {
+        use Refusal::{HoldConfirmed, HoldExpired, HoldReleased};
+        if let Answer::Hold { hold, .. }
+        | Answer::Refused(
+            HoldConfirmed { hold } | HoldExpired { hold } | HoldReleased { hold },
+        ) = answer
+        {
+            return match hold.attached_lines() {
+                Some(lines) => Some(CartOutcome::Gathered { cart: hold, lines }),
+                None => (!hold.is_gathering()).then_some(CartOutcome::Known(hold)),
+            };
+        }
+        let Answer::Refused(refusal) = answer else { return None };
+        if let Refusal::Line { line, why } = refusal {
+            return Some(CartOutcome::LineRefused { refused: (line, *why), cart: None });
+        }
+        (refusal != Refusal::NotLocal).then_some(CartOutcome::Refused(refusal))
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -224,6 +255,7 @@ impl<'a> CartDriver<'a> {
     /// Takes the answer to a pending command. Returns the outcome if the attempt is over.
     pub(crate) fn advance(&mut self, step: CartStep, answer: Answer) -> Option<CartOutcome> {
         match step {
+            CartStep::Whole => return CartOutcome::of_whole(answer),
             CartStep::Cart => return self.cart_answered(answer),
             CartStep::Decision => return self.decided(answer),
             CartStep::Probe(at) => {

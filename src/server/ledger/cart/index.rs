@@ -4,9 +4,10 @@
 //! Either is unfinished again until its lines have acknowledged a return (`returns.rs`).
 //! An unfinished record is not forgotten, and its item cannot be deleted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
+use super::settle::SETTLED_LINES_MAX;
 use super::{CartPart, LinePart};
 use crate::server::ledger::bucket::HOUR_MS;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
@@ -22,6 +23,10 @@ pub(crate) struct CartIndex {
     pub(in crate::server::ledger) unfinished: BTreeMap<(BucketRef, u64), u64>,
     /// The holds that owe lines an end or a return, each with the time of its decision or load.
     pub(in crate::server::ledger) owing: BTreeMap<RecordAddress, UnixMs>,
+    /// The holds that have begun to owe during this entry, and await `settle.rs`.
+    pub(super) newly_owing: VecDeque<RecordAddress>,
+    /// The lines that this entry may still settle.
+    pub(super) lines_left: usize,
 }
 
 /// One record's entries in the index.
@@ -52,6 +57,12 @@ impl CartShare {
 }
 
 impl CartIndex {
+    /// Drops the holds that a load or an older entry has listed, and renews the budget.
+    pub(in crate::server::ledger) fn begin_entry(&mut self) {
+        self.newly_owing.clear();
+        self.lines_left = SETTLED_LINES_MAX;
+    }
+
     /// Follows a change of one record. If a record becomes finished or unfinished, its command must
     /// call `Ledger::schedule_forgetting`.
     #[inline]
@@ -76,6 +87,7 @@ impl CartIndex {
         }
         if new.owes {
             self.owing.insert(at, now);
+            self.newly_owing.push_back(at);
         } else {
             self.owing.remove(&at);
         }

@@ -12,8 +12,11 @@
 //! Every step can be repeated by any node. A line leaves `held` only in step 5, which follows only
 //! a final decision. A gathered cart therefore has all its lines, whatever the clocks say.
 //!
+//! Within one shard, one entry runs steps 1 to 3 (`whole.rs`), and one steps 4 to 6 (`settle.rs`).
+//!
 //! `bundle.rs` describes the lines that the server adds, and `returns.rs` the steps after a sale.
 
+mod attached;
 mod broken;
 mod bundle;
 mod driver;
@@ -23,7 +26,10 @@ mod lost_returns;
 mod recovery;
 mod returns;
 mod rules;
+mod settle;
+mod whole;
 
+pub(crate) use self::attached::AttachedLine;
 pub(crate) use self::broken::{BrokenCart, CartHold, orphaned_lines};
 pub(crate) use self::bundle::{BundleFacts, BundleLine, BundlePart, BundleRole, PART_UNITS_MAX};
 pub(crate) use self::driver::{
@@ -35,6 +41,9 @@ pub(crate) use self::recovery::{RECOVERY_NOTE, reconcile_carts};
 #[cfg(test)]
 pub(crate) use self::returns::LineReceipt;
 pub(crate) use self::returns::{OwedReturns, ReturnDebt, ReturnDelivery, ReturnTotals};
+pub(crate) use self::whole::WholeLine;
+
+use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +58,8 @@ use crate::server::planted::{Fault, planted};
 pub(crate) const LINES_MAX: usize = 32;
 /// The longest time for which an interrupted placement keeps its units, in ms.
 const GATHERING_MS_MAX: u64 = 30_000;
+/// The longest hold id, the separator and two digits.
+const LINE_KEY_BYTES_MAX: usize = 54;
 /// Separates the cart's id from the line's number in a line's key. No caller's key contains it.
 const KEY_SEPARATOR: char = '\u{1f}';
 
@@ -81,6 +92,11 @@ pub enum CartRole {
         part: LinePart,
         bucket: BucketRef,
         life_ms: u64,
+    },
+    /// Places the cart with all its lines, or nothing. `request` is that of [`CartTerms`].
+    Whole {
+        request: u64,
+        lines: Vec<WholeLine>,
     },
 }
 
@@ -119,7 +135,10 @@ pub(crate) struct LineRef {
 }
 
 fn line_key(cart: &HoldId, number: usize) -> String {
-    format!("{cart}{KEY_SEPARATOR}{number}")
+    // `format!` would grow the string twice.
+    let mut key = String::with_capacity(LINE_KEY_BYTES_MAX);
+    write!(key, "{cart}{KEY_SEPARATOR}{number}").expect("a String takes every write");
+    key
 }
 
 /// Returns whether `key` has the form of a line's key.

@@ -22,9 +22,9 @@ impl HoldRecord<'_> {
         role: Option<&CartRole>,
     ) -> Checked<()> {
         let requested = role.and_then(|role| match role {
-            CartRole::Probe { request } | CartRole::Cart(CartTerms { request, .. }) => {
-                Some(*request)
-            }
+            CartRole::Probe { request }
+            | CartRole::Whole { request, .. }
+            | CartRole::Cart(CartTerms { request, .. }) => Some(*request),
             CartRole::Line { .. } => None,
         });
         let known = self.parts.get::<CartPart>().map(|cart| cart.terms.request);
@@ -79,6 +79,7 @@ impl Ledger {
     ) -> Checked<()> {
         match role {
             CartRole::Probe { .. } => return answer_now(Answer::Noted),
+            CartRole::Whole { request, .. } => return self.plan_whole(place, *request, item, plan),
             CartRole::Cart(terms) if !(1..=LINES_MAX).contains(&terms.sites.len()) => {
                 return invalid("lines", "must have 1 to 32 elements");
             }
@@ -209,8 +210,12 @@ impl Ledger {
 
     /// Returns whether this replica shows that a line is ended, or can no longer be placed.
     pub(crate) fn has_ended(&self, line: &LineRef) -> bool {
-        let record = |at: KeyLocation| self.buckets.get(&at.bucket)?.record(at.slot, at.sequence?);
-        self.locate_line(line).and_then(record).is_some_and(|it| it.status != RecordStatus::Held)
+        self.locate_line(line).is_some_and(|at| self.has_ended_at(at))
+    }
+
+    pub(super) fn has_ended_at(&self, at: KeyLocation) -> bool {
+        let record = || self.buckets.get(&at.bucket)?.record(at.slot, at.sequence?);
+        record().is_some_and(|it| it.status != RecordStatus::Held)
     }
 
     /// Returns a line's site and the longest life that its item allows, in ms, if this shard has

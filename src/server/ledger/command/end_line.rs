@@ -32,16 +32,27 @@ impl Handler for EndLine {
     }
 
     fn apply(end: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {
-        let Some(location) = location else { return Answer::Noted };
+        location.map_or(Answer::Noted, |at| ledger.end_line(&end.line, at, end.is_sold))
+    }
+}
+
+impl Ledger {
+    /// Ends a line that is held or was not placed.
+    pub(in crate::server::ledger) fn end_line(
+        &mut self,
+        line: &LineRef,
+        location: KeyLocation,
+        is_sold: bool,
+    ) -> Answer {
         let Some(sequence) = location.sequence else {
             if !planted(Fault::LateLineHeld) {
-                ledger.void_key(location, Some(&end.line.buyer), &end.line.key);
+                self.void_key(location, Some(&line.buyer), &line.key);
             }
             return Answer::Noted;
         };
         let at = (location.bucket, location.slot, sequence);
-        let answer = if end.is_sold { ledger.sell_at(at) } else { ledger.release_at(at) };
-        ledger.schedule_forgetting(location.bucket);
+        let answer = if is_sold { self.sell_at(at) } else { self.release_at(at) };
+        self.schedule_forgetting(location.bucket);
         answer
     }
 }

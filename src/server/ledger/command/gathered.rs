@@ -38,7 +38,19 @@ impl Handler for Gathered {
 
     fn apply(_: &Self, (at, complete): Self::Plan, ledger: &mut Ledger) -> Answer {
         let Some((parts, life_ms)) = complete else { return ledger.release_at(at) };
-        ledger.change_at(at, Some(&parts), |record| {
+        ledger.complete_cart(at, &parts, life_ms)
+    }
+}
+
+impl Ledger {
+    /// Gives a cart that has all its lines its new parts and its full lifetime.
+    pub(in crate::server::ledger) fn complete_cart(
+        &mut self,
+        at: RecordAddress,
+        parts: &OwnedParts,
+        life_ms: u64,
+    ) -> Answer {
+        self.change_at(at, Some(parts), |record| {
             let rules = &mut record.rules.hold;
             let ttl_ms =
                 if record.ttl_requested == 0 { rules.ttl_ms } else { record.ttl_requested };

@@ -100,6 +100,8 @@ pub(crate) struct PlacePlan {
     pub(in crate::server::ledger) waits: bool,
     /// The change of the hold that the placement replaces.
     pub(in crate::server::ledger) succession: Option<Box<Succession>>,
+    /// The plans of a whole cart's lines.
+    pub(in crate::server::ledger) lines: Vec<PlacePlan>,
 }
 
 impl PlacePlan {
@@ -115,6 +117,7 @@ impl PlacePlan {
             expires_at: None,
             waits: false,
             succession: None,
+            lines: Vec::new(),
         }
     }
 }
@@ -153,7 +156,11 @@ impl Ledger {
         self.check_place(place, hashes).map(|plan| plan.demand).into()
     }
 
-    fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
+    pub(in crate::server::ledger) fn check_place(
+        &self,
+        place: PlaceRef<'_>,
+        hashes: KeyHashes,
+    ) -> Checked<PlacePlan> {
         let PlaceOptions { choice, wait_ms, cart, replaces: _, returns, bundle: _, confirm, paid } =
             place.options;
         if *paid {
@@ -255,6 +262,8 @@ impl Ledger {
     ) -> Answer {
         if place.options.paid {
             return self.place_paid(place);
+        } else if !place.whole_lines().is_empty() {
+            return self.place_whole(place);
         }
         let mut plan = self.check_place(place, hashes);
         if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan
@@ -284,15 +293,18 @@ impl Ledger {
         }
     }
 
-    fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
+    /// Inserts a checked hold, and returns its sequence and deadline.
+    #[inline]
+    pub(in crate::server::ledger) fn insert_record(
+        &mut self,
+        place: PlaceRef<'_>,
+        hashes: KeyHashes,
+        plan: &PlacePlan,
+    ) -> Option<(u64, u64)> {
         let fits_extensions = self.has_v6_rules();
         let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;
-        let (Some(bucket), Some(item)) =
-            (buckets.get_mut(&location.bucket), items.get(&location.item))
-        else {
-            return Answer::Refused(Refusal::NotOwner);
-        };
+        let (bucket, item) = (buckets.get_mut(&location.bucket)?, items.get(&location.item)?);
         let mut record = new_hold(place, item, context);
         if let Some(succession) = &plan.succession {
             succession.pass_budget_to(&mut record);
@@ -317,6 +329,14 @@ impl Ledger {
         if self.context.carts.keeps(location.bucket, self.context.now.0 / HOUR_MS) {
             self.schedule_forgetting(location.bucket);
         }
+        Some((sequence, expires_at))
+    }
+
+    fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
+        let Some((sequence, expires_at)) = self.insert_record(place, hashes, plan) else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let location = plan.location;
         if self.context.unanswered {
             return Answer::Settled;
         }

@@ -141,9 +141,11 @@ impl Ledger {
                         }));
                     }
                     let hashes = own.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
-                    answers.push(self.place(place, hashes));
+                    let answer = self.place(place, hashes);
+                    answers.push(self.settled(answer));
                 } else if let Some(command) = batch.other(at) {
-                    answers.push(command.execute(self));
+                    let answer = command.execute(self);
+                    answers.push(self.settled(answer));
                 }
                 let is_late = planted(Fault::OfferEntryLate) && batch.placing(at).is_none();
                 (at, prefetched) = (at.saturating_add(1), rest);

@@ -29,6 +29,7 @@
 //! | a sale that has just shipped or come back | forgotten on time | kept for a retry |
 //! | `returns` of a line or a cart | refused | an exchange |
 //! | a predecessor | does not know its successor | names the latest one |
+//! | lines on their cart's shard | follow it by later commands | follow it in the same entry |
 
 use serde::{Deserialize, Serialize};
 
@@ -103,6 +104,7 @@ impl Ledger {
         }
         self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(entry.count()));
         self.context.sweeps_left = self.context.budget.swept_holds;
+        self.context.carts.begin_entry();
     }
 
     /// Sets the sweep budget that the gate assumes for the next entry.

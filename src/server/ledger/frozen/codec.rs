@@ -14,12 +14,14 @@ use serde::de::value::EnumAccessDeserializer;
 use serde::de::{self, DeserializeSeed, EnumAccess, IntoDeserializer, VariantAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
-use super::Freeze;
 use super::sale::FormerCommand;
+use super::{Freeze, LAST};
 use crate::server::ledger as engine;
 
 /// The variant number of a tagged value. No old enum has it.
 const TAGGED: u32 = u32::MAX;
+/// Enough for most tagged values, such as a cart with two lines.
+const TAGGED_BYTES: usize = 1_024;
 
 type TaggedWriter<'a> = rmp_serde::Serializer<
     &'a mut Vec<u8>,
@@ -29,10 +31,10 @@ type TaggedWriter<'a> = rmp_serde::Serializer<
 /// Implements the serde traits. `#[serde(remote = "Self")]` has made the derived code, which is
 /// that of the tagged form, into inherent functions.
 macro_rules! encodings {
-    ($($name:ident $(or $former:ident)?,)*) => {$(
+    ($($name:ident $(or $former:ident)? $(, unless $is_new:ident)?;)*) => {$(
         impl Serialize for engine::$name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                if let Some(old) = self.clone().exactly() {
+                if $(!$is_new(self) &&)? let Some(old) = self.clone().exactly() {
                     return old.serialize(serializer);
                 }
                 let bytes = write_tagged(&|out| {
@@ -67,7 +69,21 @@ macro_rules! encodings {
     )*};
 }
 
-encodings!(Command or FormerCommand, Answer, Query, Found,);
+encodings! {
+    Command or FormerCommand, unless is_new_placement;
+    Answer, unless is_new_hold;
+    Query;
+    Found;
+}
+
+// These two spare the most frequent tagged values a copy and a conversion.
+fn is_new_placement(command: &engine::Command) -> bool {
+    command.placing().is_some_and(|place| place.options.since() > LAST)
+}
+
+fn is_new_hold(answer: &engine::Answer) -> bool {
+    matches!(answer, engine::Answer::Hold { hold, .. } if hold.since() > LAST)
+}
 
 type TaggedReader<'a> = rmp_serde::Deserializer<rmp_serde::decode::ReadReader<&'a [u8]>>;
 
@@ -86,7 +102,7 @@ type WriteResult<T> = Result<T, rmp_serde::encode::Error>;
 pub(super) fn write_tagged(
     write: &dyn Fn(&mut TaggedWriter<'_>) -> WriteResult<()>,
 ) -> WriteResult<Vec<u8>> {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(TAGGED_BYTES);
     write(&mut rmp_serde::Serializer::new(&mut bytes).with_struct_map())?;
     Ok(bytes)
 }

@@ -111,7 +111,8 @@ impl<'a> PlaceRef<'a> {
         let mut texts = self.reference?.splitn(2, SEPARATOR);
         let (choice, wait_ms, cart): OptionFields = unpack(texts.next()?)?;
         let options = PlaceOptions { choice, wait_ms, cart, ..PlaceOptions::default() };
-        Some((PlaceRef { ttl_ms, reference: texts.next(), ..*self }, options))
+        let plain = PlaceRef { ttl_ms, reference: texts.next(), ..*self };
+        (options.since() <= LAST).then_some((plain, options))
     }
 
     /// Returns the engine's placement with exactly these fields, and `options`.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::replace::{Predecessor, Successor};
 use crate::server::ledger::bucket::Bucket;
-use crate::server::ledger::cart::{BundleFacts, CartPart, LinePart};
+use crate::server::ledger::cart::{AttachedLine, BundleFacts, CartPart, LinePart};
 use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::{HoldId, HoldWait, Ledger, SchemaVersion};
@@ -35,6 +35,9 @@ pub struct HoldFacts {
     /// The latest placement that gave back units of this hold.
     #[serde(skip_serializing_if = "is_default")]
     pub replaced_by: Option<HoldId>,
+    /// The lines of a cart, only in the answer to the command that has placed or settled them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) lines: Option<Vec<AttachedLine>>,
 }
 
 impl HoldFacts {
@@ -54,8 +57,9 @@ impl HoldFacts {
             bundle,
             came_back,
             replaced_by,
+            lines,
         } = self;
-        if *came_back > 0 || replaced_by.is_some() {
+        if *came_back > 0 || replaced_by.is_some() || lines.is_some() {
             SchemaVersion::SEVENTH
         } else if *shipped > 0 || replaces.is_some() || bundle.is_some() {
             SchemaVersion::SIXTH

@@ -40,7 +40,7 @@ pub struct HoldId {
 #[error("a hold id is `hld_` and lower-case base 32 as the server gave it")]
 pub struct NotAHoldId;
 
-/// Crockford's base 32, lower case: without i, l, o and u. It is sorted.
+/// Crockford's base 32, lower case: without i, l, o and u.
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 /// The two digits for each ten-bit value.
 const PAIRS: [[u8; 2]; 1024] = {
@@ -51,6 +51,16 @@ const PAIRS: [[u8; 2]; 1024] = {
         bits += 1;
     }
     pairs
+};
+/// The value of each digit, and `u8::MAX` for any other byte.
+const VALUES: [u8; 256] = {
+    let mut values = [u8::MAX; 256];
+    let mut value = 0;
+    while value < ALPHABET.len() {
+        values[ALPHABET[value] as usize] = value as u8;
+        value += 1;
+    }
+    values
 };
 const PREFIX: &str = "hld_";
 /// home 2, item 4, region 1, bucket 2, slot 2, sequence 4, tag 5 bytes.
@@ -206,19 +216,17 @@ impl FromStr for HoldId {
             LONG_CHARS => (false, LONG_BYTES),
             _ => return Err(NotAHoldId),
         };
-        let mut bytes = Vec::with_capacity(length);
-        let (mut bits, mut pending) = (0_u32, 0_u32);
-        for digit in digits {
-            let value = ALPHABET.binary_search(digit).or(Err(NotAHoldId))?;
-            pending = (pending << 5) | value as u32;
-            bits = bits.saturating_add(5);
-            if bits >= 8 {
-                bits = bits.saturating_sub(8);
-                bytes.push((pending >> bits) as u8);
-                pending &= !(u32::MAX << bits);
-            }
+        // Eight digits make five bytes. The last group is padded with zeros.
+        let (mut bytes, mut all) = ([0; ROOM_BYTES], 0);
+        for (group, out) in digits.chunks(8).zip(bytes.chunks_exact_mut(5)) {
+            let bits = (0..8).fold(0_u64, |bits, at| {
+                let value = group.get(at).map_or(0, |digit| VALUES[usize::from(*digit)]);
+                all |= value;
+                (bits << 5) | u64::from(value)
+            });
+            out.copy_from_slice(&bits.to_be_bytes()[3..]);
         }
-        if pending != 0 || bytes.len() != length {
+        if all == u8::MAX || bytes[length] != 0 {
             return Err(NotAHoldId);
         }
         let id = HoldId::from_bytes(&bytes, short).ok_or(NotAHoldId)?;

@@ -62,7 +62,11 @@ impl PlaceOptions {
     pub(crate) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
         let PlaceOptions { choice, wait_ms, cart, replaces, returns, bundle, confirm, paid } = self;
-        if *confirm || *paid || returns.as_ref().is_some_and(|it| it.write_off || it.after_shipment)
+        let is_whole = matches!(cart.as_deref(), Some(CartRole::Whole { .. }));
+        if *confirm
+            || *paid
+            || is_whole
+            || returns.as_ref().is_some_and(|it| it.write_off || it.after_shipment)
         {
             SchemaVersion::SEVENTH
         } else if replaces.is_some() || returns.is_some() || bundle.is_some() {

@@ -28,6 +28,11 @@ impl RecordPart for HoldUnits {
 }
 
 impl HoldUnits {
+    /// Returns whether two new holds of one hall have a unit in common.
+    pub(in crate::server::ledger) fn overlaps(&self, other: &HoldUnits) -> bool {
+        self.units.iter().any(|unit| other.units.binary_search(unit).is_ok())
+    }
+
     /// Returns one bit for each unit that was not given back.
     pub(super) fn kept_bits(&self) -> u64 {
         !u64::MAX.unbounded_shl(self.units.len() as u32) & !self.dropped

@@ -7,7 +7,7 @@
 
 mod best;
 mod exchange;
-mod holds;
+pub(super) mod holds;
 mod names;
 pub(crate) mod on_request;
 mod pages;

@@ -48,7 +48,12 @@ impl Ledger {
             let earned = u32::try_from(commands).unwrap_or(u32::MAX);
             let earned = earned.saturating_mul(STEPS_PER_COMMAND);
             let initial = self.context.settings.sweep_max.min(STEPS_AT_START);
-            self.serve_lists(earned.saturating_add(initial).min(STEPS_MAX));
+            let budget = earned.saturating_add(initial).min(STEPS_MAX);
+            self.serve_lists(budget);
+            // An offer can sweep a cart, whose lines then free units for other lists.
+            while self.settle_carts() {
+                self.serve_lists(budget);
+            }
         }
     }
 

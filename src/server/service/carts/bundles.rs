@@ -41,7 +41,9 @@ impl Gateway {
                 Some(includes) => includes.clone(),
                 None => self.local_includes(place.name.borrowed()),
             });
-            let (outcome, origins) = if order.contested_items().is_empty() {
+            let (outcome, origins) = if let Some(done) = self.place_whole(order, deadline).await? {
+                done
+            } else if order.contested_items().is_empty() {
                 let driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
                 self.drive(order, driver, deadline).await?
             } else {

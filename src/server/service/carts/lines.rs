@@ -29,6 +29,9 @@ impl Gateway {
         cart: &HoldView,
         deadline: Instant,
     ) -> Option<Vec<HoldView>> {
+        if let Some(lines) = cart.attached_lines() {
+            return Some(lines);
+        }
         let deadline = settle_deadline(deadline);
         let is_sold = cart.cart().map(|_| cart.owed_end())?;
         let command = |line: LineRef| match is_sold {

@@ -91,7 +91,9 @@ impl Gateway {
                 origin = origin_of(at, &origins);
                 if let Some(cart) = &cart {
                     self.settle_lines(cart, deadline).await;
-                } else if !matches!(refusal, Refusal::Throttled(_)) {
+                } else if !matches!(refusal, Refusal::Throttled(_))
+                    && !matches!(origins[..], [(CartStep::Whole, _)])
+                {
                     refusal = self.count_attempt(order, at, deadline).await.unwrap_or(refusal);
                 }
                 let is_cart_released = cart.is_some();
@@ -99,6 +101,28 @@ impl Gateway {
             }
         };
         Ok((decision, origin))
+    }
+
+    /// Places a local cart by one command. Returns `None` if the cart needs the steps.
+    async fn place_whole(
+        &self,
+        order: &CartOrder,
+        deadline: Instant,
+    ) -> Result<Option<(CartOutcome, StepOrigins)>, CartError> {
+        let home = self.home_of(order.cart.name.borrowed());
+        if self.read_local(home, |ledger| ledger.is_local(order)) != Some(true) {
+            return Ok(None);
+        }
+        let reply = self.forward(order.whole().into(), Consistency::Leader, deadline).await;
+        let origins = vec![(CartStep::Whole, Origin::of(&reply))];
+        if let Outcome::Answered(answer) = reply.outcome {
+            return Ok(CartOutcome::of_whole(answer).map(|outcome| (outcome, origins)));
+        }
+        // A new leader may not have heard of the upgrade yet.
+        if !matches!(reply.outcome, Outcome::NotServing(_) | Outcome::Unsupported) {
+            FailedReply::check(reply)?;
+        }
+        Ok(None)
     }
 
     /// Runs an attempt to its outcome. Once the cart exists, a failure is no refusal: the step is
@@ -208,7 +232,7 @@ fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool 
 
 /// Returns the origin of a line's last answer.
 fn origin_of(line: usize, origins: &StepOrigins) -> Origin {
-    let own = [CartStep::Probe(line), CartStep::Line(line)];
+    let own = [CartStep::Whole, CartStep::Probe(line), CartStep::Line(line)];
     let last = origins.iter().rfind(|(step, _)| own.contains(step));
     last.map(|(_, origin)| *origin).unwrap_or_default()
 }

@@ -157,6 +157,9 @@ impl Twins {
         [holds(None, 8), holds(Some("b1".into()), 8), waiting]
             .into_iter()
             .for_each(|it| self.compare_query(it));
+        let place = Place { name: name.owned(), ..Place::default() };
+        let order = cart::CartOrder { lines: vec![place.clone()], cart: place };
+        self.agree(name, |it| it.is_local(&order));
         self.agree(name, |it| (it.has_unfinished_carts(name), it.are_units_alike(name)));
         self.agree(name, |it| (it.waiting_for(name), it.adjustments(owned, u64::MAX, 100)));
         self.agree(name, |it| it.draw_named(name).map(|draw| draw.item));

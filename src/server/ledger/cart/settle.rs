@@ -1,0 +1,105 @@
+//! Lets the lines on a cart's own shard follow it within the entry that ends or returns it.
+//!
+//! The work is that of the holds which begin to owe during the entry, in that order. No list
+//! outlives its entry, so a restarted replica does the same. `duties/carts.rs` gets the lines on
+//! other shards, and the carts beyond the entry's budget.
+
+use super::{CartPart, LineRef, RecordAddress, line_key};
+use crate::server::ledger::record::RecordStatus;
+use crate::server::ledger::{Answer, Ledger};
+
+/// The most lines that one entry settles, at a few microseconds each. Part of the log format.
+pub(super) const SETTLED_LINES_MAX: usize = 4_096;
+
+impl Ledger {
+    /// Settles carts after a command, and shows the result in its answer.
+    #[inline]
+    pub(in crate::server::ledger) fn settled(&mut self, mut answer: Answer) -> Answer {
+        if self.settle_carts()
+            && let Answer::Hold { hold, .. } = &mut answer
+            && (hold.cart().is_some() || hold.bundle().is_some())
+            && let Some(settled) = self.hold_view(&hold.id, &hold.name.tenant)
+        {
+            *hold = settled;
+            self.attach_lines(hold);
+        }
+        answer
+    }
+
+    /// Settles the holds that have begun to owe. Returns whether there were any.
+    #[inline]
+    pub(in crate::server::ledger) fn settle_carts(&mut self) -> bool {
+        if self.context.carts.newly_owing.is_empty() || !self.has_v7_rules() {
+            return false;
+        }
+        while let Some(at) = self.context.carts.newly_owing.pop_front() {
+            self.end_local_lines(at);
+            if self.context.carts.owing.contains_key(&at) {
+                // Returns are decided from views, which a replica without callers leaves empty.
+                let unanswered = std::mem::take(&mut self.context.unanswered);
+                self.return_local_lines(at);
+                self.context.unanswered = unanswered;
+            }
+        }
+        true
+    }
+
+    pub(super) fn has_all_lines(&self, cart: &CartPart) -> bool {
+        cart.terms.sites.iter().all(|site| site.shard == self.context.shard)
+    }
+
+    /// Takes the budget for all of a hold's lines, or for none.
+    fn spend_on_lines(&mut self, lines: usize) -> Option<()> {
+        let left = &mut self.context.carts.lines_left;
+        *left = left.checked_sub(lines)?;
+        Some(())
+    }
+
+    /// Runs step 5 for the lines on this shard, and step 6 if there are no others.
+    fn end_local_lines(&mut self, at: RecordAddress) -> Option<()> {
+        let bucket = self.buckets.get(&at.0)?;
+        let record = bucket.record(at.1, at.2).filter(|it| it.status != RecordStatus::Held)?;
+        let mut cart = record.parts.get::<CartPart>().filter(|cart| !cart.lines_ended)?;
+        let (id, is_sold) =
+            (self.id_of(bucket, at.1, at.2, record.placed_at), record.confirmed > 0);
+        let buyer = record.buyer.unwrap_or_default();
+        let sites =
+            cart.terms.sites.iter().enumerate().filter(|(_, it)| it.shard == self.context.shard);
+        let lines: Vec<_> = sites
+            .map(|(number, &site)| LineRef {
+                site,
+                buyer: buyer.to_owned(),
+                key: line_key(&id, number),
+            })
+            .collect();
+        cart.lines_ended = self.has_all_lines(&cart);
+        let finished = cart.lines_ended.then(|| record.parts.with(&cart));
+        self.spend_on_lines(lines.len())?;
+        let unanswered = std::mem::replace(&mut self.context.unanswered, true);
+        for line in &lines {
+            if let Some(location) = self.locate_line(line).filter(|it| !self.has_ended_at(*it)) {
+                self.end_line(line, location, is_sold);
+            }
+        }
+        self.context.unanswered = unanswered;
+        self.set_parts(at, Some(&finished?));
+        self.schedule_forgetting(at.0);
+        Some(())
+    }
+
+    /// Runs step 2 of `returns.rs` for the lines on this shard, and step 3 if there are no others.
+    fn return_local_lines(&mut self, at: RecordAddress) -> Option<()> {
+        let (hold, own) = (self.view_at(at)?, self.context.shard);
+        let delivery = hold.owed_returns()?;
+        self.spend_on_lines(delivery.lines.len())?;
+        let answers: Vec<_> = delivery
+            .messages()
+            .map(|(shard, it)| (shard == own).then(|| it.execute(self)))
+            .collect();
+        // While the cart owes, its caller also waits for the parts of its lines on other shards.
+        if hold.cart().is_none_or(|cart| self.has_all_lines(cart)) {
+            delivery.conclusion_from(&answers)?.execute(self);
+        }
+        Some(())
+    }
+}

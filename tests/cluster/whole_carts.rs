@@ -1,0 +1,68 @@
+//! Carts in a cluster of one shard.
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+
+use crate::harness::{Fleet, Plan};
+
+async fn shop() -> Fleet {
+    let fleet = Fleet::start(Plan::new(3, 1).calm()).await;
+    fleet.put_units("cup", 100).await;
+    fleet.put_units("mug", 100).await;
+    fleet.digests_equal().await;
+    fleet
+}
+
+fn pair(buyer: &str, line: &str) -> Value {
+    json!({"buyer": buyer, "quantity": 1, "lines": [{"item": line, "quantity": 1}]})
+}
+
+#[tokio::test]
+async fn order_takes_two_entries_through_every_node() {
+    let fleet = shop().await;
+    for node in fleet.ids() {
+        let mut entries = Vec::new();
+        for order in 0..4 {
+            let key = format!("{node}-{order}");
+            let held = fleet.insist(node, "/v1/items/mug/holds", &key, &pair("ann", "cup")).await;
+            let path = format!("/v1/holds/{}/confirm", held.body["id"].as_str().expect("an id"));
+            let sold = fleet.insist(node, &path, &key, &json!({})).await;
+            for (cart, state) in [(&held.body, "held"), (&sold.body, "sold")] {
+                let line = &cart["lines"][0];
+                assert_eq!((&line["state"], &line["revision"]), (&json!(state), &cart["revision"]));
+            }
+            entries.push(sold.number_of("revision"));
+        }
+        // The leader may write an entry of its own between two orders.
+        assert_eq!(entries.windows(2).map(|two| two[1] - two[0]).min(), Some(2), "{entries:?}");
+    }
+    fleet.digests_equal().await;
+}
+
+#[tokio::test]
+async fn crossing_carts_sell_every_pair_and_losers_keep_their_keys() {
+    let fleet = shop().await;
+    let operation = |number: usize| {
+        let (own, line) = [("mug", "cup"), ("cup", "mug")][number % 2];
+        let mut body = pair(&number.to_string(), line);
+        (body["op"], body["item"], body["key"]) = (json!("place"), json!(own), json!("k"));
+        body
+    };
+    let operations = Vec::from_iter((0..1_000).map(operation));
+    for pairs in [100, 1_000] {
+        let batches = fleet.ids().zip(operations.chunks(334)).map(async |(node, own)| {
+            let mut results = Vec::new();
+            for batch in own.chunks(50) {
+                results.extend(fleet.place_batch(node, batch).await);
+            }
+            results
+        });
+        let results = join_all(batches).await.concat();
+        assert_eq!(results.iter().filter(|it| it["hold"]["state"] == "held").count(), pairs);
+        for item in ["mug", "cup"] {
+            let path = format!("/v1/items/{item}/adjustments");
+            fleet.insist(1, &path, "in", &json!({"delta": 900, "reason": "van"})).await;
+        }
+    }
+    fleet.digests_equal().await;
+}
