@@ -206,6 +206,15 @@ async fn deficit_stays_off_sale_and_fixes_the_item_until_a_delivery_pays_it() {
 }
 
 #[tokio::test]
+async fn deficit_ends_when_returns_cover_it() {
+    let (shop, sale) = with_deficit().await;
+    shop.post(&format!("{sale}/return"), "r", r#"{"quantity": 4}"#).await;
+    assert_eq!(figures(&shop).await, json!([2, 1, null, null]));
+    let total = json!({"set_total": 9, "revision": read(&shop, "").await["revision"]});
+    assert_eq!(adjust(&shop, "t", total).await.status, 200);
+}
+
+#[tokio::test]
 async fn link_pays_a_deficit_and_never_sends_it() {
     let (shop, sale) = with_deficit().await;
     shop.post(&format!("{sale}/return"), "r", r#"{"quantity": 1}"#).await;
@@ -217,7 +226,7 @@ async fn link_pays_a_deficit_and_never_sends_it() {
     };
     assert_eq!(raise("sent", 1).await.slug(), "stock-committed");
     assert_eq!(raise("accepted", 2).await.json()["total"], 4);
-    assert_eq!(figures(&shop).await, json!([5, 0, 0, null]));
+    assert_eq!(figures(&shop).await, json!([4, 0, null, null]));
     raise("accepted", 4).await;
     assert_eq!(figures(&shop).await, json!([6, 2, null, null]));
 }

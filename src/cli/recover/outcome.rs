@@ -78,7 +78,8 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
             Timestamp(recovery.unconfirmed_since().0)
         )];
     }
-    let SalesReport { known, confirmed, placed, shipped, released, unfit } = recovery.sales();
+    let SalesReport { known, confirmed, placed, shipped, released, unknown_predecessors, unfit } =
+        recovery.sales();
     let mut lines = vec![format!(
         "Paid sales: {known} known, {confirmed} confirmed, {placed} placed again, {} not recorded.",
         unfit.len()
@@ -90,6 +91,7 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
         let holds = counted(released.len(), "unpaid hold");
         lines.push(format!("{holds} had to be released for them; --json lists the ids."));
     }
+    lines.extend(super::sales::unknown_predecessors(unknown_predecessors));
     for UnfitSale { row, tenant, item, key, why } in unfit.iter().take(ROWS_SHOWN) {
         let why = escape_controls(why);
         lines.push(format!("  row {row}: key {key:?} on {item:?} of tenant {tenant}: {why}."));

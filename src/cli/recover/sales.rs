@@ -1,7 +1,7 @@
 //! Reads the file of `--sales`: the sales that a shop knows to be paid.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -11,12 +11,13 @@ use crate::cli::item::sheet::SheetError;
 use crate::cli::item::sheet::cells;
 use crate::cli::item::sheet::table::{TableFormat, TableRow, read_table};
 use crate::cli::output::Console;
+use crate::cli::output::format::counted;
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::clock::WallClock;
 use crate::server::http::NameRule;
 use crate::server::ledger::seats::HOLD_UNITS_MAX;
 use crate::server::ledger::{ItemName, KeyScope, unquoted};
-use crate::server::offline::recover::{PaidSale, SalePredecessor};
+use crate::server::offline::recover::{PaidSale, PredecessorName, SalePredecessor};
 
 const FORMAT: TableFormat = TableFormat {
     required: &["item", "buyer", "key"],
@@ -67,7 +68,62 @@ pub(in crate::cli) fn read_sales(
         sales.push(sale);
         Ok(())
     })?;
+    if sales.iter().any(|sale| sale.predecessor.is_some()) {
+        resolve_keys(&mut sales)?;
+        warn_of_parcels(&sales, console);
+    }
     Ok(sales)
+}
+
+/// Gives each `key:KEY` the buyer and region of the row with that key and item. Of several such
+/// rows, it means that of its own buyer.
+fn resolve_keys(sales: &mut [PaidSale]) -> Result<(), CliError> {
+    let mut scopes: BTreeMap<_, Vec<KeyScope>> = BTreeMap::new();
+    for PaidSale { scope, .. } in &*sales {
+        scopes.entry((scope.name.clone(), scope.key.clone())).or_default().push(scope.clone());
+    }
+    for PaidSale { row, predecessor, .. } in sales {
+        let Some(SalePredecessor { hold: PredecessorName::Key(named), .. }) = predecessor else {
+            continue;
+        };
+        match scopes.get(&(named.name.clone(), named.key.clone())).map_or(&[][..], Vec::as_slice) {
+            [only] => **named = only.clone(),
+            several if several.contains(named) => {}
+            others => {
+                return Err(CliError::Usage(format!(
+                    "row {row}: `replaces` must name one row of its item, but {} have the key \
+                     {:?}; nothing was written",
+                    others.len(),
+                    named.key
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Names the first exchange for which the file cannot say whether its units had shipped.
+fn warn_of_parcels(sales: &[PaidSale], console: Console) {
+    let in_part = sales.iter().filter(|sale| (1..sale.quantity).contains(&sale.shipped));
+    let items: BTreeSet<_> = in_part.map(|sale| &sale.scope.name).collect();
+    let mut exchanges = sales.iter().filter(|it| it.predecessor.iter().any(|it| it.returned > 0));
+    if let Some(PaidSale { row, .. }) = exchanges.find(|sale| items.contains(&sale.scope.name)) {
+        console.message(&format!(
+            "note: row {row} may exchange units of an order that has shipped in part. `returns` \
+             takes unshipped units first. If a parcel came back instead, check what is left to ship"
+        ));
+    }
+}
+
+/// Warns that these rows have taken nothing back from the sales that they exchange.
+pub(in crate::cli) fn unknown_predecessors(rows: &[usize]) -> Option<String> {
+    Some(format!(
+        "`returns` took nothing back in {}, the first being row {}: no hold has the id in \
+         `replaces`. If that order's own row includes the exchanged units, they now count twice: \
+         return them. `key:KEY` in `replaces` avoids this",
+        counted(rows.len(), "row"),
+        rows.iter().min()?
+    ))
 }
 
 fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetError> {
@@ -89,7 +145,7 @@ fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetEr
     }
     let (region, buyer) = (name("region")?, name("buyer")?);
     let scope = KeyScope { name: ItemName { tenant, item: row.item()? }, region, buyer, key };
-    let (shipped, predecessor) = (shipped_of(row, quantity)?, predecessor_of(row)?);
+    let (shipped, predecessor) = (shipped_of(row, quantity)?, predecessor_of(row, &scope)?);
     Ok(PaidSale { row: row.number(), scope, quantity, seats, shipped, predecessor })
 }
 
@@ -99,7 +155,10 @@ fn shipped_of(row: &TableRow<'_>, quantity: u64) -> Result<u64, SheetError> {
     cells::number(text, 0, quantity).map_err(|_| row.error("shipped", &rule))
 }
 
-fn predecessor_of(row: &TableRow<'_>) -> Result<Option<SalePredecessor>, SheetError> {
+fn predecessor_of(
+    row: &TableRow<'_>,
+    own: &KeyScope,
+) -> Result<Option<SalePredecessor>, SheetError> {
     let cell = |column| row.text(column).filter(|text| !text.is_empty());
     let (mut returned, mut seats) = (0, Vec::new());
     if let Some(text) = cell("returns") {
@@ -114,9 +173,17 @@ fn predecessor_of(row: &TableRow<'_>) -> Result<Option<SalePredecessor>, SheetEr
             }
         }
     }
-    match cell("replaces").map(str::parse) {
+    let name = |text: &str| match text.strip_prefix("key:").map(str::trim) {
+        Some(key) => {
+            Ok(PredecessorName::Key(Box::new(KeyScope { key: key.into(), ..own.clone() })))
+        }
+        None => text.parse().map(PredecessorName::Id),
+    };
+    match cell("replaces").map(name) {
         Some(Ok(hold)) => Ok(Some(SalePredecessor { hold, returned, seats })),
-        Some(Err(_)) => Err(row.error("replaces", "must be the id of a hold, as in `hld_3f…`")),
+        Some(Err(_)) => {
+            Err(row.error("replaces", "must be the id of a hold, as in `hld_3f…`, or `key:KEY`"))
+        }
         None if returned == 0 => Ok(None),
         None => Err(row.error("returns", "needs the id of the hold that gave back, in `replaces`")),
     }

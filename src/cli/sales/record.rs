@@ -20,12 +20,12 @@ use crate::cli::item::concurrency_of;
 use crate::cli::json::{JsonFields, without_nulls};
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, advice, escape_controls, progress};
-use crate::cli::recover::sales::read_sales;
+use crate::cli::recover::sales::{read_sales, unknown_predecessors};
 use crate::cli::request::{item_path, repeatable};
 use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Answered, CallError, Client, path_segment};
+use crate::client::{Answered, CallError, Client, Problem, path_segment};
 use crate::server::ledger::{HoldId, ItemName, KeyScope, paid_line_key};
-use crate::server::offline::recover::{PaidSale, UnfitSale};
+use crate::server::offline::recover::{PaidSale, PredecessorName, SalePredecessor, UnfitSale};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -54,6 +54,9 @@ pub(in crate::cli) struct RecordArgs {
     /// The named units that were paid for, separated by commas.
     #[arg(long, group = "amount", value_delimiter = ',', value_name = "IDS")]
     units: Vec<String>,
+    /// Record the sale even if it looks like a known hold, or like a line or part of one.
+    #[arg(long, conflicts_with = "from")]
+    further: bool,
     /// A CSV file as for `holdfast restore --sales`, with all rows of each order: at most 128 MiB
     /// and 1,000,000 rows.
     #[arg(
@@ -72,6 +75,11 @@ struct RecordReport {
     /// Rows without a result, because the command stopped early.
     remaining: usize,
     refused: Vec<UnfitSale>,
+    /// The rows whose `returns` took nothing back.
+    unknown_predecessors: Vec<usize>,
+    /// The items of the new sales of the tenant that is being recorded.
+    #[serde(skip)]
+    items: BTreeSet<String>,
 }
 
 /// The rows of one call: a hold, or a cart and then its lines.
@@ -88,13 +96,14 @@ impl RecordArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
         let Some(file) = &self.from else {
-            let RecordArgs { item, key, buyer, region, quantity, units: seats, .. } = self;
+            let RecordArgs { item, key, buyer, region, quantity, units: seats, further, .. } = self;
             let name = ItemName { tenant: String::new(), item: item.unwrap_or_default() };
             let scope = KeyScope { name, region, buyer, key: key.unwrap_or_default() };
             let quantity = quantity.unwrap_or(seats.len() as u64);
             let sale = PaidSale { row: 0, scope, quantity, seats, shipped: 0, predecessor: None };
-            console.object(&repeatable(record(&client, &[&sale])).await??.body);
-            return Ok(());
+            let sold = repeatable(Box::pin(record_one(&client, &sale, further))).await??.body;
+            console.object(&sold);
+            return warn_of_deficits(&client, items_of(&sold).collect(), console).await;
         };
         let caller = client.get("/v1/self").await?;
         let tenant = global.tenant.as_deref().or(caller.body["tenant"].as_str());
@@ -111,6 +120,45 @@ impl RecordArgs {
             ))),
         }
     }
+}
+
+/// Records the sale of the command line.
+async fn record_one(
+    client: &Client,
+    sale: &PaidSale,
+    is_further: bool,
+) -> Result<Answered, CliError> {
+    let rows = [sale];
+    if !is_further
+        && let Some(why) = KnownHolds::read(client, &rows).await?.doubt_about(client, &rows).await?
+    {
+        return Err(CliError::Broken(why));
+    }
+    Ok(record(client, &rows, None).await?)
+}
+
+fn items_of(sold: &Value) -> impl Iterator<Item = String> {
+    std::iter::once(sold).chain(sold.list("lines")).map(|hold| hold.text("item").to_owned())
+}
+
+/// Names the items that have promised more units than their stock and allowance cover.
+async fn warn_of_deficits(
+    client: &Client,
+    items: BTreeSet<String>,
+    console: Console,
+) -> Result<(), CliError> {
+    for item in items {
+        let path = item_path(&item, "/availability?consistency=linearizable");
+        let stock = client.find(&path).await?.unwrap_or_default();
+        if let short @ 1.. = stock.count("short").saturating_sub(stock.count("allowance")) {
+            console.message(&format!(
+                "warning: {item:?} is short of {short}, and has {} in unpaid holds. Before you \
+                 resume it, add its stock or release those holds",
+                stock.count("held")
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Records all sales, and stops at a failure that the remaining ones would meet too.
@@ -160,6 +208,7 @@ async fn record_each(
                 bar.inc(rows.len() as u64);
             }
         }
+        warn_of_deficits(&client, std::mem::take(&mut report.items), global.console()).await?;
     }
     Ok(())
 }
@@ -185,7 +234,7 @@ async fn record_order<'a>(
     }
     let mut results = Vec::new();
     for call in rows.chunks(per_call) {
-        results.push((call.to_vec(), record(client, call).await.map(CallResult::Sold)));
+        results.push((call.to_vec(), record_successor(client, call).await));
     }
     results
 }
@@ -205,11 +254,36 @@ async fn position_of_cart(client: &Client, rows: &[&PaidSale]) -> Result<Option<
     Ok(None)
 }
 
-/// Records one hold or cart, and repeats its shipments.
-async fn record(client: &Client, rows: &[&PaidSale]) -> Result<Answered, CallError> {
-    let (scope, mut body) = (&rows[0].scope, body_of(rows[0]));
+/// Finds the hold that the first row has replaced, if it names one, and records the rows.
+async fn record_successor(client: &Client, rows: &[&PaidSale]) -> Result<CallResult, CallError> {
+    let Some(SalePredecessor { hold, returned, .. }) = &rows[0].predecessor else {
+        return record(client, rows, None).await.map(CallResult::Sold);
+    };
+    let old = match hold {
+        PredecessorName::Id(id) => client.find(&format!("/v1/holds/{id}")).await?,
+        PredecessorName::Key(scope) => hold_of_key(client, scope).await?,
+    };
+    // An ended cart names its substitute.
+    let is_unsold =
+        |old: &Value| *returned > 0 && !matches!(old.text("state"), "sold" | "returned");
+    let id = old
+        .as_ref()
+        .and_then(|old| old[if is_unsold(old) { "replaced_by" } else { "id" }].as_str());
+    if id.is_none() && (old.is_some() || matches!(hold, PredecessorName::Key(_))) {
+        return Ok(CallResult::Doubtful(SalePredecessor::UNSOLD.to_owned()));
+    }
+    record(client, rows, id).await.map(CallResult::Sold)
+}
+
+/// Records one hold or cart, and repeats its shipments. `old` is the id of its predecessor.
+async fn record(
+    client: &Client,
+    rows: &[&PaidSale],
+    old: Option<&str>,
+) -> Result<Answered, CallError> {
+    let (scope, mut body) = (&rows[0].scope, body_of(rows[0], old));
     let line = |sale: &&PaidSale| {
-        let mut line = body_of(sale);
+        let mut line = body_of(sale, None);
         line["item"] = json!(sale.scope.name.item);
         line
     };
@@ -270,22 +344,37 @@ async fn hold_of_key(client: &Client, scope: &KeyScope) -> Result<Option<Value>,
     Ok(client.find(&path).await?.and_then(|mut receipt| receipt.get_mut("hold").map(Value::take)))
 }
 
-fn body_of(PaidSale { scope, quantity, seats, predecessor, .. }: &PaidSale) -> Value {
+fn body_of(
+    PaidSale { scope, quantity, seats, predecessor, .. }: &PaidSale,
+    id: Option<&str>,
+) -> Value {
     let units = |quantity: u64, seats: &[String]| match seats {
         [] => json!({"quantity": quantity}),
         seats => json!({"units": seats}),
     };
     let mut body = units(*quantity, seats);
     (body["buyer"], body["region"]) = (json!(scope.buyer), json!(scope.region));
-    match predecessor {
-        Some(old) if old.returned == 0 => body["replaces"] = json!(old.hold.to_string()),
+    match id.and(predecessor.as_ref()) {
+        Some(old) if old.returned == 0 => body["replaces"] = json!(id),
         Some(old) => {
             body["returns"] = units(old.returned, &old.seats);
-            body["returns"]["hold"] = json!(old.hold.to_string());
+            body["returns"]["hold"] = json!(id);
         }
         None => {}
     }
     without_nulls(body)
+}
+
+/// Explains a refusal in the terms of the file.
+fn reason_of(problem: &Problem) -> String {
+    let field = problem.members.get("errors").map(|errors| errors[0].text("field"));
+    if problem.slug == "idempotency-key-reused" {
+        "its key bought other units. Correct the row, or give a further sale another key".to_owned()
+    } else if field == Some("lines") {
+        "its key has a cart: give each of the cart's items a row, up to 32 lines".to_owned()
+    } else {
+        advice::describe(problem)
+    }
 }
 
 impl RecordReport {
@@ -296,13 +385,21 @@ impl RecordReport {
     ) -> Result<(), CliError> {
         match result {
             Ok(CallResult::Sold(answer)) if answer.replayed => self.known += rows.len(),
-            Ok(CallResult::Sold(_)) => self.recorded += rows.len(),
+            Ok(CallResult::Sold(answer)) => {
+                self.recorded += rows.len();
+                self.items.extend(items_of(&answer.body));
+                if rows[0].predecessor.iter().any(|it| it.returned > 0)
+                    && !answer.body.has("replaces")
+                {
+                    self.unknown_predecessors.push(rows[0].row);
+                }
+            }
             Ok(CallResult::Doubtful(why)) => self.refuse(rows, &why),
             Err(CallError::Refused(problem))
                 if problem.status != 401
                     && !matches!(problem.reason_code(), Some("scope" | "schema-version")) =>
             {
-                self.refuse(rows, &advice::describe(&problem));
+                self.refuse(rows, &reason_of(&problem));
             }
             Err(CallError::Unavailable(last) | CallError::Unknown { last, .. }) => {
                 return Err(CliError::Unavailable(format!("{last}. Run the command again")));
@@ -321,8 +418,9 @@ impl RecordReport {
 
     fn print(&mut self, console: Console) {
         self.refused.sort_by_key(|sale| sale.row);
+        unknown_predecessors(&self.unknown_predecessors).inspect(|it| console.message(it));
         console.report(&json!(self), || {
-            let RecordReport { recorded, known, remaining, refused } = self;
+            let RecordReport { recorded, known, remaining, refused, .. } = self;
             let line = |UnfitSale { row, item, key, why, .. }: &UnfitSale| {
                 escape_controls(&format!("row {row}: key {key:?} on {item:?}: {why}")) + "\n"
             };

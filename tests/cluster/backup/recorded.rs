@@ -108,6 +108,12 @@ async fn all_are_sold(fleet: &Fleet, expired: &Value) {
     let sale = change(fleet, expired, "confirm", json!({})).await;
     let old = fleet.read(1, &format!("/v1/holds/{}", expired["id"].as_str().expect("an id"))).await;
     assert_eq!((&sale["state"], &sale["id"]), (&json!("sold"), &old.body["replaced_by"]));
+    for verb in ["ship", "return"] {
+        let path = format!("/v1/holds/{}/{verb}", expired["id"].as_str().expect("an id"));
+        let refused = fleet.insist(1, &path, verb, &json!({"lines": true})).await;
+        assert_eq!(refused.slug(), "hold-confirmed", "{}", refused.text);
+        assert_eq!(refused.body["hold"]["id"], sale["id"]);
+    }
     for (item, sold) in SOLD {
         assert_eq!(figure(fleet, item, "sold").await, sold, "{item}");
     }

@@ -57,3 +57,26 @@ async fn running_cluster_refuses_rows_that_would_count_a_sale_twice() {
     }
     assert_eq!((figure(&fleet, "mug", "sold").await, figure(&fleet, "cup", "sold").await), (1, 0));
 }
+
+#[tokio::test]
+async fn exchange_of_a_lost_or_unconfirmed_sale_counts_once_and_leaves_it_paid() {
+    let mut fleet = Fleet::start(Plan::new(1, 1)).await;
+    fleet.put_units("mug", 3).await;
+    let one = json!({"quantity": 1});
+    let held = send(&fleet, "mug/holds", "di", &one, 201).await.body;
+    exits(&fleet, "backup --to backup", 0);
+    let chain = "mug,cy,cy,1,,,key:bob,1\nmug,bob,bob,1,,,key:ann,1\nmug,ann,ann,1,,,,\n";
+    write(&fleet, &format!("{chain}mug,ed,ed,1,,,{},1\n", held["id"]));
+    for (directory, sales, code) in [("a", " --sales paid.csv", 4), ("b", "", 0)] {
+        fleet.kill(1);
+        exits(&fleet, &format!("restore backup --to {directory} --accept-loss{sales}"), code);
+        serve(&mut fleet, 1, directory).await;
+        let report = report_of(&fleet, "sales record --from paid.csv", 1);
+        assert_eq!((&report["refused"][0]["row"], report["known"] == 3), (&json!(5), code == 4));
+        assert_eq!(
+            (figure(&fleet, "mug", "sold").await, figure(&fleet, "mug", "held").await),
+            (1, 1)
+        );
+        assert_eq!(send(&fleet, "mug/holds", "ann", &one, 409).await.slug(), "hold-confirmed");
+    }
+}

@@ -84,8 +84,9 @@ impl<'a> KnownHolds<'a> {
             }
             if let Some(doubt) = doubt {
                 return Ok(Some(format!(
-                    "row {row} {doubt}. Correct or delete it. If it is a further sale, record it \
-                     without --from"
+                    "the sale of {:?} {doubt}. Correct or omit it. If it is a further sale, \
+                     record it alone with --further",
+                    scope.name.item
                 )));
             }
         }

@@ -247,6 +247,11 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
             "The hold expired at {expired_at}. Void the payment, or confirm with \
              `\"reacquire\": true` while units are left. A new hold needs a fresh key."
         ),
+        HoldState::Sold if hold.is_recorded_sale() => format!(
+            "The order is sold: keep the payment. After a restore it was recorded as {}, so ship \
+             or return that hold. Its lines may be separate sales: list the buyer's holds.",
+            hold.id
+        ),
         HoldState::Sold => {
             "The hold is sold. To bring its units back to stock, POST to …/return.".to_owned()
         }

@@ -311,10 +311,14 @@ impl Bucket {
             || self.record(slot, sequence).is_some_and(|record| record.may_have_sold_lines());
         let is_kept_return = status == RecordStatus::Returned
             && (retention.keeps_returns || (retention.keeps_carts && has_sold_lines()));
-        let is_substituted = || self.record(slot, sequence).is_some_and(|it| it.names_substitute());
+        let concerns_sale = || {
+            self.record(slot, sequence).is_some_and(|it| {
+                it.names_substitute() || (retention.keeps_returns && it.has_returned_units())
+            })
+        };
         if !compacted
             && !retention.retired
-            && (status == RecordStatus::Sold || is_kept_return || is_substituted())
+            && (status == RecordStatus::Sold || is_kept_return || concerns_sale())
         {
             self.compact(slot, sequence, retention.keeps_returns, context);
         } else {

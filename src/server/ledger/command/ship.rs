@@ -36,7 +36,7 @@ impl Handler for Ship {
         let record = hold.record;
         // The report of a parcel may be repeated after that parcel has come back.
         if record.status != RecordStatus::Sold && record.came_back() == 0 {
-            return ledger.ended(&hold);
+            return ledger.ended(&ledger.sale_instead_of(&hold).unwrap_or(hold));
         }
         let all = record.shippable();
         let shipped = ship.shipped.unwrap_or(all);

@@ -54,6 +54,7 @@ impl Ledger {
         self.expect_next_entry();
         let mut touched = std::mem::take(&mut self.context.touched_buckets);
         for key in touched.drain(..) {
+            self.end_covered_deficit(key);
             self.summarise_bucket(key);
             // A shipment, a return or the first count may have changed which sales must be kept.
             if self.buckets.get(&key).is_some_and(Bucket::is_tracked) {

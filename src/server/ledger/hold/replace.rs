@@ -112,6 +112,13 @@ pub(crate) struct Predecessor {
     request: u64,
 }
 
+impl HoldRecord<'_> {
+    /// Returns whether the record is the receipt of a placement with `returns`.
+    pub(in crate::server::ledger) fn has_returned_units(&self) -> bool {
+        self.parts.get::<Predecessor>().is_some_and(|it| it.request != 0)
+    }
+}
+
 impl RecordPart for Predecessor {
     const TAG: PartTag = PartTag::Predecessor;
 }

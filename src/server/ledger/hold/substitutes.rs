@@ -112,10 +112,12 @@ impl Ledger {
         let Some(sale) = self.sale_instead_of(hold) else { return Ok(()) };
         match call {
             HoldOperation::Confirm { .. } if sale.record.sold > 0 => self.already_done(&sale),
-            HoldOperation::Confirm { .. } | HoldOperation::Extend { .. } => self.ended(&sale),
+            HoldOperation::Confirm { .. }
+            | HoldOperation::Extend { .. }
+            | HoldOperation::Return { .. } => self.ended(&sale),
             // Only a release would change the hold, so only its refusal is a rule of the log.
             HoldOperation::Release { .. } if self.has_v7_rules() => self.ended(&sale),
-            HoldOperation::Release { .. } | HoldOperation::Return { .. } => Ok(()),
+            HoldOperation::Release { .. } => Ok(()),
         }
     }
 

@@ -2,15 +2,16 @@
 //!
 //! A deficit raises the total and the bucket's excess together, so it puts no unit on sale. Units
 //! that come back stay off sale up to that number. On a tracked item it is like any other excess.
-//! On another item, new units pay it off before they raise the total. Until then that item keeps
-//! its one bucket, and refuses an absolute total, which would make the missing units real.
+//! On another item, new units pay it off before they raise the total, and it ends once free units
+//! cover it. Until then that item keeps its one bucket, and refuses an absolute total, which would
+//! make the missing units real.
 
-use crate::server::ledger::Ledger;
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::command::TotalDelta;
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::validate::{Checked, invalid};
+use crate::server::ledger::{BucketRef, Ledger};
 
 impl Bucket {
     /// Returns the excess of an item that is not tracked.
@@ -59,6 +60,23 @@ impl Ledger {
         TotalDelta { raise: delta.raise.saturating_sub(paid), ..delta }
     }
 
+    /// Takes an untracked item's deficit out of its total, if it has as many available units.
+    #[inline]
+    pub(in crate::server::ledger) fn end_covered_deficit(&mut self, key: BucketRef) {
+        let Some(bucket) = self.buckets.get(&key) else { return };
+        let (item, units) = ((key.home, key.item), bucket.deficit());
+        if !(1..=bucket.stock.available).contains(&units) || self.live_item(item).is_none() {
+            return;
+        }
+        self.shift_sole_total(item, 0, units);
+        if let Some(Bucket { stock, .. }) = self.buckets.get_mut(&key) {
+            // These units never existed, so they were neither received nor written off.
+            stock.received = stock.received.saturating_sub(units);
+            stock.written_off = stock.written_off.saturating_sub(units);
+            stock.excess = 0;
+        }
+    }
+
     /// Refuses a change that an untracked item cannot have until its deficit is paid off.
     pub(in crate::server::ledger) fn check_no_deficit(
         &self,
@@ -69,9 +87,11 @@ impl Ledger {
         if deficit == 0 {
             return Ok(());
         }
+        let short = self.untracked_short(item).unwrap_or(0);
         let rule = format!(
             "cannot be used while the total includes a deficit of {deficit}, from paid sales that \
-             found no stock: first add the missing units with `delta`"
+             found no stock: it is short of {short}, until units come back or a `delta` reports a \
+             delivery"
         );
         invalid(field, &rule)
     }

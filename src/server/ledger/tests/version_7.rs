@@ -43,6 +43,16 @@ fn log_of_version_6_keeps_its_answers() {
 }
 
 #[test]
+fn exchange_that_has_lapsed_keeps_its_key_like_a_return() {
+    let (mut shop, cart) = sale(SchemaVersion::SEVENTH, 3, &[PARKING]);
+    shop.send(exchange(TICKET, cart));
+    shop.tick(0, AFTER_RETENTION);
+    let again = shop.send(exchange(TICKET, cart));
+    assert!(matches!(again, Answer::Refused(Refusal::HoldExpired { .. })), "{again:?}");
+    assert_eq!(sold(&mut shop), [2, 0, 1]);
+}
+
+#[test]
 fn each_late_change_keeps_its_sale_for_exactly_one_retention_of_receipts() {
     let (mut shop, cart) = sale(SchemaVersion::SEVENTH, 3, &[PARKING]);
     let mut last = END_OF_SALES;

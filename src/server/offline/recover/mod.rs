@@ -47,7 +47,7 @@ pub use self::plan::{
 pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
 pub use self::retirement::RetiredDirectory;
-pub use self::sales::{PaidSale, SalePredecessor, SalesReport, UnfitSale};
+pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
 pub(crate) use self::sales::{loose, repetitions};
 use self::source::{SourceDirectory, recover_shard};
 use crate::server::clock::WallClock;

@@ -29,7 +29,7 @@ use self::placing::SalePlacer;
 use self::report::RowResult;
 pub use self::report::{SalesReport, UnfitSale};
 use self::shipments::Shipment;
-pub use self::successors::SalePredecessor;
+pub use self::successors::{PredecessorName, SalePredecessor};
 use super::pause::apply_command;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::BrokenCart;
@@ -39,7 +39,7 @@ use crate::server::ledger::{
     Ledger, Query, Receipt, Refusal, ShardId, paid_key,
 };
 
-/// The longest chain of lost exchanges that each need a seat of the next. The rest is listed.
+/// The longest chain of lost exchanges that each depend on a later row. The rest is listed.
 const EXCHANGE_ROUNDS_MAX: usize = 16;
 
 /// A sale in the shop's own records. No two have the same item, region, buyer and key.
@@ -247,6 +247,12 @@ impl SalesWork<'_> {
                     if lost.key.is_none() {
                         self.note_placed(&lost.sale, hold);
                     }
+                    let (PaidSale { row, scope, predecessor, .. }, ledgers) =
+                        (&lost.sale, &*placer.ledgers);
+                    let exchanged = predecessor.iter().filter(|it| it.returned > 0);
+                    let unknown =
+                        exchanged.filter(|it| it.find(ledgers, &scope.name.tenant).is_none());
+                    self.report.unknown_predecessors.extend(unknown.map(|_| row));
                     self.settle(&lost.sale, RowResult::Placed);
                     self.repaired.extend(lost.replaces);
                 }

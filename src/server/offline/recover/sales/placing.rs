@@ -31,7 +31,7 @@ impl<'a> SalePlacer<'a> {
 
     /// Records a sale, or returns the reason why it does not fit. `key` replaces the sale's own.
     pub(super) fn place(&mut self, sale: &PaidSale, key: Option<String>) -> Result<HoldId, String> {
-        let mut place = sale.placement(self.ledgers);
+        let mut place = sale.placement(self.ledgers)?;
         // A sold cart has the key, and has lost a line on its own item.
         let is_taken = hold_of(self.ledgers, &sale.scope).is_some_and(|(_, it)| is_sold(&it));
         if let Some(key) = key.or_else(|| is_taken.then(|| sale.substitute_key())) {

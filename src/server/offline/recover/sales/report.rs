@@ -23,6 +23,9 @@ pub struct SalesReport {
     pub shipped: usize,
     /// The unpaid holds and carts that were released to free those units.
     pub released: Vec<String>,
+    /// The rows whose `returns` took nothing back, because no hold has the id in `replaces`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unknown_predecessors: Vec<usize>,
     /// The sales that are not recorded, by row.
     pub unfit: Vec<UnfitSale>,
 }

@@ -2,7 +2,7 @@
 //!
 //! Without it, the predecessor would keep those units: a hold until its deadline, a sale for good.
 
-use super::{PaidSale, unit_ids};
+use super::{PaidSale, hold_of, is_sold, unit_ids};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
     Found, HoldId, HoldState, HoldView, KeyScope, Ledger, Place, PlaceOptions, Query,
@@ -12,12 +12,36 @@ use crate::server::ledger::{
 /// The hold that a paid sale has replaced, as the shop's records have it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SalePredecessor {
-    /// The id in the successor's `replaces`.
-    pub hold: HoldId,
+    /// The successor's `replaces`.
+    pub hold: PredecessorName,
     /// The sold units that it gave back; zero if it was not sold.
     pub returned: u64,
     /// The ids of those units, if they have names.
     pub seats: Vec<String>,
+}
+
+/// The way in which a row names the hold that it has replaced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PredecessorName {
+    /// The hold's id.
+    Id(HoldId),
+    /// The key of another row, whose hold may be lost and get a new id.
+    Key(Box<KeyScope>),
+}
+
+impl SalePredecessor {
+    /// The reason to list an exchange whose predecessor is not sold.
+    pub(crate) const UNSOLD: &str = "the order in its `replaces` is not sold. Give that order a row with \
+                                     the units that were paid, and name it as `key:KEY`";
+
+    pub(super) fn find(&self, ledgers: &[Ledger], tenant: &str) -> Option<Box<HoldView>> {
+        let (_, hold) = match &self.hold {
+            PredecessorName::Id(id) => hold_by_id(ledgers, *id, tenant)?,
+            PredecessorName::Key(scope) => hold_of(ledgers, scope)?,
+        };
+        let substitute = hold.replaced_by().filter(|_| self.returned > 0 && !is_sold(&hold));
+        Some(substitute.and_then(|id| hold_by_id(ledgers, id, tenant)).map_or(hold, |it| it.1))
+    }
 }
 
 /// Finds a hold and its shard.
@@ -35,21 +59,27 @@ pub(super) fn hold_by_id(
 
 impl PaidSale {
     /// Returns the sale's placement. It is a replacement unless its predecessor is lost too.
-    pub(super) fn placement(&self, ledgers: &[Ledger]) -> Place {
+    pub(super) fn placement(&self, ledgers: &[Ledger]) -> Result<Place, String> {
         let KeyScope { name, region, buyer, key } = self.scope.clone();
         let choice = unit_ids(&self.seats).map(UnitChoice::Named);
         let mut options = PlaceOptions { choice, paid: true, ..PlaceOptions::default() };
-        if let Some(SalePredecessor { hold, returned, seats }) = &self.predecessor
-            && let Some((_, old)) = hold_by_id(ledgers, *hold, &name.tenant)
-        {
-            if old.state == HoldState::Sold && *returned > 0 {
-                let (hold, quantity, units) = (*hold, *returned, unit_ids(seats));
+        if let Some(named @ SalePredecessor { hold, returned, seats }) = &self.predecessor {
+            let old = named.find(ledgers, &name.tenant);
+            let is_row = matches!(hold, PredecessorName::Key(_));
+            // `returns` proves a payment, which the release of the predecessor would deny.
+            if old.as_ref().map_or(is_row, |old| *returned > 0 && !is_sold(old)) {
+                return Err(SalePredecessor::UNSOLD.to_owned());
+            }
+            if let Some(old) =
+                old.as_ref().filter(|it| it.state == HoldState::Sold && *returned > 0)
+            {
+                let (hold, quantity, units) = (old.id, *returned, unit_ids(seats));
                 let returned = ReturnedUnits { hold, quantity, units, ..Default::default() };
                 options.returns = Some(Box::new(returned));
             } else {
-                options.replaces = Some(*hold);
+                options.replaces = old.map(|old| old.id);
             }
         }
-        Place { name, region, buyer, key, quantity: self.quantity, options, ..Place::default() }
+        Ok(Place { name, region, buyer, key, quantity: self.quantity, options, ..Place::default() })
     }
 }
