@@ -92,7 +92,7 @@ def find_programs(holdfast: str) -> str:
     if int(re.findall(r"\d+", servers.run("pgbench", "--version"))[0]) < 15:
         raise Failure("pgbench must be version 15 or later")
     if not (binary := shutil.which(holdfast)):
-        raise Failure(f"{holdfast} is missing: run `make build`, or pass --holdfast")
+        raise Failure(f"{holdfast} is missing: run `make build`, or name the binary (see --help)")
     return os.path.abspath(binary)
 
 

@@ -31,18 +31,19 @@ class Books:
     available: int
 
 
+def psql(env: dict[str, str], *arguments: str) -> str:
+    return run("psql", "-XAt", "-vON_ERROR_STOP=1", *arguments, env=env)
+
+
 class PostgresSeller:
     """Runs one script of sql/ with pgbench."""
 
     def __init__(self, name: str, env: dict[str, str]) -> None:
         self.name, self.env, self.rows = name, env, 1
 
-    def psql(self, *arguments: str) -> str:
-        return run("psql", "-XAt", "-vON_ERROR_STOP=1", *arguments, env=self.env)
-
     def stock(self, units: int) -> None:
         self.rows = {"bucket-rows": BUCKETS, "skip-locked": units}.get(self.name, 1)
-        self.psql(f"-vstock={units}", f"-vrows={self.rows}", f"-f{HERE}/sql/schema.sql")
+        psql(self.env, f"-vstock={units}", f"-vrows={self.rows}", f"-f{HERE}/sql/schema.sql")
 
     def sell(self, connections: int, seconds: int) -> Speed:
         command = ["pgbench", "--no-vacuum", "--protocol=prepared", "--max-tries=0", "--log"]
@@ -60,7 +61,7 @@ class PostgresSeller:
 
     def audit(self) -> Books:
         query = "SELECT (SELECT count(*) FROM holds), coalesce(sum(available), 0) FROM stock"
-        return Books(*map(int, self.psql("-c", query).split("|")))
+        return Books(*map(int, psql(self.env, "-c", query).split("|")))
 
 
 class HoldfastSeller:

@@ -80,8 +80,13 @@ def free_ports(count: int) -> list[int]:
 
 
 @contextmanager
-def postgres(parent: Path, connections: int, standbys: int) -> Iterator[dict[str, str]]:
-    """Runs a primary and its standbys. Yields the environment for psql and pgbench."""
+def postgres(
+    parent: Path, connections: int, standbys: int, *tuning: str
+) -> Iterator[dict[str, str]]:
+    """Runs a primary and its standbys with extra `key=value` settings.
+
+    Yields the environment for psql and pgbench.
+    """
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory(prefix="postgres-", dir=parent)))
         ports, password = free_ports(1 + standbys), secrets.token_hex()
@@ -104,6 +109,7 @@ def postgres(parent: Path, connections: int, standbys: int) -> Iterator[dict[str
             "--log_min_messages=panic",
             f"--max_connections={2 * connections + 10}",
             f"--synchronous_standby_names={'ANY 1 (*)' if standbys else ''}",
+            *(f"--{setting}" for setting in tuning),
         ]
         run("initdb", "-NEUTF8", "-Upostgres", "-Apassword", "--pwfile=password", "db0", **owner)
         for n, port in enumerate(ports):

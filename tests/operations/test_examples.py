@@ -56,3 +56,15 @@ def test_only_the_strategy_without_a_lock_oversells(binary: Path) -> None:
     assert done.returncode == 0, done.stdout
     [control, *others] = map(int, re.findall(r"(?m) (\d+)$", done.stdout))
     assert control > 0 and others == [0] * 6
+
+
+@needs("wrk")
+@needs("pgbench")
+def test_both_shops_sell_the_orders_that_they_acknowledge(binary: Path) -> None:
+    flags = ["--turns=1", "--seconds=1", "--loads=4,8@50"]
+    done = run([sys.executable, "strategies/orders.py", *flags, f"{binary}:1"])
+    assert done.returncode == 0, done.stdout
+    rows = [line.replace(",", "").split() for line in done.stdout.splitlines()[1:5]]
+    postgres, holdfast, *paced = (float(row[-6]) for row in rows)
+    assert float(rows[1][-5]) == pytest.approx(holdfast / postgres, rel=0.05, abs=0.01)
+    assert [0 < rate < 120 for rate in paced] == [True, True]
