@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::check::{Property, Report};
 use crate::history::{Action, History};
 use crate::nemesis::{Fault, FaultTally};
-use crate::profile::Floors;
+use crate::profile::{Floors, Profile};
 use crate::verdict::Floor;
 use crate::workload::Workload;
 
@@ -55,6 +55,19 @@ impl Coverage {
         let floors = offers.into_iter().chain(checks);
         floors.chain([Floor::none("workloads without a hold", &idle)]).collect()
     }
+}
+
+/// Describes the parts that the number of shards rules out. `--no-skips` allows them, because the
+/// user chose that number.
+pub(crate) fn needing_more_shards(profile: &Profile) -> Vec<String> {
+    let describe = |(workload, _): &(Workload, u64)| {
+        if !workload.runs_on(profile.shards) {
+            return Some(format!("workload {}: needs several shards", workload.name()));
+        }
+        (*workload == Workload::Operator && profile.shards == 1)
+            .then(|| "workload operator: its moves between buckets need several shards".to_owned())
+    };
+    profile.groups.iter().filter_map(describe).collect()
 }
 
 /// Returns the floor of `--no-skips` for tools that are installed but not allowed to work.

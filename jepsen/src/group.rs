@@ -6,9 +6,9 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::history::Value;
-use crate::profile::Pace;
+use crate::profile::{Pace, Profile};
 use crate::worker::Worker;
-use crate::workload::Workload;
+use crate::workload::{Workload, fit_buckets};
 
 /// How many holds a group shares among its clients.
 const SHARED_HOLDS_MAX: usize = 64;
@@ -40,6 +40,7 @@ pub(crate) struct ClientGroup {
     /// The group's number within its workload.
     number: u64,
     pub(crate) pace: Pace,
+    pub(crate) shards: u64,
     state: Mutex<State>,
     created: Arc<Mutex<Vec<Value>>>,
 }
@@ -49,10 +50,11 @@ impl ClientGroup {
     pub(crate) fn new(
         workload: Workload,
         number: u64,
-        pace: Pace,
+        profile: &Profile,
         created: Arc<Mutex<Vec<Value>>>,
     ) -> ClientGroup {
-        ClientGroup { workload, number, pace, state: Mutex::default(), created }
+        let Profile { pace, shards, .. } = *profile;
+        ClientGroup { workload, number, pace, shards, state: Mutex::default(), created }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -97,7 +99,7 @@ impl ClientGroup {
     async fn create(&self, worker: &mut Worker, plan: Value) -> Option<Value> {
         let mut items = Vec::new();
         for plan in self.workload.companions(&plan).into_iter().chain([plan]) {
-            items.push(Box::pin(worker.create(plan)).await?);
+            items.push(Box::pin(worker.create(fit_buckets(plan, self.shards))).await?);
         }
         self.created.lock().expect("the lock is not poisoned").extend_from_slice(&items);
         items.pop()

@@ -122,7 +122,11 @@ fn profile_of(run: &Run) -> Result<Profile, String> {
         Some(_) => return Err("--nodes must be from 3 to 9".to_owned()),
         None => {}
     }
+    profile.shards = run.shards.unwrap_or(profile.shards);
     run::named_workloads(run, &mut profile)?;
+    if !profile.groups.iter().any(|(workload, _)| workload.runs_on(profile.shards)) {
+        return Err("the named workloads need several shards; raise --shards".to_owned());
+    }
     Ok(profile)
 }
 

@@ -16,6 +16,7 @@ const AFTER: &str = "\
 Examples:
   holdfast-jepsen run --profile thin                  does it work here? half a minute
   holdfast-jepsen run --profile fast --seed 7         five minutes, the faults that seed 7 draws
+  holdfast-jepsen run --shards 1                      on one shard, as a shop runs
   holdfast-jepsen run --faults kill-leader,pause      only these
   holdfast-jepsen run --binary OLD --binary NEW       with rolling upgrades and downgrades
   holdfast-jepsen check target/jepsen/fast-7/history.jsonl   judge again, from the file alone
@@ -100,6 +101,9 @@ pub(crate) struct Run {
     /// The number of nodes, 3 to 9 (default: set by the profile)
     #[arg(long, value_name = "COUNT")]
     pub(crate) nodes: Option<u64>,
+    /// The number of shards, 1 to 16 (default: set by the profile)
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=16))]
+    pub(crate) shards: Option<u64>,
     /// Require TLS on both ports and a token on every call
     #[arg(long)]
     pub(crate) secure: bool,

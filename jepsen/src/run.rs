@@ -32,7 +32,7 @@ use crate::starvation::Monitor;
 use crate::timeline;
 use crate::verdict::{self, FaultCount, RunReport};
 use crate::worker::{Context, Unsettled, Worker};
-use crate::workload::Workload;
+use crate::workload::{Workload, fit_buckets};
 
 /// The deadline of a client's request.
 const DEADLINE_MS: u64 = 900;
@@ -116,6 +116,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     floors.extend(schedule.floors(&nemesis));
     floors.extend(coverage.floors(&history, &report, &run_plan.profile.floors));
     floors.extend(run_plan.no_skips.then(|| coverage::tools_floor(&nemesis.scores)));
+    coverage.skipped.extend(coverage::needing_more_shards(&run_plan.profile));
     coverage.skipped.extend(unproven_faults(&nemesis, &cluster));
     let harness = worked.and(monitored).err().or(nemesis.broken.clone());
     let run_report = RunReport {
@@ -124,6 +125,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
         profile: run_plan.profile.name.to_owned(),
         seed: run_plan.seed,
         nodes: run_plan.profile.nodes,
+        shards: run_plan.profile.shards,
         isolation: describe_isolation(run_plan.isolation, &cluster),
         binaries: run_plan.binaries.iter().map(|path| path.display().to_string()).collect(),
         skipped: coverage.skipped,
@@ -285,7 +287,11 @@ async fn supported_workloads(
 ) -> Result<Vec<(Workload, u64)>, String> {
     let mut groups = Vec::new();
     let openapi = openapi(worker).await?;
+    let shards = run_plan.profile.shards;
     for (workload, clients) in &run_plan.profile.groups {
+        if !workload.runs_on(shards) {
+            continue;
+        }
         if let Some(path) = workload.needs()
             && !openapi.contains(&format!("\"{path}\""))
         {
@@ -300,7 +306,7 @@ async fn supported_workloads(
         }
         if workload.is_spread() {
             let input = workload.definition(format!("offered-{}", workload.name()), 0);
-            if let Some(why) = unsupported_reason(worker, &input).await? {
+            if let Some(why) = unsupported_reason(worker, &fit_buckets(input, shards)).await? {
                 skipped.push(format!("workload {}: Holdfast answers {why}", workload.name()));
                 continue;
             }
@@ -364,8 +370,7 @@ fn spawn_clients(
 ) {
     let mut number = 0;
     for (workload, clients) in groups {
-        let group =
-            ClientGroup::new(*workload, 1, run_plan.profile.pace, Arc::clone(&running.created));
+        let group = ClientGroup::new(*workload, 1, &run_plan.profile, Arc::clone(&running.created));
         let group = Arc::new(group);
         for client in 0..*clients {
             let handing_over = Arc::clone(&running.handing_over);

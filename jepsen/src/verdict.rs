@@ -119,12 +119,13 @@ pub(crate) struct RunReport {
     pub(crate) profile: String,
     pub(crate) seed: u64,
     pub(crate) nodes: u64,
+    pub(crate) shards: u64,
     #[serde(rename = "ground")]
     pub(crate) isolation: String,
     /// The builds under test, in the order of `--binary`.
     pub(crate) binaries: Vec<String>,
-    /// Faults and workloads that this machine or build does not support, and faults that never
-    /// took effect.
+    /// Faults and workloads that this machine, build or number of shards does not support, and
+    /// faults that never took effect.
     pub(crate) skipped: Vec<String>,
     pub(crate) figures: Figures,
     pub(crate) floors: Vec<Floor>,
@@ -274,8 +275,8 @@ impl RunReport {
         let f = &self.figures;
         let label = self.verdict.label().to_uppercase();
         let (profile, seed, skipped) = (&self.profile, self.seed, self.skipped.len());
-        let _ =
-            writeln!(out, "verdict  {label}  (profile {profile}, seed {seed}, {skipped} skipped)");
+        let run = format!("profile {profile}, shards {}, seed {seed}", self.shards);
+        let _ = writeln!(out, "verdict  {label}  ({run}, {skipped} skipped)");
         if let Some(why) = &self.harness {
             let _ = writeln!(out, "the suite could not do its work: {why}");
         }

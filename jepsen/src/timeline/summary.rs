@@ -48,12 +48,10 @@ fn setting(page: &mut String, run: &RunReport) {
     let mut paragraph = |class: &str, text: String| {
         let _ = writeln!(page, "<p class=\"{class}\">{}</p>", escape(&text));
     };
-    let RunReport { nodes, isolation, profile, seed, .. } = run;
+    let RunReport { nodes, shards, isolation, profile, seed, .. } = run;
     let builds = run.binaries.join(" and ");
-    paragraph(
-        "",
-        format!("{nodes} nodes of {builds}, {isolation}. Profile {profile}, seed {seed}."),
-    );
+    let options = format!("Profile {profile}, shards {shards}, seed {seed}");
+    paragraph("", format!("{nodes} nodes of {builds}, {isolation}. {options}."));
     if let Some(why) = &run.harness {
         paragraph("bad", format!("The suite could not finish: {why}"));
     }

@@ -157,6 +157,11 @@ impl Workload {
         matches!(self, Workload::Buckets | Workload::Regions | Workload::ReLayout)
     }
 
+    /// Returns whether the workload makes sense on this many shards. Regions can share a shard.
+    pub(crate) fn runs_on(self, shards: u64) -> bool {
+        self != Workload::Buckets || shards > 1
+    }
+
     /// Returns the schema version that it needs, or 0 if any will do.
     pub(crate) fn schema_version(self) -> u64 {
         if matches!(self, Workload::Warehouse | Workload::Chains | Workload::Bundles) {
@@ -251,9 +256,8 @@ impl Workload {
     /// Runs one turn of the workload's client number `client`, counted from 0.
     pub(crate) async fn turn(self, group: &ClientGroup, worker: &mut Worker, client: u64) {
         let item = if self == Workload::ReCreate {
-            Some(
-                self.definition(format!("re-create-{}", worker.fresh_key()), worker.rng.next_u64()),
-            )
+            let name = format!("re-create-{}", worker.fresh_key());
+            Some(fit_buckets(self.definition(name, worker.rng.next_u64()), group.shards))
         } else {
             group.item(worker).await
         };
@@ -279,6 +283,13 @@ impl Workload {
             Workload::ReLayout => Box::pin(spread::relayout_turn(group, worker, item)).await,
         }
     }
+}
+
+/// Limits a definition to one bucket for each shard. A single bucket is not named, because the
+/// checkers spare an item with `buckets` the search and the replay.
+pub(crate) fn fit_buckets(item: Value, shards: u64) -> Value {
+    let buckets = item.buckets.map(|buckets| buckets.min(shards)).filter(|buckets| *buckets > 1);
+    Value { buckets, ..item }
 }
 
 /// A placement of a new buyer with a new key.
