@@ -41,7 +41,7 @@ const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) enum ClusterVerb {
     /// Create a cluster from running, empty nodes.
     #[command(after_help = "Example (three terminals run `holdfast serve` with n1 ... n3.toml):
-  holdfast cluster init --nodes http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103
+  holdfast cluster init --shards 1 --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
 
 Safe to repeat: the plan file keeps the cluster's identity between runs.")]
     Init(Init),

@@ -168,7 +168,7 @@ enum CliVerb {
     #[command(
         subcommand,
         after_help = "Example:
-  holdfast cluster init --nodes http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103"
+  holdfast cluster init --shards 1 --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103"
     )]
     Cluster(cluster::ClusterVerb),
     /// Create, configure, inspect and delete items.
