@@ -11,6 +11,5 @@ mod properties;
 mod recorded;
 mod replay;
 mod retention;
-mod shelf;
 mod version_4;
 mod version_6;

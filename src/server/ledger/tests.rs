@@ -46,6 +46,8 @@ mod roster;
 #[cfg(test)]
 mod seats;
 #[cfg(test)]
+mod shelf;
+#[cfg(test)]
 mod stock;
 #[cfg(test)]
 mod twins;
@@ -92,6 +94,15 @@ impl Random {
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
         self.0 % bound
+    }
+
+    /// Returns true in `percent` of a hundred cases.
+    fn chance(&mut self, percent: u64) -> bool {
+        self.below(100) < percent
+    }
+
+    fn pick<'a, T>(&mut self, among: &'a [T]) -> &'a T {
+        &among[self.below(among.len() as u64) as usize]
     }
 }
 

@@ -1,21 +1,19 @@
 //! A modelled shelf beside an item: sales, waits, expiry, deliveries, breakage, moves, parcels that
-//! come back, paid sales without stock, and late reports.
+//! come back, paid sales without stock, and late reports. `shelf/accounts.rs` keeps its books.
 //!
 //! `LAWS_SEED` and `LAWS_CASES` choose the histories.
 
+#[cfg(test)]
+mod accounts;
+
 use std::collections::BTreeSet;
 
-use holdfast::server::ledger::*;
-use holdfast::server::raft::{EntryBuilder, packed};
-
-use crate::dice::Dice;
-use crate::model::laws;
+use self::accounts::{ShelfAccounts, checked_audit};
+use super::*;
+use crate::server::ledger::events::MovementKind;
+use crate::server::raft::{EntryBuilder, packed};
 
 const DAY_MS: u64 = 86_400_000;
-
-fn name() -> ItemName {
-    ItemName { tenant: "shop".into(), item: "mug".into() }
-}
 
 /// A hold as the shop knows it.
 struct Order {
@@ -46,7 +44,8 @@ struct Warehouse {
     /// A replica that is loaded from its pages after every entry.
     replica: Option<Ledger>,
     now: u64,
-    dice: Dice,
+    dice: Random,
+    accounts: ShelfAccounts,
     /// The units that are really there.
     shelf: i64,
     allowance: i64,
@@ -60,22 +59,32 @@ struct Warehouse {
     seen: BTreeSet<&'static str>,
 }
 
+fn settings_of(shards: u16) -> Settings {
+    let (receipt_retention_ms, sold_retention_ms) = (DAY_MS, 90 * DAY_MS);
+    Settings { shards, sweep_max: 512, receipt_retention_ms, sold_retention_ms, ..settings() }
+}
+
 fn reload(ledger: &mut Ledger, shards: u16) -> Ledger {
-    laws::reload(home_shard(name().borrowed(), shards), &laws::settings(shards), ledger)
+    let before = (ledger.digest(), ledger.now());
+    let loaded = Ledger::load(ledger.context.shard, settings_of(shards), whole(ledger).into_iter());
+    let loaded = loaded.expect("its own pages");
+    assert_eq!((loaded.digest(), loaded.now()), before);
+    loaded
 }
 
 impl Warehouse {
     /// Opens with an item that is not tracked, and mostly has a waiting list.
     fn new(seed: u64, schema: SchemaVersion) -> Warehouse {
         let shards = if seed.is_multiple_of(2) { 1 } else { 4 };
-        let empty = || Ledger::new(home_shard(name().borrowed(), shards), laws::settings(shards));
+        let empty = || Ledger::new(home_shard(name().borrowed(), shards), settings_of(shards));
         let mut warehouse = Warehouse {
             ledger: empty(),
             shards,
             schema,
             replica: (seed <= 2).then(empty),
             now: 1_000,
-            dice: Dice(seed),
+            dice: Random(seed.wrapping_mul(0x2545_f491_4f6c_dd1d) | 1),
+            accounts: ShelfAccounts::default(),
             shelf: 12,
             allowance: 0,
             orders: Vec::new(),
@@ -90,6 +99,7 @@ impl Warehouse {
             define.definition.settings.waiting = Some(Default::default());
             define.definition.limit_per_buyer = Some(3);
         }
+        warehouse.ledger.record_events();
         warehouse.one(Command::Define(define));
         warehouse
     }
@@ -101,6 +111,8 @@ impl Warehouse {
         let payload = builder.finish(stamp);
         let (entry, before) = (payload.decode().expect("a batch"), self.real_and_written_off());
         let answers = self.ledger.apply_entry(index, &entry);
+        let figures = self.stock();
+        self.accounts.follow(&mut self.ledger, &figures);
         if let Some(replica) = &mut self.replica {
             assert_eq!(replica.apply_entry(index, &entry), answers);
             *replica = reload(replica, self.shards);
@@ -131,6 +143,14 @@ impl Warehouse {
         self.apply(vec![command]).remove(0)
     }
 
+    /// Asserts that the oldest unclaimed movement reports this action of the warehouse.
+    fn claim(&mut self, kind: MovementKind, units: i64) {
+        if self.ledger.has_v7_rules() {
+            assert_eq!(self.accounts.unclaimed.first(), Some(&(kind, units)));
+            self.accounts.unclaimed.remove(0);
+        }
+    }
+
     fn key(&mut self) -> String {
         self.keys += 1;
         format!("k{}", self.keys)
@@ -139,6 +159,7 @@ impl Warehouse {
     fn stock(&self) -> (BucketStock, StockFacts) {
         let found = self.ledger.run_query(&Query::Stock(name()));
         let Found::Stock(mut stock, facts) = found else { panic!("{found:?}") };
+        assert!(!stock.invariant_broken, "{stock:?}");
         (stock.buckets.remove(0), facts)
     }
 
@@ -186,6 +207,7 @@ impl Warehouse {
             _ => {}
         }
         self.check_offers();
+        assert_eq!(self.accounts.unclaimed, [], "movements without an action");
         let ((stock, facts), spare) = (self.stock(), self.spare());
         assert!(stock.available as i64 <= spare.max(0), "{stock:?} is on sale, of {spare}");
         if !is_tracked {
@@ -263,10 +285,13 @@ impl Warehouse {
             }
             _ => return self.ship(at),
         };
-        let spare = self.spare();
+        let (spare, is_broken) = (self.spare(), self.orders[at].sold < sold);
         if let Answer::Hold { hold, .. } = self.one(command) {
             self.orders[at].sold = hold.sold;
             assert!(self.spare() >= spare.min(0), "a reacquired or offered hold exceeds the shelf");
+        }
+        if is_broken {
+            self.claim(MovementKind::WriteOff, -1);
         }
     }
 
@@ -312,6 +337,10 @@ impl Warehouse {
         let Order { sold, left, came_back, .. } = &mut self.orders[at];
         (*sold, *left, *came_back) = (*sold - 1, *left - 1, *came_back + 1);
         self.shelf += i64::from(!write_off);
+        self.claim(MovementKind::ReturnAfterShipment, 1);
+        if write_off {
+            self.claim(MovementKind::WriteOff, -1);
+        }
         self.reports.push(command);
         self.seen.insert("a parcel that came back");
     }
@@ -363,7 +392,10 @@ impl Warehouse {
         let (name, key, reason) = (name(), self.key(), String::new());
         let answer = self.one(Command::Adjust(Adjust { name, key, change, reason, only_free }));
         let is_accepted = matches!(answer, Answer::Item { .. });
-        self.shelf += if is_accepted { delta } else { 0 };
+        if is_accepted {
+            self.shelf += delta;
+            self.claim(MovementKind::Delta, delta);
+        }
         is_accepted
     }
 
@@ -395,6 +427,9 @@ impl Warehouse {
         let figures =
             ShelfFigures { shipped, on_hand: self.shelf, allowance: self.allowance, short };
         assert_eq!((facts.shelf, stock.available), (Some(figures), self.spare().max(0) as u64));
+        for Order { id, sold, .. } in &self.orders {
+            assert_eq!(self.accounts.books.get(id).unwrap_or(&0), sold, "the books of {id}");
+        }
     }
 
     /// Goes on with a ledger from the pages, whose digest `reload` compares.
@@ -402,8 +437,8 @@ impl Warehouse {
         let before = self.stock();
         self.ledger = reload(&mut self.ledger, self.shards);
         assert_eq!(self.stock(), before);
-        let audit = laws::audit(&self.ledger, &name()).expect("the item");
-        assert!(audit.buckets[0].holds, "{audit:?}");
+        checked_audit(&self.ledger, &before.0);
+        self.ledger.record_events();
     }
 }
 
@@ -433,9 +468,9 @@ fn no_grant_exceeds_the_shelf_and_a_count_at_rest_is_exact() {
                 warehouse.schema = SchemaVersion(7);
             }
         }
-        let audit = laws::audit(&warehouse.ledger, &name()).expect("the item");
-        seen.extend((audit.buckets[0].shipped > 0).then_some("a shipment"));
-        seen.extend((audit.buckets[0].sold_forgotten > 0).then_some("a forgotten sale"));
+        let audit = checked_audit(&warehouse.ledger, &warehouse.stock().0);
+        seen.extend((audit.shipped > 0).then_some("a shipment"));
+        seen.extend((audit.sold_forgotten > 0).then_some("a forgotten sale"));
         seen.append(&mut warehouse.seen);
     }
     assert!(seen.len() == 7 || cases < 40, "the histories reached only {seen:?}");
