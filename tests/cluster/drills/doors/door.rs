@@ -1,8 +1,9 @@
 //! The doors: how each turns wishes into requests, and its answers into verdicts.
 //!
 //! A *wish* is a JSON object with the fields of a placement and these members: `item`, `key`,
-//! `token` and `tenant`, and for a reacquire `hold` and the further fields of its `confirm`. A
-//! *verdict* is a problem, or has the `type` `granted` or `waiting`.
+//! `token` and `tenant`, and for a reacquire `hold` and the further fields of its `confirm`. With
+//! `paid` it records a paid sale. A *verdict* is a problem, or has the `type` `granted` or
+//! `waiting`.
 
 use serde_json::{Value, json};
 
@@ -94,7 +95,8 @@ impl Door {
         let wish = wishes.last().expect("a wish");
         let wait = json!({"wait_ms": 600_000});
         let placing = |item: &str, body: Value| {
-            let line = format!("POST /v1/items/{}/holds", encoded(item));
+            let route = if wish["paid"] == true { "sales" } else { "holds" };
+            let line = format!("POST /v1/items/{}/{route}", encoded(item));
             Knock { call: signed(wish, &line).key(text(wish, "key")).json(body), parser: None }
         };
         let batch = |operation: &dyn Fn(&Value) -> Value| {
@@ -181,12 +183,13 @@ pub(super) fn encoded(name: &str) -> String {
 
 /// Returns the fields of a wish's placement.
 fn fields_of(wish: &Value) -> Value {
-    let others = ["item", "key", "token", "tenant", "hold", "confirm"];
+    let others = ["item", "key", "token", "tenant", "hold", "confirm", "paid"];
     merged(wish.clone(), &others.into_iter().map(|name| (name, Value::Null)).collect::<Value>())
 }
 
 fn place_operation(wish: &Value) -> Value {
-    merged(fields_of(wish), &json!({"op": "place", "item": wish["item"], "key": wish["key"]}))
+    let op = if wish["paid"] == true { "sale" } else { "place" };
+    merged(fields_of(wish), &json!({"op": op, "item": wish["item"], "key": wish["key"]}))
 }
 
 fn confirm_of(wish: &Value) -> Value {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::door::{Door, Way};
+use super::door::{Door, REACQUIRES, Way};
 use super::shop::{Shop, Step};
 use super::{Cell, Difference, Expectation, agrees, guard_table, problem};
 use crate::access::{self, OPERATOR};
@@ -14,7 +14,7 @@ pub(super) const BODY_BYTES_MAX: usize = 128 * 1024;
 /// A rule that forbids some requests.
 #[derive(Debug, Clone)]
 pub(super) struct Guard {
-    name: &'static str,
+    pub(super) name: &'static str,
     item: String,
     /// Creates the item. Afterwards, the reacquires get their expired holds.
     setup: Vec<Step>,
@@ -89,7 +89,19 @@ impl Guard {
         self
     }
 
-    async fn check(&self, shop: &mut Shop) {
+    /// Sends the wishes as paid sales.
+    pub(super) fn paid(mut self) -> Guard {
+        (self.allowed["paid"], self.forbidden["paid"]) = (json!(true), json!(true));
+        self.unpacked()
+            .except(REACQUIRES, Difference::Absent, "a confirm records no lost sale")
+            .except(
+                &[Way::GeneralBatch, Way::GeneralRun],
+                Difference::Absent,
+                "the general parser reads every sale, so these equal the plain doors",
+            )
+    }
+
+    pub(super) async fn check(&self, shop: &mut Shop) {
         let Guard { name, item, .. } = self;
         shop.apply(item, &self.setup).await;
         let mut cells = Vec::new();

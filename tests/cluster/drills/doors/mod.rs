@@ -3,7 +3,8 @@
 //! A *door* is a way to take stock (`door.rs`), on the shard's leader or forwarded by a follower.
 //! `guard_table.rs` and `limit_table.rs` have one row for each rule, and every row is tried at
 //! every door. A row lists the doors that differ, each with its reason. A rule gives a
-//! replacement two answers, so `successors.rs` has a table of its own.
+//! replacement two answers, so `successors.rs` has a table of its own. `sales.rs` has that of paid
+//! sales.
 
 mod door;
 mod guard_table;
@@ -11,6 +12,7 @@ mod guards;
 mod limit_table;
 mod limits;
 mod rates;
+mod sales;
 mod shop;
 mod successors;
 
