@@ -36,6 +36,7 @@ mod sales;
 mod seat_verbs;
 mod seats;
 mod shelf;
+mod shipments;
 #[path = "../skip/mod.rs"]
 mod skip;
 mod stock;
