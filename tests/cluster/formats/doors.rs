@@ -10,6 +10,7 @@ use crate::backup::command_in;
 use crate::cart_rules::{hall, in_batch};
 use crate::harness::{Fleet, Plan, finish};
 use crate::sales::{change, place, post, sell};
+use crate::shipments::item_on;
 
 /// A way to ask for one change.
 #[derive(Debug)]
@@ -180,6 +181,18 @@ async fn each_change_of_version_7_is_refused_at_version_6_and_made_after_the_upg
         doors.extend(Box::pin(changes_of_sales(&fleet, is_batched)).await);
     }
     open_with_the_upgrade(&fleet, &doors, &["needs schema version 7"]).await;
+}
+
+/// The upgrade is an entry of shard 0, so the other shard's ledger still has the old rules.
+#[tokio::test]
+async fn idle_shard_exchanges_a_line_right_after_the_upgrade() {
+    let (fleet, mug) = (start_sample(Plan::new(1, 2), 2, 6).await, item_on(1, "mug"));
+    fleet.put_units(&mug, 9).await;
+    let lines = json!([{"item": mug, "quantity": 1}]);
+    let cart = sell(&fleet, &mug, json!({"buyer": "ann", "quantity": 1, "lines": lines})).await;
+    let returns = json!({"hold": cart["lines"][0]["id"], "quantity": 1});
+    let gift = json!({"op": "place", "item": mug, "quantity": 1, "returns": returns});
+    open_with_the_upgrade(&fleet, &[door(gift, "k", false)], &["in-cart"]).await;
 }
 
 /// Checks that each door refuses with one of `causes`, and accepts after one upgrade.

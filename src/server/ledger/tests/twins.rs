@@ -11,6 +11,7 @@
 //! | `twins/growth.rs` | new limits, and a link to another cluster |
 //! | `twins/leaders.rs` | the leaders' duties, done late and in any order |
 //! | `twins/movements.rs` | the sums of each entry's movements |
+//! | `twins/old_sales.rs` | a history of its own, around the end of the retention of sales |
 //! | `twins/reads.rs` | every read of a ledger; `tests/tidy/reads.rs` keeps the list complete |
 //! | `twins/fields.rs` | every field of a ledger, and the states that a load must have met |
 
@@ -26,6 +27,8 @@ mod history;
 mod leaders;
 #[cfg(test)]
 mod movements;
+#[cfg(test)]
+mod old_sales;
 #[cfg(test)]
 mod reads;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::bundles::{sell, sold, sold_shop, unlimited};
 use super::cart_shop::*;
 use super::version_6::switch_rules;
 use super::*;
-use crate::server::ledger::cart::{LINES_MAX, reconcile_returns};
+use crate::server::ledger::cart::{LINES_MAX, LineReceipt, reconcile_returns};
 use crate::server::ledger::record::encoding::RECORD_BYTES_MAX;
 
 const VERSIONS: [SchemaVersion; 2] = [SchemaVersion::SIXTH, SchemaVersion::SEVENTH];
@@ -50,6 +50,84 @@ fn exchange_that_has_lapsed_keeps_its_key_like_a_return() {
     let again = shop.send(exchange(TICKET, cart));
     assert!(matches!(again, Answer::Refused(Refusal::HoldExpired { .. })), "{again:?}");
     assert_eq!(sold(&mut shop), [2, 0, 1]);
+}
+
+#[test]
+fn late_shipment_of_version_6_does_not_keep_its_sale() {
+    let kept = VERSIONS.map(|version| {
+        let (mut shop, cart) = sale(version, 3, &[PARKING]);
+        shop.tick(0, END_OF_SALES);
+        shop.send(ship(cart, 1));
+        shop.tick(0, END_OF_SALES + 1);
+        holds_of(&shop.0[0], TICKET).len()
+    });
+    assert_eq!(kept, [0, 1]);
+}
+
+#[test]
+fn version_6_stores_neither_a_successor_nor_an_equal_count() {
+    let stored = VERSIONS.map(|version| {
+        let (mut shop, _) = sale(version, 1, &[PARKING]);
+        shop.send(Command::Place(one_of(SHIRT, "ann")));
+        let old = holds_of(&shop.0[0], SHIRT)[0].id;
+        shop.send(confirm(old, "pay", None, false));
+        assert!(matches!(shop.send(exchange(SHIRT, old)), Answer::Hold { .. }));
+        let mut count = |key: &str| {
+            let (name, key, reason) = (item(SHIRT), key.to_owned(), String::new());
+            let if_revision = shop.0[0].stock_here(name.borrowed()).expect("the item").1.revision;
+            let counted = Some(CountedUnits { on_hand: 5, shipped: 0 });
+            let report = ShelfReport { counted, allowance: None };
+            match shop.send(Command::Count(Count { name, key, if_revision, report, reason })) {
+                Answer::Item { item, .. } => item.revision,
+                other => panic!("{other:?}"),
+            }
+        };
+        [count("first") < count("equal"), shop.holds().iter().any(|it| it.replaced_by().is_some())]
+    });
+    assert_eq!(stored, [[false; 2], [true; 2]]);
+}
+
+/// A cart's hash covers the encoded options, so its retry after an upgrade would be another order.
+#[test]
+fn unused_new_fields_of_a_placement_are_not_encoded() {
+    let options = PlaceOptions { returns: Some(Box::default()), ..PlaceOptions::default() };
+    let encoded = serde_json::to_string(&options).expect("JSON");
+    for field in ["confirm", "paid", "write_off", "after_shipment"] {
+        assert!(!encoded.contains(field), "{field} is in {encoded}");
+    }
+}
+
+/// An older node would ignore the field, and apply another command.
+#[test]
+fn each_new_field_raises_the_version_of_its_command() {
+    let (mut shop, hold) = sold_shop();
+    shop.send(ship(hold, 1));
+    shop.send(take_back(hold, None, PARCEL));
+    let delivery = shop.holds()[0].owed_returns().expect("the parts have not heard of the parcel");
+    let mut commands = Vec::from_iter(delivery.messages().map(|(_, command)| command));
+    commands.extend(delivery.conclusion(|_, _| Some(LineReceipt::Returned)));
+    let returning = |write_off, after_shipment| {
+        let returned = ReturnedUnits { write_off, after_shipment, ..ReturnedUnits::default() };
+        PlaceOptions { returns: Some(Box::new(returned)), ..PlaceOptions::default() }
+    };
+    let options = [
+        returning(true, false),
+        returning(false, true),
+        PlaceOptions { confirm: true, ..returning(false, false) },
+        PlaceOptions { paid: true, ..PlaceOptions::default() },
+    ];
+    commands.extend(options.map(|options| Command::Place(Place { options, ..Place::default() })));
+    let settings = ItemSettings { sold_retention_ms: Some(1), ..ItemSettings::default() };
+    let (key, change, reason) = ("k".into(), Change::Lower(1), String::new());
+    commands.extend([
+        take_back(hold, None, PARCEL),
+        Command::Return(Return { is_orphan: true, ..Return::default() }),
+        create(TICKET, 1, Definition { settings, ..definition() }),
+        Command::Adjust(Adjust { name: name(), key, change, reason, only_free: true }),
+    ]);
+    for command in commands {
+        assert_eq!(command.since(), SchemaVersion::SEVENTH, "{command:?}");
+    }
 }
 
 #[test]
