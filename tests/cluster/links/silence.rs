@@ -40,6 +40,16 @@ async fn us_is_refilled(fleet: &Fleet, key: &str) {
     }
 }
 
+/// Gives `eu` units to spare. If it had them while `asia` answers, a slow answer would let both
+/// regions refill the same item.
+async fn supply_eu(fleet: &Fleet) {
+    for item in names() {
+        let raise = call("", &format!("POST /v1/items/{item}/adjustments")).key("supply");
+        let raise = raise.json(json!({"delta": 7, "reason": "delivery"}));
+        raise.header("Holdfast-Tenant", "eu").gets(200, fleet, 1).await;
+    }
+}
+
 /// Every round waited for the silent region, and kept other items from their turn. No request of
 /// this link ever times out, so it must not wait at all.
 #[tokio::test]
@@ -47,7 +57,7 @@ async fn other_regions_trade_while_the_richest_is_silent() {
     let [near, far] = pair([0, 0]).await;
     write(
         &near,
-        &[region(&near, "eu", 8), region(&near, "us", 1), region(&far, "asia", 10)].concat(),
+        &[region(&near, "eu", 1), region(&near, "us", 1), region(&far, "asia", 10)].concat(),
     );
     let run = format!("link run regions.toml {} --low 1 --keep 0", names().join(" "));
     exits(&near, &format!("{run} --once"), 0);
@@ -57,6 +67,7 @@ async fn other_regions_trade_while_the_richest_is_silent() {
     us_is_refilled(&near, "all answer").await;
     assert!(link.so_far().stdout.contains("asia -> us  sent 1"));
     far.freeze(1);
+    supply_eu(&near).await;
     us_is_refilled(&near, "falls silent").await;
     assert!(!link.so_far().stderr.contains(" in asia: "), "the link has waited for a timeout");
     drop(link);
@@ -64,10 +75,14 @@ async fn other_regions_trade_while_the_richest_is_silent() {
     us_is_refilled(&near, "silent from the start").await;
 
     far.thaw(1);
-    let all = report_of(&near, &format!("link status regions.toml {}", names().join(" ")), 0);
-    for item in all["items"].as_array().expect("items") {
-        assert_eq!([&item["total"], &item["in_transit"], &item["held"]], [19, 0, 3], "{item}");
-    }
+    // A send that has waited in the socket of `asia` is in transit until the link delivers it.
+    wait_for("every unit is in a region", SOON, async || {
+        let all = report_of(&near, &format!("link status regions.toml {}", names().join(" ")), 0);
+        let mut items = all["items"].as_array().expect("items").iter();
+        let wrong = items.find(|it| [&it["total"], &it["in_transit"], &it["held"]] != [19, 0, 3]);
+        wrong.map_or(Ok(()), |item| Err(item.to_string()))
+    })
+    .await;
 }
 
 #[tokio::test]
