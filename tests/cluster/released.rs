@@ -3,6 +3,8 @@
 //!
 //! `make test-released` builds the released binary and names it in `HOLDFAST_RELEASED_BINARY`.
 
+mod checkout;
+
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -110,6 +112,12 @@ async fn released_and_todays_nodes_compact_and_forget_the_same_records() {
         clock.restart_at(&mut cluster.fleet, days * 86_400).await;
         cluster.compare().await;
     }
+}
+
+#[tokio::test]
+#[ignore = "needs the last released client: run `make test-released`"]
+async fn released_checkout_says_sold_after_an_exchange_and_after_a_restore() {
+    Box::pin(checkout::repeat_paid_orders()).await;
 }
 
 impl MixedCluster {
