@@ -102,8 +102,12 @@ async fn refused_carts_keep_nothing(fleet: &Fleet) {
     body["lines"][1]["item"] = json!("hat");
     let unknown = place(fleet, 2, "k", &body).await;
     assert_eq!((unknown.status, unknown.text_of("item")), (404, "hat"), "{unknown:?}");
-    // Each line fits alone, so this refusal comes only after the cart is placed.
+    // Each line fits alone. Only a cart on one shard is refused before it is placed.
     body["lines"][1] = body["lines"][0].clone();
+    fleet.digests_equal().await;
+    let whole = place(fleet, 3, "late", &body).await;
+    assert_eq!(verdict(&whole), json!(["insufficient-stock", 1, true]), "{whole:?}");
+    body["lines"].as_array_mut().expect("a list").push(cart(2)["lines"][1].take());
     let late = place(fleet, 3, "late", &body).await;
     assert_eq!(verdict(&late), json!(["sold-out", 1, false]), "{late:?}");
     assert!(!late.text_of("detail").contains("same key"), "{late:?}");

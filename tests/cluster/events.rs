@@ -107,9 +107,9 @@ async fn cart_is_placed_once_it_has_its_lines_and_each_return_says_its_units() {
     let (events, _) = page(&fleet, "", "type=hold").await;
     assert_eq!(types(&events), "hold.gathering hold.placed hold.placed");
     let mut line = cart.body["lines"][0].clone();
-    line["step"] = events[1]["data"]["step"].clone();
-    line["expires_in_ms"] = events[1]["data"]["expires_in_ms"].clone();
-    assert_eq!((&events[1]["data"], &events[2]["data"]["id"]), (&line, &cart.body["id"]));
+    line["step"] = events[2]["data"]["step"].clone();
+    line["expires_in_ms"] = events[2]["data"]["expires_in_ms"].clone();
+    assert_eq!((&events[2]["data"], &events[1]["data"]["id"]), (&line, &cart.body["id"]));
 
     let path = |hold: &Value, action| format!("/v1/holds/{}/{action}", hold["id"]).replace('"', "");
     fleet.insist(1, &path(&cart.body, "confirm"), "pay", &json!({})).await;

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::harness::{Fleet, Plan};
+use crate::harness::{Fleet, Plan, SOON};
 
 async fn shop() -> Fleet {
     let fleet = Fleet::start(Plan::new(3, 1).calm()).await;
@@ -53,7 +53,11 @@ async fn crossing_carts_sell_every_pair_and_losers_keep_their_keys() {
         let batches = fleet.ids().zip(operations.chunks(334)).map(async |(node, own)| {
             let mut results = Vec::new();
             for batch in own.chunks(50) {
-                results.extend(fleet.place_batch(node, batch).await);
+                let (body, mut caller) = (json!({"operations": batch}), fleet.caller(node));
+                let sent = caller.post_within("/v1/holds:batch", "-", &body, SOON).await;
+                results.extend_from_slice(
+                    sent.expect("an answer").body["results"].as_array().expect("a list"),
+                );
             }
             results
         });

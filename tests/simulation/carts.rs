@@ -32,6 +32,8 @@ type Promise = (String, bool);
 
 pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
     let plan = Plan { schema: SchemaVersion::NEWEST.0, ..Plan::draw(seed, &Cut::default()) };
+    // A shop has one shard, and a cluster has four by default.
+    let plan = Plan { shards: if plan.shards == 3 { 4 } else { plan.shards }, ..plan };
     super::run_with(plan, &Cut::default(), trace, |world, stop| async move {
         for (item, (total, buckets)) in
             ITEMS.iter().zip([(30, 1), (12, 1), (40, world.plan.shards)])
@@ -58,7 +60,8 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
 
 /// Two carts take the last units of two items in opposite order. Without faults, one of them wins.
 pub(super) fn crossing(seed: u64, trace: Trace) -> Verdict {
-    let plan = Plan { schema: SchemaVersion::NEWEST.0, ..Plan::bare(seed, 2, Vec::new()) };
+    // Before version 7, even a cart on one shard gathers its lines step by step.
+    let plan = Plan { schema: 6, ..Plan::bare(seed, 2, Vec::new()) };
     super::stage::play_plan(plan, trace, async |world: Arc<World>| {
         for item in ["a", "b"] {
             let create = Ask::put(format!("/v1/items/{item}"), json!({"total": 1}));

@@ -11,8 +11,10 @@ use super::merged;
 use crate::access::{BATCH, Call, call};
 use crate::harness::Answer;
 
-/// The other item of every cart. It has no rules, and enough stock.
+/// The other item of a whole cart. It has no rules, and enough stock.
 pub(super) const SPARE: &str = "spare";
+/// As [`SPARE`], with two regions, so that its carts gather their lines step by step.
+pub(super) const SPREAD_SPARE: &str = "spread-spare";
 
 /// A way to take stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +68,8 @@ pub(super) fn all_but(ways: &[Way]) -> Vec<Way> {
 pub(super) struct Door {
     pub(super) way: Way,
     pub(super) is_forwarded: bool,
+    /// The other item of a cart.
+    pub(super) spare: &'static str,
 }
 
 /// A request, and the parser that must read it if it is a batch.
@@ -76,8 +80,9 @@ pub(super) struct Knock {
 
 impl Door {
     pub(super) fn all() -> impl Iterator<Item = Door> {
-        WAYS.into_iter()
-            .flat_map(|way| [false, true].map(|is_forwarded| Door { way, is_forwarded }))
+        let both = |way| [false, true].map(|is_forwarded| Door { way, is_forwarded, spare: SPARE });
+        let by_steps = |&way| Door { way, is_forwarded: true, spare: SPREAD_SPARE };
+        WAYS.into_iter().flat_map(both).chain(CARTS.iter().map(by_steps))
     }
 
     /// Returns whether the door sends all its wishes in one request.
@@ -118,11 +123,12 @@ impl Door {
             }),
             BatchedWait => batch(&|wish| merged(wait.clone(), &place_operation(wish))),
             CartsOwn => {
-                placing(item, merged(fields, &json!({"lines": [{"item": SPARE, "quantity": 1}]})))
+                let lines = json!({"lines": [{"item": self.spare, "quantity": 1}]});
+                placing(item, merged(fields, &lines))
             }
             Line => {
                 let line = merged(fields, &json!({"item": item, "buyer": null}));
-                placing(SPARE, json!({"buyer": wish["buyer"], "quantity": 1, "lines": [line]}))
+                placing(self.spare, json!({"buyer": wish["buyer"], "quantity": 1, "lines": [line]}))
             }
             Reacquire => {
                 let line = format!("POST /v1/holds/{}/confirm", text(wish, "hold"));

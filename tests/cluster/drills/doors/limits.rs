@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::door::{Door, Way};
+use super::door::{Door, SPREAD_SPARE, Way};
 use super::shop::{Shop, Step};
 use super::{Cell, Difference, Expectation, agrees, limit_table};
 
@@ -99,7 +99,8 @@ async fn line_above_the_limit_uses_up_the_key(shop: &mut Shop) {
     shop.open_tenant("full").await;
     shop.apply("same key", &[Step::Define(json!({})), Step::HoldsLeft(1)]).await;
     let wish = shop.wish("same key", &json!({}));
-    let verdict = shop.pass(Door { way: Way::Line, is_forwarded: true }, &[wish]).await.remove(0);
+    let door = Door { way: Way::Line, is_forwarded: true, spare: SPREAD_SPARE };
+    let verdict = shop.pass(door, &[wish]).await.remove(0);
     let detail = "Line 0 (`same key`): The limit of 1 remembered holds on this shard is reached; \
                   nothing was taken. The cart was released; a new attempt needs a fresh key.";
     assert!(agrees(&verdict, &json!({"detail": detail, "retry_same_key": false})), "{verdict}");

@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::Difference::{Absent, Forbidden};
-use super::door::{CARTS, KEY_IN_HEADER, SPARE, WAITS, Way, all_but};
+use super::door::{CARTS, KEY_IN_HEADER, SPARE, SPREAD_SPARE, WAITS, Way, all_but};
 use super::guard_table::{self, CART_CANNOT_WAIT, NO_LIST};
 use super::guards::{BODY_BYTES_MAX, Guard};
 use super::shop::Shop;
@@ -108,7 +108,9 @@ async fn rules_treat_a_paid_sale_alike_at_every_door() {
     let token = token(&fleet, None, &["sell", "configure"]).await;
     let mut shop = Shop::of(fleet, token).await;
     shop.open_tenant("shop").await;
-    shop.apply(SPARE, &[verb("/pause")]).await;
+    for spare in [SPARE, SPREAD_SPARE] {
+        shop.apply(spare, &[verb("/pause")]).await;
+    }
     shop.apply("usual", &[Define(json!({"total": 100_000}))]).await;
     let (values, names) = (values(), guard_table::names());
     for guard in [scopes(&shop).await, values, names, of_items(), seats(), of_tenants()].concat() {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::door::{Door, REACQUIRES, SPARE, Way, encoded, signed};
+use super::door::{Door, REACQUIRES, SPARE, SPREAD_SPARE, Way, encoded, signed};
 use super::{Cell, agrees, granted, merged};
 use crate::access::{self, Call, OPERATOR};
 use crate::harness::{Answer, Caller, Fleet, Plan, SOON, wait_for};
 
 /// A leader and a follower. A third node would only cost time.
 pub(super) const NODES: usize = 2;
-const DIRECT: Door = Door { way: Way::Single, is_forwarded: false };
+const DIRECT: Door = Door { way: Way::Single, is_forwarded: false, spare: SPARE };
 
 /// A change by the operator, or by a buyer who is not under test.
 #[derive(Debug, Clone)]
@@ -107,6 +107,8 @@ impl Shop {
     pub(super) async fn open_tenant(&mut self, name: &str) {
         name.clone_into(&mut self.tenant);
         let rules = json!({"total": 1_000_000, "limit_per_buyer": null, "waiting": null});
+        let regions = json!({"regions": {"default": {"quota": 999_999}, "far": {"quota": 1}}});
+        self.apply(SPREAD_SPARE, &[Step::Define(merged(regions, &rules))]).await;
         self.apply(SPARE, &[Step::Define(rules)]).await;
     }
 

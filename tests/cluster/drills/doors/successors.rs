@@ -40,7 +40,7 @@ impl SuccessorRule {
     /// Places a predecessor, and returns the wish for its successor.
     async fn prepare(&self, shop: &mut Shop, is_sold: bool) -> Value {
         let first = shop.wish(self.name, &merged(json!({"quantity": 2}), &self.before));
-        let door = Door { way: Way::Single, is_forwarded: false };
+        let door = Door { way: Way::Single, is_forwarded: false, spare: super::door::SPARE };
         let placed = shop.send(false, &door.knock(std::slice::from_ref(&first)).call).await;
         assert_eq!(placed.status, 201, "{}: {}", self.name, placed.text);
         let id = placed.text_of("id");
