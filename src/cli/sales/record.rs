@@ -86,7 +86,7 @@ struct RecordReport {
 type SaleRows<'a> = Vec<&'a PaidSale>;
 
 /// The result for the rows of one call, unless the cluster refuses them or fails.
-enum CallResult {
+enum RecordOutcome {
     Sold(Answered),
     /// The rows were not sent, for this reason.
     Doubtful(String),
@@ -219,9 +219,9 @@ async fn record_order<'a>(
     client: &Client,
     known: &KnownHolds<'_>,
     mut rows: SaleRows<'a>,
-) -> Vec<(SaleRows<'a>, Result<CallResult, CallError>)> {
+) -> Vec<(SaleRows<'a>, Result<RecordOutcome, CallError>)> {
     if let Some(doubt) = known.doubt_about(client, &rows).await.transpose() {
-        return vec![(rows, doubt.map(CallResult::Doubtful))];
+        return vec![(rows, doubt.map(RecordOutcome::Doubtful))];
     }
     let mut per_call = 1;
     match position_of_cart(client, &rows).await {
@@ -255,9 +255,9 @@ async fn position_of_cart(client: &Client, rows: &[&PaidSale]) -> Result<Option<
 }
 
 /// Finds the hold that the first row has replaced, if it names one, and records the rows.
-async fn record_successor(client: &Client, rows: &[&PaidSale]) -> Result<CallResult, CallError> {
+async fn record_successor(client: &Client, rows: &[&PaidSale]) -> Result<RecordOutcome, CallError> {
     let Some(SalePredecessor { hold, returned, .. }) = &rows[0].predecessor else {
-        return record(client, rows, None).await.map(CallResult::Sold);
+        return record(client, rows, None).await.map(RecordOutcome::Sold);
     };
     let old = match hold {
         PredecessorName::Id(id) => client.find(&format!("/v1/holds/{id}")).await?,
@@ -270,9 +270,9 @@ async fn record_successor(client: &Client, rows: &[&PaidSale]) -> Result<CallRes
         .as_ref()
         .and_then(|old| old[if is_unsold(old) { "replaced_by" } else { "id" }].as_str());
     if id.is_none() && (old.is_some() || matches!(hold, PredecessorName::Key(_))) {
-        return Ok(CallResult::Doubtful(SalePredecessor::UNSOLD.to_owned()));
+        return Ok(RecordOutcome::Doubtful(SalePredecessor::UNSOLD.to_owned()));
     }
-    record(client, rows, id).await.map(CallResult::Sold)
+    record(client, rows, id).await.map(RecordOutcome::Sold)
 }
 
 /// Records one hold or cart, and repeats its shipments. `old` is the id of its predecessor.
@@ -381,11 +381,11 @@ impl RecordReport {
     fn add(
         &mut self,
         rows: &[&PaidSale],
-        result: Result<CallResult, CallError>,
+        result: Result<RecordOutcome, CallError>,
     ) -> Result<(), CliError> {
         match result {
-            Ok(CallResult::Sold(answer)) if answer.replayed => self.known += rows.len(),
-            Ok(CallResult::Sold(answer)) => {
+            Ok(RecordOutcome::Sold(answer)) if answer.replayed => self.known += rows.len(),
+            Ok(RecordOutcome::Sold(answer)) => {
                 self.recorded += rows.len();
                 self.items.extend(items_of(&answer.body));
                 if rows[0].predecessor.iter().any(|it| it.returned > 0)
@@ -394,7 +394,7 @@ impl RecordReport {
                     self.unknown_predecessors.push(rows[0].row);
                 }
             }
-            Ok(CallResult::Doubtful(why)) => self.refuse(rows, &why),
+            Ok(RecordOutcome::Doubtful(why)) => self.refuse(rows, &why),
             Err(CallError::Refused(problem))
                 if problem.status != 401
                     && !matches!(problem.reason_code(), Some("scope" | "schema-version")) =>

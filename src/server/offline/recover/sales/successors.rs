@@ -31,8 +31,8 @@ pub enum PredecessorName {
 
 impl SalePredecessor {
     /// The reason to list an exchange whose predecessor is not sold.
-    pub(crate) const UNSOLD: &str = "the order in its `replaces` is not sold. Give that order a row with \
-                                     the units that were paid, and name it as `key:KEY`";
+    pub(crate) const UNSOLD: &str = "the order in its `replaces` is not sold. Give that order a \
+                                     row with the units that were paid, and name it as `key:KEY`";
 
     pub(super) fn find(&self, ledgers: &[Ledger], tenant: &str) -> Option<Box<HoldView>> {
         let (_, hold) = match &self.hold {
