@@ -82,7 +82,7 @@ impl Door {
     pub(super) fn all() -> impl Iterator<Item = Door> {
         let both = |way| [false, true].map(|is_forwarded| Door { way, is_forwarded, spare: SPARE });
         let by_steps = |&way| Door { way, is_forwarded: true, spare: SPREAD_SPARE };
-        WAYS.into_iter().flat_map(both).chain(CARTS.iter().map(by_steps))
+        CARTS.iter().map(by_steps).chain(WAYS.into_iter().flat_map(both))
     }
 
     /// Returns whether the door sends all its wishes in one request.

@@ -107,8 +107,9 @@ impl Shop {
     pub(super) async fn open_tenant(&mut self, name: &str) {
         name.clone_into(&mut self.tenant);
         let rules = json!({"total": 1_000_000, "limit_per_buyer": null, "waiting": null});
-        let regions = json!({"regions": {"default": {"quota": 999_999}, "far": {"quota": 1}}});
-        self.apply(SPREAD_SPARE, &[Step::Define(merged(regions, &rules))]).await;
+        let mut spread = rules.clone();
+        spread["regions"] = json!({"default": {"quota": 999_999}, "far": {"quota": 1}});
+        self.apply(SPREAD_SPARE, &[Step::Define(spread)]).await;
         self.apply(SPARE, &[Step::Define(rules)]).await;
     }
 
