@@ -106,7 +106,8 @@ async fn refused_carts_keep_nothing(fleet: &Fleet) {
     body["lines"][1] = body["lines"][0].clone();
     fleet.digests_equal().await;
     let whole = place(fleet, 3, "late", &body).await;
-    assert_eq!(verdict(&whole), json!(["insufficient-stock", 1, true]), "{whole:?}");
+    assert_eq!(verdict(&whole), json!(["sold-out", 1, true]), "{whole:?}");
+    assert_eq!(whole.body["retryable"], false, "{whole:?}");
     body["lines"].as_array_mut().expect("a list").push(cart(2)["lines"][1].take());
     let late = place(fleet, 3, "late", &body).await;
     assert_eq!(verdict(&late), json!(["sold-out", 1, false]), "{late:?}");

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     BundleRole, CartOrder, CartPart, CartRole, CartTerms, LINES_MAX, LinePart, LineSite, line_key,
 };
+use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::page::tagged::is_default;
@@ -161,7 +162,7 @@ impl Ledger {
             let (choice, role) = (line.choice.clone(), Some(Box::new(role)));
             let options = &PlaceOptions { choice, cart: role, bundle, ..PlaceOptions::default() };
             match self
-                .plan_line(PlaceRef { options, ..line.placement(cart, &key) }, plan)
+                .plan_line(PlaceRef { options, ..line.placement(cart, &key) }, site, plan)
                 .map_err(|it| *it)
             {
                 Ok(line) => plan.lines.push(line),
@@ -175,19 +176,50 @@ impl Ledger {
     }
 
     /// Checks a line alone, and together with the cart's earlier units of its item.
-    fn plan_line(&self, line: PlaceRef<'_>, cart: &PlacePlan) -> Checked<PlacePlan> {
+    fn plan_line(
+        &self,
+        line: PlaceRef<'_>,
+        site: &LineSite,
+        cart: &PlacePlan,
+    ) -> Checked<PlacePlan> {
         let hashes = self.hashes(line.buyer, line.key);
-        let plan = self.check_place(line, hashes)?;
-        if let earlier @ 1.. = cart.units_of(plan.location.bucket) {
-            let (location, item, bucket) = self.locate(hashes, line.key_scope())?;
+        let plan = self.check_place(line, hashes);
+        let earlier @ 1.. = cart.units_of(site.bucket) else { return plan };
+        let (location, item, bucket) = self.locate(hashes, line.key_scope())?;
+        let together = plan.and_then(|plan| {
             let others = cart.with_lines().filter(|it| it.location.bucket == location.bucket);
             let mut taken = others.filter_map(PlacePlan::seats);
             let is_apart = plan.seats().is_none_or(|own| !taken.any(|it| it.overlaps(&own)));
             require(is_apart, "units", "must not repeat a unit of the cart")?;
             let units = earlier.saturating_add(line.quantity);
-            self.grant(location, bucket, line.buyer, item.rules.limit, units)?;
+            self.grant(location, bucket, line.buyer, item.rules.limit, units).map(|_| plan)
+        });
+        together.map_err(|mut answer| {
+            if let Answer::Refused(why) = &mut *answer {
+                self.count_as_held(why, earlier, (item, bucket));
+            }
+            answer
+        })
+    }
+
+    /// Gives a line the refusal of step 2, at which the cart's `earlier` units are already held.
+    fn count_as_held(
+        &self,
+        why: &mut Refusal,
+        earlier: u64,
+        (item, bucket): (&StoredItem, &Bucket),
+    ) {
+        if let Refusal::BuyerLimit { held, .. } = why {
+            *held = held.saturating_add(earlier);
+        } else if let Refusal::InsufficientStock { available } = why {
+            *available = available.saturating_sub(earlier);
+            if *available == 0 {
+                *why = self.sold_out(item, bucket);
+            }
         }
-        Ok(plan)
+        if let Refusal::SoldOut { may_return } | Refusal::SoldOutWithList { may_return, .. } = why {
+            *may_return = true;
+        }
     }
 
     /// Applies the placement of a whole cart.

@@ -160,6 +160,21 @@ fn whole_retry_of_a_gathering_cart_is_left_to_the_steps() {
 }
 
 #[test]
+fn line_of_a_repeated_item_gets_the_refusal_of_the_steps() {
+    for (total, second) in [(2, 1), (2, 3), (3, 2), (9, 3), (9, 5)] {
+        let rules = if total == 9 { definition() } else { unlimited() };
+        let mut local = LocalShop::new(total, &rules, SchemaVersion::SEVENTH);
+        let mut order = order("ann", &[TICKET, SHIRT, SHIRT]);
+        (order.lines[0].quantity, order.lines[1].quantity) = (2, second);
+        let (whole, steps) = (refused_line(local.place(&order)), local.shop.attempt(&order, &[]));
+        assert!(
+            matches!(&steps, CartOutcome::LineRefused { refused, .. } if *refused == whole),
+            "{whole:?}, {steps:?}"
+        );
+    }
+}
+
+#[test]
 fn lines_share_the_entrys_budget_of_sweeps() {
     let (mut local, order) = (LocalShop::plain(1), order("ann", &[TICKET, SHIRT, CAP]));
     local.delay_sweeps();
