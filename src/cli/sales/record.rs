@@ -25,7 +25,9 @@ use crate::cli::request::{item_path, repeatable};
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Answered, CallError, Client, Problem, path_segment};
 use crate::server::ledger::{HoldId, ItemName, KeyScope, paid_line_key};
-use crate::server::offline::recover::{PaidSale, PredecessorName, SalePredecessor, UnfitSale};
+use crate::server::offline::recover::{
+    PaidSale, PredecessorName, SalePredecessor, UnfitSale, repetitions,
+};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -128,9 +130,10 @@ async fn record_one(
     sale: &PaidSale,
     is_further: bool,
 ) -> Result<Answered, CliError> {
-    let rows = [sale];
+    let (rows, repeated) = ([sale], BTreeMap::new());
     if !is_further
-        && let Some(why) = KnownHolds::read(client, &rows).await?.doubt_about(client, &rows).await?
+        && let Some(why) =
+            KnownHolds::read(client, &rows, &repeated).await?.doubt_about(client, &rows).await?
     {
         return Err(CliError::Broken(why));
     }
@@ -168,9 +171,10 @@ async fn record_all(
     report: &mut RecordReport,
 ) -> Result<(), CliError> {
     let mut open: Vec<_> = sales.iter().collect();
+    let repeated = repetitions(&[], open.clone(), &sales.iter().map(|sale| sale.row).collect());
     loop {
         let before = report.recorded;
-        record_each(&open, global, report).await?;
+        record_each(&open, &repeated, global, report).await?;
         // An exchange may have freed the units of a row that was refused before it.
         if report.recorded == before || open.iter().all(|sale| sale.predecessor.is_none()) {
             return Ok(());
@@ -184,6 +188,7 @@ async fn record_all(
 /// Sends each sale once.
 async fn record_each(
     sales: &[&PaidSale],
+    repeated: &BTreeMap<usize, usize>,
     global: &GlobalArgs,
     report: &mut RecordReport,
 ) -> Result<(), CliError> {
@@ -199,7 +204,7 @@ async fn record_each(
         let client = GlobalArgs { tenant: Some(tenant.clone()), ..global.clone() }.client()?;
         let calls = concurrency_of(client.get("/v1/self").await.ok());
         let rows: Vec<_> = orders.values().flatten().copied().collect();
-        let known = KnownHolds::read(&client, &rows).await?;
+        let known = KnownHolds::read(&client, &rows, repeated).await?;
         let orders = orders.into_values().map(|rows| Box::pin(record_order(&client, &known, rows)));
         let mut results = stream::iter(orders).buffer_unordered(calls);
         while let Some(order) = results.next().await {

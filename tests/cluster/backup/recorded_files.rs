@@ -50,6 +50,8 @@ async fn running_cluster_refuses_rows_that_would_count_a_sale_twice() {
         ("cup,held-cart,held-cart,2,,,,\n", "a line of it"),
         ("set,held-bundle,held-bundle,1,,,,\ncup,held-bundle,held-bundle,1,,,,\n", "a part"),
         ("mug,held,007,1,,,,\nmug,held,7,1,,,,\n", "repeats row 2"),
+        // An exchange makes the command try its refused rows again.
+        ("gig,ann,k,1,,,,\ngig,,k,1,,,,\ngig,bo,b,1,,,,\ngig,cy,c,1,,,key:b,1\n", "repeats row 2"),
     ] {
         write(&fleet, rows);
         let report = report_of(&fleet, "sales record --from paid.csv", 1);

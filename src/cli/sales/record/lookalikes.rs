@@ -12,7 +12,7 @@ use crate::api::ID_BYTES_MAX;
 use crate::cli::json::JsonFields;
 use crate::client::{CallError, Client, path_segment};
 use crate::server::ledger::{ItemName, KeyScope};
-use crate::server::offline::recover::{PaidSale, loose, repetitions};
+use crate::server::offline::recover::{PaidSale, loose};
 
 /// The most owners of one buyer and item that a row is compared with. The last listed ones count.
 const OWNERS_MAX: usize = 16;
@@ -31,12 +31,16 @@ pub(super) struct KnownHolds<'a> {
     /// By item and loose buyer.
     owners: BTreeMap<&'a str, BTreeMap<Option<String>, Vec<KeyOwner>>>,
     /// By row, the earlier row that it repeats.
-    repeated: BTreeMap<usize, usize>,
+    repeated: &'a BTreeMap<usize, usize>,
 }
 
 impl<'a> KnownHolds<'a> {
     /// Lists the holds of the rows' items once, and keeps those of the rows' buyers.
-    pub(super) async fn read(client: &Client, rows: &[&'a PaidSale]) -> Result<Self, CallError> {
+    pub(super) async fn read(
+        client: &Client,
+        rows: &[&'a PaidSale],
+        repeated: &'a BTreeMap<usize, usize>,
+    ) -> Result<Self, CallError> {
         let mut owners: BTreeMap<_, BTreeMap<_, Vec<_>>> = BTreeMap::new();
         for PaidSale { scope, .. } in rows {
             let buyers = owners.entry(scope.name.item.as_str()).or_default();
@@ -56,8 +60,7 @@ impl<'a> KnownHolds<'a> {
                 next = cursor.map(|cursor| format!("{first}&cursor={}", path_segment(cursor)));
             }
         }
-        let all: BTreeSet<_> = rows.iter().map(|sale| sale.row).collect();
-        Ok(KnownHolds { owners, repeated: repetitions(&[], rows.to_vec(), &all) })
+        Ok(KnownHolds { owners, repeated })
     }
 
     /// Returns the reason why the rows of one buyer and key must not be recorded, if there is one.
