@@ -199,14 +199,15 @@ test-vendure: lint-vendure ## test the plugin in two Vendure servers, with kills
 .PHONY: test-released
 RELEASED_TEST = $(CARGO) test --workspace --test cluster -- --ignored released::
 
-# The release shares the compiled dependencies. Its own package has today's name and version, so
+# The release shares the compiled dependencies. Its own packages have today's names and versions, so
 # only another profile keeps their files apart; its programs go to a directory of their own.
 target/released/holdfast: | released-source
 	SOURCE_COMMIT=$(RELEASED) $(CARGO) build --locked --manifest-path target/released/source/Cargo.toml \
 		--workspace --bin holdfast --example client_driver --target-dir target/released \
 		--config 'build.build-dir="$(abspath $(or $(CARGO_TARGET_DIR),target))"' \
-		--config profile.dev.package.holdfast.codegen-units=17 \
-		--config profile.dev.package.holdfast.incremental=false
+		$(foreach package,holdfast holdfast-client holdfast-jepsen, \
+			--config profile.dev.package.$(package).codegen-units=17 \
+			--config profile.dev.package.$(package).incremental=false)
 	cp target/released/debug/holdfast $@
 
 # With CI=true the released cases fail a skip. Those of installation need a git repository, and test
