@@ -52,14 +52,29 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
     Ok(options().serialize(value)?)
 }
 
+/// Like [`encode`], without a first pass that measures the value. Commands and answers are
+/// converted in each pass, which costs more than a growing buffer.
+pub(crate) fn encode_in_one_pass<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
+    /// Room for a few commands or answers.
+    const USUAL_BYTES: usize = 1_024;
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    encode_into(&mut bytes, value).map(|()| bytes)
+}
+
 /// Appends an encoded value to `bytes`.
 ///
 /// # Errors
 ///
-/// [`CodecError::Bincode`] if the value exceeds [`RECORD_BYTES_MAX`]. `bytes` may then end in a
-/// partial value.
+/// [`CodecError::Bincode`] if the value exceeds [`RECORD_BYTES_MAX`]. `bytes` is then unchanged.
 pub fn encode_into<T: Serialize>(bytes: &mut Vec<u8>, value: &T) -> Result<(), CodecError> {
-    Ok(options().serialize_into(bytes, value)?)
+    let before = bytes.len();
+    // With a limit, bincode would serialise the value twice.
+    options().with_no_limit().serialize_into(&mut *bytes, value)?;
+    if (bytes.len() - before) as u64 > RECORD_BYTES_MAX {
+        bytes.truncate(before);
+        return Err(Box::new(bincode::ErrorKind::SizeLimit).into());
+    }
+    Ok(())
 }
 
 /// Decodes a value that fills `bytes` exactly.
@@ -135,6 +150,15 @@ pub fn open(kind: u16, version: u16, bytes: &[u8]) -> Result<&[u8], CodecError> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_pass_has_the_bytes_and_the_limit_of_two() {
+        let largest = "x".repeat(RECORD_BYTES_MAX as usize - size_of::<u64>());
+        for (text, fits) in [(format!("{largest}x"), false), (largest, true)] {
+            let bytes = encode_in_one_pass(&text).ok();
+            assert!(bytes.is_some() == fits && bytes == encode(&text).ok());
+        }
+    }
 
     #[test]
     fn every_flipped_byte_and_every_cut_of_an_envelope_is_found() {

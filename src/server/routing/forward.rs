@@ -33,7 +33,7 @@ pub(crate) struct ShardEnvelope<T> {
 impl<T: Serialize> ShardEnvelope<T> {
     pub(super) fn encode(shard: ShardId, request: T, deadline: Instant) -> Option<Bytes> {
         let left_ms = millis(time_between(runtime::now(), deadline));
-        codec::encode(&ShardEnvelope { left_ms, shard, request }).ok().map(Bytes::from)
+        codec::encode_in_one_pass(&ShardEnvelope { left_ms, shard, request }).ok().map(Bytes::from)
     }
 
     /// Returns the deadline on the receiver's clock, at most one minute from now.

@@ -116,7 +116,7 @@ fn serve_events(service: &Service, body: &Bytes, reply_to: ReplyTo) {
 
 /// Sends a response, or drops it if encoding fails. A refusal would claim that nothing was done.
 pub(super) fn respond(reply_to: ReplyTo, response: &impl Serialize) {
-    match codec::encode(response) {
+    match codec::encode_in_one_pass(response) {
         Ok(bytes) => reply_to.send(Bytes::from(bytes)),
         Err(error) => tracing::error!(%error, "cannot encode a response to a peer"),
     }

@@ -7,12 +7,15 @@ use super::tag::TAGGED;
 use crate::server::ledger::frozen::Freeze;
 use crate::server::ledger::page::{tagged, value};
 
+/// Room for the facts of a line or a short cart.
+const USUAL_BYTES: usize = 64;
+
 /// Returns the first byte of the note, given its `tag`, and the bytes of the view.
 pub(super) fn encode<T>(tag: u8, view: T) -> (u8, Vec<u8>)
 where
     T: Freeze<Old: Serialize> + Serialize + Clone,
 {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
     if let Some(old) = view.clone().exactly() {
         value::encode(&old, &mut bytes);
         return (tag, bytes);

@@ -85,16 +85,19 @@ fn is_new_hold(answer: &engine::Answer) -> bool {
     matches!(answer, engine::Answer::Hold { hold, .. } if hold.since() > LAST)
 }
 
-type TaggedReader<'a> = rmp_serde::Deserializer<rmp_serde::decode::ReadReader<&'a [u8]>>;
+type TaggedReader<'a> = rmp_serde::Deserializer<rmp_serde::decode::ReadRefReader<'a, [u8]>>;
 
 /// Decodes a tagged value from exactly these bytes.
 fn read_tagged<T>(
     bytes: &[u8],
     read: fn(&mut TaggedReader<'_>) -> Result<T, rmp_serde::decode::Error>,
 ) -> Result<T, String> {
-    let mut reader = rmp_serde::Deserializer::new(bytes);
+    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
     let value = read(&mut reader).map_err(|error| error.to_string())?;
-    if reader.get_ref().is_empty() { Ok(value) } else { Err("bytes follow the value".to_owned()) }
+    // This reader does not show its position.
+    let next = u8::deserialize(&mut reader);
+    let is_at_end = matches!(next, Err(rmp_serde::decode::Error::InvalidMarkerRead(_)));
+    if is_at_end { Ok(value) } else { Err("bytes follow the value".to_owned()) }
 }
 
 type WriteResult<T> = Result<T, rmp_serde::encode::Error>;
@@ -169,5 +172,21 @@ pub(crate) mod old_form {
     ) -> Result<Option<Box<engine::ItemView>>, D::Error> {
         let item = Option::<super::super::ItemView>::deserialize(deserializer)?;
         Ok(item.map(|item| Box::new(item.into())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tagged_value_is_refused_with_any_byte_after_it() {
+        let command = engine::Command::Advance;
+        let bytes = write_tagged(&|out| engine::Command::serialize(&command, out)).expect("small");
+        assert_eq!(engine::Command::from_tagged(&bytes), Ok(command));
+        for extra in 0..=u8::MAX {
+            let longer = [&bytes[..], &[extra]].concat();
+            assert!(engine::Command::from_tagged(&longer).is_err(), "{extra:#x}");
+        }
     }
 }

@@ -7,18 +7,25 @@ use serde::{Deserialize, Serialize};
 use super::PAGE_VERSION;
 use super::varint::put_u64;
 
+/// The size of the largest value.
+const VALUE_BYTES_MAX: u64 = 1 << 16;
+
 fn options() -> impl Options {
     bincode::DefaultOptions::new()
         .with_varint_encoding()
         .reject_trailing_bytes()
-        .with_limit(1 << 16)
+        .with_limit(VALUE_BYTES_MAX)
 }
 
 /// Appends a value. Validation keeps stored values below the size limit; a larger one is written
 /// empty, which fails the next load.
 pub(crate) fn encode<T: Serialize>(record: &T, out: &mut Vec<u8>) {
-    // The size is checked before the first byte is written.
-    options().serialize_into(out, record).ok();
+    let before = out.len();
+    // With a limit, bincode would serialise the value twice.
+    let written = options().with_no_limit().serialize_into(&mut *out, record);
+    if written.is_err() || out.len().saturating_sub(before) as u64 > VALUE_BYTES_MAX {
+        out.truncate(before);
+    }
 }
 
 /// Appends a value after its length, like `put_bytes`. A value above the limit is written empty.
