@@ -115,8 +115,6 @@ pub(crate) struct CartSurvey {
 /// Identifies a pending command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CartStep {
-    /// The one command of a local cart, which needs no driver.
-    Whole,
     Probe(usize),
     Cart,
     Line(usize),
@@ -255,7 +253,6 @@ impl<'a> CartDriver<'a> {
     /// Takes the answer to a pending command. Returns the outcome if the attempt is over.
     pub(crate) fn advance(&mut self, step: CartStep, answer: Answer) -> Option<CartOutcome> {
         match step {
-            CartStep::Whole => return CartOutcome::of_whole(answer),
             CartStep::Cart => return self.cart_answered(answer),
             CartStep::Decision => return self.decided(answer),
             CartStep::Probe(at) => {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use super::settle::SETTLED_LINES_MAX;
-use super::{CartPart, LinePart};
+use super::{CartProgress, LinePart};
 use crate::server::ledger::bucket::HOUR_MS;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::{BucketRef, HoldView, Ledger, NameRef, UnixMs};
@@ -44,7 +44,7 @@ impl CartShare {
             return CartShare::default();
         }
         let is_held = record.status == RecordStatus::Held;
-        let is_cart = record.parts.get::<CartPart>().is_some_and(|cart| !cart.lines_ended);
+        let is_cart = CartProgress::of(record).is_some_and(|cart| !cart.lines_ended);
         let owes_returns = record.owes_returns();
         let is_unfinished = owes_returns
             || (is_cart && !planted(Fault::ForgetsOwingCart))

@@ -52,6 +52,7 @@ use super::record::{HoldRecord, RecordStatus};
 use super::{
     BucketRef, Command, EndLine, HoldId, HoldState, HoldView, LinesEnded, ReadLine, ShardId, UnixMs,
 };
+use crate::server::ledger::page::value;
 use crate::server::planted::{Fault, planted};
 
 /// The most lines of one cart.
@@ -114,6 +115,20 @@ impl RecordPart for CartPart {
     const TAG: PartTag = PartTag::Cart;
 }
 
+/// The last two fields of a [`CartPart`], a byte each. Every change of a cart reads them several
+/// times, and need not decode the lines for that.
+#[derive(Deserialize)]
+struct CartProgress {
+    is_gathered: bool,
+    lines_ended: bool,
+}
+
+impl CartProgress {
+    fn of(record: &HoldRecord<'_>) -> Option<CartProgress> {
+        value::decode(record.parts.encoded::<CartPart>()?.last_chunk::<2>()?)
+    }
+}
+
 /// The record part of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinePart {
@@ -152,7 +167,7 @@ impl HoldRecord<'_> {
     /// Returns whether the record is a live cart that does not have all its lines yet.
     pub(super) fn is_gathering(&self, now: u64) -> bool {
         self.status_at(now) == RecordStatus::Held
-            && self.parts.get::<CartPart>().is_some_and(|cart| !cart.is_gathered)
+            && CartProgress::of(self).is_some_and(|cart| !cart.is_gathered)
     }
 }
 

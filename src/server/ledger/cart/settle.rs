@@ -34,7 +34,7 @@ impl Ledger {
         }
         while let Some(at) = self.context.carts.newly_owing.pop_front() {
             self.end_local_lines(at);
-            if self.context.carts.owing.contains_key(&at) {
+            if self.owes_returns_at(at) {
                 // Returns are decided from views, which a replica without callers leaves empty.
                 let unanswered = std::mem::take(&mut self.context.unanswered);
                 self.return_local_lines(at);
@@ -42,6 +42,11 @@ impl Ledger {
             }
         }
         true
+    }
+
+    fn owes_returns_at(&self, at: RecordAddress) -> bool {
+        let record = || self.buckets.get(&at.0)?.record(at.1, at.2);
+        self.context.carts.owing.contains_key(&at) && record().is_some_and(|it| it.owes_returns())
     }
 
     pub(super) fn has_all_lines(&self, cart: &CartPart) -> bool {

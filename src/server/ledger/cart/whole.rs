@@ -14,6 +14,7 @@ use super::{
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::key::hashes::KeyHashes;
 use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::seats::holds::HoldUnits;
@@ -224,8 +225,11 @@ impl Ledger {
 
     /// Applies the placement of a whole cart.
     #[inline(never)]
-    pub(in crate::server::ledger) fn place_whole(&mut self, cart: PlaceRef<'_>) -> Answer {
-        let hashes = self.hashes(cart.buyer, cart.key);
+    pub(in crate::server::ledger) fn place_whole(
+        &mut self,
+        cart: PlaceRef<'_>,
+        hashes: KeyHashes,
+    ) -> Answer {
         let mut plan = self.check_place(cart, hashes);
         // Each line has counted on the entry's whole budget of sweeps. After the sweeps, either
         // every bucket has its units, or no budget is left to count on.
@@ -233,7 +237,9 @@ impl Ledger {
             plan = self.check_place(cart, hashes);
         }
         match plan {
-            Ok(plan) => self.insert_whole(cart, plan).unwrap_or(Answer::Refused(Refusal::NotOwner)),
+            Ok(plan) => {
+                self.insert_whole(cart, hashes, plan).unwrap_or(Answer::Refused(Refusal::NotOwner))
+            }
             Err(answer) => *answer,
         }
     }
@@ -251,9 +257,14 @@ impl Ledger {
         needs_any
     }
 
-    fn insert_whole(&mut self, cart: PlaceRef<'_>, mut plan: PlacePlan) -> Option<Answer> {
+    fn insert_whole(
+        &mut self,
+        cart: PlaceRef<'_>,
+        hashes: KeyHashes,
+        mut plan: PlacePlan,
+    ) -> Option<Answer> {
         let part = CartPart { is_gathered: true, ..plan.parts.borrowed().get::<CartPart>()? };
-        let (sequence, _) = self.insert_record(cart, self.hashes(cart.buyer, cart.key), &plan)?;
+        let (sequence, _) = self.insert_record(cart, hashes, &plan)?;
         let (at, now) = ((plan.location.bucket, plan.location.slot, sequence), self.now().0);
         let id = self.id_of(self.buckets.get(&at.0)?, at.1, at.2, now);
         let link = LinePart { cart: id, latest: UnixMs(now.saturating_add(part.terms.life_ms)) };

@@ -263,7 +263,7 @@ impl Ledger {
         if place.options.paid {
             return self.place_paid(place);
         } else if !place.whole_lines().is_empty() {
-            return self.place_whole(place);
+            return self.place_whole(place, hashes);
         }
         let mut plan = self.check_place(place, hashes);
         if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan

@@ -73,7 +73,11 @@ impl<'a> RecordParts<'a> {
     }
 
     pub(crate) fn get<P: RecordPart>(self) -> Option<P> {
-        value::decode(self.entries().find(|(tag, _)| *tag == P::TAG as u8)?.1)
+        value::decode(self.encoded::<P>()?)
+    }
+
+    pub(crate) fn encoded<P: RecordPart>(self) -> Option<&'a [u8]> {
+        Some(self.entries().find(|(tag, _)| *tag == P::TAG as u8)?.1)
     }
 
     /// Returns a copy in which `part` is added or replaced.

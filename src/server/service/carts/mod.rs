@@ -24,8 +24,25 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// The pauses before a line that [`has_right_of_way`] is asked again, in ms.
 const CROSSING_PAUSES_MS: [u64; 4] = [10, 30, 80, 180];
 
-/// The origin of each answer of an attempt, oldest first.
-type StepOrigins = Vec<(CartStep, Origin)>;
+/// The origins of an attempt's answers.
+pub(super) enum StepOrigins {
+    /// The one answer to a local cart.
+    Whole(Origin),
+    /// Oldest first.
+    Steps(Vec<(CartStep, Origin)>),
+}
+
+impl StepOrigins {
+    /// Returns the origin of the last answer that covers a wanted step.
+    fn last(&self, is_wanted: impl Fn(CartStep) -> bool) -> Origin {
+        match self {
+            StepOrigins::Whole(origin) => *origin,
+            StepOrigins::Steps(steps) => {
+                steps.iter().rfind(|(step, _)| is_wanted(*step)).map(|it| it.1).unwrap_or_default()
+            }
+        }
+    }
+}
 
 /// The result of a request to place a cart.
 #[derive(Debug)]
@@ -81,18 +98,18 @@ impl Gateway {
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
         let (outcome, origins) = self.drive_expanded(order, deadline).await?;
-        let mut origin = origins.last().map(|(_, origin)| *origin).unwrap_or_default();
+        let mut origin = origins.last(|_| true);
         let decision = match outcome {
             CartOutcome::Gathered { cart, lines } => CartDecision::Placed { cart, lines },
             CartOutcome::Known(cart) => self.replay(cart, deadline).await?,
             CartOutcome::Refused(why) => CartDecision::Refused(why),
             CartOutcome::OtherParts(_) => return Err(CartError::Unknown),
             CartOutcome::LineRefused { refused: (at, mut refusal), cart } => {
-                origin = origin_of(at, &origins);
+                origin = origins.last(|it| it == CartStep::Probe(at) || it == CartStep::Line(at));
                 if let Some(cart) = &cart {
                     self.settle_lines(cart, deadline).await;
                 } else if !matches!(refusal, Refusal::Throttled(_))
-                    && !matches!(origins[..], [(CartStep::Whole, _)])
+                    && matches!(origins, StepOrigins::Steps(_))
                 {
                     refusal = self.count_attempt(order, at, deadline).await.unwrap_or(refusal);
                 }
@@ -114,7 +131,7 @@ impl Gateway {
             return Ok(None);
         }
         let reply = self.forward(order.whole().into(), Consistency::Leader, deadline).await;
-        let origins = vec![(CartStep::Whole, Origin::of(&reply))];
+        let origins = StepOrigins::Whole(Origin::of(&reply));
         if let Outcome::Answered(answer) = reply.outcome {
             return Ok(CartOutcome::of_whole(answer).map(|outcome| (outcome, origins)));
         }
@@ -153,7 +170,7 @@ impl Gateway {
                         // To the driver this is a lost answer, so the line stays pending.
                         crossing = patience;
                     } else if let Some(outcome) = driver.advance(*step, answer) {
-                        return Ok((outcome, origins));
+                        return Ok((outcome, StepOrigins::Steps(origins)));
                     }
                 } else if let CartStep::Probe(_) = step {
                     FailedReply::check(reply.unknown_as_late())?;
@@ -228,13 +245,6 @@ fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool 
     let may_return =
         matches!(why, SoldOut { may_return: true } | InsufficientStock { .. }) || why.is_shortage();
     may_return && order.cart.name < order.lines[at].name
-}
-
-/// Returns the origin of a line's last answer.
-fn origin_of(line: usize, origins: &StepOrigins) -> Origin {
-    let own = [CartStep::Whole, CartStep::Probe(line), CartStep::Line(line)];
-    let last = origins.iter().rfind(|(step, _)| own.contains(step));
-    last.map(|(_, origin)| *origin).unwrap_or_default()
 }
 
 /// Waits before a retry. Returns false at once if the deadline leaves no time for one.

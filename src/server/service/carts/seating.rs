@@ -33,7 +33,7 @@ impl Gateway {
             {
                 let replay = Answer::Hold { hold, replayed: true };
                 if let Some(outcome) = driver.advance(CartStep::Cart, replay) {
-                    return Ok((outcome, vec![(CartStep::Cart, origin)]));
+                    return Ok((outcome, StepOrigins::Steps(vec![(CartStep::Cart, origin)])));
                 }
             }
             for hall in order.contested_items() {
