@@ -21,7 +21,7 @@ use crate::server::runtime;
 #[derive(Clone)]
 pub(crate) struct Dispatcher {
     router: Router,
-    /// Takes placements directly, which saves the router's allocations on most of a sale's calls.
+    /// Takes placements and confirms directly, which saves the router's allocations on most calls.
     state: Option<Arc<HttpState>>,
 }
 
@@ -42,18 +42,25 @@ impl Dispatcher {
         guard: &Arc<ConnectionGuard>,
     ) -> RunningHandler {
         let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
-        let is_placement = request.method() == Method::POST && is_holds_path(request.uri().path());
-        let work = match self.state.as_ref().filter(|_| is_placement) {
-            Some(state) => Arc::clone(state).handle(Route::PlaceHold, request.map(Body::new)),
+        let route = direct_route(request.uri().path()).filter(|_| request.method() == Method::POST);
+        let work = match self.state.as_ref().zip(route) {
+            Some((state, route)) => Arc::clone(state).handle(route, request.map(Body::new)),
             None => self.router.clone().call(request).map(|Ok(response)| response).boxed(),
         };
         RunningHandler { work: Some(work), guard: (!is_read).then(|| Arc::clone(guard)) }
     }
 }
 
-fn is_holds_path(path: &str) -> bool {
-    let item = path.strip_prefix("/v1/items/").and_then(|rest| rest.strip_suffix("/holds"));
-    item.is_some_and(|item| !item.is_empty() && !item.contains('/'))
+/// Returns the route of a POST that skips the router.
+fn direct_route(path: &str) -> Option<Route> {
+    let is_between = |start: &str, end: &str| {
+        let name = path.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+        name.is_some_and(|name| !name.is_empty() && !name.contains('/'))
+    };
+    if is_between("/v1/items/", "/holds") {
+        return Some(Route::PlaceHold);
+    }
+    is_between("/v1/holds/", "/confirm").then_some(Route::ConfirmHold)
 }
 
 /// A handler that runs in its connection's task. If a change is dropped before it ends, it moves
@@ -94,12 +101,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_placement_path_skips_the_router() {
+    fn only_placements_and_confirms_skip_the_router() {
         for route in Route::ALL {
-            assert_eq!(is_holds_path(route.path()), route.path() == Route::PlaceHold.path());
+            let mut direct = [Route::PlaceHold, Route::ConfirmHold].into_iter();
+            assert_eq!(direct_route(route.path()), direct.find(|it| it.path() == route.path()));
         }
-        for other in ["/v1/items/holds", "/v1/items//holds", "/v1/items/a/b/holds"] {
-            assert!(!is_holds_path(other), "{other}");
+        for other in ["/v1/items/holds", "/v1/holds//confirm", "/v1/items/a/b/holds"] {
+            assert_eq!(direct_route(other), None, "{other}");
         }
     }
 }
