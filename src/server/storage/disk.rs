@@ -267,17 +267,22 @@ impl DiskFile for RealFile {
 /// The size of the chunks in which zeros are written, in bytes.
 pub(crate) const ZERO_CHUNK_BYTES: usize = 256 << 10;
 
+/// Returns whether a long file should be synced after the write of these bytes. With one sync at
+/// its end, the log's syncs would queue behind the whole file, and sales would stop for seconds.
+pub(crate) fn ends_sync_step(written: std::ops::Range<u64>) -> bool {
+    /// Takes a slow disk about 10 ms.
+    const STEP_BYTES: u64 = 2 << 20;
+    written.start / STEP_BYTES != written.end / STEP_BYTES
+}
+
 /// Creates a file of written zeros and syncs it. The caller syncs the directory.
 ///
-/// Unwritten extents would cost a metadata commit at every fdatasync. The file is synced every few
-/// MiB, so that the log's syncs never queue behind all of it.
+/// Unwritten extents would cost a metadata commit at every fdatasync.
 pub(crate) fn create_zeroed(
     disk: &dyn Disk,
     path: &Path,
     bytes: u64,
 ) -> io::Result<Arc<dyn DiskFile>> {
-    /// How much may be written between two syncs, in bytes.
-    const UNSYNCED_BYTES_MAX: u64 = 2 << 20;
     let file = disk.create(path)?;
     let zeros = vec![0_u8; ZERO_CHUNK_BYTES];
     let mut at = 0;
@@ -285,7 +290,7 @@ pub(crate) fn create_zeroed(
         let step = (bytes - at).min(ZERO_CHUNK_BYTES as u64);
         file.write_at(at, &zeros[..usize::try_from(step).expect("a chunk fits in memory")])?;
         at += step;
-        if at.is_multiple_of(UNSYNCED_BYTES_MAX) && at < bytes {
+        if ends_sync_step(at - step..at) && at < bytes {
             file.sync_data()?;
         }
     }
@@ -317,4 +322,17 @@ pub fn measure_sync(disk: &dyn Disk, dir: &Path, count: usize) -> io::Result<Vec
         .collect();
     disk.remove(&path)?;
     measured
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ends_sync_step;
+
+    #[test]
+    fn long_file_is_synced_every_two_mebibytes_whatever_its_writes() {
+        for size in [1_000, 256 << 10, 777_777_u64] {
+            let writes = (0..(21 << 20) / size).map(|at| at * size..(at + 1) * size);
+            assert_eq!(writes.filter(|it| ends_sync_step(it.clone())).count(), 10, "{size}");
+        }
+    }
 }

@@ -21,6 +21,7 @@ pub use checkpoint::{
     CheckpointWriter, Checkpoints, PageWorker, PinnedCheckpoint, ReceivedCheckpoint,
 };
 pub use data_dir::{Ballast, DataDir, DataDirError};
+pub(crate) use disk::ends_sync_step;
 pub use disk::{
     DISK_FULL, Disk, DiskFile, RealDisk, create_dir_durably, is_full, measure_sync, read_if_exists,
     write_durably,

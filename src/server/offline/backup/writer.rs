@@ -15,7 +15,9 @@ use super::{BackupDirectory, BackupFileError, FileFault};
 use crate::server::backup::{BackupFrame, BackupHead, BackupMark};
 use crate::server::ledger::{LogIndex, UnixMs};
 use crate::server::storage::identity::IDENTITY_FILE;
-use crate::server::storage::{Disk, JobLock, RealDisk, create_dir_durably, is_full};
+use crate::server::storage::{
+    Disk, JobLock, RealDisk, create_dir_durably, ends_sync_step, is_full,
+};
 
 /// Marks are a second apart, give or take this much, in ms.
 const MARK_JITTER_MS: u64 = 500;
@@ -288,8 +290,9 @@ impl PartialFile {
     fn append(&mut self, frame: &BackupFrame) -> io::Result<()> {
         let bytes = frame.encode().map_err(io::Error::other)?;
         self.file.write_all(&bytes)?;
-        self.bytes += bytes.len() as u64;
-        Ok(())
+        let written = self.bytes..self.bytes + bytes.len() as u64;
+        self.bytes = written.end;
+        if ends_sync_step(written) { self.file.sync_data() } else { Ok(()) }
     }
 }
 

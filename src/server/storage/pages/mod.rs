@@ -12,6 +12,7 @@
 //!
 //! Pages and headers are opaque to the store.
 
+mod removal;
 pub mod seal;
 pub mod sim_store;
 pub mod sled_store;

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::PageError;
 use crate::server::codec;
-use crate::server::storage::disk::{Disk, RealDisk, if_exists};
+use crate::server::storage::disk::{Disk, RealDisk, ends_sync_step, if_exists};
 
 /// The envelope kind of a seal.
 pub const SEAL_KIND: u16 = 0x0311;
@@ -179,6 +179,9 @@ fn hash(path: &Path, to: Option<&Path>) -> Result<(u64, u128), PageError> {
         hasher.update(&chunk[..read]);
         if let Some(to) = &mut to {
             to.write_all(&chunk[..read])?;
+            if ends_sync_step(bytes..bytes + read as u64) {
+                to.sync_data()?;
+            }
         }
         bytes += read as u64;
     }

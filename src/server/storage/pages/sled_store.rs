@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use super::removal::remove_database;
 use super::seal::{Seal, sync_all, sync_parent};
 use super::{
     AtRest, HEADER_BYTES_MAX, NOT_CLOSED, PageChange, PageError, PageReader, PageStore, PageWriter,
@@ -119,7 +120,7 @@ fn name(turn: Turn) -> &'static str {
 /// Removes a file or a directory tree, if it exists.
 fn remove_all(path: &Path) -> Result<(), PageError> {
     let Some(meta) = if_exists(fs::symlink_metadata(path))? else { return Ok(()) };
-    if_exists(if meta.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) })?;
+    if_exists(if meta.is_dir() { remove_database(path) } else { fs::remove_file(path) })?;
     Ok(())
 }
 
@@ -426,7 +427,7 @@ struct PrivateCopy(PathBuf);
 
 impl Drop for PrivateCopy {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
+        if let Err(error) = remove_database(&self.0) {
             // The next start removes it.
             tracing::warn!(dir = %self.0.display(), %error, "cannot remove a database copy");
         }
