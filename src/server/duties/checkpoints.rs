@@ -118,15 +118,15 @@ impl CheckpointSchedule {
         }
     }
 
-    async fn checkpoint(&mut self, volume: (u64, u64)) {
+    async fn checkpoint(&mut self, (commands, bytes): (u64, u64)) {
         let began = runtime::now();
-        match self.group.regular_checkpoint().await {
+        let next_due = (
+            commands.saturating_add(self.config.checkpoint_commands),
+            bytes.saturating_add(self.config.checkpoint_log_bytes),
+        );
+        match self.group.checkpoint_before(next_due).await {
             Ok(position) => {
-                let (commands, bytes) = volume;
-                self.due = (
-                    commands.saturating_add(self.config.checkpoint_commands),
-                    bytes.saturating_add(self.config.checkpoint_log_bytes),
-                );
+                self.due = next_due;
                 let now = runtime::now();
                 let (took, shard) = (now - began, self.group.shard());
                 self.due_at = now + self.config.checkpoint_every;

@@ -83,16 +83,35 @@ impl CheckpointLock {
     }
 }
 
+/// The pauses of a regular checkpoint.
+#[derive(Clone, Copy)]
+pub(super) struct CheckpointPace<'a> {
+    pub(super) throttle: &'a Throttle,
+    /// The volume, in commands and bytes, at which the next checkpoint is due.
+    pub(super) next_due: (u64, u64),
+}
+
+impl CheckpointPace<'_> {
+    /// A late checkpoint makes the next one larger and later still, and the log and the replay at
+    /// a start grow with it.
+    fn may_pause(&self, replica: &Replica) -> bool {
+        let (commands, bytes) = replica.volume();
+        !replica.checkpoint_lock.is_contended()
+            && commands < self.next_due.0
+            && bytes < self.next_due.1
+    }
+}
+
 /// Checkpoints the applied state and returns its position, or `None` before the first entry. Waits
-/// for a checkpoint in progress. `throttle` applies only while no other caller is waiting.
+/// for a checkpoint in progress.
 pub(super) async fn make_checkpoint(
     replica: &Replica,
     checkpoints: &Checkpoints,
     cut_pages: usize,
-    throttle: Option<&Throttle>,
+    pace: Option<CheckpointPace<'_>>,
 ) -> io::Result<Option<LogPosition>> {
     let turn = replica.checkpoint_lock.take().await;
-    let made = try_checkpoint(replica, checkpoints, cut_pages, throttle).await;
+    let made = try_checkpoint(replica, checkpoints, cut_pages, pace).await;
     drop(turn);
     replica.note_checkpoint(made.as_ref().err().map(ToString::to_string));
     made
@@ -102,7 +121,7 @@ async fn try_checkpoint(
     replica: &Replica,
     checkpoints: &Checkpoints,
     cut_pages: usize,
-    throttle: Option<&Throttle>,
+    pace: Option<CheckpointPace<'_>>,
 ) -> io::Result<Option<LogPosition>> {
     let suspect = || io::Error::other("no checkpoint while the replica is being rebuilt");
     if replica.is_suspect() {
@@ -114,7 +133,7 @@ async fn try_checkpoint(
     let mut cut = CutGuard { replica, generation, is_durable: false };
     let replaced = || io::Error::other("the ledger was replaced while it was being cut");
     let mut gathered = Vec::new();
-    let mut step = throttle.map(Throttle::begin);
+    let mut step = pace.map(|pace| pace.throttle.begin());
     loop {
         let mut pages = replica.take_cut(generation, cut_pages).ok_or_else(replaced)?;
         if pages.is_empty() {
@@ -126,11 +145,11 @@ async fn try_checkpoint(
             if replica.is_suspect() {
                 return Err(suspect());
             }
-            if let (Some(throttle), Some(step)) = (throttle, &mut step) {
-                if !replica.checkpoint_lock.is_contended() {
-                    runtime::sleep(throttle.pause_after(*step)).await;
+            if let (Some(pace), Some(step)) = (pace, &mut step) {
+                if pace.may_pause(replica) {
+                    runtime::sleep(pace.throttle.pause_after(*step)).await;
                 }
-                *step = throttle.begin();
+                *step = pace.throttle.begin();
             }
         }
         runtime::yield_now().await;
@@ -238,6 +257,20 @@ mod tests {
                 tokio::join!(alone.group.regular_checkpoint(), alone.group.checkpoint());
             regular.expect("the regular one");
             order.expect("the one that somebody ordered");
+        });
+    }
+
+    #[test]
+    fn checkpoint_stops_pausing_when_the_next_is_due() {
+        run(async {
+            let alone = Alone::start().await;
+            let (throttle, replica) = (&alone.group.throttle, alone.group.replica());
+            let (commands, bytes) = replica.volume();
+            let dues = [(commands + 1, u64::MAX), (u64::MAX, bytes + 1), (u64::MAX, u64::MAX)];
+            let paces = dues.map(|next_due| super::CheckpointPace { throttle, next_due });
+            assert_eq!(paces.map(|it| it.may_pause(replica)), [true; 3]);
+            alone.apply(&[define(item(1), 10)]).await;
+            assert_eq!(paces.map(|it| it.may_pause(replica)), [false, false, true]);
         });
     }
 

@@ -23,8 +23,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use self::start::StartOptions;
-use super::checkpoint::make_checkpoint;
 use super::checkpoint::throttle::Throttle;
+use super::checkpoint::{CheckpointPace, make_checkpoint};
 use super::entry::{Applied, Member, Payload, TypeConfig, index_of, leader_of, raft_leader};
 use super::network::pacing::Pacing;
 use super::replica::Replica;
@@ -319,13 +319,24 @@ impl Group {
     ///
     /// As [`Group::checkpoint`].
     pub async fn regular_checkpoint(&self) -> std::io::Result<LogPosition> {
-        self.checkpoint_at(Some(&self.throttle)).await
+        self.checkpoint_before((u64::MAX, u64::MAX)).await
     }
 
-    async fn checkpoint_at(&self, throttle: Option<&Throttle>) -> std::io::Result<LogPosition> {
+    /// Like [`Group::regular_checkpoint`], without pauses once the replica's volume is `next_due`.
+    pub(crate) async fn checkpoint_before(
+        &self,
+        next_due: (u64, u64),
+    ) -> std::io::Result<LogPosition> {
+        self.checkpoint_at(Some(CheckpointPace { throttle: &self.throttle, next_due })).await
+    }
+
+    async fn checkpoint_at(
+        &self,
+        pace: Option<CheckpointPace<'_>>,
+    ) -> std::io::Result<LogPosition> {
         let nothing = || std::io::Error::other("no entry is applied yet");
         let cut_pages = self.context.options.cut_pages;
-        let made = make_checkpoint(&self.replica, &self.checkpoints, cut_pages, throttle);
+        let made = make_checkpoint(&self.replica, &self.checkpoints, cut_pages, pace);
         let position = made.await?.ok_or_else(nothing)?;
         self.raft.trigger().snapshot().await.map_err(std::io::Error::other)?;
         self.purge().await.map_err(std::io::Error::other)?;
