@@ -70,3 +70,21 @@ async fn crossing_carts_sell_every_pair_and_losers_keep_their_keys() {
     }
     fleet.digests_equal().await;
 }
+
+#[tokio::test]
+async fn new_leader_repeats_a_placement_and_a_confirm_with_their_lines() {
+    let mut fleet = shop().await;
+    let (leader, holds) = (fleet.leader_of("mug").await, "/v1/items/mug/holds");
+    let paid = fleet.insist(leader, holds, "paid", &pair("bob", "cup")).await;
+    let confirm = format!("/v1/holds/{}/confirm", paid.text_of("id"));
+    let calls = [(holds, pair("ann", "cup")), (&confirm, json!({}))];
+    let first = join_all(calls.iter().map(|it| fleet.insist(leader, it.0, "k", &it.1))).await;
+    fleet.kill(leader);
+    for node in fleet.running() {
+        for ((path, body), first) in calls.iter().zip(&first) {
+            let again = fleet.insist(node, path, "k", body).await;
+            let (line, was) = (&again.body["lines"][0], &first.body["lines"][0]);
+            assert_eq!((&line["id"], &line["state"]), (&was["id"], &first.body["state"]));
+        }
+    }
+}

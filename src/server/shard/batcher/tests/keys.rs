@@ -1,6 +1,7 @@
 //! Tests idempotency keys: replays, joining a key in flight, and entries with lost results.
 
 use super::*;
+use crate::server::ledger::cart::{CartOrder, CartOutcome};
 use crate::server::ledger::{NodeId, SetAccess};
 use crate::server::raft::fixtures::apply_on;
 use crate::server::raft::packed;
@@ -157,6 +158,24 @@ fn lost_result_is_recovered_from_the_receipt() {
         let again = harness.take(place("k", 1)).await;
         assert_eq!((held(one(again).await), replayed), ((hold, true), true));
         assert!(harness.is_idle());
+    });
+}
+
+/// A receipt shows no lines, which must not pass for a cart that has none.
+#[test]
+fn whole_cart_with_a_lost_result_is_known_and_its_lines_must_be_read() {
+    run(async {
+        let harness = Harness::open(limits(), 2).await;
+        let cart = PlaceCommand { buyer: Some("ann".to_owned()), ..place_of("k", 1) };
+        let order = CartOrder { lines: vec![cart.clone()], cart };
+        let recovered = || receipt_of(harness.alone.group.replica(), &packed(order.whole()));
+        assert_eq!(recovered(), None);
+        harness.alone.apply(&[order.whole()]).await;
+        let (answer, _) = recovered().expect("the cart is its receipt");
+        let outcome = CartOutcome::of_whole(answer);
+        let Some(CartOutcome::Known(cart)) = outcome else { panic!("{outcome:?}") };
+        assert_eq!((cart.state, cart.lines().len()), (HoldState::Held, 1));
+        assert_eq!(cart.attached_lines(), None);
     });
 }
 
