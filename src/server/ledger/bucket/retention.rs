@@ -52,9 +52,9 @@ impl Retention {
 }
 
 impl Ledger {
-    /// Sweeps due holds across all buckets, earliest first.
+    /// Sweeps due holds across all buckets, earliest first. Local lines follow their carts.
     pub(in crate::server::ledger) fn sweep_due(&mut self) {
-        while self.context.swept < self.context.settings.sweep_max {
+        while self.context.swept < self.context.settings.sweep_max && self.may_sweep_lines() {
             let first = self.context.due.first().copied();
             let Some((_, key)) = first.filter(|first| first.0 <= self.context.now.0) else {
                 return;
@@ -63,6 +63,7 @@ impl Ledger {
             if !bucket.sweep_first(&mut self.context) {
                 return;
             }
+            self.settle_carts();
         }
     }
 

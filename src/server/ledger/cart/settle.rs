@@ -10,6 +10,9 @@ use crate::server::ledger::{Answer, Ledger};
 
 /// The most lines that one entry settles, at a few microseconds each. Part of the log format.
 pub(super) const SETTLED_LINES_MAX: usize = 4_096;
+/// The settled lines at which an entry's sweep stops. Further carts expire with their lines in the
+/// next entries; the duty would need a command for each line. Part of the log format.
+const SWEPT_LINES_MAX: usize = 1_024;
 
 impl Ledger {
     /// Settles carts after a command, and shows the result in its answer.
@@ -42,6 +45,11 @@ impl Ledger {
             }
         }
         true
+    }
+
+    /// Returns whether the sweep at the start of an entry may take another hold.
+    pub(in crate::server::ledger) fn may_sweep_lines(&self) -> bool {
+        SETTLED_LINES_MAX.saturating_sub(self.context.carts.lines_left) < SWEPT_LINES_MAX
     }
 
     fn owes_returns_at(&self, at: RecordAddress) -> bool {

@@ -45,7 +45,6 @@ impl Ledger {
         self.begin_entry(batch);
         self.sweep_due();
         self.forget_old();
-        self.settle_carts();
         self.serve_due_lists();
         self.apply_commands(batch, answers);
         self.finish_entry();

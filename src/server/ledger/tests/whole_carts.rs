@@ -71,6 +71,7 @@ impl LocalShop {
         let entry =
             RuledBatch(Batch { stamp: UnixMs(self.now), commands }, self.version, self.sweeps);
         let mut follower = restarted(self.ledger());
+        follower.context.settings = self.ledger().context.settings.clone();
         follower.apply_without_answers(LogIndex(1), &entry);
         let answers = entry.0.expand(self.ledger().apply_entry(LogIndex(1), &entry));
         assert_eq!(follower.digest(), self.ledger().digest(), "{:?}", entry.0);
@@ -211,4 +212,23 @@ fn entry_settles_4096_lines_and_never_half_a_cart() {
     local.apply(carts.into_iter().map(end).collect());
     local.send(Command::Advance);
     assert_eq!((local.ledger().figures().units_held, local.ledger().cart_backlog().0), (31, 1));
+}
+
+#[test]
+fn mass_expiry_sweeps_no_cart_ahead_of_its_lines() {
+    for (version, sweeps, owing) in [
+        (SchemaVersion::SEVENTH, [32, 32, 32, 32, 12], 0),
+        (SchemaVersion::SIXTH, [140, 0, 0, 0, 0], 140),
+    ] {
+        let mut local = LocalShop::new(9_999, &unlimited(), version);
+        local.ledger().context.settings.sweep_max = 512;
+        let items = [&[TICKET][..], &[SHIRT; LINES_MAX]].concat();
+        local.apply((0..140).map(|n| order(&n.to_string(), &items).whole()).collect());
+        local.now = local.ledger().next_due().expect("the carts' deadline").0;
+        for swept in sweeps {
+            assert_eq!(local.send(Command::Advance), Answer::Advanced { swept });
+            assert_eq!(local.ledger().cart_backlog().0, owing);
+        }
+        assert_eq!(local.ledger().figures().units_held, (owing * LINES_MAX) as u64);
+    }
 }
