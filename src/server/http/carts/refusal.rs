@@ -31,7 +31,13 @@ pub(super) async fn of_refused_line(
 ) -> HttpError {
     let line = &order.lines[at];
     let cause = is_cart_released.then(|| without_retry_advice(&refusal)).flatten();
+    let counts_cart = matches!(refusal, Refusal::BuyerLimit { .. })
+        && order.parts().take(at + 1).any(|(_, earlier)| earlier.name == line.name);
     let (mut failure, outlook) = of_hold(state, line, refusal, origin, deadline).await;
+    if counts_cart {
+        let note = " The cart's other units of this item count towards the limit.";
+        failure.problem.detail.to_mut().push_str(note);
+    }
     if !is_cart_released {
         let failure = of_ordered(failure, at, line);
         return reviewed(state, order, failure, (line, outlook), deadline).await;
