@@ -97,15 +97,15 @@ impl ClusterVerb {
         // Only an explicit shard count is compared with an existing cluster.
         let explicit_shards = init.shards.or(init.config.is_some().then_some(proposed.shards));
         wiped::refuse_members(&global, &init.nodes).await?;
-        let InitResult { cluster_id, shards, is_new } =
+        let InitResult { cluster_id, shards, new_slots } =
             initialise(&global, &init.nodes, explicit_shards, proposed, &init.plan).await?;
         console.object(&json!({"cluster_id": cluster_id, "nodes": init.nodes, "shards": shards}));
-        if !is_new {
+        let Some(slots) = new_slots else {
             let nodes = init.nodes.join(", ");
             console.message(&format!("already a cluster: nodes {nodes}, shards {shards}"));
             return Ok(());
-        }
-        console.message("the cluster is ready");
+        };
+        console.message(&format!("the cluster is ready: shards {shards}, slots {slots}"));
         if explicit_shards.is_none() && shards > 1 {
             console.message(&format!(
                 "it has {shards} shards, for good. A shop sells faster on one: to change, empty \
@@ -123,8 +123,8 @@ impl ClusterVerb {
 pub(super) struct InitResult {
     cluster_id: String,
     shards: usize,
-    /// Whether this run created the cluster.
-    is_new: bool,
+    /// `cluster.slots`, if this run created the cluster.
+    new_slots: Option<u16>,
 }
 
 /// Returns the settings of a new cluster, with a random key for the tags of hold ids.
@@ -172,7 +172,7 @@ pub(super) async fn initialise(
         let views: Vec<&InitView> = views.iter().flatten().collect();
         check_same_cluster(&views, shards)?;
         let shards = wait_for_leaders(&clients).await?;
-        return Ok(InitResult { cluster_id, shards, is_new: false });
+        return Ok(InitResult { cluster_id, shards, new_slots: None });
     }
     let plan = load_or_create(plan_file, nodes, settings(proposed))?;
     let foreign = known.iter().flatten().find(|cluster| **cluster != plan.cluster_id);
@@ -203,7 +203,7 @@ pub(super) async fn initialise(
     upgrade_to_newest(&clients).await?;
     // All nodes have the secret now. A leftover file does not affect the cluster.
     let _ = std::fs::remove_file(plan_file);
-    Ok(InitResult { cluster_id: plan.cluster_id, shards, is_new: true })
+    Ok(InitResult { cluster_id: plan.cluster_id, shards, new_slots: Some(plan.settings.slots) })
 }
 
 /// The fields of a node's cluster view that `init` needs.
