@@ -13,13 +13,18 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeVar
+from urllib.error import URLError
+from urllib.request import ProxyHandler, build_opener
 
 T = TypeVar("T")
 START_SECONDS_MAX = 60
 WAIT_SECONDS_MAX = 120
+# Ignores the proxies of the environment, which cannot reach these servers.
+DIRECT = build_opener(ProxyHandler({}))
 
 
 class Failure(Exception):
@@ -45,13 +50,13 @@ def run(*command: str | Path, **options: Any) -> str:
     return str(done.stdout).strip()
 
 
-def retry(attempt: Callable[[], T]) -> T:
+def retry(attempt: Callable[[], T], seconds: int = START_SECONDS_MAX) -> T:
     """Repeats a call while its server is starting."""
-    deadline = time.monotonic() + START_SECONDS_MAX
+    deadline = time.monotonic() + seconds
     while True:
         try:
             return attempt()
-        except Failure:
+        except (Failure, URLError):
             if time.monotonic() > deadline:
                 raise
             time.sleep(0.1)
@@ -178,22 +183,46 @@ class Cluster:
         self.nodes[self.kills % len(self.nodes)].restart()
         self.kills += 1
 
+    def members(self) -> list[Any]:
+        """Returns the rows of `node list` for `urls`. Nodes that lead more shards come first."""
+        urls, nodes = self.urls.split(","), self.call("node", "list")["nodes"]
+        nodes = [node for node in nodes if f"http://{node['http_addr']}" in urls]
+        return sorted(nodes, key=lambda node: len(node.get("leads", [])), reverse=True)
+
+    def lose_node(self) -> int:
+        """Kills the node that leads the fewest shards, for good. Returns its id."""
+        lost, urls = self.members()[-1], self.urls.split(",")
+        n = urls.index(f"http://{lost['http_addr']}")
+        self.nodes.pop(n).kill()
+        self.urls = ",".join(urls[:n] + urls[n + 1 :])
+        return int(lost["id"])
+
+    @contextmanager
+    def empty_node(self, *settings: str) -> Iterator[str]:
+        """Runs a further node that belongs to no cluster yet. Yields its URL once it listens."""
+        http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+        data = next(f"n{n}" for n in count() if not Path(self.folder, f"n{n}").exists())
+        keys = [f"node.data_dir={data}", f"http.listen={http}", f"peer.listen={peer}", *settings]
+        command = [self.binary, "serve", *(f"--set={key}" for key in keys)]
+        with Process(*command, cwd=self.folder, env={}, stderr=subprocess.DEVNULL) as node:
+            self.nodes.append(node)
+            retry(lambda: DIRECT.open(f"http://{http}/livez").close())
+            yield f"http://{http}"
+
 
 @contextmanager
-def cluster(parent: Path, binary: str, *settings: str, shards: int = 1) -> Iterator[Cluster]:
+def cluster(
+    parent: Path, binary: str, *settings: str, shards: int = 1, slots: int = 256
+) -> Iterator[Cluster]:
     """Runs three nodes with extra `key=value` settings."""
     if not (found := shutil.which(binary)):
         raise Failure(f"{binary} was not found: pass --holdfast")
     binary = os.path.abspath(found)
     with ExitStack() as stack:
         folder = stack.enter_context(TemporaryDirectory(prefix="holdfast-", dir=parent))
-        addresses, nodes = [f"127.0.0.1:{port}" for port in free_ports(6)], []
-        for n, (http, peer) in enumerate(zip(addresses[:3], addresses[3:], strict=True)):
-            keys = [f"node.data_dir=n{n}", f"http.listen={http}", f"peer.listen={peer}", *settings]
-            command = [binary, "serve", *(f"--set={key}" for key in keys)]
-            node = Process(*command, cwd=folder, env={}, stderr=subprocess.DEVNULL)
-            nodes.append(stack.enter_context(node))
-        urls = ",".join(f"http://{http}" for http in addresses[:3])
-        running = Cluster(binary, folder, urls, nodes)
-        retry(lambda: running.call("cluster", "init", "--nodes", urls, "--shards", str(shards)))
+        running = Cluster(binary, folder, "", [])
+        urls = ",".join(stack.enter_context(running.empty_node(*settings)) for _ in range(3))
+        running.urls = urls
+        Path(folder, "init.toml").write_text(f"[cluster]\nshards = {shards}\nslots = {slots}\n")
+        retry(lambda: running.call("cluster", "init", "--nodes", urls, "--config", "init.toml"))
         yield running

@@ -88,8 +88,7 @@ class HoldfastShop:
         cluster.call("item", "import", stock.name)
 
     def sell(self, load: Load, seconds: int) -> list[Order]:
-        nodes = self.cluster.call("node", "list")["nodes"]
-        nodes.sort(key=lambda node: len(node.get("leads", [])), reverse=True)
+        nodes = self.cluster.members()
 
         def sell_at(n: int) -> str:
             connections = len(range(n, load.connections, len(nodes)))

@@ -68,3 +68,13 @@ def test_both_shops_sell_the_orders_that_they_acknowledge(binary: Path) -> None:
     postgres, holdfast, *paced = (float(row[-6]) for row in rows)
     assert float(rows[1][-5]) == pytest.approx(holdfast / postgres, rel=0.05, abs=0.01)
     assert [0 < rate < 120 for rate in paced] == [True, True]
+
+
+@needs("wrk")
+@needs("pgbench")
+def test_grown_shop_keeps_its_sales_through_an_operators_work(binary: Path) -> None:
+    flags = ["--items=100", "--sales=1000", "--rate=20", "--seconds=1"]
+    done = run([sys.executable, "strategies/grown_shop.py", *flags, str(binary)])
+    assert done.returncode == 0, done.stdout
+    phases = [line.split()[0] for line in done.stdout.splitlines()[1:6]]
+    assert phases == ["empty", "grown", "backup", "replacement", "restart"]
