@@ -3,11 +3,14 @@
 use super::carts;
 use super::health;
 use super::holds::keys;
+use super::orders;
 use super::problem::{HttpError, Origin, map_answer, map_found, map_reply};
 use super::request::HttpCall;
 use super::state::HttpState;
 use crate::api::ProblemKind;
-use crate::server::ledger::{Answer, Command, Found, ItemName, ItemView, Query, ShardId};
+use crate::server::ledger::{
+    Answer, Command, Found, ItemName, ItemView, OrderBook, Query, ShardId,
+};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::Instant;
 use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
@@ -61,6 +64,7 @@ impl HttpState {
     pub(crate) fn is_prepared(&self, command: &PackedCommand) -> bool {
         self.missing_schema(command).is_none()
             && keys::is_ready(self, command)
+            && voided_book(command).is_none()
             && self.gateway.possible_cart_extension(command).is_none()
     }
 
@@ -76,6 +80,10 @@ impl HttpState {
     ) -> Result<(), HttpError> {
         if let Some(since) = self.missing_schema(command) {
             self.require_schema("this change", since, deadline).await?;
+        }
+        if let Some(tenant) = voided_book(command) {
+            // Without a book, nothing would stop a first order that arrives late.
+            orders::require_book(self, tenant, deadline).await?;
         }
         keys::prepare(self, command, deadline).await?;
         let Some(extend) = self.gateway.possible_cart_extension(command) else { return Ok(()) };
@@ -172,4 +180,11 @@ impl HttpState {
         let has_caught_up = self.gateway.catch_up(commit, deadline).await;
         if has_caught_up { Ok(()) } else { Err(HttpError::late_read()) }
     }
+}
+
+/// Returns the tenant if the command voids the key of an order.
+fn voided_book(command: &PackedCommand) -> Option<&str> {
+    let PackedCommand::Other(other) = command else { return None };
+    let Command::Void(void) = &**other else { return None };
+    OrderBook::is_named(&void.scope.name.item).then_some(&void.scope.name.tenant)
 }

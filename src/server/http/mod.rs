@@ -23,6 +23,7 @@ mod holds;
 mod items;
 mod metrics;
 mod openapi;
+mod orders;
 mod problem;
 mod reports;
 mod request;

@@ -16,7 +16,7 @@ use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::seats::{map, sections};
 use super::state::HttpState;
-use super::{batch, catalog, dashboard, events, health, metrics, openapi, webhooks};
+use super::{batch, catalog, dashboard, events, health, metrics, openapi, orders, webhooks};
 use crate::server::ledger::access::TokenState;
 use crate::server::ledger::{Mode, OperationKind};
 
@@ -171,6 +171,11 @@ routes! {
     ListClusterViews GET "/admin/v1/cluster/views" list_cluster_views => admin::views;
     BatchAdjustments POST "/v1/adjustments:batch" batch_adjustments => items::adjustment_batch::run;
     RecordSale POST "/v1/items/{item}/sales" record_sale => holds::sales::record;
+    PlaceOrder POST "/v1/orders" place_order => orders::place;
+    ListOrders GET "/v1/orders" list_orders => orders::search::list;
+    ReadOrderBook GET "/v1/order-book" read_order_book => orders::book::read;
+    PutOrderBook PUT "/v1/order-book" put_order_book => orders::book::put;
+    AdjustItems POST "/v1/adjustments" adjust_items => items::joint_adjustment::run;
 }
 
 impl Route {
@@ -183,6 +188,6 @@ impl Route {
     pub(crate) fn has_keys(self) -> bool {
         advice::action_of(self).is_some_and(HoldAction::has_key)
             || self.is_batch()
-            || matches!(self, Route::AdjustItem | Route::MoveStock)
+            || matches!(self, Route::AdjustItem | Route::AdjustItems | Route::MoveStock)
     }
 }

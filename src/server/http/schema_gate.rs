@@ -1,4 +1,4 @@
-//! Refuses features that the cluster's schema version does not support yet.
+//! Refuses features that the cluster's schema version or its number of shards does not support.
 
 use std::sync::atomic::Ordering;
 
@@ -60,6 +60,18 @@ impl HttpState {
         }
         let detail = self.node.schema().lacks(feature, since, "an older node could not apply it");
         Err(HttpError::new(ProblemKind::ClusterRefused, detail).with_reason("schema-version"))
+    }
+
+    /// Refuses `feature` in a cluster of several shards, and says what to do `instead`.
+    pub(crate) fn require_one_shard(&self, feature: &str, instead: &str) -> Result<(), HttpError> {
+        let shards @ 2.. = self.all_shards()?.len() else { return Ok(()) };
+        let detail = format!(
+            "{feature} needs a cluster that was founded with `--shards 1`, and this one has \
+             {shards} shards. Nothing was changed. {instead}"
+        );
+        let mut failure = HttpError::new(ProblemKind::ClusterRefused, detail);
+        failure.problem.retryable = false;
+        Err(failure.with_reason("several-shards"))
     }
 
     /// Returns whether the cluster has reached a schema version.

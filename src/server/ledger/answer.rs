@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::link::ItemLinks;
 use super::{
-    AccessReply, Command, CopyState, DrawReply, HoldId, HoldState, HoldView, ItemNumber, ItemView,
-    PlaceRef, Refusal, SectionReply, UnixMs, WebhookReply,
+    AccessReply, AdjustedFigures, Command, CopyState, DrawReply, HoldId, HoldState, HoldView,
+    ItemNumber, ItemView, PlaceRef, Refusal, SectionReply, UnixMs, WebhookReply,
 };
 
 /// The answer to one command.
@@ -89,6 +89,11 @@ pub enum Answer {
     Undecoded(String),
     /// The item's links after a `SetLink`.
     Links(Box<ItemLinks>),
+    /// The items of an `AdjustMany`, in the order of the request.
+    Adjusted {
+        items: Vec<AdjustedFigures>,
+        replayed: bool,
+    },
 }
 
 /// The details of a new hold that are not already in the command.
@@ -141,6 +146,15 @@ impl Placed {
 }
 
 impl Answer {
+    /// Restates the answer to one line as the refusal of its whole command.
+    pub(super) fn of_line(self, line: usize, item: &str) -> Box<Answer> {
+        Box::new(Answer::Refused(if let Answer::Refused(why) = self {
+            Refusal::Line { line, item: item.to_owned(), why: Box::new(why) }
+        } else {
+            Refusal::NotLocal
+        }))
+    }
+
     /// Expands [`Answer::Placed`] into [`Answer::Hold`]. Leaves other answers unchanged.
     pub fn expanded_for(self, command: &Command) -> Answer {
         match command.placing() {

@@ -49,10 +49,15 @@ impl Ledger {
         self.limits.get().0.set.items_max.unwrap_or(ITEMS_MAX)
     }
 
+    /// Returns the number that the limit applies to. Order books do not count.
+    fn counted_items(&self) -> u64 {
+        self.items.len().saturating_sub(self.names.books()) as u64
+    }
+
     /// Refuses a new item on a full shard.
     pub(super) fn check_room_for_item(&self) -> Checked<()> {
         let most = self.items_max();
-        if (self.items.len() as u64) < most {
+        if self.counted_items() < most {
             return Ok(());
         }
         let (limit, advice) = match self.has_v6_rules() {
@@ -79,7 +84,7 @@ impl Ledger {
 
     pub(crate) fn capacity(&self) -> ShardCapacity {
         ShardCapacity {
-            items: self.items.len() as u64,
+            items: self.counted_items(),
             items_max: self.items_max(),
             sales: self.figures().holds_sold,
             sold_retention_ms: self.sold_retention_ms(),

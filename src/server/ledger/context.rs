@@ -11,6 +11,7 @@ use super::entry::slot_order::SlotOrder;
 use super::events::recorder::EventRecorder;
 use super::item::ItemKey;
 use super::key::hashes::SlotHasher;
+use super::order::references::ReferenceIndex;
 use super::page::digest::DigestSum;
 use super::page::dirty::DirtyPages;
 use super::page::{NAME_BYTES, PageId};
@@ -37,6 +38,7 @@ pub(super) struct LedgerContext {
     /// Buckets by the time at which their oldest records reach the end of their retention.
     pub(super) forget: BTreeSet<(u64, BucketRef)>,
     pub(super) carts: CartIndex,
+    pub(super) references: ReferenceIndex,
     /// Buckets with unacknowledged transfers.
     pub(super) unsettled: BTreeSet<BucketRef>,
     /// Items at home whose copies are behind, or that are being lowered or deleted.
@@ -87,6 +89,7 @@ impl LedgerContext {
             due: BTreeSet::new(),
             forget: BTreeSet::new(),
             carts: CartIndex::default(),
+            references: ReferenceIndex::default(),
             unsettled: BTreeSet::new(),
             items_with_duties: BTreeSet::new(),
             window_events: BTreeSet::new(),

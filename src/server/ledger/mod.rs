@@ -17,6 +17,7 @@
 //! | `seats/` | distinct items: sections, named and best units, the map |
 //! | `draw/` | draws: buyers' numbers and the mark |
 //! | `cart/` | holds on several items that end together |
+//! | `order/` | carts on the order book: search, edits, exchanges, late confirms |
 //! | `link/` | stock that clusters in several regions trade |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
@@ -48,6 +49,7 @@ mod ids;
 mod item;
 mod key;
 pub mod link;
+pub(crate) mod order;
 mod page;
 mod query;
 pub(crate) mod recent_sales;
@@ -88,6 +90,7 @@ pub use item::view::{BucketPlacement, CopyView, ItemView, RegionInfo};
 pub use key::hashes::home_shard;
 pub(crate) use key::quotes::{respelled, unquoted};
 pub(crate) use key::usage::KeyUse;
+pub use order::OrderBook;
 pub(crate) use page::load::PageLoader;
 pub(crate) use query::attainable::Attainable;
 pub(crate) use query::catalog::CatalogFigures;

@@ -160,8 +160,8 @@ pub enum Refusal {
     PartOfBundle { cart: HoldId },
     /// The `stock_id` of a link's call is not that of the item, which may have been created again.
     OtherStock,
-    /// The line with this index has refused a whole cart.
-    Line { line: usize, why: Box<Refusal> },
+    /// The line with this index has refused a whole cart, a late confirm or an `AdjustMany`.
+    Line { line: usize, item: String, why: Box<Refusal> },
     /// The cart cannot be placed by one command. The node that took the call takes the steps.
     NotLocal,
 }

@@ -56,7 +56,9 @@ impl TotalsShare {
 
 fn counters(bucket @ Bucket { stock, holds, .. }: &Bucket) -> [u64; 6] {
     let (available, counts) = (stock.available.saturating_sub(bucket.excess()), holds.counts);
-    [available, stock.held, stock.sold, counts.held, counts.sold, counts.ended]
+    let [available, held, sold] =
+        if bucket.is_book { [0; 3] } else { [available, stock.held, stock.sold] };
+    [available, held, sold, counts.held, counts.sold, counts.ended]
 }
 
 /// Returns the [`counters`] with which a bucket is currently counted.
@@ -79,7 +81,7 @@ impl RunningTotals {
     pub(super) fn count_change(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
         let [_, counted_sold, ..] = bucket.holds.totals_share.counters;
         let sold = bucket.stock.sold.saturating_sub(counted_sold);
-        if sold > 0 {
+        if sold > 0 && !bucket.is_book {
             self.sales.record((bucket.key.home, bucket.key.item), tenant, sold, now);
         }
         self.count_bucket(bucket, tenant, now);

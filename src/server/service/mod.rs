@@ -9,6 +9,7 @@ mod entrance;
 mod gateway;
 mod lobby;
 mod node_api;
+mod orders;
 mod peers;
 mod reads;
 mod reports;

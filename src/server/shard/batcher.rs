@@ -26,6 +26,9 @@ use crate::server::planted::{Fault, planted};
 use crate::server::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::server::runtime::{self, Instant, suspend};
 
+/// The most heavy commands that one turn of a lane adds to an entry: 4,000 lines at worst.
+const HEAVY_COMMANDS_MAX: usize = 40;
+
 /// Returns the wall clock, or `None` while it does not agree with a majority of the members.
 pub type AgreedClock = Arc<dyn Fn() -> Option<UnixMs> + Send + Sync>;
 
@@ -233,7 +236,8 @@ impl Batcher {
         builder: &mut EntryBuilder,
         commands: &mut Vec<AdmittedCommand>,
     ) {
-        while builder.bytes() < bytes_share {
+        let mut heavy = 0;
+        while builder.bytes() < bytes_share && heavy < HEAVY_COMMANDS_MAX {
             let queue = self.gate.queue(lane);
             let Some(next) = queue.front() else { return };
             if !builder.push(next.queued.command()) {
@@ -241,6 +245,7 @@ impl Batcher {
             }
             let Some(next) = queue.pop_front() else { return };
             if next.queued.propose() {
+                heavy += usize::from(next.is_heavy());
                 commands.push(next);
             } else {
                 builder.pop();

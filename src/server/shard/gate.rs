@@ -38,6 +38,22 @@ pub(crate) struct AdmittedCommand {
     pub(crate) claim: InFlightClaim,
 }
 
+impl AdmittedCommand {
+    /// Returns whether the command may change 100 lines that its size does not show: those of an
+    /// order's predecessor, or of an order that is confirmed late.
+    #[inline]
+    pub(crate) fn is_heavy(&self) -> bool {
+        match self.queued.command() {
+            PackedCommand::Place(place) => {
+                place.has_options() && place.borrowed().sole_command_for(0, false).is_some()
+            }
+            PackedCommand::Other(it) => {
+                it.reacquisition().is_some() && self.claim.bucket().is_some()
+            }
+        }
+    }
+}
+
 /// A chunk of statements, and the lookups for its placements, made under one read lock.
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
@@ -455,7 +471,9 @@ fn shows_receipt(answer: &Answer) -> bool {
         Answer::Access(_) | Answer::Webhook(_) | Answer::Section(_) | Answer::Draw(_) => true,
         // The counter has the value that the command asks for.
         Answer::Links(_) => true,
-        Answer::Item { replayed, .. } | Answer::Moved { replayed, .. } => *replayed,
+        Answer::Item { replayed, .. }
+        | Answer::Adjusted { replayed, .. }
+        | Answer::Moved { replayed, .. } => *replayed,
         Answer::Refused(refusal) => {
             matches!(refusal, Refusal::KeyReused { .. } | Refusal::KeyVoided)
         }

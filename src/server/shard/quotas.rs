@@ -10,7 +10,9 @@ use super::fence::Fence;
 use super::request::{Outcome, Reply};
 use crate::server::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
 use crate::server::ledger::cart::{CartRole, LinePart, is_line_key};
-use crate::server::ledger::{Answer, LeaderId, Ledger, NameRef, PlaceRef, Precheck, Refusal};
+use crate::server::ledger::{
+    Answer, LeaderId, Ledger, NameRef, OrderBook, PlaceRef, Precheck, Refusal,
+};
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
@@ -59,7 +61,10 @@ impl Quotas {
         let leadership = leadership.filter(|_| !planted(Fault::AttemptsKept));
         let count = |(line, item), attempt| {
             let scope = AttemptScope { item: NameRef { item, ..place.name }, buyer, leadership };
-            access.count_attempt(scope, attempt, quota.get()).err().map(|over| refusal(over, line))
+            access
+                .count_attempt(scope, attempt, quota.get())
+                .err()
+                .map(|over| refusal(over, line, item))
         };
         // A cart that one item throttles counts on none.
         let mut lines = items.of(place).filter(|(line, _)| line.is_some());
@@ -88,16 +93,18 @@ impl AttemptedItems {
     }
 
     pub(super) fn refused_by(answer: &Answer) -> Option<AttemptedItems> {
-        if let Answer::Refused(Refusal::Line { line, why }) = answer {
+        if let Answer::Refused(Refusal::Line { line, why, .. }) = answer {
             return competes(why).then_some(AttemptedItems::Line(*line));
         }
         refuses_new_attempt(answer).then_some(AttemptedItems::Own)
     }
 
-    /// Iterates over the different items, each with the index of its line.
+    /// Iterates over the different items, each with the index of its line. A book is none.
     fn of(self, place: PlaceRef<'_>) -> impl Iterator<Item = (Option<usize>, &str)> {
-        let lines = place.whole_lines().iter().enumerate().map(|(at, it)| (Some(at), &*it.item));
+        let lines = place.whole_lines().iter().enumerate();
+        let lines = lines.flat_map(|(at, line)| line.items().map(move |item| (Some(at), item)));
         let all = std::iter::once((None, place.name.item)).chain(lines);
+        let all = all.filter(|(_, item)| !OrderBook::is_named(item));
         all.clone().filter(move |&(line, item)| match self {
             AttemptedItems::Own => line.is_none(),
             AttemptedItems::Line(at) => line == Some(at),
@@ -135,10 +142,10 @@ fn competes(refusal: &Refusal) -> bool {
 }
 
 /// Refuses a placement, or a whole cart because of a `line`.
-fn refusal(throttled: Throttled, line: Option<usize>) -> Reply {
+fn refusal(throttled: Throttled, line: Option<usize>, item: &str) -> Reply {
     let why = Refusal::Throttled(throttled);
     let why = match line {
-        Some(line) => Refusal::Line { line, why: Box::new(why) },
+        Some(line) => Refusal::Line { line, item: item.to_owned(), why: Box::new(why) },
         None => why,
     };
     Reply::bare(Outcome::Answered(Answer::Refused(why)))
@@ -186,7 +193,9 @@ impl HoldEstimates {
         }
         let throttled = Throttled::new(LimitPolicy::Holds, quota, HOLDS_WAIT);
         let first_line_over = quota.checked_sub(*holds + 1).map(|line| line as usize);
+        let item =
+            first_line_over.and_then(|at| place.whole_lines().get(at)).map_or("", |it| &it.item);
         AttemptedItems::after(&command.precheck(ledger))
-            .map(|_| refusal(throttled, first_line_over))
+            .map(|_| refusal(throttled, first_line_over, item))
     }
 }

@@ -43,14 +43,13 @@ impl Route {
             | ListTransfers | SoldOut | ListHolds | ReadHold | ReadReceipt | ListAdjustments
             | ListStock | ListEvents | ListMovements | ReadSelf | ReadSection | ListSections
             | ReadUnits | ReadDraw | ListWebhooks | ReadWebhook | ListLinks | ReadCatalog
-            | ReadSalesHistory => Permission::Tenant(Scopes::READ),
+            | ReadSalesHistory | ListOrders | ReadOrderBook => Permission::Tenant(Scopes::READ),
             PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
-            | VoidKey | ShipHold => Permission::Tenant(Scopes::SELL),
+            | VoidKey | ShipHold | PlaceOrder => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
             | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
-            | RemoveWebhook | PutLink | RecordSale | BatchAdjustments => {
-                Permission::Tenant(Scopes::CONFIGURE)
-            }
+            | RemoveWebhook | PutLink | RecordSale | BatchAdjustments | PutOrderBook
+            | AdjustItems => Permission::Tenant(Scopes::CONFIGURE),
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
             | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions
             | ReadLimits | ListClusterViews => Permission::Cluster(Scopes::READ),

@@ -22,6 +22,7 @@ use super::holds::{
     HoldAction, HoldResult, PlaceFields, classify, keys, receipts, sales, transition_command,
     transitions,
 };
+use super::orders;
 use super::problem::{HttpError, Origin, advice, map_answer, not_found};
 use super::request::fields::Fields;
 use super::request::json::Json;
@@ -249,7 +250,7 @@ async fn complete_voids(
 pub(super) enum ParsedOperation {
     /// A placement; its data is in the packer.
     Place,
-    /// A placement with `lines`, or a paid sale.
+    /// An order, a placement with `lines`, or a paid sale.
     Cart(Box<CartOrder>),
     Other(HoldAction, Box<Command>, Option<Box<Subject>>),
     Invalid(Box<HttpError>),
@@ -353,8 +354,9 @@ async fn results(
 /// Parses one operation. A placement goes straight into the packer.
 fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOperation, HttpError> {
     let mut fields = Fields::of(json, "operation")?;
-    let action = match fields.text("op", 16).as_deref() {
-        Some("place") => HoldAction::Place,
+    let op = fields.text("op", 16);
+    let action = match op.as_deref() {
+        Some("place" | "order") => HoldAction::Place,
         Some("extend") => HoldAction::Extend,
         Some("confirm") => HoldAction::Confirm,
         Some("release") => HoldAction::Release,
@@ -363,12 +365,18 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         Some("sale") => HoldAction::Sale,
         Some("void") => HoldAction::Void,
         Some(_) | None => {
-            let rule = "must be place, extend, confirm, release, return, ship, sale or void";
+            let rule = "must be place, extend, confirm, release, return, ship, sale, order or void";
             return Err(HttpError::invalid("op", rule));
         }
     };
     let has_key = fields.has("key") || !action.has_key();
     let key = fields.id_text("key").unwrap_or_default();
+    if op.as_deref() == Some("order") {
+        let order = orders::read(&mut fields, tenant, &key)?;
+        return Ok(ParsedOperation::Cart(Box::new(order::checked(finish(
+            fields, has_key, order,
+        )?)?)));
+    }
     if matches!(action, HoldAction::Place | HoldAction::Sale) {
         let item = fields.required().id_text("item").unwrap_or_default();
         if action == HoldAction::Sale {

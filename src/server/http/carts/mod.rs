@@ -5,6 +5,7 @@ pub(super) mod refusal;
 
 use super::holds::transitions::Conclusion;
 use super::holds::{HoldAction, respond, sales};
+use super::orders;
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::HandlerResult;
@@ -14,7 +15,7 @@ use crate::server::ledger::{Answer, Refusal, SchemaVersion};
 use crate::server::runtime::Instant;
 use crate::server::service::{CartDecision, CartError};
 
-/// `POST /v1/items/{item}/holds` with `lines`, or on a bundle
+/// `POST /v1/items/{item}/holds` with `lines` or on a bundle, and `POST /v1/orders`
 pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {
     let Conclusion { answer, origin, lines } = conclude(state, order, call.deadline()?).await?;
     respond(call, HoldAction::Place, answer, lines, &origin)
@@ -26,6 +27,9 @@ pub(super) async fn conclude(
     mut order: CartOrder,
     deadline: Instant,
 ) -> Result<Conclusion, HttpError> {
+    if order.is_order() {
+        orders::prepare(state, &order, deadline).await?;
+    }
     let decided = if order.cart.options.paid {
         Box::pin(sales::prepare(state, &mut order, deadline)).await?;
         Box::pin(state.gateway.record_sale(&mut order, deadline)).await

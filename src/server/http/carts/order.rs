@@ -28,21 +28,31 @@ pub(crate) fn read<'a>(
     let buyer = cart.as_ref().and_then(|cart| cart.buyer.as_ref());
     let read_line = |line: &mut Fields<'a>| {
         let item = line.required().id_text("item").unwrap_or_default();
-        let mut ordered = read_hold(line, NameRef { tenant: name.tenant, item: &item }, key)?;
-        if ordered.ttl_ms.is_some() {
-            line.reject("ttl_ms", "must be omitted: a line ends with its cart");
-        }
-        let buyer = buyer?;
-        if ordered.buyer.replace(buyer.clone()).is_some_and(|own| own != *buyer) {
-            line.reject("buyer", "must be omitted, or the buyer of the cart");
-        }
-        Some(ordered)
+        read_line(line, NameRef { tenant: name.tenant, item: &item }, key, buyer)
     };
     let mut ordered = Vec::with_capacity(lines.len());
     for (at, json) in lines.into_iter().enumerate() {
         ordered.extend(fields.nested(&format!("lines.{at}"), json, read_line).flatten());
     }
     Ok(cart.map(|cart| CartOrder { cart, lines: ordered }))
+}
+
+/// Reads a line of a cart or an order, apart from its item.
+pub(crate) fn read_line(
+    line: &mut Fields<'_>,
+    name: NameRef<'_>,
+    key: &str,
+    buyer: Option<&String>,
+) -> Option<Place> {
+    let mut ordered = read_hold(line, name, key)?;
+    if ordered.ttl_ms.is_some() {
+        line.reject("ttl_ms", "must be omitted: a line ends with its cart");
+    }
+    let buyer = buyer?;
+    if ordered.buyer.replace(buyer.clone()).is_some_and(|own| own != *buyer) {
+        line.reject("buyer", "must be omitted, or the buyer of the cart");
+    }
+    Some(ordered)
 }
 
 /// Refuses a line that names a unit of an earlier part. The ledger checks within one part.

@@ -2,7 +2,7 @@
 
 use crate::server::http::holds::shortage::{self, StockOutlook};
 use crate::server::http::problem::refusals::without_retry_advice;
-use crate::server::http::problem::{HttpError, Origin, validation};
+use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{Place, Refusal};
@@ -17,6 +17,10 @@ pub(super) async fn of_cart(
     origin: Origin,
     deadline: Instant,
 ) -> HttpError {
+    if refusal == Refusal::Gathering && order.cart.options.predecessor().is_none() {
+        // An earlier attempt, with the lines in another sequence, may yet complete the order.
+        return HttpError::unknown();
+    }
     let (failure, outlook) = of_hold(state, &order.cart, refusal, origin, deadline).await;
     reviewed(state, order, failure, (&order.cart, outlook), deadline).await
 }
@@ -33,10 +37,19 @@ pub(super) async fn of_refused_line(
     let cause = is_cart_released.then(|| without_retry_advice(&refusal)).flatten();
     let counts_cart = matches!(refusal, Refusal::BuyerLimit { .. })
         && order.parts().take(at + 1).any(|(_, earlier)| earlier.name == line.name);
-    let (mut failure, outlook) = of_hold(state, line, refusal, origin, deadline).await;
+    // The estimate counts the units that an exchange gives back.
+    let mut estimated = std::borrow::Cow::Borrowed(line);
+    if order.cart.options.returns.is_some() {
+        estimated.to_mut().options.returns.clone_from(&order.cart.options.returns);
+    }
+    let (mut failure, outlook) = of_hold(state, &estimated, refusal, origin, deadline).await;
+    if line.options.alternatives.is_some() && failure.problem.available_hint.is_some() {
+        failure.problem.detail.to_mut().push_str(" No item of `from` has the whole quantity.");
+    }
     if counts_cart {
-        let note = " The cart's other units of this item count towards the limit.";
-        failure.problem.detail.to_mut().push_str(note);
+        let note =
+            format!(" The {}'s other units of this item count towards the limit.", noun(order));
+        failure.problem.detail.to_mut().push_str(&note);
     }
     if !is_cart_released {
         let failure = of_ordered(failure, at, line);
@@ -53,7 +66,7 @@ pub(super) async fn of_refused_line(
     }
     let mut failure = of_ordered(failure, at, line);
     let problem = &mut *failure.problem;
-    let advice = "The cart was released; a new attempt needs a fresh key.";
+    let advice = format!("The {} was released; a new attempt needs a fresh key.", noun(order));
     problem.detail = format!("{} {advice}", problem.detail).into();
     (problem.retryable, problem.retry_same_key) = (false, false);
     failure
@@ -64,7 +77,7 @@ pub(crate) fn of_paused_line(PausedLine { line, item, reason, origin }: PausedLi
     let mut failure = HttpError::from(Refusal::ItemPaused { reason }).with_origin(origin);
     failure.problem.line = Some(line);
     match item {
-        Some(item) => of_line(failure, line, &item),
+        Some(item) => failure.of_line(line, &item),
         None => failure,
     }
 }
@@ -87,31 +100,17 @@ async fn of_hold(
     (failure, outlook)
 }
 
-/// As [`of_line`], also for a line that the request does not have, because a bundle added it.
+/// As [`HttpError::of_line`], also for a line that the request does not have, because a bundle added it.
 fn of_ordered(mut failure: HttpError, at: usize, line: &Place) -> HttpError {
     let item = &line.name.item;
     if !line.is_part() {
-        return of_line(failure, at, item);
+        return failure.of_line(at, item);
     }
     let problem = &mut *failure.problem;
     // A resumed cart knows a deleted part only by its number.
     let name = if item.is_empty() { String::new() } else { format!(" (`{item}`)") };
     problem.detail = format!("A part of the bundle{name}: {}", problem.detail).into();
     (problem.line, problem.item) = (Some(at), Some(item.clone()).filter(|it| !it.is_empty()));
-    failure
-}
-
-/// Marks a problem as that of a line, with the members `line` and `item`.
-fn of_line(mut failure: HttpError, at: usize, item: &str) -> HttpError {
-    let problem = &mut *failure.problem;
-    if problem.errors.is_empty() {
-        problem.detail = format!("Line {at} (`{item}`): {}", problem.detail).into();
-    } else {
-        let mut errors = std::mem::take(&mut problem.errors);
-        errors.iter_mut().for_each(|error| error.field = format!("lines.{at}.{}", error.field));
-        *problem = validation(errors);
-    }
-    (problem.line, problem.item) = (Some(at), Some(item.to_owned()));
     failure
 }
 
@@ -136,8 +135,13 @@ async fn reviewed(
                 "Its wishes need the same seats, even if every hold ends.".to_owned()
             }
         };
-        let detail = format!("The cart cannot be completed because of `{}`. {why}", name.item);
+        let detail =
+            format!("The {} cannot be completed because of `{}`. {why}", noun(order), name.item);
         (failure.problem.retryable, failure.problem.detail) = (false, detail.into());
     }
     failure
+}
+
+fn noun(order: &CartOrder) -> &'static str {
+    if order.is_order() { "order" } else { "cart" }
 }

@@ -38,7 +38,7 @@ struct EventBody {
     /// shipped; `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
     #[serde(rename = "type")]
     kind: &'static str,
-    /// The item.
+    /// The item, or the id of an order.
     subject: String,
     /// The ledger time of the change.
     time: Timestamp,
@@ -199,11 +199,15 @@ struct ItemEvent {
 /// Appends an event as one line of JSON.
 pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mut Vec<u8>) {
     let LedgerEvent { kind, index: revision, step, time, item, data } = event;
+    let mut subject = item.to_owned();
     let data = match data {
         EventData::Hold { view, returned, effect } => {
             let HoldMovement { parcel, after_shipment, restock } = effect;
             // A caller whose positions are hidden gets no events.
             let hold = HoldBody::new(*view, Positions::Visible);
+            if hold.order {
+                subject.clone_from(&hold.id);
+            }
             let event = HoldEvent { hold, returned, after_shipment, restock, parcel, step };
             EventState::Hold(Box::new(event))
         }
@@ -236,7 +240,7 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
         id: format!("{}-{revision}-{step}", source.shard),
         source: source_of(source.cluster),
         kind: kind.name(),
-        subject: item.to_owned(),
+        subject,
         time: response::time(time),
         data,
     };

@@ -29,8 +29,11 @@ pub(crate) enum HoldStateName {
 pub(crate) struct HoldBody {
     /// The hold's opaque id.
     pub id: String,
-    /// The item.
+    /// The item; empty for an order.
     item: String,
+    /// True for an order. Its `quantity`, `sold` and `shipped` count the order itself, not units.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub order: bool,
     /// The state, which is `expired` from the deadline on.
     pub state: HoldStateName,
     /// The units originally reserved.
@@ -76,7 +79,7 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     replaced_by: Option<String>,
-    /// For a line: the id of its cart.
+    /// For a line: the id of its cart or order.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     cart: Option<String>,
@@ -91,7 +94,7 @@ pub(crate) struct HoldBody {
              Omitted in lists, receipts and problems, in a batch except for a placement, and if a \
              line's shard did not answer in time."]
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, max_items = 32, no_recursion)]
+    #[schema(nullable = false, max_items = 100, no_recursion)]
     lines: Option<Vec<HoldBody>>,
     /// True for a line that the server added, because a bundle of the cart includes its item.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -103,7 +106,7 @@ pub(crate) struct HoldBody {
              exchanged units, forgotten sales, or units of a spread item that were not to be \
              restocked."]
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false, max_items = 32)]
+    #[schema(required = false, max_items = 100)]
     stayed_sold: Vec<usize>,
     /// The named units. A sold hold lists those that it still has.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -204,11 +207,13 @@ impl HoldBody {
             HoldState::Expired => (HoldStateName::Expired, 0),
             HoldState::Returned => (HoldStateName::Returned, 0),
         };
+        let order = view.is_order();
         let of_confirm = view.note.filter(|_| view.state != HoldState::Released);
         let reference = view.reference.or(of_confirm);
         HoldBody {
             id: view.id.to_string(),
-            item: view.name.item,
+            item: if order { String::new() } else { view.name.item },
+            order,
             state,
             quantity: view.quantity,
             sold: view.sold,

@@ -164,6 +164,7 @@ impl<'a> PlaceFields<'a> {
             bundle: None,
             paid: false,
             confirm: false,
+            alternatives: None,
         };
         replacements::read(fields, &mut options);
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })

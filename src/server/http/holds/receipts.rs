@@ -13,7 +13,7 @@ use crate::server::http::request::{HttpCall, Parameters};
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    Answer, Command, Found, HoldView, ItemName, KeyScope, Query, Receipt, Void, unquoted,
+    Answer, Command, Found, HoldView, ItemName, KeyScope, OrderBook, Query, Receipt, Void, unquoted,
 };
 use crate::server::runtime::Instant;
 use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
@@ -30,8 +30,17 @@ fn respond(
 }
 
 fn scope_of(call: &HttpCall, parameters: &Parameters) -> Result<KeyScope, HttpError> {
+    let tenant = call.tenant()?;
+    let name = if !parameters.flag("order")? {
+        ItemName { tenant: tenant.to_owned(), item: parameters.required_id("item")? }
+    } else if parameters.text("item").or(parameters.text("region")).is_some() {
+        return Err(HttpError::malformed("An order's key has no `item` and no `region`."));
+    } else {
+        parameters.required_id("buyer")?;
+        OrderBook::of(tenant).owned()
+    };
     Ok(KeyScope {
-        name: ItemName { tenant: call.tenant()?.to_owned(), item: parameters.required_id("item")? },
+        name,
         region: parameters.id("region")?,
         buyer: parameters.id("buyer")?,
         key: call.id_in_path(2, "key")?,
@@ -56,7 +65,7 @@ async fn look_up(state: &HttpState, scope: KeyScope, hop: Hop, deadline: Instant
 
 /// `GET /v1/receipts/{key}`: always linearizable.
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let known = ["item", "buyer", "region"];
+    let known = ["item", "buyer", "region", "order"];
     let (spaced, deadline) = (scope_of(call, &call.query(&known)?), call.deadline()?);
     let reply = match call.literal_query(&known) {
         None => look_up(state, spaced?, call.hop(), deadline).await,
@@ -80,6 +89,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
             Receipt::Voided => (ReceiptState::Voided, None),
             Receipt::Unknown => (ReceiptState::NotFound, None),
         },
+        // The tenant has had no order yet.
+        Success::Found(Found::NotFound) if call.query(&known)?.flag("order")? => {
+            (ReceiptState::NotFound, None)
+        }
         Success::Found(Found::NotFound) => return Err(origin.not_found("item")),
         Success::Found(_) | Success::Answer(_) => return Err(HttpError::unexpected(&success)),
     };
@@ -88,6 +101,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
 
 /// Reads the fields that identify a key's scope. The caller finishes `fields`.
 pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<KeyScope> {
+    if fields.flag("order") {
+        let (name, buyer) = (OrderBook::of(&tenant).owned(), fields.required().id("buyer"));
+        return Some(KeyScope { name, region: None, buyer, key });
+    }
     let item = fields.required().id("item");
     let buyer = fields.id("buyer");
     let region = fields.id("region");

@@ -21,7 +21,7 @@ pub(crate) const NOT_REPLACEABLE: ProblemType = ProblemType {
 };
 
 /// Adds `replaces` or `returns` to the options that were read before.
-pub(super) fn read(fields: &mut Fields<'_>, options: &mut PlaceOptions) {
+pub(crate) fn read(fields: &mut Fields<'_>, options: &mut PlaceOptions) {
     if fields.is_exhausted() {
         return;
     }
@@ -85,7 +85,8 @@ pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpEr
              version 7 on, `returns` takes a sold cart or line that is no bundle and no part"
         }
         ReplaceObstacle::OtherItem => {
-            "is for another item. Place the new hold first, then release or return the old one"
+            "is for another item. Place the new hold first, then release or return the old one. \
+             In a cluster of one shard, `POST /v1/orders` exchanges between items"
         }
         ReplaceObstacle::OtherBucket => {
             "is for an item of several buckets, so its successor needs the same `buyer` and \

@@ -83,6 +83,60 @@ placement! {
     }
 }
 
+/// Reserves the units of several items as one thing (`POST /v1/orders`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = PlaceOrder)]
+pub(crate) struct OrderRequest {
+    /// The buyer, whose units count against each item's limit.
+    #[schema(min_length = 1, max_length = 128)]
+    buyer: String,
+    /// The holds, placed all or none. The parts of bundles count too. Over 32 need one shard.
+    #[schema(min_items = 1, max_items = 100)]
+    lines: Vec<OrderLineRequest>,
+    /// The shop's order number. It passes to each line, and to a successor, that has none.
+    #[schema(min_length = 1, max_length = 128)]
+    reference: Option<String>,
+    /// Lifetime in ms; the order book's default when absent. An edit keeps its deadline.
+    #[schema(minimum = 1, maximum = 31_622_400_000_i64)]
+    ttl_ms: Option<u64>,
+    /// The id of the buyer's unsold order, which is released in the same step. Needs one shard.
+    replaces: Option<String>,
+    /// Sold units of any item, which are returned in the same step. Needs one shard.
+    returns: Option<ReturnedRequest>,
+    /// True sells an order with `returns` in the same step.
+    confirm: Option<bool>,
+}
+
+placement! {
+    /// A hold that ends with its order. Needs `item` or `from`.
+    #[schema(as = OrderLine)]
+    struct OrderLineRequest {
+        /// The item.
+        #[schema(min_length = 1, max_length = 128)]
+        item: Option<String>,
+        /// Counted items, of which the first that has the whole quantity is taken. Needs one shard.
+        #[schema(min_items = 1, max_items = 8)]
+        from: Option<Vec<String>>,
+    }
+}
+
+/// Voids a placing key (`POST /v1/receipts/{key}/void`). Needs `item` or `order`.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = VoidKey)]
+pub(crate) struct VoidRequest {
+    /// The item.
+    #[schema(required = false)]
+    item: String,
+    /// True for the key of an order, which needs `buyer` and has no item or region.
+    order: Option<bool>,
+    /// The buyer that the placement named.
+    buyer: Option<String>,
+    /// The region that the placement named.
+    region: Option<String>,
+}
+
 /// The sold units that a placement gives back. Needs `quantity` or `units`.
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -287,11 +341,37 @@ operations! {
         /// The key to void.
         key: String,
         /// The item.
+        #[schema(required = false)]
         item: String,
+        /// True for the key of an order, which needs `buyer` and has no item or region.
+        order: Option<bool>,
         /// The buyer that the placement named.
         buyer: Option<String>,
         /// The region that the placement named.
         region: Option<String>,
+    },
+    /// Places an order.
+    Order {
+        /// The idempotency key.
+        key: String,
+        /// The buyer, whose units count against each item's limit.
+        #[schema(min_length = 1, max_length = 128)]
+        buyer: String,
+        /// The holds, placed all or none. The parts of bundles count too. Over 32 need one shard.
+        #[schema(min_items = 1, max_items = 100)]
+        lines: Vec<OrderLineRequest>,
+        /// The shop's order number. It passes to each line, and to a successor, that has none.
+        #[schema(min_length = 1, max_length = 128)]
+        reference: Option<String>,
+        /// Lifetime in ms; the order book's default when absent. An edit keeps its deadline.
+        #[schema(minimum = 1, maximum = 31_622_400_000_i64)]
+        ttl_ms: Option<u64>,
+        /// The id of the buyer's unsold order, which is released in the same step. Needs one shard.
+        replaces: Option<String>,
+        /// Sold units of any item, which are returned in the same step. Needs one shard.
+        returns: Option<ReturnedRequest>,
+        /// True sells an order with `returns` in the same step.
+        confirm: Option<bool>,
     },
     /// Records that sold units have left. Needs no key.
     Ship {

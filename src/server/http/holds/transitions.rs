@@ -44,6 +44,7 @@ impl Subject {
     /// Returns whether the operation needs [`Subject::complete`].
     pub(crate) fn continues_after(&self, reply: &Reply) -> bool {
         matches!(self, Subject::Ship(ShipReach::Parts | ShipReach::Whole))
+            || (matches!(self, Subject::Ship(_)) && shows_order(reply))
             || refusing_cart(reply).is_some()
     }
 
@@ -71,6 +72,10 @@ impl Subject {
     pub(crate) fn leaves_lines(&self, done: &HoldResult) -> bool {
         matches!((self, &done.hold), (Subject::Ship(reach), Some(it)) if reach.leaves_lines_of(it))
     }
+}
+
+fn shows_order(reply: &Reply) -> bool {
+    matches!(&reply.outcome, Outcome::Answered(Answer::Hold { hold, .. }) if hold.is_order())
 }
 
 /// Returns the cart of a part whose own return the reply refuses.

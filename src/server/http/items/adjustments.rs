@@ -54,8 +54,8 @@ fn adjustment(view: AdjustmentView) -> ItemAdjustment {
 }
 
 /// The longest reason of an adjustment, in bytes.
-const REASON_BYTES_MAX: usize = 256;
-const ONLY_FREE_RULE: &str = "must be left out without a negative `delta`";
+pub(super) const REASON_BYTES_MAX: usize = 256;
+pub(super) const ONLY_FREE_RULE: &str = "must be left out without a negative `delta`";
 
 /// Changes an item's stock (`POST /v1/items/{item}/adjustments`): by `delta` and `reason`, or, with
 /// `If-Match`, by `set_total`, or by `on_hand` and `shipped`, `allowance`, or both.

@@ -14,7 +14,9 @@ use crate::api::{
 };
 use crate::server::collect::CollectTree;
 use crate::server::http::response::time;
-use crate::server::ledger::{ItemSettings, ItemView, Mode, RegionPlan, StockFacts, WaitingTotals};
+use crate::server::ledger::{
+    self, ItemSettings, ItemView, Mode, RegionPlan, StockFacts, WaitingTotals,
+};
 
 /// Creates or configures an item (`PUT /v1/items/{item}`). The body replaces the whole definition:
 /// omitted fields get their defaults.
@@ -174,12 +176,7 @@ impl From<ItemView> for ItemBody {
             revision: view.revision,
             default_region: view.default_region,
             regions: regions.collect_tree(),
-            hold: HoldRules {
-                ttl_ms: Some(definition.rules.ttl_ms),
-                max_ttl_ms: Some(definition.rules.ttl_ms_max),
-                max_extends: Some(definition.rules.extends_max),
-                max_lifetime_ms: Some(definition.rules.lifetime_ms_max),
-            },
+            hold: rules_body(definition.rules),
             limit_per_buyer: definition.limit_per_buyer,
             sale,
             buyer_required: definition.buyer_required,
@@ -313,5 +310,15 @@ impl StockBody {
     pub(super) fn with_list(self, list: Option<WaitingTotals>) -> StockBody {
         let (waiting, waiting_holds) = list.map(|list| (list.units, list.holds)).unzip();
         StockBody { waiting, waiting_holds, ..self }
+    }
+}
+
+/// Returns the member `hold` of an item or an order book.
+pub(crate) fn rules_body(rules: ledger::HoldRules) -> HoldRules {
+    HoldRules {
+        ttl_ms: Some(rules.ttl_ms),
+        max_ttl_ms: Some(rules.ttl_ms_max),
+        max_extends: Some(rules.extends_max),
+        max_lifetime_ms: Some(rules.lifetime_ms_max),
     }
 }

@@ -7,6 +7,7 @@ pub(super) mod bodies;
 pub(super) mod bundles;
 pub(super) mod conditions;
 pub(super) mod draw;
+pub(super) mod joint_adjustment;
 pub(super) mod layout;
 pub(super) mod links;
 mod multi_step;
@@ -159,7 +160,7 @@ fn read_definition(fields: &mut Fields<'_>) -> Definition {
 }
 
 /// Reads the rules for holds. Defaults adapt so that they never conflict with given values.
-fn read_rules(hold: &mut Fields<'_>) -> HoldRules {
+pub(super) fn read_rules(hold: &mut Fields<'_>) -> HoldRules {
     let ttl = hold.ttl("ttl_ms");
     let ttl_max = hold.ttl("max_ttl_ms");
     let lifetime = hold.ttl("max_lifetime_ms");

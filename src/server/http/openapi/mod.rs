@@ -9,6 +9,7 @@ mod catalog;
 mod draws;
 mod events;
 mod growth;
+mod orders;
 mod parameter;
 pub(super) mod route_doc;
 pub(super) mod routes;

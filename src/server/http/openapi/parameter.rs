@@ -63,10 +63,6 @@ pub(super) fn query(name: &str, schema: RefOr<Schema>, description: &str) -> Par
     parameter(name, ParameterIn::Query, false, schema, description)
 }
 
-pub(super) fn item_in_query() -> Parameter {
-    parameter("item", ParameterIn::Query, true, unicode_name(), "The item.")
-}
-
 pub(super) fn limit() -> Parameter {
     query("limit", integer(1, api::LIST_LIMIT_MAX.into()), "The page size; 100 by default.")
 }

@@ -12,9 +12,9 @@ pub(crate) use super::catalog::*;
 pub(crate) use super::draws::*;
 pub(crate) use super::events::{list_events, list_movements};
 pub(crate) use super::growth::*;
+pub(crate) use super::orders::*;
 use super::parameter::{
-    consistency, cursor, dry_run, id, integer, item_in_query, limit, one_of, query, text,
-    unicode_name,
+    consistency, cursor, dry_run, id, integer, limit, one_of, query, text, unicode_name,
 };
 use super::route_doc::RouteDoc;
 pub(crate) use super::sales::*;
@@ -26,7 +26,7 @@ use crate::server::http::batch::bodies::BatchBody;
 use crate::server::http::holds::bodies::{HoldBody, HoldPage, ReceiptBody};
 use crate::server::http::holds::replacements::NOT_REPLACEABLE;
 use crate::server::http::holds::requests::{
-    BatchRequest, ConfirmRequest, PlaceRequest, ReturnRequest, ShipRequest,
+    BatchRequest, ConfirmRequest, PlaceRequest, ReturnRequest, ShipRequest, VoidRequest,
 };
 use crate::server::http::items::adjustment_batch::{AdjustmentBatchBody, AdjustmentBatchRequest};
 use crate::server::http::items::adjustments::AdjustRequest;
@@ -41,7 +41,7 @@ use crate::server::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_
 const PROPAGATING: &str = "Applied on the home shard; still propagating to the other shards.";
 pub(super) const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
 /// The problems of a hold that has ended.
-const ENDED: [K; 3] = [K::HoldConfirmed, K::HoldReleased, K::HoldExpired];
+pub(super) const ENDED: [K; 3] = [K::HoldConfirmed, K::HoldReleased, K::HoldExpired];
 /// The problems of taking stock, by a placement or by `reacquire`.
 pub(super) const NO_STOCK: [K; 5] =
     [K::SoldOut, K::InsufficientStock, K::BuyerLimit, K::ItemClosed, K::RegionClosed];
@@ -276,7 +276,8 @@ pub(crate) fn batch_holds() -> RouteDoc {
 
 pub(crate) fn read_receipt() -> RouteDoc {
     RouteDoc::read("holds", "Reads the outcome of a placement by its key")
-        .with(item_in_query())
+        .with(query("item", unicode_name(), "The item. Required without `order`."))
+        .with(query("order", one_of(&["true", "false"]), "True for the key of an order."))
         .with(query("buyer", unicode_name(), "The buyer that the placement named."))
         .with(query("region", id(), "The region that the placement named."))
         .returns::<ReceiptBody>(200, "The receipt.")
@@ -284,7 +285,7 @@ pub(crate) fn read_receipt() -> RouteDoc {
 
 pub(crate) fn void_key() -> RouteDoc {
     RouteDoc::change("holds", "Voids a placing key permanently")
-        .body::<api::VoidKey>(Required::True)
+        .body::<VoidRequest>(Required::True)
         .example(json!({"item": "ticket", "buyer": "ann"}))
         .returns::<ReceiptBody>(200, "Voided, or the hold that the key had already made.")
         .or(&[K::KeyReused])

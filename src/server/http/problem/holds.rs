@@ -40,6 +40,11 @@ pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
 };
 
 pub(super) fn shipped(hold: HoldView) -> HttpError {
+    if hold.is_order() {
+        let detail = "The order has shipped. When all of it has come back, return it with \
+                      `\"after_shipment\": true`. For a part, send that for its lines.";
+        return ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into();
+    }
     let (sold, shipped) = (hold.sold, hold.sold.saturating_sub(hold.unshipped()));
     let detail = format!(
         "Units sold: {sold}, shipped: {shipped}. A plain return takes only unshipped units. When a \

@@ -163,6 +163,27 @@ impl HttpError {
         self
     }
 
+    /// Marks a problem as that of a line, with the members `line` and `item`.
+    pub(crate) fn of_line(self, at: usize, item: &str) -> HttpError {
+        self.of_element(("lines", "Line"), at, item)
+    }
+
+    /// As [`HttpError::of_line`] for an element of any list, given the list's name and a noun.
+    pub(crate) fn of_element(mut self, (list, noun): (&str, &str), at: usize, item: &str) -> Self {
+        let problem = &mut *self.problem;
+        if problem.errors.is_empty() {
+            problem.detail = format!("{noun} {at} (`{item}`): {}", problem.detail).into();
+        } else {
+            let mut errors = std::mem::take(&mut problem.errors);
+            errors
+                .iter_mut()
+                .for_each(|error| error.field = format!("{list}.{at}.{}", error.field));
+            *problem = validation(errors);
+        }
+        (problem.line, problem.item) = (Some(at), Some(item.to_owned()));
+        self
+    }
+
     pub(crate) fn with_reason(mut self, reason: &str) -> HttpError {
         self.problem.reason = Some(reason.to_owned());
         self

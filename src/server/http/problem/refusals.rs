@@ -45,7 +45,7 @@ fn failure_of(refused: Refusal) -> HttpError {
             return waiting::sold_out(may_return, waiting);
         }
         Refusal::OpenWaits { waiting } => return waiting::open_waits(waiting),
-        Refusal::Line { why, .. } => return failure_of(*why),
+        Refusal::Line { line, item, why } => return failure_of(*why).of_line(line, &item),
         Refusal::Gathering => return holds::gathering(),
         Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
         Refusal::HoldShipped { hold } => return holds::shipped(*hold),
@@ -238,6 +238,21 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
         }
         HoldState::Released if hold.lacks_offer() => {
             "The hold has left the waiting list. Place a new hold with a fresh key.".to_owned()
+        }
+        HoldState::Expired if hold.is_order() => format!(
+            "The order expired at {expired_at}. In a cluster of one shard, `\"reacquire\": true` \
+             confirms it late, unless an item was redefined, is spread or has a draw. Otherwise \
+             release it, and void the payment or place a new order with a fresh key."
+        ),
+        HoldState::Released if hold.is_order() && hold.replaced_by().is_some() => {
+            "The order was edited, and `replaced_by` names its successor. Confirm that only if the \
+             payment covers its lines."
+                .to_owned()
+        }
+        HoldState::Returned if hold.is_order() && kind == K::HoldConfirmed => {
+            "The order was returned, but some lines had shipped or were exchanged, and stay sold. \
+             Read the order, and return those lines by their ids."
+                .to_owned()
         }
         HoldState::Expired if hold.cart().is_some() => format!(
             "The cart expired at {expired_at} and cannot be reacquired. Void the payment, or place \

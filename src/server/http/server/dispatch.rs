@@ -59,6 +59,8 @@ fn direct_route(path: &str) -> Option<Route> {
     };
     if is_between("/v1/items/", "/holds") {
         return Some(Route::PlaceHold);
+    } else if path == Route::PlaceOrder.path() {
+        return Some(Route::PlaceOrder);
     }
     is_between("/v1/holds/", "/confirm").then_some(Route::ConfirmHold)
 }
@@ -103,7 +105,7 @@ mod tests {
     #[test]
     fn only_placements_and_confirms_skip_the_router() {
         for route in Route::ALL {
-            let mut direct = [Route::PlaceHold, Route::ConfirmHold].into_iter();
+            let mut direct = [Route::PlaceHold, Route::PlaceOrder, Route::ConfirmHold].into_iter();
             assert_eq!(direct_route(route.path()), direct.find(|it| it.path() == route.path()));
         }
         for other in ["/v1/items/holds", "/v1/holds//confirm", "/v1/items/a/b/holds"] {

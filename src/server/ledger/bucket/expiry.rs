@@ -10,6 +10,7 @@ use super::Bucket;
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::slot::HoldSlot;
+use crate::server::ledger::{BucketRef, Ledger};
 
 /// The sweep budget of an entry that carries none, in holds. A command that needs more is refused;
 /// its retry finds more units swept. Part of the log format.
@@ -140,5 +141,24 @@ impl Bucket {
         while self.stock.available < units && context.sweeps_left > 0 && self.sweep_first(context) {
             context.sweeps_left = context.sweeps_left.saturating_sub(1);
         }
+    }
+}
+
+impl Ledger {
+    /// Sweeps until each bucket has its units. Returns whether any needed that; the command must
+    /// then be checked again, because each of its checks has counted on the entry's whole budget.
+    /// By then every bucket has its units, or no budget is left to count on.
+    pub(in crate::server::ledger) fn sweep_for(
+        &mut self,
+        needs: impl IntoIterator<Item = (BucketRef, u64)>,
+    ) -> bool {
+        let mut needs_any = false;
+        for (key, units) in needs {
+            if let Some(bucket) = self.buckets.get_mut(&key) {
+                needs_any |= bucket.stock.available < units;
+                bucket.reclaim(units, &mut self.context);
+            }
+        }
+        needs_any
     }
 }

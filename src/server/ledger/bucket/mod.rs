@@ -16,13 +16,14 @@ pub(super) mod retention;
 mod slots;
 
 use self::holds::BucketHolds;
-use self::pages::{FLOORS_PER_PAGE, chunk_page, floor_hash};
+use self::pages::{FLOORS_PER_PAGE, floor_hash};
 use super::cart::index::{CartShare, RecordAddress};
 use super::compact::{LazyBox, SmallMap};
 use super::context::{LedgerContext, reschedule};
 use super::events::recorder::HoldMark;
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
+use super::order::references::ReferenceShare;
 use super::page::{PageId, PageKind};
 use super::record::parts::OwnedParts;
 use super::record::{HoldRecord, RecordStatus};
@@ -99,6 +100,8 @@ pub(super) struct Bucket {
     pub(super) earmark: u64,
     /// The named units, if the item is distinct.
     pub(super) hall: Option<Box<Hall>>,
+    /// Whether the item is an order book. Derived.
+    pub(super) is_book: bool,
     /// Allocated with the first record.
     pub(super) holds: LazyBox<BucketHolds>,
     /// The hash currently included in the digest.
@@ -291,6 +294,10 @@ impl Bucket {
         let KeyHashes { slot, fragment, buyer, .. } = hashes;
         let at = (self.key, slot, sequence);
         context.carts.replace(at, CartShare::default(), CartShare::of(record), context.now);
+        if self.is_book {
+            let references = ReferenceShare::of(at, record, &context.hasher);
+            context.references.replace(self.key, ReferenceShare::default(), references);
+        }
         let generations =
             if record.compacted { &mut self.holds.sales } else { &mut self.holds.generations };
         let records = generations.or_default(record.placed_at / HOUR_MS);
@@ -352,12 +359,14 @@ impl Bucket {
         let old = context.hash(name, |out| out.extend_from_slice(bytes));
         let mark = HoldMark::of(&record);
         let (keys, cart) = (OperationKeys::of(&record), CartShare::of(&record));
+        let at = (self.key, slot, sequence);
+        let references = self.is_book.then(|| ReferenceShare::of(at, &record, &context.hasher));
         record.parts = parts.map_or(record.parts, OwnedParts::borrowed);
         record.make_room();
         change(&mut record);
         record.note = note.or(record.note);
         if let Some(events) = &mut context.events {
-            events.hold((self.key, slot, sequence), Some(mark), &record);
+            events.hold(at, Some(mark), &record);
         }
         let (after, shipments) = (Contribution::of(&record), ShipShare::of(&record));
         let units_after = UnitShare::of(&record);
@@ -367,12 +376,11 @@ impl Bucket {
         let new = context.hash(name, |out| record.encode(out));
         context.digest.replace(old, new);
         let KeyHashes { buyer, .. } = context.hasher.hashes(record.buyer, record.key);
-        context.carts.replace(
-            (self.key, slot, sequence),
-            cart,
-            CartShare::of(&record),
-            context.now,
-        );
+        if let Some(old) = references {
+            let new = ReferenceShare::of(at, &record, &context.hasher);
+            context.references.replace(self.key, old, new);
+        }
+        context.carts.replace(at, cart, CartShare::of(&record), context.now);
         keys.replace(&OperationKeys::of(&record), sequence, records);
         records.rewrite(sequence, context.last_encoded());
         self.account(before, after);
@@ -398,6 +406,10 @@ impl Bucket {
         let (contribution, shipments) = (Contribution::of(&record), ShipShare::of(&record));
         let at = (self.key, slot, sequence);
         context.carts.replace(at, CartShare::of(&record), CartShare::default(), context.now);
+        if self.is_book {
+            let references = ReferenceShare::of(at, &record, &context.hasher);
+            context.references.replace(self.key, references, ReferenceShare::default());
+        }
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
@@ -541,34 +553,6 @@ impl Bucket {
                 self.holds.due_order.remove(&(at, slot));
             }
             reschedule(&mut context.due, self.key, earliest, self.next_due());
-        }
-    }
-
-    /// Marks a record's page dirty. Call this before changing the record.
-    pub(super) fn mark(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
-        if self.slot(slot).is_some_and(|records| records.is_marked(sequence, context.pages.epoch)) {
-            return;
-        }
-        self.mark_page(slot, sequence, context);
-    }
-
-    #[cold]
-    fn mark_page(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
-        let pages = &mut context.pages;
-        let records = self.holds.slots.get_or_new(slot);
-        let marks = records.open_page(sequence, pages.plan());
-        let is_claimed = marks.claim(sequence);
-        pages.count(marks.mark(sequence));
-        let number = chunk_of(sequence);
-        let page = PageId::of_bucket(PageKind::Records, self.key, slot, number);
-        match records.chunk(number) {
-            None => pages.mark_created(page),
-            Some(chunk) if is_claimed => pages.claimed(page, Some(chunk_page(chunk))),
-            Some(_) => {}
-        }
-        if self.tracked_epoch != pages.epoch {
-            self.tracked_epoch = pages.epoch;
-            pages.track_bucket(self.key);
         }
     }
 }

@@ -1,10 +1,11 @@
-//! Encodes a bucket's pages. The bytes depend only on stored state, never on indexes or caches.
+//! Marks and encodes a bucket's pages. The bytes depend only on stored state, never on indexes.
 
 use super::{Bucket, TransferCounters};
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::page::varint::put_u64;
-use crate::server::ledger::page::{PAGE_VERSION, PageId, tagged};
+use crate::server::ledger::page::{PAGE_VERSION, PageId, PageKind, tagged};
 use crate::server::ledger::shelf::Shelf;
+use crate::server::ledger::slot::chunk::chunk_of;
 
 /// Transfer counters per page.
 pub(crate) const PAIRS_PER_PAGE: u16 = 128;
@@ -12,6 +13,39 @@ pub(crate) const PAIRS_PER_PAGE: u16 = 128;
 pub(crate) const FLOORS_PER_PAGE: u16 = 512;
 
 impl Bucket {
+    /// Marks a record's page dirty. Call this before changing the record.
+    pub(in crate::server::ledger) fn mark(
+        &mut self,
+        slot: u16,
+        sequence: u64,
+        context: &mut LedgerContext,
+    ) {
+        if self.slot(slot).is_some_and(|records| records.is_marked(sequence, context.pages.epoch)) {
+            return;
+        }
+        self.mark_page(slot, sequence, context);
+    }
+
+    #[cold]
+    fn mark_page(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
+        let pages = &mut context.pages;
+        let records = self.holds.slots.get_or_new(slot);
+        let marks = records.open_page(sequence, pages.plan());
+        let is_claimed = marks.claim(sequence);
+        pages.count(marks.mark(sequence));
+        let number = chunk_of(sequence);
+        let page = PageId::of_bucket(PageKind::Records, self.key, slot, number);
+        match records.chunk(number) {
+            None => pages.mark_created(page),
+            Some(chunk) if is_claimed => pages.claimed(page, Some(chunk_page(chunk))),
+            Some(_) => {}
+        }
+        if self.tracked_epoch != pages.epoch {
+            self.tracked_epoch = pages.epoch;
+            pages.track_bucket(self.key);
+        }
+    }
+
     /// Appends the counters' bytes, and then the shelf of a tracked item or a deficit.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let stock = &self.stock;

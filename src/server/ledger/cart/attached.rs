@@ -3,8 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::LinePart;
+use super::RecordAddress;
 use crate::server::ledger::page::tagged::is_default;
-use crate::server::ledger::{HoldFacts, HoldId, HoldState, HoldView, ItemName, Ledger, UnixMs};
+use crate::server::ledger::{
+    Answer, HoldFacts, HoldId, HoldState, HoldView, ItemName, Ledger, Refusal, UnixMs,
+};
 
 /// The view of a line, without the fields that follow from its cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,8 +99,17 @@ impl HoldView {
 }
 
 impl Ledger {
+    /// Answers with the cart that a command has changed.
+    pub(in crate::server::ledger) fn answer_with_lines(&self, cart: RecordAddress) -> Answer {
+        let Some(mut hold) = self.view_at(cart) else {
+            return Answer::Refused(Refusal::HoldNotFound);
+        };
+        self.attach_lines(&mut hold);
+        Answer::Hold { hold, replayed: false }
+    }
+
     /// Adds a cart's lines to its view, if all are on this shard and have followed the cart.
-    pub(super) fn attach_lines(&self, cart: &mut HoldView) {
+    pub(in crate::server::ledger) fn attach_lines(&self, cart: &mut HoldView) {
         if !cart.cart().is_some_and(|part| self.has_all_lines(part))
             || cart.owed_end().is_some()
             || cart.owed_returns().is_some()

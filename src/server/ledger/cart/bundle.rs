@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::returns::{ReturnDebt, ReturnTotals};
 use super::{CartPart, CartRole, LINES_MAX, LineSite};
@@ -84,6 +84,11 @@ pub struct PartSite {
 }
 
 impl Expansion {
+    /// Adds the fingerprint of the cart's own item, or of its next requested line.
+    pub(super) fn identify(&mut self, print: Option<u64>) {
+        self.identity = xxh3_64_with_seed(&print.unwrap_or(0).to_le_bytes(), self.identity);
+    }
+
     /// Returns the lines that were added for the bundle `of`, given the sites of all lines.
     pub(super) fn parts_of(&self, of: Option<u8>, sites: &[LineSite]) -> Vec<PartSite> {
         let first = sites.len().saturating_sub(self.lines.len());
@@ -254,9 +259,14 @@ impl BundleRole {
             }
             (_, _) => return invalid("lines", "must have the parts of their bundles"),
         }
-        let fits = parts.borrowed().bytes().len() <= PLACED_PARTS_BYTES_MAX;
-        require(fits, "lines", "must be fewer: with its seats and parts, the cart is too large")
+        check_size(parts)
     }
+}
+
+/// Refuses a new record whose parts leave no room for later ones.
+pub(super) fn check_size(parts: &OwnedParts) -> Checked<()> {
+    let fits = parts.borrowed().bytes().len() <= PLACED_PARTS_BYTES_MAX;
+    require(fits, "lines", "must be fewer: with its seats and parts, the cart is too large")
 }
 
 impl Ledger {

@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{BundleRole, CartRole, CartTerms, LinePart, LineSite, WholeLine, line_key};
 use crate::server::collect::CollectTree;
+use crate::server::ledger::order::OrderHash;
 use crate::server::ledger::page::value;
 use crate::server::ledger::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::server::ledger::{
@@ -52,7 +53,30 @@ pub(crate) struct CartOrder {
 
 impl CartOrder {
     fn hash(&self) -> u64 {
-        self.lines.iter().filter(|line| !line.is_part()).fold(0, |hash, line| line.hash(hash))
+        let requested = self.lines.iter().filter(|line| !line.is_part());
+        if self.is_order() {
+            return OrderHash::of(requested.map(|line| line.hash(0))).0;
+        }
+        requested.fold(0, |hash, line| line.hash(hash))
+    }
+
+    pub(crate) fn is_order(&self) -> bool {
+        self.cart.borrowed().is_order()
+    }
+
+    /// Names the ability for which an order cannot take the steps.
+    pub(crate) fn sole_command_for(&self) -> Option<&'static str> {
+        let has_from = self.lines.iter().any(|line| line.options.alternatives.is_some());
+        self.cart.borrowed().sole_command_for(self.lines.len(), has_from)
+    }
+
+    /// Makes the item that has refused a line with `from` its first one, for the caller's message.
+    pub(crate) fn prefer(&mut self, line: usize, item: &str) {
+        if let Some(Place { name, options, .. }) = self.lines.get_mut(line)
+            && let Some(other) = options.alternatives.iter_mut().flatten().find(|it| *it == item)
+        {
+            std::mem::swap(&mut name.item, other);
+        }
     }
 
     /// Covers the cart's own request too, because its record shows only the units chosen for it.
@@ -152,7 +176,7 @@ impl CartOutcome {
             };
         }
         let Answer::Refused(refusal) = answer else { return None };
-        if let Refusal::Line { line, why } = refusal {
+        if let Refusal::Line { line, why, .. } = refusal {
             return Some(CartOutcome::LineRefused { refused: (line, *why), cart: None });
         }
         (refusal != Refusal::NotLocal).then_some(CartOutcome::Refused(refusal))
@@ -244,6 +268,11 @@ impl<'a> CartDriver<'a> {
                 && let Some(BundleRole::Line { parts, .. }) = place.options.bundle.as_deref_mut()
             {
                 *parts = cart.parts_of(Some(u8::try_from(at).ok()?));
+            }
+            if let Command::Place(Place { reference: reference @ None, .. }) = &mut command
+                && cart.is_order()
+            {
+                reference.clone_from(&cart.reference);
             }
             Some((CartStep::Line(at), command))
         };

@@ -3,11 +3,10 @@
 //! Added lines follow the requested ones, and do not count when a retry is compared. An attempt
 //! that meets a gathering cart with other added lines takes them from that cart's record.
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
-
 use super::bundle::{AddedLine, BundlePart, BundleRole, Expansion, PartSite, fingerprint};
 use super::driver::{CartOrder, CartOutcome, LineRefusal};
 use super::{LINES_MAX, LineSite};
+use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::{HoldView, ItemName, Place, PlaceOptions, Refusal};
 
 impl Place {
@@ -35,6 +34,22 @@ impl Place {
     }
 }
 
+impl HoldRef<'_> {
+    /// Returns whether a cart with these lines would get the same parts today.
+    pub(in crate::server::ledger) fn is_expanded_like(&self, lines: &[HoldRef<'_>]) -> bool {
+        let is_plain = |line: &HoldRef<'_>| !line.item.is_bundle();
+        let Some(then) = self.record.parts.get::<Expansion>() else {
+            return lines.iter().all(is_plain);
+        };
+        let (requested, parts) = lines.split_at(lines.len().saturating_sub(then.lines.len()));
+        let mut today = Expansion::default();
+        for hold in std::iter::once(self).chain(requested) {
+            today.identify(fingerprint(hold.item.settings().parts()));
+        }
+        today.identity == then.identity && parts.iter().all(is_plain)
+    }
+}
+
 impl CartOrder {
     /// Replaces the added lines. `includes` gets the cart's own placement and each requested line,
     /// as [`CartOrder::parts`] numbers them. Stops adding when the cart has one line too many.
@@ -43,14 +58,14 @@ impl CartOrder {
         mut includes: impl FnMut(Option<u8>, &Place) -> Vec<BundlePart>,
     ) {
         self.lines.retain(|line| !line.is_part());
-        let room = LINES_MAX.saturating_add(1).saturating_sub(self.lines.len());
+        let room =
+            self.cart.borrowed().lines_max().saturating_add(1).saturating_sub(self.lines.len());
         let (mut added, mut expansion, mut own) = (Vec::new(), Expansion::default(), None);
         let lines = (0..=u8::MAX).map(Some).zip(&mut self.lines);
         for (of, place) in std::iter::once((None, &mut self.cart)).chain(lines) {
             let parts = includes(of, place);
             let print = fingerprint(&parts);
-            let bytes = print.unwrap_or(0).to_le_bytes();
-            expansion.identity = xxh3_64_with_seed(&bytes, expansion.identity);
+            expansion.identify(print);
             for part in parts.iter().take(room.saturating_sub(added.len())) {
                 added.push(place.line_for(part));
                 expansion.lines.push(AddedLine { of, each: part.quantity });
@@ -120,7 +135,12 @@ impl CartOrder {
         if self.lines.len() <= LINES_MAX {
             return None;
         }
-        let rule = "cannot be in this cart: with the parts of its bundles, it has over 32 lines";
+        let rule = if self.is_order() {
+            "cannot be in this order: with the parts of its bundles, it has over 32 lines. Split \
+             it; only a cluster founded with `--shards 1` takes 100"
+        } else {
+            "cannot be in this cart: with the parts of its bundles, it has over 32 lines"
+        };
         Some((self.lines.iter().rposition(|it| !it.is_part())?, Refusal::invalid("item", rule)))
     }
 }

@@ -22,6 +22,8 @@ mod bundle;
 mod driver;
 mod expansion;
 pub(super) mod index;
+mod line_set;
+mod local;
 mod lost_returns;
 mod recovery;
 mod returns;
@@ -36,6 +38,7 @@ pub(crate) use self::driver::{
     CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal,
 };
 pub(crate) use self::index::RecordAddress;
+pub(crate) use self::line_set::LineSet;
 pub(crate) use self::lost_returns::{LostReturn, reconcile_returns};
 pub(crate) use self::recovery::{RECOVERY_NOTE, reconcile_carts};
 #[cfg(test)]
@@ -99,6 +102,18 @@ pub enum CartRole {
         request: u64,
         lines: Vec<WholeLine>,
     },
+}
+
+impl CartRole {
+    /// Returns the hash of a cart's request. A line has none.
+    fn request(&self) -> Option<u64> {
+        match self {
+            CartRole::Probe { request }
+            | CartRole::Whole { request, .. }
+            | CartRole::Cart(CartTerms { request, .. }) => Some(*request),
+            CartRole::Line { .. } => None,
+        }
+    }
 }
 
 /// The record part of a cart.
@@ -203,7 +218,8 @@ impl HoldView {
     }
 
     /// Returns whether a cart's lines are to be sold, or `None` until that is decided. A view shows
-    /// applied state, and a cart is never reacquired, so a decision is final.
+    /// applied state, so a decision is final. The exception is an order that is confirmed late,
+    /// which leaves no line for an older decision to end.
     pub(crate) fn sells_lines(&self) -> Option<bool> {
         let is_nearly_due = self.expires_at.0.saturating_sub(self.now.0) <= 100;
         match self.state {

@@ -16,7 +16,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bundle::{BundleFacts, BundleLine, PartSite};
-use super::{LINES_MAX, LinePart, LineRef, line_key};
+use super::{LinePart, LineRef, LineSet, line_key};
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::validate::{Checked, refuse};
@@ -76,8 +76,8 @@ pub(crate) struct ReturnDebt {
     pub(crate) owed: OwedReturns,
     /// Whether every line has acknowledged `owed`.
     pub(crate) is_delivered: bool,
-    /// One bit for each line of the cart that has kept units which it was to return.
-    pub(crate) stayed_sold: u32,
+    /// The lines of the cart that have kept units which they were to return.
+    pub(crate) stayed_sold: LineSet,
 }
 
 impl RecordPart for ReturnDebt {
@@ -92,13 +92,8 @@ impl BundleFacts {
 
     /// Returns the numbers of the lines that have kept units which they were to return.
     pub(crate) fn stayed_sold(&self) -> Vec<usize> {
-        let bits = self.returns.map_or(0, |debt| debt.stayed_sold);
-        (0..LINES_MAX).filter(|line| bits & bit_of(*line) != 0).collect()
+        self.returns.iter().flat_map(|debt| debt.stayed_sold.lines()).collect()
     }
-}
-
-fn bit_of(line: usize) -> u32 {
-    u32::try_from(line).ok().and_then(|line| 1_u32.checked_shl(line)).unwrap_or(0)
 }
 
 impl HoldRecord<'_> {
@@ -109,7 +104,8 @@ impl HoldRecord<'_> {
 
     /// Returns whether a returned hold leads to lines which may be sold.
     pub(in crate::server::ledger) fn may_have_sold_lines(&self) -> bool {
-        let has_kept = self.parts.get::<ReturnDebt>().is_some_and(|debt| debt.stayed_sold != 0);
+        let has_kept =
+            self.parts.get::<ReturnDebt>().is_some_and(|debt| !debt.stayed_sold.is_empty());
         self.has_requested_lines() || has_kept
     }
 
@@ -199,7 +195,8 @@ impl HoldView {
         // A line's item may forget its sales before the cart's does.
         let lacks_line = lines.iter().filter(|it| !it.is_part()).count() < self.requested_lines();
         let debt = self.bundle().and_then(|facts| facts.returns).unwrap_or_default();
-        let is_all_back = debt.owed.whole.is_some() && debt.is_delivered && debt.stayed_sold == 0;
+        let is_all_back =
+            debt.owed.whole.is_some() && debt.is_delivered && debt.stayed_sold.is_empty();
         self.pays_for_others() || lines.iter().any(is_sold) || (lacks_line && !is_all_back)
     }
 
@@ -216,7 +213,11 @@ impl HoldView {
             let totals = ReturnTotals::of(u64::MAX, is_written_off);
             let mut requested = self.lines();
             requested.truncate(self.requested_lines());
-            let message = |line| ReturnLine { line, totals, parcels: PartParcels::default() };
+            let mut parcels = PartParcels::default();
+            if self.is_order() && came_back.units() > 0 {
+                parcels.came_back = totals;
+            }
+            let message = |line| ReturnLine { line, totals, parcels };
             lines.extend(requested.into_iter().map(message).enumerate());
         }
         let shipped = if came_back.units() > 0 { self.shipped() } else { 0 };
@@ -256,12 +257,12 @@ impl ReturnDelivery {
         &self,
         receipt_at: impl Fn(usize, &ReturnLine) -> Option<LineReceipt>,
     ) -> Option<Command> {
-        let (mut stayed_sold, mut absent) = (0, 0);
+        let (mut stayed_sold, mut absent) = (LineSet::default(), LineSet::default());
         for (at, (line, command)) in self.lines.iter().enumerate() {
             match receipt_at(at, command)? {
                 LineReceipt::Returned => {}
-                LineReceipt::StayedSold => stayed_sold |= bit_of(*line),
-                LineReceipt::Absent => absent |= bit_of(*line),
+                LineReceipt::StayedSold => stayed_sold.insert(*line),
+                LineReceipt::Absent => absent.insert(*line),
             }
         }
         let ReturnDelivery { hold, owed, came_back, .. } = *self;

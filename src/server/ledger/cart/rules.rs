@@ -1,12 +1,13 @@
 //! The rules that carts and lines add to placements and to operations on holds.
 
 use super::{
-    CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LINES_MAX, LinePart, LineRef, LineSite,
-    RecordAddress, is_line_key,
+    CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LinePart, LineRef, LineSite, RecordAddress,
+    is_line_key,
 };
 use crate::server::ledger::hold::grant::KeyLocation;
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::item::StoredItem;
+use crate::server::ledger::order::OrderHash;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
 use crate::server::ledger::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
@@ -21,18 +22,31 @@ impl HoldRecord<'_> {
         &self,
         role: Option<&CartRole>,
     ) -> Checked<()> {
-        let requested = role.and_then(|role| match role {
-            CartRole::Probe { request }
-            | CartRole::Whole { request, .. }
-            | CartRole::Cart(CartTerms { request, .. }) => Some(*request),
-            CartRole::Line { .. } => None,
-        });
+        let requested = role.and_then(CartRole::request);
         let known = self.parts.get::<CartPart>().map(|cart| cart.terms.request);
         if role.is_none() && known.is_some() && !self.has_requested_lines() {
             // The key has a bundle's cart, which only the cart protocol can replay or complete.
             return refuse(Refusal::Unexpanded { includes: Vec::new() });
         }
         check_retry((requested != known).then_some("lines"))
+    }
+
+    /// As [`HoldRecord::check_same_lines`] for an order, whose lines may come in any sequence.
+    pub(in crate::server::ledger) fn check_same_order(
+        &self,
+        role: Option<&CartRole>,
+        now: u64,
+    ) -> Checked<()> {
+        let known = self.parts.get::<CartPart>().map(|cart| cart.terms.request);
+        let hashes = role.and_then(CartRole::request).zip(known);
+        match hashes.filter(|(sent, known)| OrderHash(*sent).has_lines_of(OrderHash(*known))) {
+            None => check_retry(Some("lines")),
+            // The remaining steps number the lines as the first attempt did.
+            Some((sent, known)) if sent != known && self.is_gathering(now) => {
+                refuse(Refusal::Gathering)
+            }
+            Some(_) => Ok(()),
+        }
     }
 }
 
@@ -80,12 +94,11 @@ impl Ledger {
         match role {
             CartRole::Probe { .. } => return answer_now(Answer::Noted),
             CartRole::Whole { request, .. } => return self.plan_whole(place, *request, item, plan),
-            CartRole::Cart(terms) if !(1..=LINES_MAX).contains(&terms.sites.len()) => {
+            CartRole::Cart(terms) if !(1..=place.lines_max()).contains(&terms.sites.len()) => {
                 return invalid("lines", "must have 1 to 32 elements");
             }
             CartRole::Cart(terms) => {
-                let ttl_ms = place.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
-                let life_ms = terms.life_ms.min(item.rules.hold.lifetime_ms_max);
+                let (ttl_ms, life_ms) = self.life_of_cart(place, terms, item, plan);
                 if ttl_ms > life_ms {
                     let rule = format!("must be at most {life_ms}, a line's max_lifetime_ms");
                     return invalid("ttl_ms", &rule);
@@ -105,6 +118,25 @@ impl Ledger {
             .bundle
             .as_ref()
             .map_or(Ok(()), |bundle| bundle.add_part(role, &mut plan.parts))
+    }
+
+    /// Returns the times from now to a new cart's deadline and to its latest one, in ms.
+    fn life_of_cart(
+        &self,
+        cart: PlaceRef<'_>,
+        terms: &CartTerms,
+        item: &StoredItem,
+        plan: &PlacePlan,
+    ) -> (u64, u64) {
+        let (rules, now) = (item.rules.hold, self.now().0);
+        if let Some(life) = plan.inherited_life() {
+            let latest = life.held_since.saturating_add(life.longest_ms.min(terms.life_ms));
+            return (life.expires_at.saturating_sub(now), latest.saturating_sub(now));
+        }
+        let life_ms = terms.life_ms.min(rules.lifetime_ms_max);
+        // A book needs no set-up, so its default must suit every item.
+        let default_ms = if cart.is_order() { rules.ttl_ms.min(life_ms) } else { rules.ttl_ms };
+        (cart.ttl_ms.unwrap_or(default_ms), life_ms)
     }
 
     /// Refuses an operation that would separate a cart from its lines.
@@ -135,7 +167,9 @@ impl Ledger {
         if record.is_gathering(now) && !planted(Fault::ConfirmsGathering) {
             return refuse(Refusal::Gathering);
         }
-        if record.status_at(now) == RecordStatus::Expired && !planted(Fault::CartReacquired) {
+        let may_reacquire =
+            (hold.bucket.is_book && self.is_sole_shard()) || planted(Fault::CartReacquired);
+        if record.status_at(now) == RecordStatus::Expired && !may_reacquire {
             return self.ended(hold);
         }
         if let HoldOperation::Confirm { quantity, .. } = arguments

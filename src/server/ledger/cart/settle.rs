@@ -36,15 +36,28 @@ impl Ledger {
             return false;
         }
         while let Some(at) = self.context.carts.newly_owing.pop_front() {
-            self.end_local_lines(at);
-            if self.owes_returns_at(at) {
-                // Returns are decided from views, which a replica without callers leaves empty.
-                let unanswered = std::mem::take(&mut self.context.unanswered);
-                self.return_local_lines(at);
-                self.context.unanswered = unanswered;
-            }
+            self.settle_hold(at);
         }
         true
+    }
+
+    /// Settles one hold, even beyond the entry's budget. The batcher limits such commands.
+    pub(in crate::server::ledger) fn settle_at_once(&mut self, at: RecordAddress) {
+        let left = std::mem::replace(&mut self.context.carts.lines_left, SETTLED_LINES_MAX);
+        self.settle_hold(at);
+        let carts = &mut self.context.carts;
+        carts.lines_left = left.saturating_sub(SETTLED_LINES_MAX.saturating_sub(carts.lines_left));
+        carts.newly_owing.retain(|other| *other != at);
+    }
+
+    fn settle_hold(&mut self, at: RecordAddress) {
+        self.end_local_lines(at);
+        if self.owes_returns_at(at) {
+            // Returns are decided from views, which a replica without callers leaves empty.
+            let unanswered = std::mem::take(&mut self.context.unanswered);
+            self.return_local_lines(at);
+            self.context.unanswered = unanswered;
+        }
     }
 
     /// Returns whether the sweep at the start of an entry may take another hold.

@@ -1,16 +1,11 @@
-//! Places a *local* cart by one command, which has the effects of steps 1 to 3.
-//!
-//! A cart is local if each of its items has one bucket, on the cart's shard; no line's item has a
-//! draw; and several wishes for one hall all name their seats. The ledger decides that when it
-//! applies the entry, after the key and the cart's own item.
+//! Places a local cart (`local.rs`) by one command, which has the effects of steps 1 to 3.
 //!
 //! Events and digests cannot be undone, so every line is checked before anything is inserted.
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    BundleRole, CartOrder, CartPart, CartRole, CartTerms, LINES_MAX, LinePart, LineSite, line_key,
-};
+use super::bundle::check_size;
+use super::{BundleRole, CartPart, CartRole, CartTerms, LinePart, line_key};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::item::lookup::first_bucket;
@@ -18,7 +13,7 @@ use crate::server::ledger::key::hashes::KeyHashes;
 use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::seats::holds::HoldUnits;
-use crate::server::ledger::validate::{Checked, refuse, require};
+use crate::server::ledger::validate::{Checked, require};
 use crate::server::ledger::{
     Answer, BucketRef, HoldId, Ledger, NameRef, Place, PlaceOptions, PlacePlan, PlaceRef, Refusal,
     UnixMs,
@@ -35,9 +30,11 @@ pub struct WholeLine {
     #[serde(skip_serializing_if = "is_default")]
     reference: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
-    choice: Option<UnitChoice>,
+    pub(super) choice: Option<UnitChoice>,
     #[serde(skip_serializing_if = "is_default")]
     bundle: Option<Box<BundleRole>>,
+    #[serde(skip_serializing_if = "is_default")]
+    alternatives: Option<Box<[String]>>,
 }
 
 impl WholeLine {
@@ -49,7 +46,17 @@ impl WholeLine {
             reference: line.reference.clone(),
             choice: line.options.choice.clone(),
             bundle: line.options.bundle.clone(),
+            alternatives: line.options.alternatives.clone(),
         }
+    }
+
+    /// Iterates over the items that the line may take, the preferred one first.
+    pub(crate) fn items(&self) -> impl Iterator<Item = &str> + Clone {
+        std::iter::once(&self.item).chain(self.alternatives.iter().flatten()).map(String::as_str)
+    }
+
+    pub(super) fn has_from(&self) -> bool {
+        self.alternatives.is_some()
     }
 
     /// Returns the placement of step 2, without its options.
@@ -61,7 +68,7 @@ impl WholeLine {
             key,
             quantity: self.quantity,
             ttl_ms: None,
-            reference: self.reference.as_deref(),
+            reference: self.reference.as_deref().or(cart.reference.filter(|_| cart.is_order())),
             options: PlaceOptions::none(),
         }
     }
@@ -91,47 +98,26 @@ impl PlacePlan {
     fn seats(&self) -> Option<HoldUnits> {
         self.parts.borrowed().get()
     }
+
+    /// Refuses a line that has a named unit of this cart.
+    fn check_apart(&self, line: PlacePlan) -> Checked<PlacePlan> {
+        let others = self.with_lines().filter(|it| it.location.bucket == line.location.bucket);
+        let mut taken = others.filter_map(PlacePlan::seats);
+        let is_apart = line.seats().is_none_or(|own| !taken.any(|it| it.overlaps(&own)));
+        require(is_apart, "units", "must not repeat a unit of the cart").map(|()| line)
+    }
+
+    /// Iterates over the buckets of a cart, each with the units that must be available there.
+    fn needs(&self) -> impl Iterator<Item = (BucketRef, u64)> {
+        self.with_lines().map(|PlacePlan { location, sweeps_first, .. }| {
+            let credit = self.credit_in(location.bucket).map_or(0, |credit| credit.units);
+            let units = self.units_of(location.bucket).saturating_sub(credit);
+            (location.bucket, if *sweeps_first { u64::MAX } else { units })
+        })
+    }
 }
 
 impl Ledger {
-    /// Returns whether this replica would take an expanded order by one command.
-    pub(crate) fn is_local(&self, order: &CartOrder) -> bool {
-        let parts = order.parts().map(|(_, it)| (it.name.borrowed(), it.options.choice.as_ref()));
-        self.has_v7_rules()
-            && !order.cart.options.paid
-            && (1..=LINES_MAX).contains(&order.lines.len())
-            && self.local_terms(parts).is_some()
-    }
-
-    /// Returns the terms of a local cart, given the item and choice of the cart and of each line.
-    fn local_terms<'a>(
-        &self,
-        parts: impl Iterator<Item = (NameRef<'a>, Option<&'a UnitChoice>)>,
-    ) -> Option<CartTerms> {
-        let mut terms = CartTerms { life_ms: u64::MAX, ..CartTerms::default() };
-        let mut halls = Vec::new();
-        for (at, (name, choice)) in parts.enumerate() {
-            let (key, item) = self.named(name)?;
-            let bucket = self.buckets.get(&first_bucket(key))?;
-            // Only the gate enforces a draw, and only that of the cart's own item.
-            if item.record.layout.len() != 1 || (at > 0 && item.draw_rules().is_some()) {
-                return None;
-            }
-            if bucket.hall.is_some() {
-                let is_named = matches!(choice, Some(UnitChoice::Named(_)));
-                if halls.iter().any(|&(hall, was_named)| hall == key && !(was_named && is_named)) {
-                    return None;
-                }
-                halls.push((key, is_named));
-            }
-            terms.life_ms = terms.life_ms.min(item.rules.hold.lifetime_ms_max);
-            terms.sites.extend(
-                (at > 0).then_some(LineSite { shard: self.context.shard, bucket: bucket.key }),
-            );
-        }
-        Some(terms)
-    }
-
     /// Adds the lines to the plan of a cart whose own item grants it.
     pub(super) fn plan_whole(
         &self,
@@ -141,58 +127,78 @@ impl Ledger {
         plan: &mut PlacePlan,
     ) -> Checked<()> {
         let lines = cart.whole_lines();
-        require(lines.len() <= LINES_MAX, "lines", "must have 1 to 32 elements")?;
-        let parts =
-            lines.iter().map(|it| (NameRef { item: &it.item, ..cart.name }, it.choice.as_ref()));
-        let parts = std::iter::once((cart.name, cart.options.choice.as_ref())).chain(parts);
-        let Some(terms) = self.local_terms(parts).filter(|_| !cart.options.paid) else {
-            return refuse(Refusal::NotLocal);
+        let rule = match cart.is_order() {
+            true => "must be at most 100, with the parts of their bundles",
+            false => "must have 1 to 32 elements",
         };
+        require(lines.len() <= cart.lines_max(), "lines", rule)?;
+        let mut terms = self.local_terms(cart, request)?;
+        if let Some(predecessor) = cart.options.predecessor() {
+            self.plan_handover(cart, predecessor, plan)?;
+        }
         // The cart has no id yet. No record has this key, as none has the line's real one.
         let key = line_key(&HoldId::default(), 0);
-        let part = LinePart { cart: HoldId::default(), latest: self.now() };
         plan.lines.reserve_exact(lines.len());
-        for ((number, line), site) in (0..=u8::MAX).zip(lines).zip(&terms.sites) {
-            let role = CartRole::Line { part, bucket: site.bucket, life_ms: terms.life_ms };
-            let mut bundle = line.bundle.clone();
-            if let Some(BundleRole::Line { parts, .. }) = bundle.as_deref_mut()
-                && let Some(BundleRole::Cart { expansion, .. }) = cart.options.bundle.as_deref()
-            {
-                *parts = expansion.parts_of(Some(number), &terms.sites);
-            }
-            let (choice, role) = (line.choice.clone(), Some(Box::new(role)));
-            let options = &PlaceOptions { choice, cart: role, bundle, ..PlaceOptions::default() };
-            match self
-                .plan_line(PlaceRef { options, ..line.placement(cart, &key) }, site, plan)
-                .map_err(|it| *it)
-            {
-                Ok(line) => plan.lines.push(line),
-                Err(Answer::Refused(why)) => {
-                    return refuse(Refusal::Line { line: number.into(), why: Box::new(why) });
-                }
-                Err(_) => return refuse(Refusal::NotLocal),
-            }
+        for (number, line) in lines.iter().enumerate().filter(|(_, line)| !line.has_from()) {
+            let bucket = terms.sites[number].bucket;
+            let options = &self.options_of_line(cart, number, bucket, &terms);
+            let own =
+                self.plan_line(PlaceRef { options, ..line.placement(cart, &key) }, bucket, plan);
+            plan.lines.push(own.map_err(|answer| answer.of_line(number, &line.item))?);
         }
-        self.plan_cart_role(cart, &CartRole::Cart(CartTerms { request, ..terms }), item, plan)
+        for (number, line) in lines.iter().enumerate().filter(|(_, line)| line.has_from()) {
+            let own = self.choose_location(cart.name.tenant, (number, line), |item| {
+                let name = NameRef { item, ..cart.name };
+                let bucket = first_bucket(self.item_named(name)?.0);
+                let options = &self.options_of_line(cart, number, bucket, &terms);
+                self.plan_line(
+                    PlaceRef { name, options, ..line.placement(cart, &key) },
+                    bucket,
+                    plan,
+                )
+            })?;
+            terms.sites[number].bucket = own.location.bucket;
+            plan.lines.insert(number, own);
+        }
+        self.plan_cart_role(cart, &CartRole::Cart(terms), item, plan)?;
+        if cart.is_order() { check_size(&plan.parts) } else { Ok(()) }
+    }
+
+    /// Returns the options that a line would have in step 2.
+    fn options_of_line(
+        &self,
+        cart: PlaceRef<'_>,
+        number: usize,
+        bucket: BucketRef,
+        terms: &CartTerms,
+    ) -> PlaceOptions {
+        let line = &cart.whole_lines()[number];
+        let part = LinePart { cart: HoldId::default(), latest: self.now() };
+        let role = Some(Box::new(CartRole::Line { part, bucket, life_ms: terms.life_ms }));
+        let mut bundle = line.bundle.clone();
+        if let Some(BundleRole::Line { parts, .. }) = bundle.as_deref_mut()
+            && let Some(BundleRole::Cart { expansion, .. }) = cart.options.bundle.as_deref()
+        {
+            *parts = expansion.parts_of(u8::try_from(number).ok(), &terms.sites);
+        }
+        PlaceOptions { choice: line.choice.clone(), cart: role, bundle, ..PlaceOptions::default() }
     }
 
     /// Checks a line alone, and together with the cart's earlier units of its item.
-    fn plan_line(
-        &self,
-        line: PlaceRef<'_>,
-        site: &LineSite,
-        cart: &PlacePlan,
-    ) -> Checked<PlacePlan> {
+    fn plan_line(&self, line: PlaceRef<'_>, at: BucketRef, cart: &PlacePlan) -> Checked<PlacePlan> {
+        let earlier = cart.units_of(at);
+        let units = earlier.saturating_add(line.quantity);
+        if let Some(credit) = cart.credit_in(at) {
+            return cart.check_apart(self.plan_credited_line(line, units, credit)?);
+        }
         let hashes = self.hashes(line.buyer, line.key);
         let plan = self.check_place(line, hashes);
-        let earlier @ 1.. = cart.units_of(site.bucket) else { return plan };
+        if earlier == 0 {
+            return plan;
+        }
         let (location, item, bucket) = self.locate(hashes, line.key_scope())?;
         let together = plan.and_then(|plan| {
-            let others = cart.with_lines().filter(|it| it.location.bucket == location.bucket);
-            let mut taken = others.filter_map(PlacePlan::seats);
-            let is_apart = plan.seats().is_none_or(|own| !taken.any(|it| it.overlaps(&own)));
-            require(is_apart, "units", "must not repeat a unit of the cart")?;
-            let units = earlier.saturating_add(line.quantity);
+            let plan = cart.check_apart(plan)?;
             self.grant(location, bucket, line.buyer, item.rules.limit, units).map(|_| plan)
         });
         together.map_err(|mut answer| {
@@ -231,30 +237,27 @@ impl Ledger {
         hashes: KeyHashes,
     ) -> Answer {
         let mut plan = self.check_place(cart, hashes);
-        // Each line has counted on the entry's whole budget of sweeps. After the sweeps, either
-        // every bucket has its units, or no budget is left to count on.
-        if plan.as_ref().is_ok_and(|plan| self.sweep_for(plan)) {
+        if plan.as_ref().is_ok_and(|plan| self.sweep_for(plan.needs())) {
             plan = self.check_place(cart, hashes);
         }
-        match plan {
-            Ok(plan) => {
-                self.insert_whole(cart, hashes, plan).unwrap_or(Answer::Refused(Refusal::NotOwner))
-            }
-            Err(answer) => *answer,
+        let mut plan = match plan {
+            Ok(plan) => plan,
+            Err(answer) => return *answer,
+        };
+        let inherited = plan.handover.as_mut().and_then(|it| it.reference.take());
+        let cart = PlaceRef { reference: cart.reference.or(inherited.as_deref()), ..cart };
+        let (succession, location) = (plan.succession.clone(), plan.location);
+        let insert = |ledger: &mut Ledger| {
+            ledger.insert_whole(cart, hashes, plan).unwrap_or(Answer::Refused(Refusal::NotOwner))
+        };
+        if let Some(succession) = succession {
+            return self.hand_over(cart, &succession, location, insert);
         }
-    }
-
-    /// Sweeps the due holds whose units a cart needs. Returns whether it needs any.
-    fn sweep_for(&mut self, cart: &PlacePlan) -> bool {
-        let mut needs_any = false;
-        for PlacePlan { location, sweeps_first, .. } in cart.with_lines() {
-            let units = if *sweeps_first { u64::MAX } else { cart.units_of(location.bucket) };
-            if let Some(bucket) = self.buckets.get_mut(&location.bucket) {
-                needs_any |= bucket.stock.available < units;
-                bucket.reclaim(units, &mut self.context);
-            }
+        let mut answer = insert(self);
+        if let Answer::Hold { hold, .. } = &mut answer {
+            self.attach_lines(hold);
         }
-        needs_any
+        answer
     }
 
     fn insert_whole(
@@ -274,10 +277,12 @@ impl Ledger {
             self.insert_record(line.placement(cart, &key), self.hashes(cart.buyer, &key), plan)?;
         }
         plan.parts.set(&part);
-        let mut answer = self.complete_cart(at, &plan.parts, part.terms.life_ms);
-        if let Answer::Hold { hold, .. } = &mut answer {
-            self.attach_lines(hold);
-        }
-        Some(answer)
+        Some(match plan.inherited_life() {
+            None => self.complete_cart(at, &plan.parts, part.terms.life_ms),
+            Some(life) => self.change_at(at, Some(&plan.parts), |record| {
+                record.expires_at = life.expires_at;
+                record.rules.hold.lifetime_ms_max = link.latest.0.saturating_sub(life.held_since);
+            }),
+        })
     }
 }

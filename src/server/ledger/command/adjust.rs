@@ -84,6 +84,22 @@ pub(crate) enum AdjustPlan {
     Move(SendStock, SendPlan),
 }
 
+impl AdjustPlan {
+    pub(super) fn demand(&self) -> Demand {
+        match self {
+            AdjustPlan::Total(.., demand) => *demand,
+            AdjustPlan::Move(_, plan) => plan.demand,
+            AdjustPlan::Shelf(_) | AdjustPlan::Claim => Demand::default(),
+        }
+    }
+}
+
+/// The effect of a change of an item's stock.
+pub(super) struct StockEffect {
+    total_before: Option<u64>,
+    is_no_op: bool,
+}
+
 impl Handler for Adjust {
     type Plan = AdjustPlan;
 
@@ -119,24 +135,16 @@ impl Handler for Adjust {
         if move_of(&adjust.change).is_none() {
             ledger.check_key_under_way(adjust)?;
         }
-        Ok(match Self::check(adjust, ledger)? {
-            AdjustPlan::Total(.., demand) => demand,
-            AdjustPlan::Move(_, plan) => plan.demand,
-            AdjustPlan::Shelf(_) | AdjustPlan::Claim => Demand::default(),
-        })
+        Self::check(adjust, ledger).map(|plan| plan.demand())
     }
 
     fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         match plan {
-            AdjustPlan::Total(key, delta, _) => {
-                if (delta.raise, delta.lower) != (0, 0)
-                    && let Some(item) = ledger.touch_item(key)
-                {
-                    item.revise();
-                }
-                ledger.change_total(key, adjust, delta)
-            }
-            AdjustPlan::Shelf(change) => ledger.adjust_shelf(adjust, change),
+            AdjustPlan::Total(..) | AdjustPlan::Shelf(_) => match ledger.change_stock(adjust, plan)
+            {
+                Some((key, effect)) => ledger.conclude_adjustment(key, adjust, effect),
+                None => Answer::Noted,
+            },
             AdjustPlan::Move(send, plan) => ledger.apply_manual_move(adjust, send, plan),
             AdjustPlan::Claim => {
                 ledger.remember_move(adjust, adjust.change);
@@ -215,7 +223,27 @@ impl Ledger {
         Ok((TotalDelta { raise, lower, region }, demand))
     }
 
-    fn adjust_shelf(&mut self, adjust: &Adjust, change: ShelfChange) -> Answer {
+    /// Carries out a plan without leaving a receipt. Returns `None` for a manual transfer.
+    pub(super) fn change_stock(
+        &mut self,
+        adjust: &Adjust,
+        plan: AdjustPlan,
+    ) -> Option<(ItemKey, StockEffect)> {
+        match plan {
+            AdjustPlan::Total(key, delta, _) => {
+                if (delta.raise, delta.lower) != (0, 0)
+                    && let Some(item) = self.touch_item(key)
+                {
+                    item.revise();
+                }
+                Some((key, self.adjust_total(key, adjust, delta)))
+            }
+            AdjustPlan::Shelf(change) => Some((change.item, self.adjust_shelf(adjust, change))),
+            AdjustPlan::Claim | AdjustPlan::Move(..) => None,
+        }
+    }
+
+    fn adjust_shelf(&mut self, adjust: &Adjust, change: ShelfChange) -> StockEffect {
         let before = self.tracked(change.item).map_or(0, Bucket::wanted);
         let is_no_op = before == change.wanted;
         if !is_no_op {
@@ -223,8 +251,7 @@ impl Ledger {
             let units = change.wanted.saturating_sub(before);
             self.note_adjustment(change.item, MovementKind::Delta, units, &adjust.reason);
         }
-        self.remember_adjustment(change.item, adjust, u64::try_from(before).ok());
-        self.answer_item(change.item, false, is_no_op)
+        StockEffect { total_before: u64::try_from(before).ok(), is_no_op }
     }
 
     /// Changes the total and stores the receipt.
@@ -234,12 +261,25 @@ impl Ledger {
         adjust: &Adjust,
         delta: TotalDelta,
     ) -> Answer {
+        let effect = self.adjust_total(key, adjust, delta);
+        self.conclude_adjustment(key, adjust, effect)
+    }
+
+    fn adjust_total(&mut self, key: ItemKey, adjust: &Adjust, delta: TotalDelta) -> StockEffect {
         let is_no_op = delta.raise == 0 && delta.lower == 0;
         self.note_adjustment(key, MovementKind::Delta, delta.units(), &adjust.reason);
         let rest = self.pay_deficit(key, delta);
-        let total_before = self.shift_total(key, rest);
-        self.remember_adjustment(key, adjust, total_before);
-        self.answer_item(key, false, is_no_op)
+        StockEffect { total_before: self.shift_total(key, rest), is_no_op }
+    }
+
+    fn conclude_adjustment(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        effect: StockEffect,
+    ) -> Answer {
+        self.remember_adjustment(key, adjust, effect.total_before);
+        self.answer_item(key, false, effect.is_no_op)
     }
 
     /// Changes the total, bucket 0 and the region's quota together. Returns the previous total.

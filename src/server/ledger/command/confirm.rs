@@ -61,6 +61,9 @@ impl Handler for Confirm {
     }
 
     fn apply(confirm: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        if plan.grant.is_some() && ledger.buckets.get(&plan.at.0).is_some_and(|it| it.is_book) {
+            return ledger.confirm_late(confirm, plan).unwrap_or_else(|answer| *answer);
+        }
         ledger.transition(plan, confirm.reference.as_deref())
     }
 }
@@ -111,6 +114,9 @@ impl Confirm {
                 (sell_units()?, None)
             }
             RecordStatus::Expired => {
+                if hold.bucket.is_book {
+                    ledger.plan_late_lines(&hold)?;
+                }
                 ledger.check_on_sale(hold.item, hold.location.region)?;
                 if !planted(Fault::ReacquireSkipsWindow) {
                     ledger.check_sale_window(hold.item)?;

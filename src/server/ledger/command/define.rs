@@ -106,7 +106,9 @@ impl Ledger {
             let Some(total) = define.total else {
                 return invalid("total", "is needed to create an item");
             };
-            self.check_room_for_item()?;
+            if !OrderBook::is_named(&define.name.item) {
+                self.check_room_for_item()?;
+            }
             let regions = regions(total)?;
             let buckets = regions.iter().map(|region| region.shards.len()).sum();
             self.check_settings(define, None, buckets)?;

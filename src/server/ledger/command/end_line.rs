@@ -3,6 +3,7 @@
 use super::prelude::*;
 use crate::server::ledger::cart::{LineRef, is_line_key};
 use crate::server::ledger::hold::grant::KeyLocation;
+use crate::server::ledger::record::RecordStatus;
 
 /// Sells or releases a held line. Voids the key of a line that was not placed, because its
 /// placement may still arrive. Answers like [`ReadLine`].
@@ -51,7 +52,13 @@ impl Ledger {
             return Answer::Noted;
         };
         let at = (location.bucket, location.slot, sequence);
-        let answer = if is_sold { self.sell_at(at) } else { self.release_at(at) };
+        let answer = if is_sold {
+            self.sell_at(at)
+        } else if self.is_line_of_late_order(at) {
+            self.change_at(at, None, |record| record.status = RecordStatus::Expired)
+        } else {
+            self.release_at(at)
+        };
         self.schedule_forgetting(location.bucket);
         answer
     }

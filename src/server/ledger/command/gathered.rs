@@ -55,7 +55,7 @@ impl Ledger {
             let ttl_ms =
                 if record.ttl_requested == 0 { rules.ttl_ms } else { record.ttl_requested };
             rules.lifetime_ms_max = life_ms;
-            record.expires_at = record.placed_at.saturating_add(ttl_ms);
+            record.expires_at = record.placed_at.saturating_add(ttl_ms.min(life_ms));
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Records that every line has acknowledged a hold's returns.
 
 use super::prelude::*;
-use crate::server::ledger::cart::{OwedReturns, RecordAddress, ReturnDebt};
+use crate::server::ledger::cart::{LineSet, OwedReturns, RecordAddress, ReturnDebt};
 use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::parts::OwnedParts;
 
@@ -15,10 +15,10 @@ pub struct LinesReturned {
     /// The hold's shipped units that had come back by then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) came_back: u64,
-    /// One bit for each line that has kept units.
-    pub(crate) stayed_sold: u32,
-    /// One bit for each line that was not found.
-    pub(crate) absent: u32,
+    /// The lines that have kept units.
+    pub(crate) stayed_sold: LineSet,
+    /// The lines that were not found.
+    pub(crate) absent: LineSet,
 }
 
 impl Handler for LinesReturned {
@@ -45,7 +45,8 @@ impl Handler for LinesReturned {
         // A forgotten sale stays sold. A line that is absent earlier has nothing left to return.
         let age_ms = ledger.now().0.saturating_sub(hold.record.placed_at);
         let is_old = age_ms >= ledger.shortest_retention_ms();
-        let stayed_sold = returned.stayed_sold | if is_old { returned.absent } else { 0 };
+        let stayed_sold =
+            returned.stayed_sold.union(if is_old { returned.absent } else { LineSet::default() });
         let debt = ReturnDebt { is_delivered: true, stayed_sold, ..debt };
         Ok((hold.address(), hold.record.parts.with(&debt)))
     }

@@ -10,6 +10,7 @@
 
 mod accept_stock;
 mod adjust;
+mod adjust_many;
 mod advance;
 mod batch;
 mod configure;
@@ -55,6 +56,7 @@ mod set_limits;
 mod set_link;
 mod set_mark;
 mod set_mode;
+mod set_order_book;
 mod set_roster;
 mod set_schema;
 mod set_section;
@@ -75,8 +77,11 @@ pub use self::{
     set_access::*, set_layout::*, set_mark::*, set_mode::*, set_roster::*, set_schema::*,
     set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*, webhook_reached::*,
 };
+pub use self::{
+    adjust_many::*, lines_returned::*, return_line::*, set_limits::*, set_link::*,
+    set_order_book::*,
+};
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
-pub use self::{lines_returned::*, return_line::*, set_limits::*, set_link::*};
 
 use serde::{Deserialize, Serialize};
 
@@ -282,6 +287,10 @@ commands! {
     6 SetLimits(SetLimits),
     /// Sends or accepts units of an item that another cluster sells too (home shard).
     6 SetLink(SetLink),
+    /// Creates or configures a tenant's order book (home shard).
+    7 SetOrderBook(SetOrderBook),
+    /// Changes the totals of several items together (the only shard).
+    7 AdjustMany(AdjustMany),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

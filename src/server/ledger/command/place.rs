@@ -11,6 +11,7 @@ use crate::server::ledger::hold::grant::{KeyLocation, new_hold};
 use crate::server::ledger::hold::replace::Succession;
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::key::hashes::KeyHashes;
+use crate::server::ledger::order::handover::OrderHandover;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::seats::UnitPlan;
@@ -102,6 +103,8 @@ pub(crate) struct PlacePlan {
     pub(in crate::server::ledger) succession: Option<Box<Succession>>,
     /// The plans of a whole cart's lines.
     pub(in crate::server::ledger) lines: Vec<PlacePlan>,
+    /// The units and terms that an order takes over from its predecessor.
+    pub(in crate::server::ledger) handover: Option<Box<OrderHandover>>,
 }
 
 impl PlacePlan {
@@ -118,6 +121,7 @@ impl PlacePlan {
             waits: false,
             succession: None,
             lines: Vec::new(),
+            handover: None,
         }
     }
 }
@@ -161,8 +165,18 @@ impl Ledger {
         place: PlaceRef<'_>,
         hashes: KeyHashes,
     ) -> Checked<PlacePlan> {
-        let PlaceOptions { choice, wait_ms, cart, replaces: _, returns, bundle: _, confirm, paid } =
-            place.options;
+        let PlaceOptions {
+            choice,
+            wait_ms,
+            cart,
+            replaces: _,
+            returns,
+            bundle: _,
+            confirm,
+            paid,
+            alternatives,
+        } = place.options;
+        require(alternatives.is_none(), "from", "can only be used in a line of an order")?;
         if *paid {
             return self.plan_paid(place).map(|paid| paid.plan);
         }
@@ -191,7 +205,9 @@ impl Ledger {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
         }
         check_buyer(item, buyer)?;
-        if let Some(predecessor) = place.options.predecessor() {
+        if bucket.is_book {
+            place.check_order()?;
+        } else if let Some(predecessor) = place.options.predecessor() {
             return self.plan_replacement(place, predecessor, (location, item, bucket));
         }
         item.check_expanded(place, bucket)?;
@@ -232,6 +248,7 @@ impl Ledger {
             bundle: _,
             confirm: _,
             paid: _,
+            alternatives: _,
         } = place.options;
         let record = &hold.record;
         let status = record.status_at(self.context.now.0);
@@ -247,9 +264,16 @@ impl Ledger {
         record.check_same_predecessor(place.options)?;
         hold.check_same_choice(choice.as_ref())?;
         check_retry((place.quantity != record.quantity).then_some("quantity"))?;
-        record.check_same_lines(cart.as_deref())?;
+        if hold.bucket.is_book {
+            record.check_same_order(cart.as_deref(), self.now().0)?;
+        } else {
+            record.check_same_lines(cart.as_deref())?;
+        }
         check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
-        check_retry((place.reference != record.reference).then_some("reference"))?;
+        // An order without a reference has that of its predecessor.
+        let inherits = hold.bucket.is_book && place.options.predecessor().is_some();
+        let reference = place.reference.or(record.reference.filter(|_| inherits));
+        check_retry((reference != record.reference).then_some("reference"))?;
         let known_wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
         check_retry((*wait_ms != known_wait_ms).then_some("wait_ms"))?;
         if status.is_live() { self.already_done(hold) } else { self.ended(hold) }

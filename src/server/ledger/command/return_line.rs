@@ -18,7 +18,7 @@ pub struct ReturnLine {
     pub(crate) parcels: PartParcels,
 }
 
-/// A part's share of its bundle's shipments. Empty until a parcel has come back.
+/// A line's share of its bundle's or order's shipments. Empty until a parcel has come back.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartParcels {
     /// The running total of shipments. The part's own [`Ship`] may be late, or never come.
@@ -93,6 +93,25 @@ impl Handler for ReturnLine {
 }
 
 impl ReturnLine {
+    /// Returns the units that this command would take back from its line.
+    pub(in crate::server::ledger) fn effect_on(
+        &self,
+        line: &HoldRef<'_>,
+        ledger: &Ledger,
+    ) -> ReturnTotals {
+        let mut line = *line;
+        if line.record.status == RecordStatus::Held {
+            HoldEffect::Confirm { units: line.record.quantity }.on(&mut line.record);
+        }
+        let shipment = self.shipment_of(&line, ledger);
+        line.record.parts = shipment.as_ref().map_or(line.record.parts, |it| it.1.borrowed());
+        let [written_off, restocked] =
+            PARCELS.map(|options| self.parcel_of(&line, options, ledger).map_or(0, |it| it.0));
+        let restocked = restocked.min(line.record.with_buyer().saturating_sub(written_off));
+        let unshipped = self.change_of(&line, ledger).map(|it| it.0).unwrap_or_default();
+        unshipped.with(ReturnTotals { restocked, written_off }, u64::saturating_add)
+    }
+
     /// Plans the shipment that a part has not heard of.
     fn shipment_of(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<ShipPlan> {
         let shipped = self.parcels.shipped.min(hold.record.shippable());

@@ -6,6 +6,7 @@ use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
 use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OPERATIONS_MAX, RecordStatus};
 use crate::server::ledger::seats::UnitIds;
+use crate::server::ledger::shelf::shipments::Shipped;
 
 /// Brings sold units back to stock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +67,9 @@ impl Handler for Return {
 
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let Return { hold, tenant, key, quantity, units, options, .. } = returned;
+        if ledger.hold(hold, tenant).is_ok_and(|hold| hold.bucket.is_book) {
+            return returned.plan_order(ledger);
+        }
         let rule = "cannot be combined with `quantity` or `units`: it returns the whole cart";
         require(!options.lines || quantity.is_none(), "lines", rule)?;
         let rule = "cannot be combined with `after_shipment`: return each line that is in the \
@@ -82,6 +86,28 @@ impl Handler for Return {
 }
 
 impl Return {
+    /// Checks the return of a whole order. After shipment, it takes back unshipped lines too.
+    fn plan_order(&self, ledger: &Ledger) -> Checked<Transition> {
+        let rule =
+            "must be left out for an order: to return a part, send it for the lines, in a batch";
+        require(self.units.is_none(), "units", rule)?;
+        require(self.quantity.is_none(), "quantity", rule)?;
+        let options = ReturnOptions { lines: true, ..self.options };
+        let arguments = HoldOperation::Return { quantity: 0, options };
+        let (order, operation) =
+            ledger.operation(&self.hold, &self.tenant, &self.key, arguments)?;
+        if order.record.status != RecordStatus::Sold {
+            return ledger.ended(&order);
+        } else if !options.after_shipment {
+            ledger.check_returnable(&order, 1, options)?;
+        }
+        // The lines may have shipped one by one, which the order does not know.
+        let shipped = options.after_shipment.then(|| order.record.parts.with(&Shipped(1)));
+        let totals = ReturnTotals::of(1, options.write_off);
+        let parts = ledger.parts_after_return(&order, shipped, totals, options);
+        Ok(Transition { parts, ..order.change(operation, HoldEffect::Return { units: 1 }) })
+    }
+
     /// Checks the command. `named` selects units by their bits in the hold's list.
     fn plan(&self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
         let Return { quantity, options, is_orphan, .. } = *self;

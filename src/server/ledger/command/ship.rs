@@ -38,6 +38,9 @@ impl Handler for Ship {
         if record.status != RecordStatus::Sold && record.came_back() == 0 {
             return ledger.ended(&ledger.sale_instead_of(&hold).unwrap_or(hold));
         }
+        let rule =
+            "must be left out for an order: to ship a part, send it for the lines, in a batch";
+        require(!hold.bucket.is_book || ship.shipped.is_none(), "shipped", rule)?;
         let all = record.shippable();
         let shipped = ship.shipped.unwrap_or(all);
         if shipped > all {

@@ -16,7 +16,7 @@ use crate::server::ledger::page::varint::{put_bytes, put_u64};
 use crate::server::ledger::record::encoding::{OperationReceipts, RecordTemplate};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
 use crate::server::ledger::shelf::signed;
-use crate::server::ledger::{BucketRef, Ledger, ReturnOptions};
+use crate::server::ledger::{BucketRef, Ledger, OrderBook, ReturnOptions};
 
 /// Stands in for the idempotency key, without which a record does not decode.
 const NO_KEY: &str = "-";
@@ -288,11 +288,12 @@ impl Ledger {
             put_bytes(out, text.as_bytes());
         }
         let ((before, balance), now) = (before.unzip(), figures(bucket));
-        let is_explained = has_causes && !item.record.retired;
+        let has_stock = !item.record.retired && !bucket.is_book;
+        let is_explained = has_causes && has_stock;
         let causes = if is_explained { events.causes.settle(bucket, balance) } else { Vec::new() };
         // Adjustments that cancel each other still make an event.
         let is_adjusted = causes.iter().any(|note| note.kind.is_adjustment());
-        let has_changed = (before != Some(now) || is_adjusted) && !item.record.retired;
+        let has_changed = (before != Some(now) || is_adjusted) && has_stock;
         StockFigures::write(has_changed.then_some(now), out);
         events.has_events |= has_changed;
         if !causes.is_empty() {
@@ -306,7 +307,9 @@ impl Ledger {
         let before = events.items_before.remove(&key);
         let Some(item) = self.items.get(&key) else { return };
         let now = ItemMark::of(&item.record);
-        if before.is_some_and(|before| before == now || before.retired) {
+        if before.is_some_and(|before| before == now || before.retired)
+            || OrderBook::is_named(&item.record.name.item)
+        {
             return;
         }
         let Some(view) = item.view(key) else { return };

@@ -147,7 +147,7 @@ impl Ledger {
 
     /// Checks the buyer's limit. Returns [`Demand::buyer`].
     #[inline]
-    pub(super) fn check_allowance(
+    pub(in crate::server::ledger) fn check_allowance(
         &self,
         location: KeyLocation,
         bucket: &Bucket,

@@ -28,6 +28,9 @@ pub struct PlaceOptions {
     /// Whether the placement records a sale that a lost log had granted (`paid.rs`).
     #[serde(skip_serializing_if = "is_default")]
     pub paid: bool,
+    /// The items that an order's line takes if its own cannot give the units (`locations.rs`).
+    #[serde(skip_serializing_if = "is_default")]
+    pub alternatives: Option<Box<[String]>>,
 }
 
 impl PlaceOptions {
@@ -43,6 +46,7 @@ impl PlaceOptions {
             bundle: None,
             confirm: false,
             paid: false,
+            alternatives: None,
         }
     }
 
@@ -61,11 +65,22 @@ impl PlaceOptions {
     #[inline]
     pub(crate) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
-        let PlaceOptions { choice, wait_ms, cart, replaces, returns, bundle, confirm, paid } = self;
+        let PlaceOptions {
+            choice,
+            wait_ms,
+            cart,
+            replaces,
+            returns,
+            bundle,
+            confirm,
+            paid,
+            alternatives,
+        } = self;
         let is_whole = matches!(cart.as_deref(), Some(CartRole::Whole { .. }));
         if *confirm
             || *paid
             || is_whole
+            || alternatives.is_some()
             || returns.as_ref().is_some_and(|it| it.write_off || it.after_shipment)
         {
             SchemaVersion::SEVENTH

@@ -89,7 +89,7 @@ impl Ledger {
     pub(crate) fn sales_by_bucket(
         &self,
     ) -> impl Iterator<Item = (BucketRef, u64, impl Iterator<Item = Box<HoldView>>)> {
-        self.buckets.values().map(|bucket| {
+        self.buckets.values().filter(|bucket| !bucket.is_book).map(|bucket| {
             let sold = bucket.records().filter(|(_, record)| record.sold > 0);
             (bucket.key, bucket.stock.sold_forgotten, sold.filter_map(|(at, _)| self.view_at(at)))
         })

@@ -48,7 +48,7 @@ pub struct ReturnedUnits {
 }
 
 impl ReturnedUnits {
-    fn options(&self) -> ReturnOptions {
+    pub(in crate::server::ledger) fn options(&self) -> ReturnOptions {
         let ReturnedUnits { write_off, after_shipment, .. } = *self;
         ReturnOptions { write_off, after_shipment, lines: false }
     }
@@ -119,6 +119,17 @@ impl HoldRecord<'_> {
     }
 }
 
+impl Predecessor {
+    pub(in crate::server::ledger) fn new(
+        hold: HoldId,
+        held_since: u64,
+        options: &PlaceOptions,
+    ) -> Predecessor {
+        let request = options.returns.as_ref().map_or(0, |it| it.fingerprint(options.confirm));
+        Predecessor { hold, held_since, request }
+    }
+}
+
 impl RecordPart for Predecessor {
     const TAG: PartTag = PartTag::Predecessor;
 }
@@ -132,12 +143,12 @@ impl RecordPart for Successor {
 }
 
 /// The checked change of a predecessor.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Succession {
-    at: RecordAddress,
+    pub(in crate::server::ledger) at: RecordAddress,
     effect: HoldEffect,
     /// Replaces the predecessor's parts.
-    parts: Option<OwnedParts>,
+    pub(in crate::server::ledger) parts: Option<OwnedParts>,
     /// The rules and the used extensions of a live predecessor.
     budget: Option<(HoldRules, u16)>,
 }
@@ -200,11 +211,9 @@ impl Ledger {
         let extra = place.quantity.saturating_sub(credit);
         if options.paid {
             check_paused(item)?;
-        } else if seats.as_ref().map_or(extra > 0, |seats| seats.takes_others()) {
-            self.check_on_sale(item, location.region)?;
-            self.check_sale_window(item)?;
         } else {
-            self.check_not_paused(item)?;
+            let takes_more = seats.as_ref().map_or(extra > 0, |seats| seats.takes_others());
+            self.check_successor_mode(item, location, takes_more)?;
         }
         let mut plan = PlacePlan::new(location, Demand::default());
         if let Some(seats) = seats {
@@ -225,13 +234,24 @@ impl Ledger {
         plan.demand = Demand { bucket: Some(location.bucket), quantity: extra, free, buyer };
         let is_live = succession.budget.is_some();
         plan.expires_at = is_live.then_some(old.record.expires_at);
-        plan.parts.set(&Predecessor {
-            hold: id,
-            held_since: if is_live { old.record.held_since() } else { now },
-            request: options.returns.as_ref().map_or(0, |it| it.fingerprint(options.confirm)),
-        });
+        let held_since = if is_live { old.record.held_since() } else { now };
+        plan.parts.set(&Predecessor::new(id, held_since, options));
         plan.succession = Some(Box::new(succession));
         Ok(plan)
+    }
+
+    /// A closed sale lets a successor keep units, but not take more. A pause stops both.
+    pub(in crate::server::ledger) fn check_successor_mode(
+        &self,
+        item: &StoredItem,
+        location: KeyLocation,
+        takes_more: bool,
+    ) -> Checked<()> {
+        if !takes_more {
+            return self.check_not_paused(item);
+        }
+        self.check_on_sale(item, location.region)?;
+        self.check_sale_window(item)
     }
 
     /// Finds the predecessor in the placement's own bucket. Never answers `NotOwner`, which would
@@ -271,7 +291,11 @@ impl Ledger {
         Ok(old)
     }
 
-    fn plan_release_half(&self, old: &HoldRef<'_>, id: HoldId) -> Checked<Succession> {
+    pub(in crate::server::ledger) fn plan_release_half(
+        &self,
+        old: &HoldRef<'_>,
+        id: HoldId,
+    ) -> Checked<Succession> {
         let record = &old.record;
         let (effect, budget) = match record.status_at(self.context.now.0) {
             RecordStatus::Held => {
@@ -291,7 +315,11 @@ impl Ledger {
         Ok(Succession { at: old.address(), effect, parts: None, budget })
     }
 
-    fn plan_return_half(&self, old: &HoldRef<'_>, returned: &ReturnedUnits) -> Checked<Succession> {
+    pub(in crate::server::ledger) fn plan_return_half(
+        &self,
+        old: &HoldRef<'_>,
+        returned: &ReturnedUnits,
+    ) -> Checked<Succession> {
         let (record, id, units) = (&old.record, returned.hold, returned.quantity);
         validate::quantity("returns.quantity", units)?;
         match record.status_at(self.context.now.0) {
@@ -331,7 +359,12 @@ impl Ledger {
     }
 
     /// Checks the units that the successor needs beyond those given back. Returns the free units.
-    fn check_extra_stock(&self, at: KeyLocation, bucket: &Bucket, extra: u64) -> Checked<u64> {
+    pub(in crate::server::ledger) fn check_extra_stock(
+        &self,
+        at: KeyLocation,
+        bucket: &Bucket,
+        extra: u64,
+    ) -> Checked<u64> {
         if !planted(Fault::SuccessorPassesList) {
             self.check_not_promised(bucket)?;
         }
@@ -360,7 +393,11 @@ impl Ledger {
         })
     }
 
-    fn end_predecessor(&mut self, succession: &Succession, successor: HoldId) {
+    pub(in crate::server::ledger) fn end_predecessor(
+        &mut self,
+        succession: &Succession,
+        successor: HoldId,
+    ) {
         let Succession { at: (key, slot, sequence), effect, parts, .. } = succession;
         let (mut parts, names_successor) = (parts.clone(), self.has_v7_rules());
         let Ledger { buckets, context, .. } = self;
@@ -385,6 +422,7 @@ impl Ledger {
     /// Returns what a placement would give back now: nothing, unless it is a valid replacement.
     pub(crate) fn given_back(&self, place: PlaceRef<'_>) -> GivenBack {
         let old = place.options.predecessor().and_then(|id| self.hold(&id, place.name.tenant).ok());
+        let old = old.filter(|old| old.item.record.name.borrowed() == place.name);
         old.map_or_else(GivenBack::default, |old| GivenBack {
             units: self.credit(&old, place.options),
             is_own: place.buyer.is_some() && place.buyer == old.record.buyer,

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::transitions::HoldRef;
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::record::HoldRecord;
@@ -161,6 +162,21 @@ impl Ledger {
         if self.context.unanswered {
             return Box::default();
         }
+        self.build_view(item, bucket, (slot, sequence), record)
+    }
+
+    /// Returns a hold's view for a rule. [`Ledger::view`] is empty on a replica without callers.
+    pub(in crate::server::ledger) fn full_view(&self, hold: &HoldRef<'_>) -> Box<HoldView> {
+        self.build_view(hold.item, hold.bucket, (hold.location.slot, hold.sequence), &hold.record)
+    }
+
+    fn build_view(
+        &self,
+        item: &StoredItem,
+        bucket: &Bucket,
+        (slot, sequence): (u16, u64),
+        record: &HoldRecord<'_>,
+    ) -> Box<HoldView> {
         let id = self.id_of(bucket, slot, sequence, record.placed_at);
         let region = item.region_name(bucket.stock.region);
         let mut view = hold_view(id, item.record.name.clone(), &region, record, self.context.now);

@@ -21,6 +21,8 @@ const HISTORY_MAX: u64 = 1_000;
 const COUNT: u32 = 7;
 /// The stored variant number of a removal with `only_free`.
 const ONLY_FREE: u32 = 8;
+/// The stored variant number of one change among several.
+const JOINT: u32 = 9;
 
 /// The request that an adjustment's receipt keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub(crate) enum RecordedChange {
     /// A removal with `only_free`.
     OnlyFree(Change),
     Count(Box<CountReceipt>),
+    /// One change of an `AdjustMany`, and the hash of that request.
+    Joint(Change, u64),
 }
 
 impl RecordedChange {
@@ -74,6 +78,9 @@ impl AdjustmentRecord {
             RecordedChange::OnlyFree(change) => {
                 value::encode(&(key, ONLY_FREE, reason, at, change), out);
             }
+            RecordedChange::Joint(change, request) => {
+                value::encode(&(key, JOINT, reason, at, change, request), out);
+            }
             RecordedChange::Count(count) => {
                 value::encode(&(key, COUNT, reason, at), out);
                 tagged::encode(count, out);
@@ -95,6 +102,9 @@ impl AdjustmentRecord {
         let change = match variant {
             COUNT => RecordedChange::Count(tagged::decode(rest)?),
             ONLY_FREE => RecordedChange::OnlyFree(value::decode(rest)?),
+            JOINT => {
+                value::decode(rest).map(|(change, hash)| RecordedChange::Joint(change, hash))?
+            }
             _ => return None,
         };
         Some(AdjustmentRecord { key, change, reason, at, total_before: None })
@@ -109,9 +119,9 @@ impl AdjustmentRecord {
     fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
         let mut report = ShelfReport::default();
         let (delta, set_total, region) = match &self.change {
-            RecordedChange::Total(change) | RecordedChange::OnlyFree(change) => {
-                self.effect(*change)?
-            }
+            RecordedChange::Total(change)
+            | RecordedChange::OnlyFree(change)
+            | RecordedChange::Joint(change, _) => self.effect(*change)?,
             RecordedChange::Count(count) => {
                 report = count.report;
                 (Some(count.delta), None, None)

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::ItemKey;
 use crate::server::ledger::compact::SmallMap;
 use crate::server::ledger::slot::table::{ProbeTable, TableEntry};
-use crate::server::ledger::{ItemName, ItemNumber, NameRef, Settings, ShardId};
+use crate::server::ledger::{ItemName, ItemNumber, NameRef, OrderBook, Settings, ShardId};
 
 /// Invariant: `tenants` and `hashed` list the same items.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ pub(crate) struct ItemNames {
     hashed: ProbeTable<HashedName>,
     /// Derived from the cluster's secret, so callers cannot force collisions.
     seed: u64,
+    /// The number of order books among the names.
+    books: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,11 +45,16 @@ impl TableEntry for HashedName {
 impl ItemNames {
     pub(crate) fn new(settings: &Settings) -> ItemNames {
         let seed = SipHasher13::new_with_key(&settings.tag_key).hash(b"names\0");
-        ItemNames { tenants: BTreeMap::new(), hashed: ProbeTable::default(), seed }
+        ItemNames { tenants: BTreeMap::new(), hashed: ProbeTable::default(), seed, books: 0 }
     }
 
+    /// Returns the number of items other than order books.
     pub(crate) fn len(&self) -> usize {
-        self.hashed.len()
+        self.hashed.len().saturating_sub(self.books)
+    }
+
+    pub(crate) fn books(&self) -> usize {
+        self.books
     }
 
     /// Looks a name up in the ordered index. `Ledger::named` is faster.
@@ -80,6 +87,7 @@ impl ItemNames {
             self.remove_hashed(name, previous);
         }
         self.hashed.insert(self.entry(name, key));
+        self.books = self.books.saturating_add(OrderBook::is_named(&name.item).into());
     }
 
     pub(crate) fn remove(&mut self, name: &ItemName) {
@@ -97,6 +105,15 @@ impl ItemNames {
         tenant: &str,
         from: Bound<&str>,
     ) -> impl Iterator<Item = (&'a str, ItemKey)> + use<'a> {
+        self.with_book(tenant, from).filter(|(name, _)| !OrderBook::is_named(name))
+    }
+
+    /// As [`ItemNames::of_tenant`], and includes the order book.
+    pub(crate) fn with_book<'a>(
+        &'a self,
+        tenant: &str,
+        from: Bound<&str>,
+    ) -> impl Iterator<Item = (&'a str, ItemKey)> + use<'a> {
         let names = (from.map(Box::<str>::from), Bound::Unbounded);
         let items = self.tenants.get(tenant).map(|items| items.range(names));
         items.into_iter().flatten().map(|(name, key)| (&**name, *key))
@@ -104,7 +121,10 @@ impl ItemNames {
 
     /// Iterates over the tenants that have items, in order.
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &str> {
-        let used = self.tenants.iter().filter(|(_, items)| items.values().next().is_some());
+        let used = self
+            .tenants
+            .iter()
+            .filter(|(_, items)| items.keys().any(|it| !OrderBook::is_named(it)));
         used.map(|(tenant, _)| &**tenant)
     }
 
@@ -120,6 +140,7 @@ impl ItemNames {
         let entry = self.entry(name, key);
         if let Some(position) = self.hashed.find(entry.hash, |other| *other == entry) {
             self.hashed.remove(position);
+            self.books = self.books.saturating_sub(OrderBook::is_named(&name.item).into());
         }
     }
 }

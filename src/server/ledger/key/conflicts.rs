@@ -80,6 +80,7 @@ impl Ledger {
             RecordedChange::Total(first) => (first, false),
             RecordedChange::OnlyFree(first) => (first, true),
             RecordedChange::Count(_) => return Some("on_hand"),
+            RecordedChange::Joint(..) => return Some("changes"),
         };
         // Several buckets give up only free units, so there the option spells out a default.
         let differs = adjust.only_free != was_only_free && item.record.layout.len() == 1;

@@ -63,7 +63,7 @@ impl Ledger {
         let own = buyer.map(|buyer| slot_of(buyer, self.context.settings.slots));
         let (mut holds, mut left) = (Vec::new(), STEP_COST_MAX);
         let first = Bound::Included(only.unwrap_or_default().max(&from.item));
-        let items = self.names.of_tenant(tenant, first);
+        let items = self.names.with_book(tenant, first);
         for (name, key) in items.take_while(|(name, _)| only.is_none_or(|only| only == *name)) {
             let at = |(bucket, slot), sequence| SearchPoint {
                 item: name.into(),
@@ -78,7 +78,7 @@ impl Ledger {
             let start = (name == from.item).then_some((from.bucket, from.slot));
             for bucket in self.buckets_of(key) {
                 left = left.saturating_sub(BUCKET_COST);
-                if only_unshipped && bucket.shipped() == bucket.stock.sold {
+                if only_unshipped && (bucket.is_book || bucket.shipped() == bucket.stock.sold) {
                     continue;
                 }
                 let all = bucket.holds.slots.iter().take_while(|_| own.is_none());

@@ -5,7 +5,7 @@
 
 use super::holds::HoldUnits;
 use super::rules::{NOT_DISTINCT, fingerprint};
-use super::{HOLD_UNITS_MAX, UnitChoice, UnitNumber};
+use super::{HOLD_UNITS_MAX, Hall, UnitChoice, UnitNumber};
 use crate::server::ledger::PlaceRef;
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::hold::transitions::HoldRef;
@@ -49,28 +49,25 @@ impl HoldRef<'_> {
         credit: u64,
         after: Option<&OwnedParts>,
     ) -> Checked<Option<UnitExchange>> {
-        let choice = place.options.choice.as_ref();
-        let Some((hall, own)) = self.units() else {
-            return choice.map_or(Ok(None), |choice| invalid(choice.field(), NOT_DISTINCT));
-        };
-        let Some(UnitChoice::Named(ids)) = choice else {
-            return invalid("units", "is required: the successor of named units names its own");
-        };
-        let rule = "must be at most 64 on an item with named units";
-        require(place.quantity <= HOLD_UNITS_MAX as u64, "quantity", rule)?;
-        let units = hall.resolve(ids, place.quantity)?;
-        let had = if credit > 0 { own.into_kept() } else { Vec::new() };
+        let Some((hall, _)) = self.units() else { return counted(place) };
+        hall.exchange(place, self.handed_over(after).filter(|_| credit > 0).as_slice()).map(Some)
+    }
+
+    /// Returns the units that a successor may keep. The hold has the parts `after` if it returns
+    /// some, and is released otherwise.
+    pub(in crate::server::ledger) fn handed_over(
+        &self,
+        after: Option<&OwnedParts>,
+    ) -> Option<HoldUnits> {
+        let (hall, own) = self.units()?;
         let after = after.and_then(|parts| parts.borrowed().get::<HoldUnits>());
         let stays = after.map(HoldUnits::into_kept).unwrap_or_default();
         let is_sold = self.record.status == RecordStatus::Sold;
-        let is_handed_over = |unit: &UnitNumber| {
-            had.contains(unit)
-                && !stays.contains(unit)
-                && (!is_sold || hall.sections[unit.section()].record.resale)
-        };
-        let others = units.iter().copied().filter(|unit| !is_handed_over(unit)).collect();
-        let part = HoldUnits { units, dropped: 0, choice: fingerprint(choice) };
-        Ok(Some(UnitExchange { part, others }))
+        let (choice, mut units) = (own.choice, own.into_kept());
+        units.retain(|unit| {
+            !stays.contains(unit) && (!is_sold || hall.sections[unit.section()].record.resale)
+        });
+        Some(HoldUnits { units, dropped: 0, choice })
     }
 
     /// Returns whether any of the hold's units goes off sale when it comes back.
@@ -79,4 +76,51 @@ impl HoldRef<'_> {
             own.into_kept().iter().any(|it| hall.sections[it.section()].is_blocked(it.position()))
         })
     }
+}
+
+impl Bucket {
+    /// Resolves the units of an order's line; `None` if the item is counted. An edit sends all its
+    /// lines again, so a line that repeats its wish for the best units keeps those that it has.
+    pub(in crate::server::ledger) fn units_of_line(
+        &self,
+        line: PlaceRef<'_>,
+        given: &[HoldUnits],
+    ) -> Checked<Option<UnitExchange>> {
+        let Some(hall) = &self.hall else { return counted(line) };
+        let choice = line.options.choice.as_ref();
+        let is_repeated = |had: &&HoldUnits| {
+            had.units.len() as u64 == line.quantity
+                && !matches!(choice, Some(UnitChoice::Named(_)))
+                && (choice.is_none() || had.choice == fingerprint(choice))
+        };
+        match given.iter().find(is_repeated) {
+            Some(had) => Ok(Some(UnitExchange { part: had.clone(), others: Vec::new() })),
+            None => hall.exchange(line, given).map(Some),
+        }
+    }
+}
+
+impl Hall {
+    /// Resolves the units of a successor that may keep those in `given`.
+    fn exchange(&self, place: PlaceRef<'_>, given: &[HoldUnits]) -> Checked<UnitExchange> {
+        let choice = place.options.choice.as_ref();
+        let Some(UnitChoice::Named(ids)) = choice else {
+            return invalid("units", "is required: the successor of named units names its own");
+        };
+        let rule = "must be at most 64 on an item with named units";
+        require(place.quantity <= HOLD_UNITS_MAX as u64, "quantity", rule)?;
+        let units = self.resolve(ids, place.quantity)?;
+        let is_other =
+            |unit: &UnitNumber| given.iter().all(|it| it.units.binary_search(unit).is_err());
+        let others = units.iter().copied().filter(is_other).collect();
+        Ok(UnitExchange {
+            part: HoldUnits { units, dropped: 0, choice: fingerprint(choice) },
+            others,
+        })
+    }
+}
+
+/// Refuses a choice of units on a counted item.
+fn counted(place: PlaceRef<'_>) -> Checked<Option<UnitExchange>> {
+    place.options.choice.as_ref().map_or(Ok(None), |choice| invalid(choice.field(), NOT_DISTINCT))
 }

@@ -126,7 +126,7 @@ impl Gateway {
         while self.node.shards().into_iter().any(is_busy) && pause(deadline).await {}
     }
 
-    pub(super) fn local_line(&self, line: &LineRef) -> Option<HoldView> {
+    pub(in crate::server::service) fn local_line(&self, line: &LineRef) -> Option<HoldView> {
         self.read_local(line.site.shard, |ledger| ledger.line_view(line))?.map(|view| *view)
     }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::gateway::{FailedReply, Gateway, Origin};
 use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
-use crate::server::ledger::{Answer, Command, HoldState, HoldView, Refusal};
+use crate::server::ledger::{Answer, Command, HoldState, HoldView, Ledger, Refusal};
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request};
 
@@ -123,20 +123,25 @@ impl Gateway {
     /// Places a local cart by one command. Returns `None` if the cart needs the steps.
     async fn place_whole(
         &self,
-        order: &CartOrder,
+        order: &mut CartOrder,
         deadline: Instant,
     ) -> Result<Option<(CartOutcome, StepOrigins)>, CartError> {
         let home = self.home_of(order.cart.name.borrowed());
-        if self.read_local(home, |ledger| ledger.is_local(order)) != Some(true) {
+        let has_no_steps = order.sole_command_for().is_some() && self.node.shards().len() == 1;
+        let is_local = |ledger: &Ledger| ledger.is_local(order);
+        if !has_no_steps && self.read_local(home, is_local) != Some(true) {
             return Ok(None);
         }
         let reply = self.forward(order.whole().into(), Consistency::Leader, deadline).await;
         let origins = StepOrigins::Whole(Origin::of(&reply));
         if let Outcome::Answered(answer) = reply.outcome {
+            if let Answer::Refused(Refusal::Line { line, item, .. }) = &answer {
+                order.prefer(*line, item);
+            }
             return Ok(CartOutcome::of_whole(answer).map(|outcome| (outcome, origins)));
         }
         // A new leader may not have heard of the upgrade yet.
-        if !matches!(reply.outcome, Outcome::NotServing(_) | Outcome::Unsupported) {
+        if has_no_steps || !matches!(reply.outcome, Outcome::NotServing(_) | Outcome::Unsupported) {
             FailedReply::check(reply)?;
         }
         Ok(None)
@@ -239,12 +244,14 @@ impl Gateway {
 
 /// Returns whether a line that lacks units should be asked again. Two crossing carts hold each
 /// other's lines, and would both give up. Only the one whose own item sorts first tries again.
+/// The item of an order that sorts first counts as its own.
 fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool {
     use Refusal::{InsufficientStock, SoldOut};
     let (CartStep::Line(at), Answer::Refused(why)) = (step, answer) else { return false };
     let may_return =
         matches!(why, SoldOut { may_return: true } | InsufficientStock { .. }) || why.is_shortage();
-    may_return && order.cart.name < order.lines[at].name
+    let first_line = order.lines.iter().map(|line| &line.name).min().filter(|_| order.is_order());
+    may_return && *first_line.unwrap_or(&order.cart.name) < order.lines[at].name
 }
 
 /// Waits before a retry. Returns false at once if the deadline leaves no time for one.

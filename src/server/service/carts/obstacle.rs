@@ -28,10 +28,15 @@ impl Gateway {
         estimated: Option<&Place>,
         deadline: Instant,
     ) -> Option<(&'a ItemName, CartObstacle)> {
-        let names: BTreeSet<_> = order.parts().map(|(_, part)| &part.name).collect_tree();
+        if order.cart.options.predecessor().is_some() {
+            // The estimates do not know which units the order keeps.
+            return None;
+        }
+        let is_fixed = |part: &&Place| part.options.alternatives.is_none();
+        let fixed: Vec<_> = order.parts().map(|(_, part)| part).filter(is_fixed).collect();
+        let names: BTreeSet<_> = fixed.iter().map(|part| &part.name).collect_tree();
         for name in names {
-            let parts = order.parts().map(|(_, part)| part).filter(|part| part.name == *name);
-            let parts: Vec<_> = parts.collect();
+            let parts: Vec<_> = fixed.iter().copied().filter(|part| part.name == *name).collect();
             // A stale replica must not make a caller give up.
             if self.local_obstacle(name.borrowed(), &parts, estimated).is_some()
                 && let Ok(true) =

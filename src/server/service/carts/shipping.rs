@@ -26,9 +26,14 @@ pub(crate) enum ShipReach {
 }
 
 impl ShipReach {
+    /// An order has no units of its own, so its shipment is always whole.
+    fn of(self, hold: &HoldView) -> ShipReach {
+        if hold.is_order() { ShipReach::Whole } else { self }
+    }
+
     /// Returns whether a shipment of `hold` leaves out some of its lines or parts.
     pub(crate) fn leaves_lines_of(self, hold: &HoldView) -> bool {
-        (self != ShipReach::Whole && hold.requested_lines() > 0)
+        (self.of(hold) != ShipReach::Whole && hold.requested_lines() > 0)
             || (self == ShipReach::Own && !hold.bundle_parts().is_empty())
     }
 }
@@ -60,7 +65,7 @@ impl Gateway {
             return;
         };
         let deadline = deadline - REPLY_MARGIN;
-        let count = if reach == ShipReach::Whole { hold.requested_lines() } else { 0 };
+        let count = if reach.of(hold) == ShipReach::Whole { hold.requested_lines() } else { 0 };
         let requested = (0..=u8::MAX).zip(hold.lines()).take(count);
         let lines = join_all(requested.map(|line| self.ship_requested(hold, line, deadline)));
         let (parts, lines) = join(self.ship_parts(hold, deadline), lines).await;

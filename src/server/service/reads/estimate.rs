@@ -6,8 +6,8 @@
 use super::items::shards_of;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Attainable, CommitPoint, Confirm, Found, GivenBack, ItemRef, NameRef, PlaceOptions, PlaceRef,
-    Query, ShardId,
+    Attainable, CommitPoint, Confirm, Found, GivenBack, HoldView, ItemRef, NameRef, PlaceOptions,
+    PlaceRef, Query, ShardId,
 };
 use crate::server::runtime::Instant;
 use crate::server::service::gateway::Gateway;
@@ -85,7 +85,13 @@ impl Gateway {
         let confirm = match request {
             StockRequest::Place(place @ PlaceRef { options, .. }) => {
                 let estimate = self.estimate_placement(shard, place, options.choice.as_ref())?;
-                if options.predecessor().is_none() {
+                if let Some(others) = &options.alternatives {
+                    let at = |item| PlaceRef { name: NameRef { item, ..place.name }, ..place };
+                    let mut others =
+                        others.iter().map(|it| self.estimate_placement(shard, at(it), None));
+                    let has_hope = others.any(|it| it.is_none_or(|it| !it.is_unattainable()));
+                    return (!has_hope).then_some(estimate);
+                } else if options.predecessor().is_none() {
                     return Some(estimate);
                 }
                 return Some(estimate.credited(self.read_local(shard, |it| it.given_back(place))?));
@@ -94,6 +100,23 @@ impl Gateway {
         };
         let query = Query::Hold { id: confirm.hold, tenant: confirm.tenant.clone() };
         let Found::Hold(hold) = self.find_local(shard, &query)? else { return None };
+        if !hold.is_order() {
+            return self.estimate_again(shard, &hold, confirm);
+        }
+        let lines = hold.lines().into_iter().filter_map(|line| self.local_line(&line));
+        let whole = Confirm { quantity: None, ..confirm.clone() };
+        lines
+            .filter_map(|line| self.estimate_again(shard, &line, &whole))
+            .find(|it| it.is_unattainable())
+    }
+
+    /// Estimates whether an expired hold can take its units again.
+    fn estimate_again(
+        &self,
+        shard: ShardId,
+        hold: &HoldView,
+        confirm: &Confirm,
+    ) -> Option<StockEstimate> {
         let place = PlaceRef {
             name: hold.name.borrowed(),
             region: Some(&hold.region),

@@ -57,6 +57,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         totals: _,
         waiting: _,
         // Derived.
+        references,
         due,
         forget,
         carts,
@@ -82,7 +83,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         scratch: _,
         // Set only offline.
     } = context;
-    let carts = (&carts.unfinished, Vec::from_iter(carts.owing.keys()));
+    let carts = (references, names.books(), &carts.unfinished, Vec::from_iter(carts.owing.keys()));
     let timers = (due, forget, window_events, sweeps_left);
     (Vec::from_iter(names.values()), meta_digest_share, carts, timers, unsettled, items_with_duties)
 }
@@ -112,6 +113,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         accepted,
         sent,
         earmark,
+        is_book,
         hall,
         holds,
         digest_share,
@@ -129,7 +131,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         .map(|hours| Vec::from_iter(hours.iter()));
     let timers =
         (Vec::from_iter(holds.due_order.keys()), holds.forget_at, holds.kept_until.to_tree());
-    (accepted, sent, earmark, hall, counts, hours, timers, digest_share, counted_available)
+    (accepted, sent, earmark, is_book, hall, counts, hours, timers, digest_share, counted_available)
 }
 
 /// Returns the states that the histories must reach, and whether this ledger is in each.

@@ -1,0 +1,122 @@
+//! `POST /v1/adjustments`: changes the stock of several items, all or none.
+
+use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::adjustments::{ONLY_FREE_RULE, REASON_BYTES_MAX};
+use crate::server::http::access::audit::AuditDetail;
+use crate::server::http::openapi::unicode_name;
+use crate::server::http::problem::{HttpError, Origin, map_answer};
+use crate::server::http::request::HttpCall;
+use crate::server::http::request::fields::Fields;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
+use crate::server::ledger::{
+    AdjustMany, AdjustedFigures, Answer, Command, ItemDelta, JOINT_ITEMS_MAX, Refusal,
+};
+use crate::server::shard::Outcome;
+
+/// Changes the stock of several items together (`POST /v1/adjustments`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = AdjustItems)]
+pub(crate) struct JointAdjustmentRequest {
+    /// The reason, at most 256 bytes.
+    #[schema(min_length = 1, max_length = 256)]
+    reason: String,
+    /// The changes, each for another counted item of one bucket.
+    #[schema(min_items = 1, max_items = 250)]
+    changes: Vec<ItemDeltaRequest>,
+}
+
+/// The change of one item.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ItemDelta)]
+struct ItemDeltaRequest {
+    #[schema(schema_with = unicode_name)]
+    item: String,
+    /// The units to add (positive) or remove (negative); not 0.
+    delta: i64,
+    /// With a negative `delta`, true by default: the units must be available and on the shelf.
+    /// False lets a tracked item become short.
+    only_free: Option<bool>,
+}
+
+/// The items after a joint adjustment.
+#[derive(Serialize, ToSchema)]
+#[schema(as = AdjustedItems)]
+pub(crate) struct JointAdjustmentBody {
+    /// The items in the order of the request. A replay shows their present figures.
+    items: Vec<AdjustedItemBody>,
+}
+
+/// One item's figures.
+#[derive(Serialize, ToSchema)]
+#[schema(as = AdjustedItem)]
+struct AdjustedItemBody {
+    /// The item.
+    item: String,
+    /// The total stock.
+    total: u64,
+    /// The units that can be held now.
+    available: u64,
+    /// The item's revision.
+    revision: u64,
+}
+
+/// `POST /v1/adjustments`
+pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.into_owned());
+    let many = call.fields()?.parse(|fields| read(fields, tenant, key))?;
+    let instead = "Here, adjust each item by itself: first remove units with `only_free`, then add \
+                   them. `/v1/adjustments:batch` takes many independent changes.";
+    state.require_one_shard("Adjusting several items together", instead)?;
+    let names: Vec<_> = many.changes.iter().map(|change| change.item.clone()).collect();
+    let reply = state.submit(call, Command::AdjustMany(many)).await?;
+    if let Outcome::Answered(Answer::Refused(Refusal::Line { line, item, why })) = &reply.outcome {
+        let failure = HttpError::from(Refusal::clone(why)).with_origin(Origin::of(&reply));
+        return Err(failure.of_element(("changes", "Change"), *line, item));
+    }
+    let (answer, origin) = map_answer(reply)?;
+    let Answer::Adjusted { items, replayed } = answer else {
+        return Err(HttpError::unexpected(&answer));
+    };
+    let detail = AuditDetail(names.join(", "));
+    let body = |(item, AdjustedFigures { total, available, revision })| AdjustedItemBody {
+        item,
+        total,
+        available,
+        revision,
+    };
+    let items = names.into_iter().zip(items).map(body).collect();
+    let mut response = response::json(StatusCode::OK, &JointAdjustmentBody { items }, &origin);
+    response::mark_replayed(&mut response, replayed);
+    response.extensions_mut().insert(detail);
+    Ok(response)
+}
+
+fn read(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<AdjustMany> {
+    let reason = fields.required().text("reason", REASON_BYTES_MAX);
+    let list = fields.required().list("changes")?;
+    if !(1..=JOINT_ITEMS_MAX).contains(&list.len()) {
+        fields.reject("changes", format!("must have 1 to {JOINT_ITEMS_MAX} elements"));
+        return None;
+    }
+    let changes = list.into_iter().enumerate();
+    let changes =
+        changes.filter_map(|(at, it)| fields.nested(&format!("changes.{at}"), it, read_change)?);
+    Some(AdjustMany { tenant, key, changes: changes.collect(), reason: reason?.into_owned() })
+}
+
+fn read_change(change: &mut Fields<'_>) -> Option<ItemDelta> {
+    let (item, delta) = (change.required().id("item"), change.required().delta("delta"));
+    // A move that takes more than its source has would make up the rest.
+    let only_free = change.boolean("only_free").unwrap_or(delta? < 0);
+    if only_free && delta? > 0 {
+        change.reject("only_free", ONLY_FREE_RULE);
+    }
+    Some(ItemDelta { item: item?, delta: delta?, only_free })
+}

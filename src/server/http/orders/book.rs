@@ -1,0 +1,71 @@
+//! Reads and changes the rules of a tenant's orders.
+
+use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::api::HoldRules;
+use crate::server::http::items::bodies::rules_body;
+use crate::server::http::items::read_rules;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
+use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
+use crate::server::ledger::{Answer, Command, Definition, Found, OrderBook, Query, SetOrderBook};
+
+/// Changes the rules of a tenant's orders (`PUT /v1/order-book`). An absent member keeps its value.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = PutOrderBook)]
+pub(crate) struct OrderBookRequest {
+    /// The rules for orders placed from now on. Its omitted members get their defaults.
+    #[schema(nullable = false)]
+    hold: Option<HoldRules>,
+    /// The least time for which sold orders are remembered, in ms; 0 for that of the cluster.
+    #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
+    sold_retention_ms: Option<u64>,
+}
+
+/// The rules of a tenant's orders.
+#[derive(Serialize, ToSchema)]
+#[schema(as = OrderBook)]
+pub(crate) struct OrderBookBody {
+    /// The rules for orders placed from now on. No order lives longer than its items allow.
+    hold: HoldRules,
+    /// The least time for which sold orders are remembered, in ms; the cluster's when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    sold_retention_ms: Option<u64>,
+}
+
+impl From<Definition> for OrderBookBody {
+    fn from(Definition { rules, settings, .. }: Definition) -> OrderBookBody {
+        OrderBookBody { hold: rules_body(rules), sold_retention_ms: settings.sold_retention_ms }
+    }
+}
+
+/// `GET /v1/order-book`
+pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    let consistency = call.consistency()?;
+    let query = Query::Item(OrderBook::of(call.tenant()?).owned());
+    let (definition, origin) = match state.find(call, query, consistency).await? {
+        (Found::Item(book), origin) => (book.definition, origin),
+        (Found::NotFound, origin) => (Definition::default(), origin),
+        (other, _) => return Err(HttpError::unexpected(&other)),
+    };
+    Ok(response::json(StatusCode::OK, &OrderBookBody::from(definition), &origin))
+}
+
+/// `PUT /v1/order-book`
+pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let tenant = call.tenant()?.to_owned();
+    let set = call.fields()?.parse(|fields| {
+        let sold_retention_ms = fields.integer("sold_retention_ms", 0, SOLD_RETENTION_MS_MAX);
+        Some(SetOrderBook { tenant, rules: fields.object("hold", read_rules), sold_retention_ms })
+    })?;
+    let (answer, origin) = state.change(call, Command::SetOrderBook(set)).await?;
+    let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
+    Ok(response::json(StatusCode::OK, &OrderBookBody::from(item.definition), &origin))
+}

@@ -1,0 +1,114 @@
+//! Order routes. An order is placed and answered like a cart; `ledger/order` has its rules.
+
+pub(super) mod book;
+pub(super) mod search;
+
+use super::carts::{self, order};
+use super::holds::{NOTE_BYTES_MAX, replacements};
+use super::problem::HttpError;
+use super::request::HttpCall;
+use super::request::fields::Fields;
+use super::request::names::NameRule;
+use super::response::HandlerResult;
+use super::state::HttpState;
+use crate::server::ledger::cart::CartOrder;
+use crate::server::ledger::order::{LOCATIONS_MAX, ORDER_LINES_MAX};
+use crate::server::ledger::{NameRef, OrderBook, Place, SchemaVersion};
+use crate::server::runtime::Instant;
+
+/// `POST /v1/orders`
+pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, key) = (call.tenant()?, call.key()?);
+    let mut fields = call.fields()?;
+    let order = read(&mut fields, tenant, &key)?;
+    Box::pin(carts::place(state, call, order::checked(fields.finish_with(order)?)?)).await
+}
+
+/// Reads an order. The caller finishes `fields`, and passes the order to [`order::checked`].
+pub(crate) fn read(
+    fields: &mut Fields<'_>,
+    tenant: &str,
+    key: &str,
+) -> Result<Option<CartOrder>, HttpError> {
+    let lines = fields.required().list("lines");
+    if lines.as_ref().is_some_and(|lines| !(1..=ORDER_LINES_MAX).contains(&lines.len())) {
+        let rule =
+            format!("must have 1 to {ORDER_LINES_MAX} elements; to empty an order, release it");
+        return Err(HttpError::invalid("lines", rule));
+    }
+    let mut cart = Place {
+        name: OrderBook::of(tenant).owned(),
+        buyer: fields.required().id("buyer"),
+        key: key.to_owned(),
+        quantity: 1,
+        ttl_ms: fields.ttl("ttl_ms"),
+        reference: fields.text("reference", NOTE_BYTES_MAX).map(String::from),
+        ..Place::default()
+    };
+    replacements::read(fields, &mut cart.options);
+    let read_line = |line: &mut Fields<'_>| {
+        let (item, alternatives) = read_items(line);
+        let mut place =
+            order::read_line(line, NameRef { tenant, item: &item }, key, cart.buyer.as_ref())?;
+        place.options.alternatives = alternatives;
+        Some(place)
+    };
+    let lines = lines.into_iter().flatten().enumerate();
+    let lines =
+        lines.filter_map(|(at, json)| fields.nested(&format!("lines.{at}"), json, read_line)?);
+    Ok(Some(CartOrder { lines: lines.collect(), cart }))
+}
+
+/// Reads a line's `item`, or the first and the other items of its `from`.
+fn read_items(line: &mut Fields<'_>) -> (String, Option<Box<[String]>>) {
+    if !line.has("from") {
+        return (line.required().id("item").unwrap_or_default(), None);
+    }
+    if line.id("item").is_some() {
+        line.reject("item", "must be left out beside `from`");
+    }
+    let Some(list) = line.list("from") else { return Default::default() };
+    let name = |text| NameRule::of("item").read(text).ok().map(String::from);
+    let items: Option<Vec<_>> = list.into_iter().map(|json| name(json.into_text()?)).collect();
+    let Some(mut items) = items.filter(|items| (1..=LOCATIONS_MAX).contains(&items.len())) else {
+        line.reject("from", format!("must list the names of 1 to {LOCATIONS_MAX} items"));
+        return Default::default();
+    };
+    (items.remove(0), (!items.is_empty()).then(|| items.into()))
+}
+
+/// Refuses an order that this cluster cannot place, and opens the tenant's book.
+pub(super) async fn prepare(
+    state: &HttpState,
+    order: &CartOrder,
+    deadline: Instant,
+) -> Result<(), HttpError> {
+    if let Some(ability) = order.sole_command_for() {
+        let options = &order.cart.options;
+        let instead = if options.replaces.is_some() {
+            "Here, release the old order and place a new one, or place the additions as a further order."
+        } else if options.returns.is_some() {
+            "Here, place the new order first, then return the old units and confirm it."
+        } else if order.lines.iter().any(|line| line.options.alternatives.is_some()) {
+            "Here, read the items' stock and name one in `item`."
+        } else {
+            "Here, place several orders with the same `reference`."
+        };
+        state.require_one_shard(&format!("An order with {ability}"), instead)?;
+    }
+    require_book(state, &order.cart.name.tenant, deadline).await
+}
+
+/// Opens a tenant's book, unless this node has it.
+pub(super) async fn require_book(
+    state: &HttpState,
+    tenant: &str,
+    deadline: Instant,
+) -> Result<(), HttpError> {
+    if !state.gateway.has_book(tenant) {
+        state.require_schema("an order", SchemaVersion::SEVENTH, deadline).await?;
+        Box::pin(state.gateway.open_book(tenant, deadline)).await?;
+    }
+    Ok(())
+}

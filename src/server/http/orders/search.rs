@@ -1,0 +1,70 @@
+//! Finds orders by their reference, in this node's replica once that is as fresh as requested.
+
+use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::server::http::holds::NOTE_BYTES_MAX;
+use crate::server::http::holds::bodies::HoldBody;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::request::fields::is_text;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
+use crate::server::ledger::order::OrderPosition;
+use crate::server::ledger::{OrderBook, Query};
+use crate::server::shard::Consistency;
+
+/// The most orders of a page, and the default.
+pub(crate) const PAGE_ORDERS_MAX: u32 = 100;
+const PARAMETERS: [&str; 4] = ["reference", "limit", "cursor", "consistency"];
+
+/// A page of orders.
+#[derive(Serialize, ToSchema)]
+#[schema(as = OrderList)]
+pub(crate) struct OrderPage {
+    /// The orders with their lines, newest first. Replaced and ended ones are included.
+    orders: Vec<HoldBody>,
+    /// The cursor of the next page; absent on the last. A page ends early after 1,000 lines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    next_cursor: Option<String>,
+}
+
+/// `GET /v1/orders`
+pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    let (parameters, literal) = (call.query(&PARAMETERS)?, call.literal_query(&PARAMETERS));
+    let detail = "This call needs the query parameter `reference`, of 1 to 128 bytes. A buyer's \
+                  orders are among `/v1/holds?buyer=…`.";
+    let spaced = parameters.text("reference").filter(|text| is_text(text, NOTE_BYTES_MAX));
+    let spaced = spaced.ok_or_else(|| HttpError::malformed(detail))?;
+    let limit = parameters.limit_to(PAGE_ORDERS_MAX, PAGE_ORDERS_MAX)? as usize;
+    let wrong = || parameters.wrong("cursor", "the `next_cursor` of the previous page");
+    let before =
+        parameters.text("cursor").map(|it| position_of(it).ok_or_else(wrong)).transpose()?;
+    let (consistency, tenant) = (parameters.consistency(Consistency::Leader)?, call.tenant()?);
+    let book = Query::Item(OrderBook::of(tenant).owned());
+    let (_, origin) = state.find(call, book, consistency).await?;
+    state.reach(&origin, call.deadline()?).await?;
+    let find = |text, before, limit| state.gateway.find_orders((tenant, text), before, limit);
+    // A raw `+` is a plus if that finds an order, and a space otherwise.
+    let literal = literal.as_ref().and_then(|it| it.text("reference"));
+    let literal =
+        literal.filter(|text| find(text, None, 1).is_some_and(|it| !it.orders.is_empty()));
+    let found = find(literal.unwrap_or(spaced), before, limit).ok_or_else(HttpError::late_read)?;
+    let lines = state.gateway.lines_of_all(&found.orders, consistency, call.deadline()?).await;
+    let lines = lines.map_err(|reply| HttpError::from(reply).for_read())?;
+    let body = |(order, lines)| HoldBody::with_lines(order, lines, call.positions());
+    let orders = found.orders.into_iter().zip(lines).map(body).collect();
+    let next_cursor = found.next.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence));
+    Ok(response::json(StatusCode::OK, &OrderPage { orders, next_cursor }, &origin))
+}
+
+fn position_of(cursor: &str) -> Option<OrderPosition> {
+    let mut parts = cursor.splitn(3, '-');
+    Some(OrderPosition {
+        placed_at: parts.next()?.parse().ok()?,
+        slot: parts.next()?.parse().ok()?,
+        sequence: parts.next()?.parse().ok()?,
+    })
+}

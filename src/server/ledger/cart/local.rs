@@ -1,0 +1,130 @@
+//! Decides whether a cart is *local*, so that one command can place it.
+//!
+//! A cart is local if each of its items has one bucket, on the cart's shard; no line's item has a
+//! draw; and several wishes for one hall all name their seats. The ledger decides that when it
+//! applies the entry, after the key and the cart's own item.
+
+use super::{CartOrder, CartTerms, LINES_MAX, LineSite};
+use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::seats::UnitChoice;
+use crate::server::ledger::validate::{Checked, refuse, require};
+use crate::server::ledger::{Answer, BucketRef, Ledger, NameRef, PlaceRef, Refusal};
+
+/// The reason why an item keeps a cart from being local.
+#[derive(Debug, Clone, Copy)]
+enum Distance {
+    NotHere,
+    Spread,
+    Draw,
+    OpenWishes,
+}
+
+impl Distance {
+    /// Refuses a line of an order that cannot take the steps because of `ability`.
+    fn refusal(self, item: &str, ability: &str) -> Refusal {
+        let cause = match self {
+            Distance::NotHere => return Refusal::ItemNotFound,
+            Distance::Spread => "has several buckets or regions",
+            Distance::Draw => "has a draw",
+            Distance::OpenWishes => "is in several lines, and not all name their `units`",
+        };
+        let rule = format!(
+            "cannot be in an order with {ability}, because `{item}` {cause}. Put it into an \
+             order of its own"
+        );
+        Refusal::invalid("item", &rule)
+    }
+}
+
+/// The items of a cart that were found to be local so far.
+struct LocalItems<'a> {
+    ledger: &'a Ledger,
+    /// The longest life that all of them allow, in ms.
+    life_ms: u64,
+    /// Each wish for a hall, and whether it names its seats.
+    halls: Vec<(BucketRef, bool)>,
+}
+
+impl LocalItems<'_> {
+    fn of(ledger: &Ledger) -> LocalItems<'_> {
+        LocalItems { ledger, life_ms: u64::MAX, halls: Vec::new() }
+    }
+
+    fn add(
+        &mut self,
+        name: NameRef<'_>,
+        choice: Option<&UnitChoice>,
+        is_line: bool,
+    ) -> Result<BucketRef, Distance> {
+        let (key, item) = self.ledger.named(name).ok_or(Distance::NotHere)?;
+        let bucket = self.ledger.buckets.get(&first_bucket(key)).ok_or(Distance::Spread)?;
+        if item.record.layout.len() != 1 {
+            return Err(Distance::Spread);
+        } else if is_line && item.draw_rules().is_some() {
+            // Only the gate enforces a draw, and only that of the cart's own item.
+            return Err(Distance::Draw);
+        }
+        if bucket.hall.is_some() {
+            let is_named = matches!(choice, Some(UnitChoice::Named(_)));
+            if self
+                .halls
+                .iter()
+                .any(|&(hall, was_named)| hall == bucket.key && !(was_named && is_named))
+            {
+                return Err(Distance::OpenWishes);
+            }
+            self.halls.push((bucket.key, is_named));
+        }
+        self.life_ms = self.life_ms.min(item.rules.hold.lifetime_ms_max);
+        Ok(bucket.key)
+    }
+}
+
+impl Ledger {
+    /// Returns whether this replica would take an expanded order by one command.
+    pub(crate) fn is_local(&self, order: &CartOrder) -> bool {
+        let mut items = LocalItems::of(self);
+        self.has_v7_rules()
+            && !order.cart.options.paid
+            && (1..=LINES_MAX).contains(&order.lines.len())
+            && order.parts().all(|(line, it)| {
+                items.add(it.name.borrowed(), it.options.choice.as_ref(), line.is_some()).is_ok()
+            })
+    }
+
+    /// Returns the terms of a whole cart's lines. A line with `from` has the site of its first item.
+    pub(super) fn local_terms(&self, cart: PlaceRef<'_>, request: u64) -> Checked<CartTerms> {
+        let lines = cart.whole_lines();
+        let has_from = lines.iter().any(|line| line.has_from());
+        let ability = cart.sole_command_for(lines.len(), has_from);
+        require(!has_from || cart.is_order(), "from", "can only be used in a line of an order")?;
+        require(ability.is_none() || self.is_sole_shard(), "lines", "need a cluster of one shard")?;
+        let (mut items, mut sites) = (LocalItems::of(self), Vec::with_capacity(lines.len()));
+        if items.add(cart.name, cart.options.choice.as_ref(), false).is_err() || cart.options.paid {
+            return refuse(Refusal::NotLocal);
+        }
+        // An edit continues the life that the book's earlier rules have allowed.
+        if cart.is_order() {
+            items.life_ms = u64::MAX;
+        }
+        for (number, line) in lines.iter().enumerate() {
+            for (at, item) in line.items().enumerate() {
+                match (
+                    items.add(NameRef { item, ..cart.name }, line.choice.as_ref(), true),
+                    ability,
+                ) {
+                    (Ok(bucket), _) => sites.extend(
+                        (at == 0).then_some(LineSite { shard: self.context.shard, bucket }),
+                    ),
+                    (Err(_), None) => return refuse(Refusal::NotLocal),
+                    (Err(why), Some(ability)) => {
+                        return Err(
+                            Answer::Refused(why.refusal(item, ability)).of_line(number, item)
+                        );
+                    }
+                }
+            }
+        }
+        Ok(CartTerms { request, life_ms: items.life_ms, sites })
+    }
+}

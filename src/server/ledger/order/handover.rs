@@ -1,0 +1,256 @@
+//! Edits and exchanges: an order that takes over units of a predecessor in the same command.
+//!
+//! `hold/replace.rs` has the predecessor's half. Its units are *credited* to the order by bucket,
+//! and the rules of a replacement then apply to each item alone.
+//!
+//! | predecessor | credit |
+//! |---|---|
+//! | an order, in `replaces` | its lines that are still held, even if it has expired |
+//! | a sold hold, line or bundle, in `returns` | the units named, and the parts that come back |
+//!
+//! The credited units come back within the command, whatever the entry's budget, so no waiting list
+//! sees them.
+
+use std::collections::BTreeMap;
+
+use crate::server::ledger::cart::{BundleLine, LinePart, ReturnTotals};
+use crate::server::ledger::hold::grant::KeyLocation;
+use crate::server::ledger::hold::replace::{Predecessor, Succession};
+use crate::server::ledger::hold::transitions::HoldRef;
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::seats::holds::HoldUnits;
+use crate::server::ledger::validate::{self, Checked, invalid, refuse, require};
+use crate::server::ledger::{
+    Answer, BucketRef, Demand, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, Refusal, ReturnedUnits,
+};
+
+/// The share of one bucket in what a predecessor gives back.
+#[derive(Debug, Default)]
+pub(in crate::server::ledger) struct BucketCredit {
+    /// The units that become free.
+    pub(in crate::server::ledger) units: u64,
+    /// The units that stop counting against the limit of the order's buyer.
+    allowance: u64,
+    /// The named units that the order may keep, for each hold that has some.
+    seats: Vec<HoldUnits>,
+}
+
+/// The life that an order continues. Times are ledger times.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server::ledger) struct InheritedLife {
+    pub(in crate::server::ledger) held_since: u64,
+    pub(in crate::server::ledger) expires_at: u64,
+    /// The longest time from `held_since` to a deadline, in ms.
+    pub(in crate::server::ledger) longest_ms: u64,
+}
+
+/// Everything that an order takes over from its predecessor.
+#[derive(Debug, Default)]
+pub(crate) struct OrderHandover {
+    credits: BTreeMap<BucketRef, BucketCredit>,
+    pub(in crate::server::ledger) reference: Option<String>,
+    /// Present if the predecessor is live.
+    pub(in crate::server::ledger) life: Option<InheritedLife>,
+}
+
+impl OrderHandover {
+    fn add(
+        &mut self,
+        hold: &HoldRef<'_>,
+        back: ReturnTotals,
+        buyer: Option<&str>,
+    ) -> &mut BucketCredit {
+        let credit = self.credits.entry(hold.bucket.key).or_default();
+        credit.units = credit.units.saturating_add(back.restocked);
+        if hold.record.buyer == buyer {
+            credit.allowance = credit.allowance.saturating_add(back.units());
+        }
+        credit
+    }
+}
+
+impl PlacePlan {
+    /// Returns an order's credit in a bucket.
+    pub(in crate::server::ledger) fn credit_in(&self, bucket: BucketRef) -> Option<&BucketCredit> {
+        self.handover.as_ref()?.credits.get(&bucket)
+    }
+
+    pub(in crate::server::ledger) fn inherited_life(&self) -> Option<InheritedLife> {
+        self.handover.as_ref()?.life
+    }
+}
+
+impl Ledger {
+    /// Adds the predecessor `id` to the plan of an order, before any line is planned.
+    #[inline(never)]
+    pub(in crate::server::ledger) fn plan_handover(
+        &self,
+        order: PlaceRef<'_>,
+        id: HoldId,
+        plan: &mut PlacePlan,
+    ) -> Checked<()> {
+        let (options, now) = (order.options, self.now().0);
+        let is_alone = options.replaces.is_none() || options.returns.is_none();
+        require(is_alone, "returns", "cannot be combined with `replaces`")?;
+        // `NotOwner` would route the placement again.
+        let old = self.hold(&id, order.name.tenant).or_else(|_| refuse(Refusal::HoldNotFound))?;
+        let reference = old.record.reference.map(str::to_owned);
+        let mut handover = OrderHandover { reference, ..OrderHandover::default() };
+        let succession = match options.returns.as_deref() {
+            Some(returned) => self.plan_exchange(order, &old, returned, &mut handover)?,
+            None => self.plan_edit(order, (&old, id), &mut handover)?,
+        };
+        let held_since = handover.life.map_or(now, |life| life.held_since);
+        plan.parts.set(&Predecessor::new(id, held_since, options));
+        (plan.succession, plan.handover) = (Some(Box::new(succession)), Some(Box::new(handover)));
+        Ok(())
+    }
+
+    fn plan_edit(
+        &self,
+        order: PlaceRef<'_>,
+        (old, id): (&HoldRef<'_>, HoldId),
+        handover: &mut OrderHandover,
+    ) -> Checked<Succession> {
+        let (record, now) = (&old.record, self.now().0);
+        let rule = "must be the `id` of an order, not of a line, a cart or a single hold";
+        require(old.bucket.is_book, "replaces", rule)?;
+        require(order.buyer == record.buyer, "buyer", "must be that of the order in `replaces`")?;
+        if record.is_gathering(now) {
+            return refuse(Refusal::Gathering);
+        } else if let Some(sale) = self.sale_instead_of(old) {
+            // A restore has sold the order under another id.
+            return self.plan_release_half(&sale, id);
+        }
+        let succession = self.plan_release_half(old, id)?;
+        if record.status_at(now) == RecordStatus::Held {
+            let (held_since, longest_ms) = (record.held_since(), record.rules.hold.lifetime_ms_max);
+            let life = InheritedLife { held_since, expires_at: record.expires_at, longest_ms };
+            self.check_inherited_life(order, life)?;
+            handover.life = Some(life);
+        }
+        for line in self.full_view(old).lines() {
+            if let Some(line) = self.line_hold(&line).filter(|it| it.record.open() > 0) {
+                let back = ReturnTotals::of(line.record.quantity, false);
+                handover.add(&line, back, order.buyer).seats.extend(line.handed_over(None));
+            }
+        }
+        Ok(succession)
+    }
+
+    /// Refuses a line whose item does not allow the deadline that the order has.
+    fn check_inherited_life(&self, order: PlaceRef<'_>, life: InheritedLife) -> Checked<()> {
+        let needed = life.expires_at.saturating_sub(life.held_since);
+        for (number, line) in order.whole_lines().iter().enumerate() {
+            for item in line.items() {
+                let found = self.named(NameRef { item, ..order.name });
+                let allowed = found.map_or(needed, |(_, it)| it.rules.hold.lifetime_ms_max);
+                if allowed < needed {
+                    let rule = format!(
+                        "must allow holds of {needed} ms, which the edited order has; its \
+                         max_lifetime_ms is {allowed}. Put it into an order of its own"
+                    );
+                    return invalid("item", &rule).map_err(|it| it.of_line(number, item));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn plan_exchange(
+        &self,
+        order: PlaceRef<'_>,
+        old: &HoldRef<'_>,
+        returned: &ReturnedUnits,
+        handover: &mut OrderHandover,
+    ) -> Checked<Succession> {
+        let rule = "must be the `id` of one of the order's `lines`, not of the order";
+        require(!old.bucket.is_book, "returns.hold", rule)?;
+        let rule = "must be on an item of one bucket: return it, and place the order without it";
+        require(old.item.record.layout.len() == 1, "returns.hold", rule)?;
+        let parts = old.record.parts;
+        if let (Some(BundleLine::Part(_)), Some(LinePart { cart, .. })) = (parts.get(), parts.get())
+        {
+            return refuse(Refusal::PartOfBundle { cart });
+        }
+        let succession = self.plan_return_half(old, returned)?;
+        let back = ReturnTotals::of(returned.quantity, returned.write_off);
+        let seats = old.handed_over(succession.parts.as_ref()).filter(|_| !returned.write_off);
+        handover.add(old, back, order.buyer).seats.extend(seats);
+        let parts = succession.parts.as_ref().map_or(parts, |after| after.borrowed());
+        let after = self.full_view(&HoldRef { record: HoldRecord { parts, ..old.record }, ..*old });
+        for (_, message) in after.owed_returns().iter().flat_map(|delivery| &delivery.lines) {
+            if let Some(part) = self.line_hold(&message.line).filter(|it| it.bucket.hall.is_none())
+            {
+                let back = message.effect_on(&part, self);
+                let back =
+                    if returned.write_off { ReturnTotals::of(back.units(), true) } else { back };
+                handover.add(&part, back, order.buyer);
+            }
+        }
+        Ok(succession)
+    }
+
+    /// Checks a line that brings the order's units of an item with a credit to `wanted`.
+    pub(in crate::server::ledger) fn plan_credited_line(
+        &self,
+        line: PlaceRef<'_>,
+        wanted: u64,
+        credit: &BucketCredit,
+    ) -> Checked<PlacePlan> {
+        validate::quantity("quantity", line.quantity)?;
+        validate::reference("reference", line.reference)?;
+        let (location, item, bucket) =
+            self.locate(self.hashes(line.buyer, line.key), line.key_scope())?;
+        item.check_expanded(line, bucket)?;
+        let seats = bucket.units_of_line(line, &credit.seats)?;
+        let extra = wanted.saturating_sub(credit.units);
+        let takes_more = seats.as_ref().map_or(extra > 0, |seats| seats.takes_others());
+        self.check_successor_mode(item, location, takes_more)?;
+        let mut plan =
+            PlacePlan::new(location, Demand { quantity: line.quantity, ..Demand::default() });
+        if let Some(seats) = seats {
+            plan.parts = seats.into_parts(bucket, self.now().0)?;
+        }
+        let counted = wanted.saturating_sub(credit.allowance);
+        self.check_allowance(location, bucket, line.buyer, item.rules.limit, counted)?;
+        if extra > 0 {
+            self.check_extra_stock(location, bucket, extra)?;
+        }
+        if let Some(role) = &line.options.cart {
+            self.plan_cart_role(line, role, item, &mut plan)?;
+        }
+        Ok(plan)
+    }
+
+    /// Ends an order's predecessor. `insert` adds the order as the next record of its slot.
+    #[inline(never)]
+    pub(in crate::server::ledger) fn hand_over(
+        &mut self,
+        order: PlaceRef<'_>,
+        succession: &Succession,
+        KeyLocation { bucket, slot, .. }: KeyLocation,
+        insert: impl FnOnce(&mut Ledger) -> Answer,
+    ) -> Answer {
+        let Some(book) = self.buckets.get(&bucket) else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let sequence = book.holds.slots.next_sequence(slot);
+        let (at, id) = ((bucket, slot, sequence), self.id_of(book, slot, sequence, self.now().0));
+        let returned = order.options.returns.as_ref().map(|it| it.options()).unwrap_or_default();
+        self.take_back(succession.at, returned, |ledger| {
+            ledger.end_predecessor(succession, id);
+            // A write-off credits no stock, and may remove free units that the order counts on.
+            if !returned.write_off {
+                ledger.settle_at_once(succession.at);
+            }
+            insert(ledger)
+        });
+        self.settle_at_once(succession.at);
+        if order.options.confirm {
+            self.sell_at(at);
+            self.settle_at_once(at);
+        }
+        self.answer_with_lines(at)
+    }
+}

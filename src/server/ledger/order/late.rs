@@ -1,0 +1,109 @@
+//! The late confirm: an expired order takes all its lines again, or none.
+//!
+//! The lines of such an order become `expired`, because `released` is final. Each is judged by its
+//! stored state: a line that the order's expiry has not reached yet still has its units.
+
+use std::collections::BTreeMap;
+
+use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
+use crate::server::ledger::hold::transitions::{HoldRef, Transition};
+use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::record::RecordStatus;
+use crate::server::ledger::record::parts::OwnedParts;
+use crate::server::ledger::seats::holds::HoldUnits;
+use crate::server::ledger::validate::Checked;
+use crate::server::ledger::{Answer, BucketRef, Confirm, Ledger};
+
+/// The checked lines of a late confirm.
+#[derive(Default)]
+pub(in crate::server::ledger) struct LateLines {
+    /// Each line, with its parts if it takes named units again.
+    lines: Vec<(RecordAddress, Option<OwnedParts>)>,
+    /// The units that the lines take again.
+    units: BTreeMap<BucketRef, u64>,
+}
+
+impl Ledger {
+    /// Returns whether a held line belongs to an expired order that may be confirmed late.
+    pub(in crate::server::ledger) fn is_line_of_late_order(
+        &self,
+        (bucket, slot, sequence): RecordAddress,
+    ) -> bool {
+        let order = || {
+            let LinePart { cart, .. } =
+                self.buckets.get(&bucket)?.record(slot, sequence)?.parts.get()?;
+            let book = self.buckets.get(&first_bucket((cart.home, cart.item)));
+            book.filter(|it| it.is_book)?.record(cart.slot, cart.sequence)
+        };
+        self.is_sole_shard()
+            && order().is_some_and(|it| it.status_at(self.now().0) == RecordStatus::Expired)
+    }
+
+    /// Checks that an expired order can sell all its lines.
+    pub(in crate::server::ledger) fn plan_late_lines(
+        &self,
+        order: &HoldRef<'_>,
+    ) -> Checked<LateLines> {
+        let Some(lines) = self.unchanged_lines(order) else { return self.ended(order) };
+        let mut late = LateLines::default();
+        for (number, line) in lines.iter().enumerate() {
+            let mut seats = None;
+            if line.record.status == RecordStatus::Expired {
+                let units = late.units.entry(line.bucket.key).or_default();
+                *units = units.saturating_add(line.record.quantity);
+                let checked = self.check_late_line(line, *units);
+                seats = checked.map_err(|it| it.of_line(number, &line.item.record.name.item))?;
+            }
+            late.lines.push((line.address(), seats));
+        }
+        Ok(late)
+    }
+
+    /// Returns an order's lines if all exist, and their items would make the same local order.
+    fn unchanged_lines(&self, order: &HoldRef<'_>) -> Option<Vec<HoldRef<'_>>> {
+        order.record.parts.get::<CartPart>().filter(|cart| cart.is_gathered)?;
+        let is_unchanged = |HoldRef { item, bucket, record, .. }: &HoldRef<'_>| {
+            matches!(record.status, RecordStatus::Held | RecordStatus::Expired)
+                && item.record.layout.len() == 1
+                && item.draw_rules().is_none()
+                && bucket.hall.is_some() == record.parts.has::<HoldUnits>()
+        };
+        let lines = self.full_view(order).lines();
+        let lines = lines.iter().map(|line| self.line_hold(line).filter(is_unchanged));
+        lines.collect::<Option<Vec<_>>>().filter(|lines| order.is_expanded_like(lines))
+    }
+
+    /// Checks a line that brings the order's units of its item to `units`.
+    fn check_late_line(&self, line: &HoldRef<'_>, units: u64) -> Checked<Option<OwnedParts>> {
+        let HoldRef { location, item, bucket, record, .. } = *line;
+        self.check_on_sale(item, location.region)?;
+        self.check_sale_window(item)?;
+        let seats = line.sell_units(record.quantity, None, self.now().0)?;
+        self.grant(location, bucket, record.buyer, item.rules.limit, units).map(|_| seats)
+    }
+
+    /// Applies the checked confirm of an expired order.
+    #[inline(never)]
+    pub(in crate::server::ledger) fn confirm_late(
+        &mut self,
+        confirm: &Confirm,
+        change: Transition,
+    ) -> Checked<Answer> {
+        let plan = |it: &Ledger| it.plan_late_lines(&it.hold(&confirm.hold, &confirm.tenant)?);
+        let mut late = plan(self)?;
+        if self.sweep_for(std::mem::take(&mut late.units)) {
+            late = plan(self)?;
+        }
+        let order = change.at;
+        self.transition(change, confirm.reference.as_deref());
+        for (at, seats) in late.lines {
+            if let Some((bucket, seats)) = self.buckets.get_mut(&at.0).zip(seats) {
+                bucket.reclaim_units(seats.borrowed(), &mut self.context);
+            }
+            self.sell_at(at);
+            self.schedule_forgetting(at.0);
+        }
+        self.settle_at_once(order);
+        Ok(self.answer_with_lines(order))
+    }
+}

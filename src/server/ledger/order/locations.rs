@@ -1,0 +1,58 @@
+//! A line with `from`: it takes the first of several counted items that gives its whole quantity.
+//!
+//! Replicas choose when they apply the entry. Such lines choose after all others have been planned,
+//! so that none takes the units which a line without a choice needs.
+
+use crate::server::ledger::cart::WholeLine;
+use crate::server::ledger::validate::{Checked, refuse, require};
+use crate::server::ledger::{Answer, Ledger, NameRef, PlacePlan, Refusal};
+
+/// The most items of one `from`.
+pub(crate) const LOCATIONS_MAX: usize = 8;
+
+impl Ledger {
+    /// Returns the first plan that `plan` makes for one of a line's items. Otherwise refuses the
+    /// line `number` for the item that is the most likely to grant a later request.
+    pub(in crate::server::ledger) fn choose_location(
+        &self,
+        tenant: &str,
+        (number, line): (usize, &WholeLine),
+        plan: impl Fn(&str) -> Checked<PlacePlan>,
+    ) -> Checked<PlacePlan> {
+        require(line.items().count() <= LOCATIONS_MAX, "from", "must have at most 8 elements")?;
+        // A shop must find a wrong item before the others have sold out.
+        for item in line.items() {
+            let (key, stored) = self.item_named(NameRef { tenant, item })?;
+            let rule = format!("must list counted items, and `{item}` is a bundle or has seats");
+            let is_counted = self.hall(key).is_none() && !stored.is_bundle();
+            require(is_counted, "from", &rule).map_err(|it| it.of_line(number, item))?;
+        }
+        let mut best = None;
+        for item in line.items() {
+            let answer = match plan(item) {
+                Ok(plan) => return Ok(plan),
+                Err(answer) => answer,
+            };
+            let Some(hope) = hope_of(&answer) else { return Err(answer.of_line(number, item)) };
+            if best.as_ref().is_none_or(|(most, _)| hope > *most) {
+                best = Some((hope, answer.of_line(number, item)));
+            }
+        }
+        best.map_or_else(|| refuse(Refusal::ItemNotFound), |(_, answer)| Err(answer))
+    }
+}
+
+/// Ranks a refusal that `from` passes over: by its kind, and then by the available units.
+fn hope_of(answer: &Answer) -> Option<(u8, u64)> {
+    use Refusal::{ItemClosed, ItemPaused, RegionClosed, SaleNotOpen, SoldOut, SoldOutWithList};
+    let Answer::Refused(why) = answer else { return None };
+    if let Refusal::InsufficientStock { available } = why {
+        Some((4, *available))
+    } else if let SoldOut { may_return } | SoldOutWithList { may_return, .. } = why {
+        Some((if *may_return { 3 } else { 1 }, 0))
+    } else if let ItemPaused { .. } | SaleNotOpen { opens_at: Some(_), .. } = why {
+        Some((2, 0))
+    } else {
+        matches!(why, ItemClosed | RegionClosed | SaleNotOpen { .. }).then_some((0, 0))
+    }
+}

@@ -1,0 +1,140 @@
+//! Finds orders by the `reference` of their placement or of their confirm.
+//!
+//! The index is derived from the book's records, is never stored, and decides no entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::OrderBook;
+use crate::server::ledger::cart::RecordAddress;
+use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::key::hashes::SlotHasher;
+use crate::server::ledger::record::HoldRecord;
+use crate::server::ledger::{BucketRef, HoldView, Ledger};
+
+/// A page ends once its orders have this many lines. The shard waits for the page.
+const PAGE_LINES_MAX: usize = 1_000;
+
+/// The position of an order in a search. It means the same on every replica; newer is greater.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct OrderPosition {
+    pub(crate) placed_at: u64,
+    pub(crate) slot: u16,
+    pub(crate) sequence: u64,
+}
+
+/// The keyed hash of a reference and an [`OrderPosition`], flat so that they take 24 bytes.
+type ReferenceKey = (u32, u64, u16, u64);
+
+impl OrderPosition {
+    fn under(self, hash: u32) -> ReferenceKey {
+        (hash, self.placed_at, self.slot, self.sequence)
+    }
+}
+
+/// One page of a search, newest first. The lines on the book's shard are attached.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct FoundOrders {
+    pub(crate) orders: Vec<HoldView>,
+    /// The position of the last order, if more follow.
+    pub(crate) next: Option<OrderPosition>,
+}
+
+/// One record's entries in the index.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::server::ledger) struct ReferenceShare([Option<ReferenceKey>; 2]);
+
+impl ReferenceShare {
+    pub(in crate::server::ledger) fn of(
+        (_, slot, sequence): RecordAddress,
+        record: &HoldRecord<'_>,
+        hasher: &SlotHasher,
+    ) -> ReferenceShare {
+        let position = OrderPosition { placed_at: record.placed_at, slot, sequence };
+        ReferenceShare(references(record).map(|text| Some(position.under(hash_of(text?, hasher)))))
+    }
+}
+
+/// The orders of each book on this shard, by reference and age.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::server::ledger) struct ReferenceIndex(BTreeMap<BucketRef, BTreeSet<ReferenceKey>>);
+
+impl ReferenceIndex {
+    /// Follows a change of one record.
+    pub(in crate::server::ledger) fn replace(
+        &mut self,
+        book: BucketRef,
+        old: ReferenceShare,
+        new: ReferenceShare,
+    ) {
+        if old == new {
+            return;
+        }
+        let keys = self.0.entry(book).or_default();
+        for key in old.0.iter().flatten() {
+            keys.remove(key);
+        }
+        keys.extend(new.0.into_iter().flatten());
+        if keys.is_empty() {
+            self.0.remove(&book);
+        }
+    }
+}
+
+impl Ledger {
+    /// Marks the books of a freshly loaded ledger, and indexes their orders.
+    pub(in crate::server::ledger) fn load_books(&mut self) {
+        let Ledger { items, buckets, context, .. } = self;
+        for (key, _) in items.iter().filter(|(_, it)| OrderBook::is_named(&it.record.name.item)) {
+            let Some(book) = buckets.get_mut(&first_bucket(key)) else { continue };
+            book.is_book = true;
+            let shares =
+                book.records().map(|(at, it)| ReferenceShare::of(at, &it, &context.hasher));
+            let keys = BTreeSet::from_iter(shares.flat_map(|share| share.0).flatten());
+            context.references.0.extend((!keys.is_empty()).then_some((book.key, keys)));
+        }
+    }
+
+    /// Returns up to `limit` of a tenant's orders that are older than `before`.
+    pub(crate) fn find_orders(
+        &self,
+        (tenant, reference): (&str, &str),
+        before: Option<OrderPosition>,
+        limit: usize,
+    ) -> FoundOrders {
+        let mut found = FoundOrders::default();
+        let book = self.named(OrderBook::of(tenant)).map(|(key, _)| first_bucket(key));
+        let book =
+            book.and_then(|key| self.buckets.get(&key).zip(self.context.references.0.get(&key)));
+        let Some((book, keys)) = book else { return found };
+        let (hash, oldest) = (hash_of(reference, &self.context.hasher), OrderPosition::default());
+        let before = before.unwrap_or(OrderPosition { placed_at: u64::MAX, ..oldest });
+        let (mut lines, mut last) = (0_usize, None);
+        for &(_, placed_at, slot, sequence) in
+            keys.range(oldest.under(hash)..before.under(hash)).rev()
+        {
+            if book
+                .record(slot, sequence)
+                .is_none_or(|it| !references(&it).contains(&Some(reference)))
+            {
+                continue;
+            } else if found.orders.len() == limit || lines >= PAGE_LINES_MAX {
+                return FoundOrders { next: last, ..found };
+            }
+            let Some(mut order) = self.view_at((book.key, slot, sequence)) else { continue };
+            self.attach_lines(&mut order);
+            lines = lines.saturating_add(order.cart().map_or(0, |cart| cart.terms.sites.len()));
+            last = Some(OrderPosition { placed_at, slot, sequence });
+            found.orders.push(*order);
+        }
+        found
+    }
+}
+
+/// Many shops number an order only when it is paid, so the confirm's reference counts too.
+fn references<'a>(record: &HoldRecord<'a>) -> [Option<&'a str>; 2] {
+    [record.reference, record.note.filter(|_| record.confirmed > 0)]
+}
+
+fn hash_of(reference: &str, hasher: &SlotHasher) -> u32 {
+    hasher.buyer(reference) as u32
+}

@@ -1,0 +1,61 @@
+//! Opens order books and searches them. `carts` places the orders.
+
+use futures_util::future::try_join_all;
+
+use super::gateway::{FailedReply, Gateway, Origin};
+use crate::server::ledger::order::{FoundOrders, OrderPosition};
+use crate::server::ledger::{Command, HoldView, OrderBook, SetOrderBook};
+use crate::server::runtime::Instant;
+use crate::server::shard::Consistency;
+
+impl Gateway {
+    /// Returns whether this node's replica has a tenant's book. A book is never deleted.
+    pub(crate) fn has_book(&self, tenant: &str) -> bool {
+        self.read_local(self.home_of(OrderBook::of(tenant)), |it| it.has_book(tenant)) == Some(true)
+    }
+
+    /// Creates a tenant's book if it is missing. A failure is definite for the caller's own change.
+    pub(crate) async fn open_book(
+        &self,
+        tenant: &str,
+        deadline: Instant,
+    ) -> Result<(), FailedReply> {
+        let open = Command::SetOrderBook(SetOrderBook::open(tenant));
+        let reply = self.forward(open.into(), Consistency::Leader, deadline).await;
+        let reply = FailedReply::check(reply.unknown_as_late())?;
+        // Without the book, this node's replica would send a local order through the steps.
+        self.still_lags(&Origin::of(&reply), deadline).await;
+        Ok(())
+    }
+
+    /// Runs `Ledger::find_orders` on this node's replica, if it has one.
+    pub(crate) fn find_orders(
+        &self,
+        wanted @ (tenant, _): (&str, &str),
+        before: Option<OrderPosition>,
+        limit: usize,
+    ) -> Option<FoundOrders> {
+        self.read_local(self.home_of(OrderBook::of(tenant)), |it| {
+            it.find_orders(wanted, before, limit)
+        })
+    }
+
+    /// Returns the lines of each order. Reads those that are not attached from their shards.
+    pub(crate) async fn lines_of_all(
+        &self,
+        orders: &[HoldView],
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<Vec<Option<Vec<HoldView>>>, FailedReply> {
+        let mut reads = Vec::with_capacity(orders.len());
+        for order in orders {
+            reads.push(async move {
+                match order.attached_lines() {
+                    None => self.read_lines(order, consistency, deadline).await,
+                    lines => Ok(lines),
+                }
+            });
+        }
+        try_join_all(reads).await
+    }
+}
