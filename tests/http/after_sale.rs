@@ -90,14 +90,14 @@ impl Counter {
 }
 
 #[track_caller]
-fn has(body: &Value, members: Value) {
+pub(crate) fn has(body: &Value, members: Value) {
     for (name, value) in members.as_object().expect("an object") {
         assert_eq!(&body[name], value, "{name} of {body}");
     }
 }
 
 #[track_caller]
-fn is_problem(body: &Value, slug: &str) {
+pub(crate) fn is_problem(body: &Value, slug: &str) {
     has(body, json!({"type": format!("/problems/{slug}")}));
 }
 

@@ -145,7 +145,7 @@ fn each_member_that_may_be_a_log_position_is_hidden_or_known_to_be_safe() {
     let no_positions = "AccessChange.revision AccessStatus.revision Availability.revision \
                         Item.revision ItemLayout.revision LayoutPlan.revision \
                         NodeAccess.revision Problem.revision Section.revision \
-                        TenantLimits.hide_positions";
+                        TenantLimits.hide_positions AdjustedItem.revision";
     let known = [hidden, refused_to_such_tenants, no_positions];
     let mut found = BTreeSet::new();
     for (schema, body) in schemas().as_object().expect("schemas") {

@@ -11,6 +11,7 @@ mod many_items;
 mod messages;
 mod names_and_keys;
 mod openapi;
+mod orders;
 mod replacements;
 mod routes;
 mod serve;

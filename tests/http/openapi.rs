@@ -172,7 +172,7 @@ async fn the_served_document_is_the_checked_in_one_and_every_problem_has_its_pag
 fn batch_operations_have_named_schemas_and_a_discriminator() {
     let document = document();
     let operation = &document["components"]["schemas"]["Operation"];
-    let verbs = ["Place", "Extend", "Confirm", "Release", "Return", "Void", "Ship"];
+    let verbs = ["Place", "Extend", "Confirm", "Release", "Return", "Void", "Order", "Ship"];
     for (at, verb) in verbs.iter().enumerate() {
         let name = format!("#/components/schemas/{verb}Operation");
         assert_eq!(operation["oneOf"][at]["$ref"], name);

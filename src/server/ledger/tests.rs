@@ -38,6 +38,8 @@ mod link_model;
 #[cfg(test)]
 mod links;
 #[cfg(test)]
+mod orders;
+#[cfg(test)]
 mod recoveries;
 #[cfg(test)]
 mod retention;

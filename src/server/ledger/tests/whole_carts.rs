@@ -15,7 +15,7 @@ const CAP: usize = 4;
 const HALL: usize = 6;
 
 /// An entry of a schema version, with a budget of sweeps for its commands.
-struct RuledBatch(Batch, SchemaVersion, u32);
+pub(super) struct RuledBatch(pub(super) Batch, pub(super) SchemaVersion, pub(super) u32);
 
 impl Commands for RuledBatch {
     fn stamp(&self) -> UnixMs {
@@ -95,7 +95,7 @@ impl LocalShop {
     }
 }
 
-fn listed() -> Definition {
+pub(super) fn listed() -> Definition {
     let mut listed = definition();
     listed.settings.waiting = Some(WaitingRules::default());
     listed

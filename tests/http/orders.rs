@@ -1,0 +1,124 @@
+//! The requests and answers of orders and joint adjustments. The ledger's tests have their rules.
+
+use serde_json::{Value, json};
+
+use crate::after_sale::{has, is_problem};
+use crate::backend::Shop;
+
+/// A shop of 3 caps and 5 mugs.
+async fn open() -> Shop {
+    let shop = Shop::selling("cap", 3).await;
+    shop.put("mug", r#"{"total": 5}"#).await;
+    shop
+}
+
+async fn post(shop: &Shop, path: &str, key: &str, body: Value) -> Value {
+    shop.post(&format!("/v1/{path}"), key, &body.to_string()).await.json()
+}
+
+async fn act(shop: &Shop, hold: &Value, verb: &str, body: Value) -> Value {
+    let id = hold["id"].as_str().unwrap_or_else(|| panic!("no hold: {hold}"));
+    post(shop, &format!("holds/{id}/{verb}"), verb, body).await
+}
+
+fn both() -> Value {
+    let lines = json!([{"item": "mug", "quantity": 1}, {"item": "cap", "quantity": 2}]);
+    json!({"buyer": "ann", "reference": "o+7", "lines": lines})
+}
+
+#[tokio::test]
+async fn order_ships_and_comes_back_as_one_thing() {
+    let shop = open().await;
+    let order = post(&shop, "orders", "k", both()).await;
+    has(&order, json!({"order": true, "item": "", "state": "held", "line_count": 2}));
+    act(&shop, &order, "confirm", json!({})).await;
+    assert_eq!(shop.get("/v1/holds?unshipped=true").await.json()["holds"][0]["item"], "cap");
+    is_problem(&act(&shop, &order, "ship", json!({"shipped": 1})).await, "validation");
+    let shipped = act(&shop, &order, "ship", json!({})).await;
+    has(&shipped["lines"][1], json!({"shipped": 2, "reference": "o+7"}));
+    has(&shipped, json!({"lines_not_shipped": null}));
+    is_problem(&act(&shop, &order, "return", json!({})).await, "hold-shipped");
+    is_problem(&act(&shop, &order, "return", json!({"quantity": 1})).await, "validation");
+    let returned = act(&shop, &order, "return", json!({"after_shipment": true})).await;
+    has(&returned["lines"][1], json!({"state": "returned", "came_back": 2}));
+    assert_eq!(shop.stock("cap").await, (3, 0, 0));
+    is_problem(&post(&shop, "orders", "k", both()).await, "hold-released");
+}
+
+#[tokio::test]
+async fn search_pages_through_the_orders_of_a_reference() {
+    let shop = open().await;
+    assert_eq!(shop.get("/v1/orders?reference=o+7").await.json(), json!({"orders": []}));
+    let first = post(&shop, "orders", "1", both()).await;
+    let mut edit = both();
+    edit["replaces"] = first["id"].clone();
+    let second = post(&shop, "orders", "2", edit).await;
+    let page = shop.get("/v1/orders?reference=o+7&limit=1").await.json();
+    has(&page["orders"][0], json!({"id": second["id"], "lines": second["lines"]}));
+    let cursor = page["next_cursor"].as_str().expect("a second page");
+    let page = shop.get(&format!("/v1/orders?reference=o%2B7&cursor={cursor}")).await.json();
+    has(&page["orders"][0], json!({"id": first["id"], "replaced_by": second["id"]}));
+    for query in ["", "reference=", "reference=a&cursor=1-2", "reference=a&limit=101"] {
+        assert_eq!(shop.get(&format!("/v1/orders?{query}")).await.status, 400, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn void_stops_a_tenants_first_order_and_no_route_reaches_the_book() {
+    let shop = open().await;
+    let receipt = async || shop.get("/v1/receipts/k?order=true&buyer=ann").await.json();
+    assert_eq!(receipt().await["state"], "not_found");
+    post(&shop, "receipts/k/void", "-", json!({"order": true, "buyer": "ann"})).await;
+    assert_eq!(receipt().await["state"], "voided");
+    is_problem(&post(&shop, "orders", "k", both()).await, "key-voided");
+    for path in ["/v1/items/%20orders", "/v1/holds?item=%20orders", "/v1/holds?item=+orders"] {
+        assert!(shop.get(path).await.status.is_client_error(), "{path}");
+    }
+    for path in ["/v1/items", "/v1/stock", "/v1/catalog"] {
+        assert!(!shop.get(path).await.text.contains("orders"), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn refusal_names_its_line_and_invites_a_retry_only_if_that_can_succeed() {
+    let shop = open().await;
+    let order = post(&shop, "orders", "k", both()).await;
+    let from = |quantity: u64| json!({"buyer": "bob", "lines": [{"from": ["cap", "mug"], "quantity": quantity}]});
+    for (quantity, retryable) in [(5, true), (6, false)] {
+        let refused = post(&shop, "orders", "k", from(quantity)).await;
+        has(
+            &refused,
+            json!({"line": 0, "item": "mug", "available_hint": 4, "retryable": retryable}),
+        );
+    }
+    shop.backend.pass(600_000);
+    let rival = post(&shop, "orders", "k", from(2)).await;
+    for retryable in [true, false] {
+        let refused = act(&shop, &order, "confirm", json!({"reacquire": true})).await;
+        has(&refused, json!({"status": 409, "line": 1, "item": "cap", "retryable": retryable}));
+        act(&shop, &rival, "confirm", json!({})).await;
+    }
+}
+
+#[tokio::test]
+async fn wrong_member_is_named() {
+    let shop = open().await;
+    let order = |line: Value| ("orders", json!({"buyer": "ann", "lines": [line]}));
+    let note = |changes: Value| ("adjustments", json!({"reason": "van", "changes": changes}));
+    let (one, more) = (json!({"item": "cap", "quantity": 1}), json!({"item": "cap", "delta": 1}));
+    for ((path, body), field) in [
+        (("orders", json!({"lines": [one]})), "buyer"),
+        (("orders", json!({"buyer": "ann", "lines": []})), "lines"),
+        (("orders", json!({"buyer": "ann", "lines": vec![&one; 101]})), "lines"),
+        (order(json!({"item": " orders", "quantity": 1})), "lines.0.item"),
+        (order(json!({"item": "cap", "from": ["mug"], "quantity": 1})), "lines.0.item"),
+        (order(json!({"from": ["cap", " orders"], "quantity": 1})), "lines.0.from"),
+        (order(json!({"from": vec!["cap"; 9], "quantity": 1})), "lines.0.from"),
+        (note(json!(vec![&more; 251])), "changes"),
+        (note(json!([more, more])), "changes.1.item"),
+        (note(json!([{"item": "cap", "delta": 1, "only_free": true}])), "changes.0.only_free"),
+    ] {
+        let problem = post(&shop, path, "k", body).await;
+        assert_eq!(problem["errors"][0]["field"], field, "{problem}");
+    }
+}
