@@ -16,7 +16,11 @@ local CLOCK_REALTIME, time = 0, ffi.new("timespec")
 local POST = "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
   .. "Idempotency-Key: %s\r\nContent-Length: %d\r\n\r\n%s"
 local CART = ',"lines":[{"item":"i%d","quantity":1},{"item":"i%d","quantity":1}]'
+local ORDER = '{"buyer":"%s","reference":"%s","lines":[{"item":"i%d","quantity":1},'
+  .. '{"item":"i%d","quantity":1},{"item":"i%d","quantity":1}]}'
 
+-- "mixed", or always three items: as "carts" or as "orders".
+local form = os.getenv("FORM")
 local items, rate = tonumber(os.getenv("ITEMS")), tonumber(os.getenv("RATE"))
 local open, open_count, failed_count, queued, sold = {}, 0, 0, {}, {}
 -- In a paced run: the times for which connections wait, and the confirms without a connection.
@@ -40,13 +44,18 @@ end
 
 local function place(start)
   local buyer = ("%09d%09d"):format(math.random(999999999), math.random(999999999))
-  local first, lines, units = draw_item(), "", 1
-  if math.random(3) == 1 then
+  local first = draw_item()
+  local path, units = "/v1/items/i" .. first .. "/holds", 1
+  local body = '{"quantity":1,"buyer":"' .. buyer .. '"}'
+  if form ~= "mixed" or math.random(3) == 1 then
     local second = draw_item(first)
-    lines, units = CART:format(second, draw_item(first, second)), 3
+    local third = draw_item(first, second)
+    body, units = body:sub(1, -2) .. CART:format(second, third) .. "}", 3
+    if form == "orders" then
+      path, body = "/v1/orders", ORDER:format(buyer, buyer, first, second, third)
+    end
   end
-  local body = '{"quantity":1,"buyer":"' .. buyer .. '"' .. lines .. "}"
-  local call = post("/v1/items/i" .. first .. "/holds", buyer, body)
+  local call = post(path, buyer, body)
   open[buyer], open_count = { start = start, units = units, call = call }, open_count + 1
   return call
 end

@@ -144,6 +144,10 @@ class Process:
     def start(self) -> None:
         self._child = subprocess.Popen(self._command, **self._options)
 
+    def resident_bytes(self) -> int:
+        pages = Path(f"/proc/{self._child.pid}/statm").read_text().split()[1]
+        return int(pages) * os.sysconf("SC_PAGE_SIZE")
+
     def kill(self) -> None:
         self._child.kill()
         self._child.wait()
@@ -165,7 +169,7 @@ def python(*command: object, **variables: str) -> Process:
 
 @dataclass
 class Cluster:
-    """Three running nodes. `urls` is separated by commas."""
+    """Running nodes. `urls` is separated by commas."""
 
     binary: str
     folder: str
@@ -212,16 +216,16 @@ class Cluster:
 
 @contextmanager
 def cluster(
-    parent: Path, binary: str, *settings: str, shards: int = 1, slots: int = 256
+    parent: Path, binary: str, *settings: str, shards: int = 1, slots: int = 256, nodes: int = 3
 ) -> Iterator[Cluster]:
-    """Runs three nodes with extra `key=value` settings."""
+    """Runs nodes with extra `key=value` settings."""
     if not (found := shutil.which(binary)):
         raise Failure(f"{binary} was not found: pass --holdfast")
     binary = os.path.abspath(found)
     with ExitStack() as stack:
         folder = stack.enter_context(TemporaryDirectory(prefix="holdfast-", dir=parent))
         running = Cluster(binary, folder, "", [])
-        urls = ",".join(stack.enter_context(running.empty_node(*settings)) for _ in range(3))
+        urls = ",".join(stack.enter_context(running.empty_node(*settings)) for _ in range(nodes))
         running.urls = urls
         Path(folder, "init.toml").write_text(f"[cluster]\nshards = {shards}\nslots = {slots}\n")
         retry(lambda: running.call("cluster", "init", "--nodes", urls, "--config", "init.toml"))

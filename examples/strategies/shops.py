@@ -87,13 +87,14 @@ class HoldfastShop:
         stock.write_text("item,total\n" + "".join(f"i{n},{STOCK}\n" for n in range(ITEMS)))
         cluster.call("item", "import", stock.name)
 
-    def sell(self, load: Load, seconds: int) -> list[Order]:
+    def sell(self, load: Load, seconds: int, form: str = "mixed") -> list[Order]:
         nodes = self.cluster.members()
 
         def sell_at(n: int) -> str:
             connections = len(range(n, load.connections, len(nodes)))
             env = {
                 "PATH": os.environ["PATH"],
+                "FORM": form,
                 "ITEMS": str(ITEMS),
                 "DURATION": str(seconds),
                 "RATE": str(load.rate * connections / load.connections),

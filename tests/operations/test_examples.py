@@ -78,3 +78,12 @@ def test_grown_shop_keeps_its_sales_through_an_operators_work(binary: Path) -> N
     assert done.returncode == 0, done.stdout
     phases = [line.split()[0] for line in done.stdout.splitlines()[1:6]]
     assert phases == ["empty", "grown", "backup", "replacement", "restart"]
+
+
+@needs("wrk")
+@needs("pgbench")
+def test_full_order_book_finds_each_order(binary: Path) -> None:
+    flags = ["--orders=1000", "--turns=1", "--seconds=1"]
+    done = run([sys.executable, "strategies/order_book.py", *flags, str(binary)])
+    assert done.returncode == 0, done.stdout
+    assert "of a cart's rate" in done.stdout and "search ms" in done.stdout
