@@ -21,6 +21,7 @@ TOPICS = (
     "spread events movements books"
 )
 PAGES = ["README.md", *(f"docs/{topic}.md" for topic in TOPICS.split())]
+ONE_SHARD_PAGES = ["docs/orders.md"]
 CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]
 # A block with one of these texts is not run.
 NOT_RUN = {
@@ -45,10 +46,10 @@ def port_for_demo() -> int:
 
 
 @pytest.fixture
-def address(binary: Path, tmp_path: Path) -> Iterator[str]:
+def address(binary: Path, tmp_path: Path, shards: str) -> Iterator[str]:
     """A demo after its sale. It has one node, so that no local read lags behind a change."""
     port = port_for_demo()
-    flags = f"--nodes 1 --buyers 10 --units 2 --data data --http-port {port}"
+    flags = f"--nodes 1 --buyers 10 --units 2 --data data --http-port {port} {shards}"
     command = [str(binary), "demo", *flags.split()]
     with subprocess.Popen(command, cwd=tmp_path, env={}, stderr=subprocess.PIPE, text=True) as demo:
         try:
@@ -89,7 +90,10 @@ def check_output(page: str, printed: str, outputs: list[str]) -> None:
     assert "/problems/" not in rest, page
 
 
-def test_selling_pages_run_in_order_on_one_demo(binary: Path, address: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("shards", "pages"), [("", PAGES), ("--shards 1", ONE_SHARD_PAGES)])
+def test_selling_pages_run_in_order_on_one_demo(
+    binary: Path, address: str, tmp_path: Path, pages: list[str]
+) -> None:
     for name, target in [("holdfast", binary), *((n, ROOT / n) for n in ("clients", "examples"))]:
         (tmp_path / name).symlink_to(target)
     path = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])
@@ -103,7 +107,7 @@ def test_selling_pages_run_in_order_on_one_demo(binary: Path, address: str, tmp_
         assert done.returncode == 0, f"{page}:\n{done.stdout[-2000:]}"
         return done.stdout
 
-    for page in PAGES:
+    for page in pages:
         script, outputs = script_of(page)
         assert script, page
         check_output(page, run(page, script), outputs)

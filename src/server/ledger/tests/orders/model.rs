@@ -4,10 +4,11 @@
 
 use super::*;
 
-const SEEDS: u64 = 10;
+const SEEDS: u64 = 16;
 const ITEMS: [&str; 4] = ["a", "b", "c", "pass"];
 const BUYERS: [&str; 3] = ["ann", "bob", "cy"];
 const TOTAL: u64 = 5;
+const LIMIT: u64 = 3;
 
 /// The units of an item that a request takes, or gives back if negative, and their buyer.
 type UnitChange = (String, i64, Option<String>);
@@ -33,7 +34,7 @@ fn allows(shop: &OrderShop, buyer: &str, changes: &[UnitChange]) -> bool {
             holds(shop, named(item)).iter().filter(|it| is_own(&it.buyer)).map(units).sum();
         let more: i64 = changes().filter(|it| is_own(&it.2)).map(|it| it.1).sum();
         changes().map(|it| it.1).sum::<i64>() <= shop.free(item) as i64
-            && (item == "pass" || has as i64 + more <= 4)
+            && (item == "pass" || has as i64 + more <= LIMIT as i64)
     })
 }
 
@@ -60,7 +61,9 @@ fn request(
     } else if let Some(old) = unsold {
         changes = in_state(Expired).map(|it| change(it, it.quantity as i64)).collect();
         (if old.state == Held { "confirm" } else { "late" }, pay(old))
-    } else if let Some(sale) = in_state(Sold).find(|it| !it.is_part()) {
+    } else if let Some(sale) =
+        in_state(Sold).filter(|it| !it.is_part()).max_by_key(|it| it.bundle_parts().len())
+    {
         let parts = sale.bundle_parts().into_iter().map(|it| &lines[usize::from(it.line)]);
         changes
             .extend(parts.filter(|it| it.unshipped() > 0).chain([sale]).map(|it| change(it, -1)));
@@ -75,8 +78,8 @@ fn request(
 fn background(shop: &OrderShop, old: Option<&HoldView>, random: &mut Random) -> Command {
     let [from, to] = [(); 2].map(|()| *random.pick(&ITEMS[..3]));
     match (random.below(8), old) {
-        (0..=2, Some(old)) => take_back(old.id, None, PARCEL),
-        (3, Some(old)) if random.chance(30) => shop
+        (0, Some(old)) => take_back(old.id, None, PARCEL),
+        (1..=3, Some(old)) => shop
             .lines(old)
             .pop()
             .filter(HoldView::is_part)
@@ -108,10 +111,11 @@ fn order_is_granted_exactly_if_its_credits_and_the_free_units_cover_it() {
     let mut seen = std::collections::BTreeSet::new();
     for seed in 1..=SEEDS {
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let mut shop = OrderShop::new(TOTAL, &listed());
+        let mut shop =
+            OrderShop::new(TOTAL, &Definition { limit_per_buyer: Some(LIMIT), ..listed() });
         shop.define("pass", Some(TOTAL), bundle_of(&[("a", 1), ("b", 1)]));
         let orders = |shop: &OrderShop| holds(shop, OrderBook::of("t").owned());
-        for step in 0..80 {
+        for step in 0..50 {
             let pick = |shop: &OrderShop, random: &mut Random| {
                 let mut open = orders(shop);
                 open.retain(|it| !matches!(it.state, Released | Returned));
