@@ -15,13 +15,25 @@ use crate::cli::output::format::counted;
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::clock::WallClock;
 use crate::server::http::NameRule;
+use crate::server::ledger::order::ORDER_LINES_MAX;
 use crate::server::ledger::seats::HOLD_UNITS_MAX;
-use crate::server::ledger::{ItemName, KeyScope, unquoted};
+use crate::server::ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, unquoted};
 use crate::server::offline::recover::{PaidSale, PredecessorName, SalePredecessor};
 
 const FORMAT: TableFormat = TableFormat {
     required: &["item", "buyer", "key"],
-    optional: &["tenant", "region", "quantity", "seats", "shipped", "replaces", "returns"],
+    optional: &[
+        "tenant",
+        "region",
+        "quantity",
+        "seats",
+        "shipped",
+        "replaces",
+        "returns",
+        "as_order",
+        "order_reference",
+        "returns_item",
+    ],
     effect_of_errors: "nothing was written",
 };
 
@@ -29,7 +41,8 @@ const FORMAT: TableFormat = TableFormat {
 pub(in crate::cli) struct SalesArg {
     /// A CSV file of paid sales, which are recorded so that their units do not sell again. Columns:
     /// item, buyer and key as in the placement, quantity or seats, and optionally tenant,
-    /// region, shipped, replaces and returns. At most 128 MiB and 1,000,000 rows.
+    /// region, shipped, replaces, returns, as_order, order_reference and returns_item. At most
+    /// 128 MiB and 1,000,000 rows.
     #[arg(long, value_name = "FILE")]
     sales: Option<PathBuf>,
 }
@@ -58,8 +71,14 @@ pub(in crate::cli) fn read_sales(
     console: Console,
 ) -> Result<Vec<PaidSale>, CliError> {
     let (mut sales, mut positions) = (Vec::<PaidSale>::new(), HashMap::new());
+    let mut orders = HashMap::new();
     read_table(file, &FORMAT, console, |row| {
         let sale = sale_of(row, tenant)?;
+        if sale.as_order {
+            let (reference, predecessor) = orders.entry(sale.purchase()).or_default();
+            agree(reference, sale.order_reference.as_ref(), row, "order_reference")?;
+            agree(predecessor, sale.predecessor.as_ref(), row, "replaces")?;
+        }
         let KeyScope { name, region, buyer, key } = sale.scope.clone();
         match positions.entry((name.tenant, name.item, region, buyer, key)) {
             Entry::Occupied(at) => return merge(&mut sales[*at.get()], sale, row),
@@ -73,6 +92,21 @@ pub(in crate::cli) fn read_sales(
         warn_of_parcels(&sales, console);
     }
     Ok(sales)
+}
+
+/// Checks a value that an order has once, and that any of its rows may give.
+fn agree<T: Clone + PartialEq>(
+    known: &mut Option<T>,
+    given: Option<&T>,
+    row: &TableRow<'_>,
+    column: &'static str,
+) -> Result<(), SheetError> {
+    if given.is_some_and(|given| known.get_or_insert_with(|| given.clone()) != given) {
+        return Err(
+            row.error(column, "differs from an earlier row of its order: give it only once")
+        );
+    }
+    Ok(())
 }
 
 /// Gives each `key:KEY` the buyer and region of the row with that key and item. Of several such
@@ -92,7 +126,7 @@ fn resolve_keys(sales: &mut [PaidSale]) -> Result<(), CliError> {
             others => {
                 return Err(CliError::Usage(format!(
                     "row {row}: `replaces` must name one row of its item, but {} have the key \
-                     {:?}; nothing was written",
+                     {:?}. An exchange between items needs `returns_item`; nothing was written",
                     others.len(),
                     named.key
                 )));
@@ -146,7 +180,29 @@ fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetEr
     let (region, buyer) = (name("region")?, name("buyer")?);
     let scope = KeyScope { name: ItemName { tenant, item: row.item()? }, region, buyer, key };
     let (shipped, predecessor) = (shipped_of(row, quantity)?, predecessor_of(row, &scope)?);
-    Ok(PaidSale { row: row.number(), scope, quantity, seats, shipped, predecessor })
+    with_order(
+        PaidSale { shipped, predecessor, ..PaidSale::new(row.number(), scope, quantity, seats) },
+        row,
+    )
+}
+
+/// Reads the columns that only the rows of an order have.
+fn with_order(mut sale: PaidSale, row: &TableRow<'_>) -> Result<PaidSale, SheetError> {
+    // An older file may have its own column `order_reference`, which was ignored.
+    let Some(mark) = row.text("as_order") else { return Ok(sale) };
+    let cell = |column| row.text(column).filter(|text| !text.is_empty());
+    sale.as_order =
+        !mark.is_empty() && cells::flag(mark).map_err(|it| row.error("as_order", it))?;
+    if !sale.as_order {
+        return Ok(sale);
+    } else if sale.scope.buyer.is_none() {
+        return Err(row.error("buyer", "is empty: an order has a buyer"));
+    } else if cell("order_reference").is_some_and(|text| text.len() > REFERENCE_BYTES_MAX) {
+        let rule = format!("must have at most {REFERENCE_BYTES_MAX} bytes");
+        return Err(row.error("order_reference", &rule));
+    }
+    sale.order_reference = cell("order_reference").map(str::to_owned);
+    Ok(sale)
 }
 
 fn shipped_of(row: &TableRow<'_>, quantity: u64) -> Result<u64, SheetError> {
@@ -172,6 +228,10 @@ fn predecessor_of(
                 return Err(row.error("returns", &rule));
             }
         }
+    }
+    let mut own = own.clone();
+    if cell("returns_item").is_some() {
+        own.name.item = row.name("returns_item", NameRule::of("item"))?;
     }
     let name = |text: &str| match text.strip_prefix("key:").map(str::trim) {
         Some(key) => {
@@ -217,7 +277,10 @@ fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<()
         return Err(row.error("key", &rule));
     }
     let new: Vec<_> = other.seats.into_iter().filter(|seat| !first.seats.contains(seat)).collect();
-    if first.seats.len() + new.len() > HOLD_UNITS_MAX {
+    first.as_order |= other.as_order;
+    first.order_reference = first.order_reference.take().or(other.order_reference);
+    let lines = if first.as_order { ORDER_LINES_MAX } else { 1 };
+    if first.seats.len() + new.len() > HOLD_UNITS_MAX * lines {
         let rule =
             format!("has more than the {HOLD_UNITS_MAX} seats of one hold, from row {}", first.row);
         return Err(row.error("key", &rule));

@@ -4,6 +4,7 @@
 //! run completes an interrupted one.
 
 mod lookalikes;
+mod orders;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ use crate::cli::recover::sales::{read_sales, unknown_predecessors};
 use crate::cli::request::{item_path, repeatable};
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Answered, CallError, Client, Problem, path_segment};
-use crate::server::ledger::{HoldId, ItemName, KeyScope, paid_line_key};
+use crate::server::ledger::{HoldId, ItemName, KeyScope, OrderBook, paid_line_key};
 use crate::server::offline::recover::{
     PaidSale, PredecessorName, SalePredecessor, UnfitSale, repetitions,
 };
@@ -84,12 +85,15 @@ struct RecordReport {
     items: BTreeSet<String>,
 }
 
-/// The rows of one call: a hold, or a cart and then its lines.
+/// The rows of one call: a hold, a cart and then its lines, or the lines of an order.
 type SaleRows<'a> = Vec<&'a PaidSale>;
 
 /// The result for the rows of one call, unless the cluster refuses them or fails.
 enum RecordOutcome {
-    Sold(Answered),
+    Sold {
+        answer: Answered,
+        has_predecessor: bool,
+    },
     /// The rows were not sent, for this reason.
     Doubtful(String),
 }
@@ -102,7 +106,7 @@ impl RecordArgs {
             let name = ItemName { tenant: String::new(), item: item.unwrap_or_default() };
             let scope = KeyScope { name, region, buyer, key: key.unwrap_or_default() };
             let quantity = quantity.unwrap_or(seats.len() as u64);
-            let sale = PaidSale { row: 0, scope, quantity, seats, shipped: 0, predecessor: None };
+            let sale = PaidSale::new(0, scope, quantity, seats);
             let sold = repeatable(Box::pin(record_one(&client, &sale, further))).await??.body;
             console.object(&sold);
             return warn_of_deficits(&client, items_of(&sold).collect(), console).await;
@@ -137,11 +141,12 @@ async fn record_one(
     {
         return Err(CliError::Broken(why));
     }
-    Ok(record(client, &rows, None).await?)
+    Ok(record(client, &sale.scope, &rows, None).await?)
 }
 
 fn items_of(sold: &Value) -> impl Iterator<Item = String> {
-    std::iter::once(sold).chain(sold.list("lines")).map(|hold| hold.text("item").to_owned())
+    let own = Some(sold).filter(|hold| !hold.has("order"));
+    own.into_iter().chain(sold.list("lines")).map(|hold| hold.text("item").to_owned())
 }
 
 /// Names the items that have promised more units than their stock and allowance cover.
@@ -194,9 +199,12 @@ async fn record_each(
 ) -> Result<(), CliError> {
     // A successor may take units of a predecessor that is sold only by this run.
     let mut stages: BTreeMap<_, BTreeMap<_, SaleRows<'_>>> = BTreeMap::new();
+    let successors = sales.iter().filter(|sale| sale.predecessor.is_some());
+    let successors: BTreeSet<_> = successors.map(|sale| sale.purchase()).collect();
     for &sale in sales {
         let KeyScope { name, buyer, key, .. } = &sale.scope;
-        let orders = stages.entry((&name.tenant, sale.predecessor.is_some())).or_default();
+        let orders =
+            stages.entry((&name.tenant, successors.contains(&sale.purchase()))).or_default();
         orders.entry((buyer, key)).or_default().push(sale);
     }
     let bar = progress::bar(sales.len() as u64, "sales");
@@ -218,8 +226,8 @@ async fn record_each(
     Ok(())
 }
 
-/// Records the rows of one buyer and key. Unless the cluster knows their cart, each becomes a sale
-/// of its own, as in a restore: the file does not say on which item the cart was placed.
+/// Records the rows of one buyer and key. Unless they are an order or a known cart, each becomes a
+/// sale of its own, as in a restore: the file does not say on which item a cart was placed.
 async fn record_order<'a>(
     client: &Client,
     known: &KnownHolds<'_>,
@@ -228,18 +236,26 @@ async fn record_order<'a>(
     if let Some(doubt) = known.doubt_about(client, &rows).await.transpose() {
         return vec![(rows, doubt.map(RecordOutcome::Doubtful))];
     }
-    let mut per_call = 1;
+    let (all, mut per_call) = (rows.clone(), 1);
+    let lines = match orders::take_lines(client, &mut rows).await {
+        Ok(lines) => lines,
+        Err(failure) => return vec![(all, Err(failure))],
+    };
     match position_of_cart(client, &rows).await {
         Ok(Some(at)) => {
             rows[..=at].rotate_right(1);
             per_call = rows.len();
         }
         Ok(None) => {}
-        Err(failure) => return vec![(rows, Err(failure))],
+        Err(failure) => return vec![(all, Err(failure))],
     }
     let mut results = Vec::new();
     for call in rows.chunks(per_call) {
-        results.push((call.to_vec(), record_successor(client, call).await));
+        results.push((call.to_vec(), record_successor(client, &call[0].scope, call).await));
+    }
+    if let Some(first) = lines.first() {
+        let result = record_successor(client, &first.scope.in_book(), &lines).await;
+        results.push((lines, result));
     }
     results
 }
@@ -260,40 +276,54 @@ async fn position_of_cart(client: &Client, rows: &[&PaidSale]) -> Result<Option<
 }
 
 /// Finds the hold that the first row has replaced, if it names one, and records the rows.
-async fn record_successor(client: &Client, rows: &[&PaidSale]) -> Result<RecordOutcome, CallError> {
-    let Some(SalePredecessor { hold, returned, .. }) = &rows[0].predecessor else {
-        return record(client, rows, None).await.map(RecordOutcome::Sold);
-    };
-    let old = match hold {
-        PredecessorName::Id(id) => client.find(&format!("/v1/holds/{id}")).await?,
-        PredecessorName::Key(scope) => hold_of_key(client, scope).await?,
-    };
-    // An ended cart names its substitute.
-    let is_unsold =
-        |old: &Value| *returned > 0 && !matches!(old.text("state"), "sold" | "returned");
-    let id = old
-        .as_ref()
-        .and_then(|old| old[if is_unsold(old) { "replaced_by" } else { "id" }].as_str());
-    if id.is_none() && (old.is_some() || matches!(hold, PredecessorName::Key(_))) {
-        return Ok(RecordOutcome::Doubtful(SalePredecessor::UNSOLD.to_owned()));
+async fn record_successor(
+    client: &Client,
+    scope: &KeyScope,
+    rows: &[&PaidSale],
+) -> Result<RecordOutcome, CallError> {
+    let mut id = None;
+    if let Some(named @ SalePredecessor { hold, returned, .. }) = &rows[0].predecessor {
+        let old = orders::predecessor(client, named).await?;
+        // An ended cart names its substitute.
+        let member =
+            |old| if *returned > 0 && !orders::is_sold(old) { "replaced_by" } else { "id" };
+        id = old.as_ref().and_then(|old| old[member(old)].as_str()).map(str::to_owned);
+        if id.is_none() && (old.is_some() || matches!(hold, PredecessorName::Key(_))) {
+            return Ok(RecordOutcome::Doubtful(SalePredecessor::UNSOLD.to_owned()));
+        }
     }
-    record(client, rows, id).await.map(RecordOutcome::Sold)
+    let answer = record(client, scope, rows, id.as_deref()).await?;
+    // An expired order has made its exchange already, so its substitute shows none.
+    let has_predecessor = answer.body.has("replaces") || (id.is_some() && answer.body.has("order"));
+    Ok(RecordOutcome::Sold { answer, has_predecessor })
 }
 
-/// Records one hold or cart, and repeats its shipments. `old` is the id of its predecessor.
+/// Records the hold, cart or order of a key, and repeats its shipments. `old` is the id of its
+/// predecessor.
 async fn record(
     client: &Client,
+    scope: &KeyScope,
     rows: &[&PaidSale],
     old: Option<&str>,
 ) -> Result<Answered, CallError> {
-    let (scope, mut body) = (&rows[0].scope, body_of(rows[0], old));
-    let line = |sale: &&PaidSale| {
-        let mut line = body_of(sale, None);
+    let (is_order, mut body) = (OrderBook::is_named(&scope.name.item), body_of(rows[0], old));
+    let (mut path, key) = (item_path(&scope.name.item, "/sales"), Some(scope.key.as_str()));
+    if is_order {
+        path = "/v1/sales".to_owned();
+        body = without_nulls(json!({
+            "buyer": scope.buyer,
+            "reference": rows.iter().find_map(|sale| sale.order_reference.as_ref()),
+            "replaces": body["replaces"],
+            "returns": body["returns"],
+        }));
+    }
+    let line = |sale: PaidSale| {
+        let mut line = body_of(&sale, None);
         line["item"] = json!(sale.scope.name.item);
         line
     };
-    body["lines"] = rows[1..].iter().map(line).collect();
-    let (path, key) = (item_path(&scope.name.item, "/sales"), Some(scope.key.as_str()));
+    body["lines"] =
+        rows.iter().skip(usize::from(!is_order)).flat_map(|it| it.lines()).map(line).collect();
     let sold = client.send(Method::POST, &path, Some(&body), key, client.deadline()).await?;
     for sale in rows.iter().filter(|sale| sale.shipped > 0) {
         let (KeyScope { name, region, .. }, mut left) = (&sale.scope, sale.shipped);
@@ -308,7 +338,7 @@ async fn record(
             .filter(is_own)
             .cloned()
             .collect();
-        if holds.is_empty() && rows.len() > 1 {
+        if holds.is_empty() && (is_order || rows.len() > 1) {
             holds = separate_sales(client, scope, &sale.scope).await?;
         }
         for hold in holds.iter().filter(is_own) {
@@ -341,12 +371,19 @@ async fn separate_sales(
 
 /// Returns the hold that a placing key has made.
 async fn hold_of_key(client: &Client, scope: &KeyScope) -> Result<Option<Value>, CallError> {
+    Ok(receipt_of(client, scope).await?.and_then(|mut it| it.get_mut("hold").map(Value::take)))
+}
+
+async fn receipt_of(client: &Client, scope: &KeyScope) -> Result<Option<Value>, CallError> {
     let KeyScope { name, region, buyer, key } = scope;
-    let mut path = format!("/v1/receipts/{}?item={}", path_segment(key), path_segment(&name.item));
+    let mut path = match OrderBook::is_named(&name.item) {
+        true => format!("/v1/receipts/{}?order=true", path_segment(key)),
+        false => format!("/v1/receipts/{}?item={}", path_segment(key), path_segment(&name.item)),
+    };
     for (name, value) in [("buyer", buyer), ("region", region)] {
         path.extend(value.as_ref().map(|value| format!("&{name}={}", path_segment(value))));
     }
-    Ok(client.find(&path).await?.and_then(|mut receipt| receipt.get_mut("hold").map(Value::take)))
+    client.find(&path).await
 }
 
 fn body_of(
@@ -376,7 +413,9 @@ fn reason_of(problem: &Problem) -> String {
     if problem.slug == "idempotency-key-reused" {
         "its key bought other units. Correct the row, or give a further sale another key".to_owned()
     } else if field == Some("lines") {
-        "its key has a cart: give each of the cart's items a row, up to 32 lines".to_owned()
+        "its key has a cart or an order: give each of its items a row with all units. A cart has \
+         up to 32 lines, and an order up to 100"
+            .to_owned()
     } else {
         advice::describe(problem)
     }
@@ -389,13 +428,11 @@ impl RecordReport {
         result: Result<RecordOutcome, CallError>,
     ) -> Result<(), CliError> {
         match result {
-            Ok(RecordOutcome::Sold(answer)) if answer.replayed => self.known += rows.len(),
-            Ok(RecordOutcome::Sold(answer)) => {
+            Ok(RecordOutcome::Sold { answer, .. }) if answer.replayed => self.known += rows.len(),
+            Ok(RecordOutcome::Sold { answer, has_predecessor }) => {
                 self.recorded += rows.len();
                 self.items.extend(items_of(&answer.body));
-                if rows[0].predecessor.iter().any(|it| it.returned > 0)
-                    && !answer.body.has("replaces")
-                {
+                if rows[0].predecessor.iter().any(|it| it.returned > 0) && !has_predecessor {
                     self.unknown_predecessors.push(rows[0].row);
                 }
             }

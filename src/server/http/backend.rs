@@ -2,7 +2,7 @@
 
 use super::carts;
 use super::health;
-use super::holds::keys;
+use super::holds::{keys, sales};
 use super::orders;
 use super::problem::{HttpError, Origin, map_answer, map_found, map_reply};
 use super::request::HttpCall;
@@ -84,6 +84,7 @@ impl HttpState {
         if let Some(tenant) = voided_book(command) {
             // Without a book, nothing would stop a first order that arrives late.
             orders::require_book(self, tenant, deadline).await?;
+            Box::pin(sales::redirect_void(self, command, deadline)).await?;
         }
         keys::prepare(self, command, deadline).await?;
         let Some(extend) = self.gateway.possible_cart_extension(command) else { return Ok(()) };

@@ -171,6 +171,7 @@ routes! {
     ListClusterViews GET "/admin/v1/cluster/views" list_cluster_views => admin::views;
     BatchAdjustments POST "/v1/adjustments:batch" batch_adjustments => items::adjustment_batch::run;
     RecordSale POST "/v1/items/{item}/sales" record_sale => holds::sales::record;
+    RecordOrder POST "/v1/sales" record_order => holds::sales::record_order;
     PlaceOrder POST "/v1/orders" place_order => orders::place;
     ListOrders GET "/v1/orders" list_orders => orders::search::list;
     ReadOrderBook GET "/v1/order-book" read_order_book => orders::book::read;

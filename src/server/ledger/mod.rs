@@ -102,6 +102,7 @@ pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion};
 pub use shelf::ShelfFigures;
 pub(crate) use spread_changes::SpreadChanges;
+pub(crate) use validate::REFERENCE_BYTES_MAX;
 pub(crate) use waiting::rules::WaitingRules;
 pub(crate) use waiting::{HoldWait, WaitingFigures, WaitingTotals};
 

@@ -10,7 +10,7 @@ pub(super) type Checked<T> = Result<T, Box<Answer>>;
 /// Longest name of a tenant, item, region, buyer or key, in bytes.
 const NAME_BYTES_MAX: usize = 128;
 /// Longest reference and reason of a hold, in bytes.
-pub(super) const REFERENCE_BYTES_MAX: usize = 128;
+pub(crate) const REFERENCE_BYTES_MAX: usize = 128;
 /// Longest reason of an adjustment, in bytes.
 const REASON_BYTES_MAX: usize = 256;
 /// The maximum size of an item's metadata, in bytes.

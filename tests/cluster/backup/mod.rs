@@ -5,6 +5,8 @@ mod files;
 mod freshness;
 mod living;
 mod members;
+mod order_rows;
+mod orders;
 mod paid;
 mod recorded;
 mod recorded_files;

@@ -171,14 +171,7 @@ pub(super) fn paid_sales(orders: &[OrderRecord]) -> Vec<PaidSale> {
     let rows = parts.enumerate().map(|(row, (order, part))| {
         let (name, buyer) = (name_of(part.item), Some(order.buyer.clone()));
         let scope = KeyScope { name, region: None, buyer, key: KEY.to_owned() };
-        PaidSale {
-            row,
-            scope,
-            quantity: part.quantity,
-            seats: part.seats.clone(),
-            shipped: 0,
-            predecessor: None,
-        }
+        PaidSale::new(row, scope, part.quantity, part.seats.clone())
     });
     rows.collect()
 }

@@ -189,7 +189,7 @@ pub(super) fn is_group(text: &str) -> bool {
 }
 
 /// Reads a truth value. Spreadsheets translate `true` and `false` when they save.
-pub(super) fn flag(text: &str) -> Result<bool, &'static str> {
+pub(in crate::cli) fn flag(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "y" | "1" | "wahr" | "vrai" | "verdadero" => Ok(true),
         "false" | "no" | "n" | "0" | "falsch" | "faux" | "falso" => Ok(false),

@@ -23,7 +23,7 @@ const DIGITS_MAX: usize = 15;
 #[derive(PartialEq)]
 enum KeyOwner {
     Hold { buyer: Option<String>, region: String },
-    Cart { id: String },
+    Cart { id: String, is_line_sold: bool },
 }
 
 /// The holds that the rows of one tenant may mean.
@@ -51,7 +51,8 @@ impl<'a> KnownHolds<'a> {
             let mut next = Some(first.clone());
             while let Some(path) = next {
                 let page = client.find(&path).await?.unwrap_or_default();
-                for hold in page.list("holds").iter().filter(|hold| has_units(hold)) {
+                for hold in page.list("holds").iter().filter(|it| has_units(it) || is_late_line(it))
+                {
                     if let Some(own) = buyers.get_mut(&hold["buyer"].as_str().map(loose)) {
                         KeyOwner::of(hold).add_to(own);
                     }
@@ -100,7 +101,7 @@ impl<'a> KnownHolds<'a> {
 impl KeyOwner {
     fn of(hold: &Value) -> KeyOwner {
         match hold["cart"].as_str() {
-            Some(id) => KeyOwner::Cart { id: id.to_owned() },
+            Some(id) => KeyOwner::Cart { id: id.to_owned(), is_line_sold: hold.count("sold") > 0 },
             None => {
                 KeyOwner::Hold { buyer: buyer_of(hold), region: hold.text("region").to_owned() }
             }
@@ -121,7 +122,7 @@ impl KeyOwner {
         order: &[&PaidSale],
     ) -> Result<Option<String>, CallError> {
         let cart = match self {
-            KeyOwner::Cart { id } => client.find(&format!("/v1/holds/{id}")).await?,
+            KeyOwner::Cart { id, .. } => client.find(&format!("/v1/holds/{id}")).await?,
             KeyOwner::Hold { .. } => None,
         };
         let (item, buyer, region) = match (self, &cart) {
@@ -129,11 +130,18 @@ impl KeyOwner {
             (KeyOwner::Hold { buyer, region }, None) => {
                 (sale.scope.name.item.as_str(), buyer.clone(), region.as_str())
             }
-            (KeyOwner::Cart { .. }, None) => return Ok(None),
+            (KeyOwner::Cart { id, is_line_sold }, None) => {
+                let why = format!("may be a sold line of {id}, a cart or order that is gone");
+                return Ok(is_line_sold.then_some(why));
+            }
         };
         let name = ItemName { item: item.to_owned(), ..sale.scope.name.clone() };
         let mut scope =
             KeyScope { name, region: Some(region.to_owned()), buyer, key: String::new() };
+        let is_order = cart.as_ref().is_some_and(|cart| cart.has("order"));
+        if is_order {
+            scope = scope.in_book();
+        }
         for key in spellings(&sale.scope.key) {
             scope.key = key;
             let is_owner =
@@ -141,10 +149,16 @@ impl KeyOwner {
             let Some(hold) = hold_of_key(client, &scope).await?.filter(is_owner) else { continue };
             let (id, KeyScope { name, buyer, key, .. }) = (hold.text("id"), &scope);
             let has_row = (buyer, key) == (&sale.scope.buyer, &sale.scope.key)
-                && order.iter().any(|other| other.row != sale.row && other.scope.name == *name);
+                && (is_order
+                    || order.iter().any(|it| it.row != sale.row && it.scope.name == *name));
             return Ok(if has_row {
                 let is_part = cart.as_ref().is_some_and(|cart| is_part_of(cart, sale));
                 is_part.then(|| format!("may be a part of a bundle in hold {id}"))
+            } else if is_order {
+                let buyer = buyer.as_deref().unwrap_or_default();
+                Some(format!(
+                    "looks like a line of order {id}, with key {key:?} and buyer {buyer:?}"
+                ))
             } else {
                 let buyer = buyer.as_deref().unwrap_or_default();
                 Some(format!(
@@ -166,6 +180,11 @@ fn is_part_of(cart: &Value, sale: &PaidSale) -> bool {
 
 fn has_units(hold: &Value) -> bool {
     matches!(hold.text("state"), "held" | "sold" | "returned")
+}
+
+/// Returns whether a hold is a line that the late confirm of its order would sell.
+fn is_late_line(hold: &Value) -> bool {
+    hold.has("cart") && hold.text("state") == "expired"
 }
 
 fn buyer_of(hold: &Value) -> Option<String> {

@@ -48,8 +48,8 @@ impl Route {
             | VoidKey | ShipHold | PlaceOrder => Permission::Tenant(Scopes::SELL),
             PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
             | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
-            | RemoveWebhook | PutLink | RecordSale | BatchAdjustments | PutOrderBook
-            | AdjustItems => Permission::Tenant(Scopes::CONFIGURE),
+            | RemoveWebhook | PutLink | RecordSale | RecordOrder | BatchAdjustments
+            | PutOrderBook | AdjustItems => Permission::Tenant(Scopes::CONFIGURE),
             Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
             | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions
             | ReadLimits | ListClusterViews => Permission::Cluster(Scopes::READ),
@@ -78,7 +78,10 @@ impl Route {
     pub(super) fn is_administrative(self) -> bool {
         self.needs_current_tokens()
             && self.permission() != Permission::Tenant(Scopes::SELL)
-            && !matches!(self, Route::NoteBackup | Route::PutLink | Route::RecordSale)
+            && !matches!(
+                self,
+                Route::NoteBackup | Route::PutLink | Route::RecordSale | Route::RecordOrder
+            )
     }
 
     pub(super) fn priority(self) -> Priority {

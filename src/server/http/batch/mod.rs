@@ -371,8 +371,10 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
     };
     let has_key = fields.has("key") || !action.has_key();
     let key = fields.id_text("key").unwrap_or_default();
-    if op.as_deref() == Some("order") {
+    let is_paid_order = action == HoldAction::Sale && fields.flag("order");
+    if op.as_deref() == Some("order") || is_paid_order {
         let order = orders::read(&mut fields, tenant, &key)?;
+        let order = if is_paid_order { order.map(sales::paid) } else { order };
         return Ok(ParsedOperation::Cart(Box::new(order::checked(finish(
             fields, has_key, order,
         )?)?)));

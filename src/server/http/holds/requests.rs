@@ -225,7 +225,7 @@ pub(crate) struct BatchRequest {
 
 /// Declares the operations of a batch, and gives `Sale` the members of `Place`.
 macro_rules! operations {
-    (Place $members:tt, $($others:tt)*) => {
+    (Place { $($members:tt)* }, $($others:tt)*) => {
         /// One operation of a batch. Each carries its idempotency key; the other fields are
         /// those of the single call of that name.
         #[derive(Serialize, ToSchema)]
@@ -234,10 +234,27 @@ macro_rules! operations {
         #[expect(dead_code, reason = "only the schema is used")]
         enum OperationRequest {
             /// Places a hold.
-            Place $members,
+            Place {
+                /// The item.
+                item: String,
+                /// Further holds, placed all or none. Needs `buyer`.
+                #[schema(max_items = 32)]
+                lines: Option<Vec<LineRequest>>,
+                $($members)*
+            },
             $($others)*
             /// Records a paid sale. Needs the scope `configure` too.
-            Sale $members,
+            Sale {
+                /// The item. Required without `order`.
+                #[schema(required = false)]
+                item: String,
+                /// True records an order, which has the members of the operation `order`.
+                order: Option<bool>,
+                /// The lines of a cart, up to 32, or of an order.
+                #[schema(max_items = 100)]
+                lines: Option<Vec<OrderLineRequest>>,
+                $($members)*
+            },
         }
     };
 }
@@ -246,8 +263,6 @@ operations! {
     Place {
         /// The idempotency key.
         key: String,
-        /// The item.
-        item: String,
         /// The number of units.
         #[schema(required = false)]
         quantity: u64,
@@ -280,9 +295,6 @@ operations! {
         returns: Option<ReturnedRequest>,
         /// True sells the successor of `returns` in the same step. Needs schema version 7.
         confirm: Option<bool>,
-        /// Further holds, placed all or none. Needs `buyer`.
-        #[schema(max_items = 32)]
-        lines: Option<Vec<LineRequest>>,
     },
     /// Moves a hold's deadline.
     Extend {

@@ -3,13 +3,14 @@
 use super::transitions::Conclusion;
 use super::{HoldAction, PlaceFields, respond};
 use crate::server::http::carts::{self, order};
+use crate::server::http::orders;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::HandlerResult;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::{NameRef, SchemaVersion};
+use crate::server::ledger::{Command, NameRef, SchemaVersion, Scope, Void};
 use crate::server::raft::{PackedCommand, PackedPlace};
 use crate::server::runtime::Instant;
 
@@ -19,7 +20,19 @@ pub(crate) async fn record(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
     let mut fields = call.fields()?;
     let order = read(&mut fields, NameRef { tenant, item: &item }, &key)?;
-    let order = order::checked(fields.finish_with(order)?)?;
+    answer(state, call, order::checked(fields.finish_with(order)?)?).await
+}
+
+/// `POST /v1/sales`
+pub(crate) async fn record_order(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, key) = (call.tenant()?, call.key()?);
+    let mut fields = call.fields()?;
+    let order = orders::read(&mut fields, tenant, &key)?.map(paid);
+    answer(state, call, order::checked(fields.finish_with(order)?)?).await
+}
+
+async fn answer(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {
     let Conclusion { answer, origin, lines, .. } =
         Box::pin(carts::conclude(state, order, call.deadline()?)).await?;
     respond(call, HoldAction::Sale, answer, lines, &origin)
@@ -31,15 +44,33 @@ pub(crate) fn read(
     name: NameRef<'_>,
     key: &str,
 ) -> Result<Option<CartOrder>, HttpError> {
-    let mut order = match fields.list("lines").filter(|lines| !lines.is_empty()) {
+    let order = match fields.list("lines").filter(|lines| !lines.is_empty()) {
         Some(lines) => order::read(fields, lines, name, key)?,
         None => PlaceFields::read(fields)
             .map(|own| CartOrder { cart: own.of(name, key).owned(), lines: Vec::new() }),
     };
-    if let Some(CartOrder { cart, lines }) = &mut order {
-        lines.iter_mut().chain([cart]).for_each(|place| place.options.paid = true);
+    Ok(order.map(paid))
+}
+
+/// Marks all placements of an order as paid.
+pub(crate) fn paid(mut order: CartOrder) -> CartOrder {
+    order.lines.iter_mut().chain([&mut order.cart]).for_each(|place| place.options.paid = true);
+    order
+}
+
+/// Turns the void of an order that a restore has split into that of one of its sales, which the
+/// ledger answers with that sale.
+pub(crate) async fn redirect_void(
+    state: &HttpState,
+    command: &mut PackedCommand,
+    deadline: Instant,
+) -> Result<(), HttpError> {
+    let Scope::Placing(order) = command.scope() else { return Ok(()) };
+    let found = state.gateway.separate_sale_of(&order.owned(), deadline).await;
+    if let Some(scope) = found.map_err(|_| HttpError::late_read())? {
+        *command = PackedCommand::Other(Command::Void(Void { scope }).into());
     }
-    Ok(order)
+    Ok(())
 }
 
 /// Checks the schema version, and spells the key as a placement would.

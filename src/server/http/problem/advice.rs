@@ -12,7 +12,8 @@ use crate::server::http::route::Route;
 pub(crate) const REPEAT: &str = "The change was proposed and not answered in time: it may be \
     done. Retry with the same key until it is answered.";
 
-const VERBS: [(Route, HoldAction); 9] = [
+const VERBS: [(Route, HoldAction); 10] = [
+    (Route::RecordOrder, HoldAction::Sale),
     (Route::PlaceOrder, HoldAction::Place),
     (Route::PlaceHold, HoldAction::Place),
     (Route::ExtendHold, HoldAction::Extend),

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::{CartPart, KEY_SEPARATOR, LinePart, RecordAddress};
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
-use crate::server::ledger::{BucketRef, HoldId, HoldState, HoldView, Ledger, UnixMs};
+use crate::server::ledger::{BucketRef, HoldId, HoldState, HoldView, Ledger, OrderBook, UnixMs};
 
 /// A cart of which some holds are sold and others are not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -33,7 +33,7 @@ pub(crate) struct BrokenCart {
 pub(crate) struct CartHold {
     /// The line's index, from 0, or `None` for the cart's own hold.
     pub(crate) line: Option<usize>,
-    /// `None` if no shard knows the item.
+    /// `None` if no shard knows the item. Empty for an order itself, as in the API.
     pub(crate) item: Option<String>,
     /// The name of the hold's state, or `lost`.
     pub(crate) state: &'static str,
@@ -117,9 +117,13 @@ fn lost_hold(
     let is_forgotten =
         ledgers.iter().any(|it| it.buckets.contains_key(&bucket) && it.now().0 >= kept_until);
     (!is_deleted && !is_forgotten).then(|| {
-        let item = items.next().map(|item| item.record.name.item.clone());
+        let item = items.next().map(|item| shown(&item.record.name.item));
         CartHold { line, item, state: "lost", id: None, quantity: None }
     })
+}
+
+fn shown(item: &str) -> String {
+    if OrderBook::is_named(item) { String::new() } else { item.to_owned() }
 }
 
 fn bucket_of(hold: &HoldId) -> BucketRef {
@@ -144,7 +148,7 @@ impl BrokenCart {
         let holds = if is_sold { &mut self.sold } else { &mut self.missing };
         holds.push(CartHold {
             line,
-            item: Some(hold.name.item.clone()),
+            item: Some(shown(&hold.name.item)),
             state: hold.state.word(),
             id: Some(hold.id.to_string()),
             quantity: Some(hold.quantity),

@@ -85,7 +85,7 @@ impl Ledger {
     pub(crate) fn is_local(&self, order: &CartOrder) -> bool {
         let mut items = LocalItems::of(self);
         self.has_v7_rules()
-            && !order.cart.options.paid
+            && (!order.cart.options.paid || order.is_order())
             && (1..=LINES_MAX).contains(&order.lines.len())
             && order.parts().all(|(line, it)| {
                 items.add(it.name.borrowed(), it.options.choice.as_ref(), line.is_some()).is_ok()
@@ -100,7 +100,9 @@ impl Ledger {
         require(!has_from || cart.is_order(), "from", "can only be used in a line of an order")?;
         require(ability.is_none() || self.is_sole_shard(), "lines", "need a cluster of one shard")?;
         let (mut items, mut sites) = (LocalItems::of(self), Vec::with_capacity(lines.len()));
-        if items.add(cart.name, cart.options.choice.as_ref(), false).is_err() || cart.options.paid {
+        if items.add(cart.name, cart.options.choice.as_ref(), false).is_err()
+            || (cart.options.paid && !cart.is_order())
+        {
             return refuse(Refusal::NotLocal);
         }
         // An edit continues the life that the book's earlier rules have allowed.

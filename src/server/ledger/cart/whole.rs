@@ -132,6 +132,7 @@ impl Ledger {
             false => "must have 1 to 32 elements",
         };
         require(lines.len() <= cart.lines_max(), "lines", rule)?;
+        self.check_not_split(cart)?;
         let mut terms = self.local_terms(cart, request)?;
         if let Some(predecessor) = cart.options.predecessor() {
             self.plan_handover(cart, predecessor, plan)?;
@@ -181,7 +182,13 @@ impl Ledger {
         {
             *parts = expansion.parts_of(u8::try_from(number).ok(), &terms.sites);
         }
-        PlaceOptions { choice: line.choice.clone(), cart: role, bundle, ..PlaceOptions::default() }
+        PlaceOptions {
+            choice: line.choice.clone(),
+            cart: role,
+            bundle,
+            paid: cart.options.paid,
+            ..PlaceOptions::default()
+        }
     }
 
     /// Checks a line alone, and together with the cart's earlier units of its item.
@@ -190,6 +197,8 @@ impl Ledger {
         let units = earlier.saturating_add(line.quantity);
         if let Some(credit) = cart.credit_in(at) {
             return cart.check_apart(self.plan_credited_line(line, units, credit)?);
+        } else if line.options.paid {
+            return cart.check_apart(self.plan_credited_line(line, units, &Default::default())?);
         }
         let hashes = self.hashes(line.buyer, line.key);
         let plan = self.check_place(line, hashes);
@@ -244,6 +253,9 @@ impl Ledger {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
+        if cart.options.paid {
+            plan.needs().for_each(|need| self.cover_need(need));
+        }
         let inherited = plan.handover.as_mut().and_then(|it| it.reference.take());
         let cart = PlaceRef { reference: cart.reference.or(inherited.as_deref()), ..cart };
         let (succession, location) = (plan.succession.clone(), plan.location);

@@ -12,11 +12,13 @@
 //! | a hold that needs a substitute (`substitutes.rs`) | the same, under another key |
 //! | a released hold, or a void | refused |
 //!
+//! An order is such a cart. Its book is never paused, so only its new lines need their items paused.
+//!
 //! A counted item of one bucket takes the units that it lacks as a deficit. An unrecorded sale
 //! would let the next count, delivery or transfer put its units on sale again.
 
 use super::grant::KeyLocation;
-use super::replace::Successor;
+use super::replace::{Predecessor, Successor};
 use super::transitions::{HoldEffect, HoldRef};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
@@ -25,12 +27,17 @@ use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::seats::{UnitChoice, UnitPlan};
 use crate::server::ledger::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::server::ledger::{
-    Answer, Confirm, Demand, HoldView, HoldWait, Ledger, Mode, Obstacle, PauseReason, Place,
-    PlacePlan, PlaceRef, QUANTITY_MAX, Refusal, validate,
+    Answer, BucketRef, Confirm, Demand, HoldView, HoldWait, KeyScope, Ledger, Mode, NameRef,
+    Obstacle, OrderBook, PauseReason, Place, PlacePlan, PlaceRef, QUANTITY_MAX, Refusal, ScopeRef,
+    validate,
 };
 
 /// The note of a recorded sale, and the key of the operations that record one. Stored data has it.
 pub(crate) const PAID_NOTE: &str = "holdfast --sales";
+
+/// The rule for the `units` of a lost sale in a hall.
+pub(in crate::server::ledger) const PAID_SEATS: &str =
+    "is required: name the `seats` that the buyer has paid for";
 
 /// A checked paid placement.
 pub(in crate::server::ledger) struct PaidPlan {
@@ -49,10 +56,30 @@ impl HoldRecord<'_> {
     }
 }
 
+impl KeyScope {
+    /// Returns the place that this buyer and key would have as those of an order.
+    pub(crate) fn in_book(&self) -> KeyScope {
+        KeyScope { name: OrderBook::of(&self.name.tenant).owned(), region: None, ..self.clone() }
+    }
+}
+
 impl HoldView {
     /// Returns whether `--sales` or `/sales` has sold the hold.
     pub(crate) fn is_recorded_sale(&self) -> bool {
         self.sells_lines() == Some(true) && self.note.as_deref() == Some(PAID_NOTE)
+    }
+
+    /// Returns whether the hold is a recorded sale that may be one line of a lost cart or order.
+    pub(crate) fn is_separate_sale(&self) -> bool {
+        self.is_recorded_sale() && self.requested_lines() == 0
+    }
+
+    /// As [`HoldView::paid_confirm`], but lets the shop's own order be found by `reference`.
+    pub(crate) fn paid_confirm_as(&self, reference: Option<&str>) -> Confirm {
+        let is_new =
+            self.is_order() && self.note.is_none() && self.reference.as_deref() != reference;
+        let reference = reference.filter(|_| is_new).unwrap_or(PAID_NOTE);
+        Confirm { reference: Some(reference.to_owned()), ..self.paid_confirm() }
     }
 
     /// Returns the confirm that sells all of a held hold or cart as a paid sale.
@@ -83,12 +110,21 @@ impl Ledger {
                 return self.ended(&hold);
             };
             // The shop finds the sale by its reference.
-            place.reference.get_or_insert(std::mem::replace(&mut place.key, key));
+            let own_key = std::mem::replace(&mut place.key, key);
+            let known = hold.record.reference.filter(|_| hold.bucket.is_book);
+            place.reference.get_or_insert(known.map_or(own_key, str::to_owned));
+            if hold.record.parts.has::<Predecessor>() {
+                // The lapsed hold has made that replacement.
+                (place.options.replaces, place.options.returns) = (None, None);
+            }
             lapsed = Some(hold.address());
         }
         let options = &mut place.options;
         (options.wait_ms, options.confirm) = (None, false);
         let old = options.predecessor().and_then(|id| self.hold(&id, request.name.tenant).ok());
+        if request.is_order() && place.reference.is_none() {
+            place.reference = old.and_then(|old| old.record.reference).map(str::to_owned);
+        }
         let gives_way = |old: HoldRef<'_>| {
             use RecordStatus::{Expired, Held, Sold};
             matches!(old.record.status, Held | Expired | Sold)
@@ -118,7 +154,7 @@ impl Ledger {
         }
         let is_sold = record.confirmed > 0;
         if record.parts.has::<CartPart>() || record.parts.has::<LinePart>() {
-            if !is_sold && record.note != Some(PAID_NOTE) {
+            if !is_sold && record.note != Some(PAID_NOTE) && !hold.bucket.is_book {
                 check_paused(hold.item)?;
             }
             if record.is_gathering(now) {
@@ -153,11 +189,11 @@ impl Ledger {
         let found @ (location, item, bucket) =
             self.locate(self.hashes(place.buyer, place.key), place.key_scope())?;
         self.check_cart_role(place, location, item)?;
-        check_paused(item)?;
+        if bucket.is_book { place.check_order() } else { check_paused(item) }?;
         let choice = place.options.choice.as_ref();
         let is_named = bucket.hall.is_none() || matches!(choice, Some(UnitChoice::Named(_)));
-        require(is_named, "units", "is required: name the `seats` that the buyer has paid for")?;
-        if let Some(predecessor) = place.options.predecessor() {
+        require(is_named, "units", PAID_SEATS)?;
+        if let Some(predecessor) = place.options.predecessor().filter(|_| !bucket.is_book) {
             return self.plan_replacement(place, predecessor, found);
         }
         item.check_expanded(place, bucket)?;
@@ -173,7 +209,7 @@ impl Ledger {
     }
 
     /// Checks that a bucket can give units to a paid sale, if need be as a deficit.
-    pub(super) fn paid_demand(
+    pub(in crate::server::ledger) fn paid_demand(
         &self,
         (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
         quantity: u64,
@@ -207,12 +243,19 @@ impl Ledger {
             Err(answer) => return *answer,
         };
         let place = place.borrowed();
-        self.provide_units(&plan);
+        let (hashes, is_whole) = (self.hashes(place.buyer, place.key), !plan.lines.is_empty());
+        if !is_whole {
+            self.provide_units(&plan);
+        } else if let refused @ Answer::Refused(_) = self.place_whole(place, hashes) {
+            return refused;
+        }
         let mut parts = Some(&plan.parts).filter(|parts| !parts.borrowed().is_empty());
         let KeyLocation { bucket, slot, sequence, .. } = plan.location;
         let sequence = sequence.or_else(|| {
             parts = None;
-            self.apply_plan(place, self.hashes(place.buyer, place.key), &plan);
+            if !is_whole {
+                self.apply_plan(place, hashes, &plan);
+            }
             Some(self.hold_of_key(place.key_scope()).ok()??.sequence)
         });
         // Versions 1 to 3 store no notes.
@@ -238,6 +281,30 @@ impl Ledger {
         hold.map_or(Answer::Settled, |hold| Answer::Hold { hold, replayed: false })
     }
 
+    /// Takes the units that a whole paid order lacks in a swept bucket as a deficit.
+    pub(in crate::server::ledger) fn cover_need(&mut self, (key, units): (BucketRef, u64)) {
+        let counted = self.buckets.get(&key).filter(|bucket| bucket.hall.is_none());
+        let missing = counted.map_or(0, |bucket| units.saturating_sub(bucket.stock.available));
+        self.take_deficit((key.home, key.item), missing);
+    }
+
+    /// Answers a new whole order with a sale that a restore has made of one of its lines.
+    /// `service/carts/paid_orders.rs` does the same for the steps.
+    pub(in crate::server::ledger) fn check_not_split(&self, order: PlaceRef<'_>) -> Checked<()> {
+        if !self.is_recovered() || !order.is_order() || order.options.paid {
+            return Ok(());
+        }
+        for item in order.whole_lines().iter().flat_map(|line| line.items()) {
+            let scope = ScopeRef { name: NameRef { item, ..order.name }, ..order.key_scope() };
+            if let Ok(Some(sale)) = self.hold_of_key(scope)
+                && self.full_view(&sale).is_separate_sale()
+            {
+                return self.ended(&sale);
+            }
+        }
+        Ok(())
+    }
+
     /// Makes the plan's units available. Due holds are swept first, the sale's own included, so
     /// that their units count once.
     fn provide_units(&mut self, PlacePlan { location, demand, parts, .. }: &PlacePlan) {
@@ -257,7 +324,7 @@ impl Ledger {
 }
 
 /// Refuses unless an operator has paused the item. On sale, others could have bought the units.
-pub(super) fn check_paused(item: &StoredItem) -> Checked<()> {
+pub(in crate::server::ledger) fn check_paused(item: &StoredItem) -> Checked<()> {
     if item.record.invariant_broken {
         return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
     }

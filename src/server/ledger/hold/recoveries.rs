@@ -9,7 +9,8 @@ use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::page::PageId;
 use crate::server::ledger::page::value::encode_value_page;
 use crate::server::ledger::{
-    Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, Ledger, LogIndex, SchemaVersion, UnixMs,
+    Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, ItemSummary, Ledger, LogIndex,
+    OrderBook, SchemaVersion, UnixMs,
 };
 
 /// The least that a recovery adds to item numbers and revisions.
@@ -54,6 +55,16 @@ impl Ledger {
             }
         }
         self.finish_entry();
+    }
+
+    /// Returns whether a recovery or a restore has made this cluster.
+    pub(crate) fn is_recovered(&self) -> bool {
+        !self.recoveries.get().is_empty()
+    }
+
+    /// Iterates over the shard's items without the order books, which no operator could resume.
+    pub(crate) fn stock_items(&self) -> impl Iterator<Item = ItemSummary> + use<> {
+        self.roll().into_iter().filter(|entry| !OrderBook::is_named(&entry.name.item))
     }
 
     /// Returns whether a counted item of one bucket has `units` only if some of its holds end.

@@ -132,7 +132,7 @@ impl HoldView {
     /// Returns whether the hold's payment may cover units that no return of it reaches: those of a
     /// successor, or the other lines of a lost cart, which a restore sells separately.
     pub(crate) fn pays_for_others(&self) -> bool {
-        self.is_exchanged() || (self.is_recorded_sale() && self.requested_lines() == 0)
+        self.is_exchanged() || self.is_separate_sale()
     }
 
     /// Returns whether the hold joined a waiting list, and has got no units from it.

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use crate::server::ledger::cart::{BundleLine, LinePart, ReturnTotals};
 use crate::server::ledger::hold::grant::KeyLocation;
+use crate::server::ledger::hold::paid::check_paused;
 use crate::server::ledger::hold::replace::{Predecessor, Succession};
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
@@ -206,15 +207,28 @@ impl Ledger {
         let seats = bucket.units_of_line(line, &credit.seats)?;
         let extra = wanted.saturating_sub(credit.units);
         let takes_more = seats.as_ref().map_or(extra > 0, |seats| seats.takes_others());
-        self.check_successor_mode(item, location, takes_more)?;
+        let paid = line.options.paid;
+        if paid {
+            check_paused(item)
+        } else {
+            self.check_successor_mode(item, location, takes_more)
+        }?;
         let mut plan =
             PlacePlan::new(location, Demand { quantity: line.quantity, ..Demand::default() });
         if let Some(seats) = seats {
             plan.parts = seats.into_parts(bucket, self.now().0)?;
         }
         let counted = wanted.saturating_sub(credit.allowance);
-        self.check_allowance(location, bucket, line.buyer, item.rules.limit, counted)?;
-        if extra > 0 {
+        self.check_allowance(
+            location,
+            bucket,
+            line.buyer,
+            item.rules.limit.filter(|_| !paid),
+            counted,
+        )?;
+        if extra > 0 && paid {
+            self.paid_demand((location, item, bucket), extra)?;
+        } else if extra > 0 {
             self.check_extra_stock(location, bucket, extra)?;
         }
         if let Some(role) = &line.options.cart {

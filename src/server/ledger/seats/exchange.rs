@@ -8,6 +8,7 @@ use super::rules::{NOT_DISTINCT, fingerprint};
 use super::{HOLD_UNITS_MAX, Hall, UnitChoice, UnitNumber};
 use crate::server::ledger::PlaceRef;
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::hold::paid::PAID_SEATS;
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
@@ -95,6 +96,9 @@ impl Bucket {
         };
         match given.iter().find(is_repeated) {
             Some(had) => Ok(Some(UnitExchange { part: had.clone(), others: Vec::new() })),
+            None if line.options.paid && !matches!(choice, Some(UnitChoice::Named(_))) => {
+                invalid("units", PAID_SEATS)
+            }
             None => hall.exchange(line, given).map(Some),
         }
     }

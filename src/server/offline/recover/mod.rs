@@ -345,7 +345,7 @@ impl ClusterRecovery {
 /// the earliest end of a shard.
 fn unconfirmed_since(ledgers: &[Ledger], shards: &[RecoveredShard]) -> UnixMs {
     let lifetime = |ledger: &Ledger| {
-        let items = ledger.roll().into_iter().filter_map(|item| {
+        let items = ledger.stock_items().filter_map(|item| {
             let Found::Item(view) = ledger.run_query(&Query::Item(item.name)) else {
                 return None;
             };

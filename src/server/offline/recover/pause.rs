@@ -25,7 +25,7 @@ pub(super) fn pause_all(
     ledgers: &mut [Ledger],
 ) -> Result<(Vec<ItemName>, Vec<ItemWarning>), String> {
     let open = |ledgers: &[Ledger]| -> Vec<ItemSummary> {
-        let all = ledgers.iter().flat_map(Ledger::roll);
+        let all = ledgers.iter().flat_map(Ledger::stock_items);
         all.filter(|entry| entry.mode == Mode::Open && !entry.is_going).collect()
     };
     let homes: Vec<ItemSummary> = open(ledgers).into_iter().filter(|one| one.is_home).collect();
@@ -58,7 +58,7 @@ pub(super) fn pause_all(
 /// Closes every item for good, in every copy that its home shard can reach. The other copies are
 /// paused, and only their home shard could resume them.
 pub(super) fn close_all(ledgers: &mut [Ledger]) {
-    let homes = ledgers.iter().flat_map(Ledger::roll).filter(|entry| entry.is_home);
+    let homes = ledgers.iter().flat_map(Ledger::stock_items).filter(|entry| entry.is_home);
     for entry in homes.collect::<Vec<_>>() {
         // A deletion in progress would otherwise refuse the close, and then erase the sales.
         let delete = Delete { name: entry.name.clone(), item: entry.item.item };

@@ -47,7 +47,7 @@ impl RecoveredShard {
             last: last.index.0,
             leader: last.leader,
             ledger_now_ms: ledger.now().0,
-            items: ledger.roll().iter().filter(|entry| entry.is_home).count(),
+            items: ledger.stock_items().filter(|entry| entry.is_home).count(),
             held: figures.units_held,
             sold: figures.units_sold,
         }

@@ -115,7 +115,14 @@ fn cart_warning(cart: &BrokenCart, missing: &CartHold) -> ItemWarning {
     let BrokenCart { tenant, cart: id, buyer, sold, .. } = cart;
     let hold = missing.line.map_or("its own hold".to_owned(), |line| format!("its line {line}"));
     let state = missing.state;
-    let problem = match missing.item {
+    let lost_order = "a retry of the order would buy again. Return its lines, and record it with \
+                      `holdfast sales record`";
+    let problem = match missing.item.as_deref() {
+        Some("") => format!("{hold} is {state}, so {lost_order}"),
+        None if missing.line.is_none() => format!(
+            "{hold} is lost together with its item. Create that item again without those units, or \
+             refund the buyer. If it was placed as an order, {lost_order}"
+        ),
         Some(_) => format!(
             "{hold} on this item is {state}, so those units can sell again. Take them off sale, or \
              refund the buyer"
@@ -125,11 +132,18 @@ fn cart_warning(cart: &BrokenCart, missing: &CartHold) -> ItemWarning {
              refund the buyer"
         ),
     };
-    let sold_items: Vec<&str> = sold.iter().filter_map(|hold| hold.item.as_deref()).collect();
-    let item = missing.item.as_deref().or(sold_items.first().copied()).unwrap_or_default();
-    let sold_items = sold_items.join(", ");
-    let why = format!("cart {id} of buyer {buyer:?} has bought {sold_items}, but {problem}");
+    let sold_items: Vec<&str> = sold.iter().filter_map(stock_item).collect();
+    let item = stock_item(missing).or(sold_items.first().copied()).unwrap_or_default();
+    let bought = match sold_items.is_empty() {
+        true => "is sold".to_owned(),
+        false => format!("has bought {}", sold_items.join(", ")),
+    };
+    let why = format!("cart {id} of buyer {buyer:?} {bought}, but {problem}");
     ItemWarning { tenant: tenant.clone(), item: item.to_owned(), units_over: 0, why }
+}
+
+fn stock_item(hold: &CartHold) -> Option<&str> {
+    hold.item.as_deref().filter(|item| !item.is_empty())
 }
 
 /// Warns about a bundle whose shard has lost a return, and with it that return's receipt.

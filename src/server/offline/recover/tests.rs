@@ -3,6 +3,7 @@
 #[cfg(not(feature = "sim"))]
 mod directories;
 mod offers;
+mod orders;
 mod paid;
 mod paid_law;
 mod sales;

@@ -43,6 +43,8 @@ impl Gateway {
             });
             let (outcome, origins) = if let Some(done) = self.place_whole(order, deadline).await? {
                 done
+            } else if let Some(sale) = self.sale_of_split(order, deadline).await? {
+                (CartOutcome::Known(sale), StepOrigins::Steps(Vec::new()))
             } else if order.contested_items().is_empty() {
                 let driver = CartDriver::new(order, self.survey_cart(order, deadline).await?);
                 self.drive(order, driver, deadline).await?

@@ -5,6 +5,7 @@ pub(super) mod extension;
 pub(super) mod lines;
 pub(super) mod obstacle;
 mod orphans;
+mod paid_orders;
 mod sales;
 mod seating;
 pub(super) mod shipping;

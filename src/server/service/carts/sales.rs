@@ -10,8 +10,8 @@ use super::{CartDecision, CartError, RefusedLine};
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Answer, Command, Found, HoldState, HoldView, PAID_NOTE, Place, Receipt, Refusal, ScopeRef,
-    paid_line_key,
+    Answer, Command, Found, HoldState, HoldView, KeyScope, PAID_NOTE, Place, Receipt, Refusal,
+    ScopeRef, paid_line_key,
 };
 use crate::server::runtime::Instant;
 use crate::server::service::gateway::{FailedReply, Gateway, Origin};
@@ -25,8 +25,19 @@ impl Gateway {
         order: &mut CartOrder,
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
+        if order.is_order()
+            && let Some(decision) = Box::pin(self.prepare_paid_order(order, deadline)).await?
+        {
+            return Ok((decision, Origin::default()));
+        }
         let mut known = self.holds_of_key(order, &order.cart.key, deadline).await?;
         let own = known.remove(0);
+        if own.is_none()
+            && !order.is_order()
+            && let Some(refusal) = Box::pin(self.check_not_ordered(order, deadline)).await?
+        {
+            return Ok((refusal, Origin::default()));
+        }
         let lapsed = own.as_ref().filter(|cart| cart.sells_lines() == Some(false));
         let is_unrecorded =
             |cart: &HoldView| cart.requested_lines() > 0 && cart.replaced_by().is_none();
@@ -35,7 +46,7 @@ impl Gateway {
             return Ok((CartDecision::Refused(Refusal::invalid("lines", rule)), Origin::default()));
         }
         for hold in &mut known {
-            hold.take_if(|it| !it.is_recorded_sale() || it.requested_lines() > 0);
+            hold.take_if(|it| !it.is_separate_sale());
         }
         let open: Vec<_> = (0..known.len()).filter(|at| known[*at].is_none()).collect();
         let lines = open.iter().map(|at| order.lines[*at].clone()).collect();
@@ -68,7 +79,9 @@ impl Gateway {
         match cart.sells_lines() {
             Some(true) if is_new => Ok((CartDecision::Placed { cart, lines: Vec::new() }, origin)),
             Some(true) => Ok((CartDecision::Replayed { cart, lines }, origin)),
-            None if cart.cart().is_some() => Box::pin(self.confirm_paid(&cart, deadline)).await,
+            None if cart.cart().is_some() => {
+                Box::pin(self.confirm_paid(&cart, order, deadline)).await
+            }
             // The command's answer was lost. A retry decides.
             Some(false) | None => Err(CartError::Unknown),
         }
@@ -100,9 +113,19 @@ impl Gateway {
         key: &str,
         deadline: Instant,
     ) -> Result<Vec<Option<HoldView>>, FailedReply> {
+        let scope = |place: &Place| ScopeRef { key, ..place.borrowed().key_scope() }.owned();
+        let scopes = order.parts().map(|(_, place)| scope(place)).collect();
+        self.holds_of(scopes, deadline).await
+    }
+
+    /// Asks the leaders for the hold of each key.
+    pub(super) async fn holds_of(
+        &self,
+        scopes: Vec<KeyScope>,
+        deadline: Instant,
+    ) -> Result<Vec<Option<HoldView>>, FailedReply> {
         let mut reads = Vec::new();
-        for (_, place) in order.parts() {
-            let scope = ScopeRef { key, ..place.borrowed().key_scope() }.owned();
+        for scope in scopes {
             reads.push(self.receipt(scope, Consistency::Leader, deadline));
         }
         let hold = |reply: Reply| {
@@ -144,9 +167,10 @@ impl Gateway {
     async fn confirm_paid(
         &self,
         cart: &HoldView,
+        order: &CartOrder,
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
-        let confirm = Command::Confirm(cart.paid_confirm());
+        let confirm = Command::Confirm(cart.paid_confirm_as(order.cart.reference.as_deref()));
         let reply = self.forward(confirm.into(), Consistency::Leader, deadline).await;
         let origin = Origin::of(&reply);
         let Some(Answer::Hold { hold: cart, replayed }) = reply.into_answer() else {
@@ -171,12 +195,12 @@ fn refusal_of(hold: Box<HoldView>, before: Option<&HoldView>) -> Result<Refusal,
 }
 
 /// A refused paid cart does not use up its key, because the next attempt gets a substitute.
-fn refused_line(at: usize, why: Refusal) -> CartDecision {
+pub(super) fn refused_line(at: usize, why: Refusal) -> CartDecision {
     CartDecision::LineRefused(RefusedLine { refused: (at, why), is_cart_released: false })
 }
 
 /// Refuses the first placement of an order whose units the key's holds do not have.
-fn missing_from(mut holds: Vec<&HoldView>, order: &CartOrder) -> Option<CartDecision> {
+pub(super) fn missing_from(mut holds: Vec<&HoldView>, order: &CartOrder) -> Option<CartDecision> {
     holds.retain(|hold| !hold.is_part() && hold.sells_lines() != Some(false));
     holds.sort_by_key(|hold| hold.id);
     holds.dedup_by_key(|hold| hold.id);
@@ -195,7 +219,7 @@ fn missing_from(mut holds: Vec<&HoldView>, order: &CartOrder) -> Option<CartDeci
         units < wanted.map(|(_, other)| other.quantity).sum()
             || units < (seats().count() + unknown) as u64
     };
-    Some(match order.parts().find(is_missing)?.0 {
+    Some(match order.parts().filter(|(_, it)| !it.borrowed().is_order()).find(is_missing)?.0 {
         None => CartDecision::Refused(Refusal::KeyReused { field: "quantity".to_owned() }),
         Some(at) => {
             let rule = "has units that the key's hold lacks: record them alone, with the same key \

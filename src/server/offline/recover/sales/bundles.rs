@@ -26,23 +26,35 @@ impl SalePlacer<'_> {
         let mut order = CartOrder { cart: place, lines: Vec::new() };
         order.expand(|_, _| includes.to_vec());
         let own = self.make_room(&order.cart, &order.cart.probe())?;
-        let (mut sites, mut life_ms) = (Vec::new(), u64::MAX);
         for part in &order.lines {
             let of_part = |why| format!("its part {:?} does not fit: {why}", part.name.item);
-            let shard = self.make_room(part, &part.probe()).map_err(of_part)?;
-            let site = self.ledgers[usize::from(shard.0)].site_of(part);
-            let (site, longest_ms) = site.ok_or_else(|| of_part(describe(Refusal::NotOwner)))?;
+            self.make_room(part, &part.probe()).map_err(of_part)?;
+        }
+        self.sell_by_steps(own, &order).map(|cart| cart.id)
+    }
+
+    /// Places and confirms a cart on the shard `own`. Its lines must have room.
+    pub(super) fn sell_by_steps(
+        &mut self,
+        own: ShardId,
+        order: &CartOrder,
+    ) -> Result<Box<HoldView>, String> {
+        let (mut sites, mut life_ms) = (Vec::new(), u64::MAX);
+        for line in &order.lines {
+            let (_, bucket) = self.owner(&line.borrowed().key_scope().owned())?;
+            let site = self.ledgers[usize::from(bucket.shard.0)].site_of(line);
+            let (site, longest_ms) = site.ok_or_else(|| describe(Refusal::NotOwner))?;
             sites.push(site);
             life_ms = life_ms.min(longest_ms);
         }
         let (doubtful, open_by) = (Vec::new(), UnixMs(0));
         let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by };
-        let cart = gather(self.ledgers, own, &order, &survey).map_err(describe)?;
+        let cart = gather(self.ledgers, own, order, &survey).map_err(describe)?;
         decide(self.ledgers, own, Command::Confirm(cart.paid_confirm())).map_err(describe)?;
         for line in cart.lines() {
             decide(self.ledgers, line.site.shard, line.end(true)).map_err(describe)?;
         }
-        decide(self.ledgers, own, cart.lines_ended(own)).map(|_| cart.id).map_err(describe)
+        decide(self.ledgers, own, cart.lines_ended(own)).map(|_| cart).map_err(describe)
     }
 }
 

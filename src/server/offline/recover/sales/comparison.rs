@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::book::needs_new_order;
 use super::bundles::includes_of;
 use super::lookalikes::{Lookalike, OrphanedLines, lookalikes, repetitions};
 use super::orders::{CartMember, OrderCarts, unsold_part};
@@ -22,6 +23,7 @@ struct OrderFacts<'a, 'b> {
     ledgers: &'b [Ledger],
     rows: Vec<&'a PaidSale>,
     carts: OrderCarts<'a>,
+    needs_new_order: bool,
     orphans: &'b OrphanedLines,
     /// The lines that sold carts lack, other than those which are forgotten or deleted.
     missing: &'b BTreeSet<LineAddress>,
@@ -90,6 +92,11 @@ impl OrderFacts<'_, '_> {
                         give a further sale another key"
                 .to_owned());
         }
+        if self.carts.of_row(sale.row).next().is_none() && self.carts.has_line_without_row() {
+            return Err("the order with its key has other items. Name the item that a line with \
+                        `from` has got, and give an edited order the key of its last edit"
+                .to_owned());
+        }
         Ok(())
     }
 }
@@ -107,7 +114,8 @@ impl<'a> SalesWork<'a> {
         for PaidOrder { rows, fitting, was_unsold } in std::mem::take(&mut self.orders) {
             let carts = OrderCarts::find(ledgers, &fitting, &rows);
             paid_carts.extend(carts.members.iter().map(|(member, ..)| member.cart));
-            let facts = OrderFacts { ledgers, rows, carts, orphans, missing };
+            let needs_new_order = needs_new_order(ledgers, &carts, &rows);
+            let facts = OrderFacts { ledgers, rows, carts, needs_new_order, orphans, missing };
             for sale in fitting {
                 match self.compare(&facts, sale) {
                     Ok(true) if was_unsold => self.settle(sale, RowResult::Confirmed),
@@ -154,7 +162,13 @@ impl<'a> SalesWork<'a> {
             return Err(format!("its key bought other units, in hold {}", hold.id));
         }
         facts.check_unclaimed(sale, &holds)?;
-        self.lost.push(LostSale { sale: rest, key: None, replaces: replaced?.concat() });
+        let joins_order = facts.needs_new_order && facts.carts.has_no_other(ledgers, sale);
+        self.lost.push(LostSale {
+            sale: rest,
+            key: None,
+            replaces: replaced?.concat(),
+            joins_order,
+        });
         Ok(false)
     }
 
@@ -170,15 +184,20 @@ impl<'a> SalesWork<'a> {
             if let Some(hold) = member.hold.as_ref().filter(|hold| is_sold(hold)) {
                 for (part, each) in facts.carts.parts_of(member) {
                     if facts.is_lost(part) {
-                        self.note_lost(anchor, part, each * hold.sold, vec![address(part)]);
+                        self.note_lost(facts, anchor, part, each * hold.sold, vec![address(part)]);
                     } else if part.is_replaced {
                         self.repaired.insert(address(part));
                     }
                 }
-            } else if row.is_none() && facts.is_lost(member) {
+            } else if row.is_none()
+                && facts.is_lost(member)
+                && !member.hold.as_ref().is_some_and(HoldView::is_order)
+            {
                 let number = member.line.unwrap_or_default();
                 match (&member.hold, facts.replaced_by_sale(member)) {
-                    (Some(hold), Ok(all)) => self.note_lost(anchor, member, hold.quantity, all),
+                    (Some(hold), Ok(all)) => {
+                        self.note_lost(facts, anchor, member, hold.quantity, all)
+                    }
                     (Some(_), Err(why)) => {
                         self.refuse(facts.ledgers, anchor, format!("line {number}: {why}"));
                     }
@@ -194,6 +213,7 @@ impl<'a> SalesWork<'a> {
 
     fn note_lost(
         &mut self,
+        facts: &OrderFacts<'_, '_>,
         anchor: &PaidSale,
         member: &CartMember,
         quantity: u64,
@@ -206,8 +226,14 @@ impl<'a> SalesWork<'a> {
         let region = member.hold.as_ref().map(|hold| hold.region.clone());
         let seats = member.hold.as_ref().map(seats_of).unwrap_or_default().to_vec();
         let (row, scope) = (anchor.row, KeyScope { name, region, ..anchor.scope.clone() });
-        let sale = PaidSale { row, scope, quantity, seats, shipped: 0, predecessor: None };
-        self.lost.push(LostSale { sale, key: Some(member.substitute_key()), replaces });
+        let sale = PaidSale::new(row, scope, quantity, seats);
+        let joins_order = facts.needs_new_order && facts.carts.is_of_order(member);
+        self.lost.push(LostSale {
+            sale,
+            key: Some(member.substitute_key()),
+            replaces,
+            joins_order,
+        });
     }
 
     /// Lists the lost rows that resemble a known hold, with the other lost rows of their orders,
@@ -219,16 +245,12 @@ impl<'a> SalesWork<'a> {
         let found = lookalikes(ledgers, (&sales, &self.spellings), &self.claimed, paid_carts);
         let lost_rows = sales.iter().map(|it| it.row).collect_tree();
         let repeated = repetitions(ledgers, self.sales.iter().collect(), &lost_rows);
-        let order = |sale: &PaidSale| {
-            let KeyScope { name, buyer, key, .. } = sale.scope.clone();
-            (name.tenant, buyer, key)
-        };
-        let orders = sales.iter().filter_map(|it| Some((order(it), found.get(&it.row)?)));
+        let orders = sales.iter().filter_map(|it| Some((it.purchase(), found.get(&it.row)?)));
         let orders: BTreeMap<_, _> = orders.collect_tree();
         self.lost = lines;
         for lost in rows {
             let (sale, row) = (&lost.sale, lost.sale.row);
-            if let Some(like) = found.get(&row).or_else(|| orders.get(&order(sale)).copied()) {
+            if let Some(like) = found.get(&row).or_else(|| orders.get(&sale.purchase()).copied()) {
                 self.refuse(ledgers, sale, looks_like(like));
                 self.withhold_cart(ledgers, row, &like.hold);
             } else if let Some(other) = repeated.get(&row) {
@@ -251,6 +273,13 @@ pub(super) fn lacks_line(number: usize) -> String {
 fn looks_like(Lookalike { key, hold }: &Lookalike) -> String {
     let buyer = hold.buyer.as_ref().map_or("no buyer".to_owned(), |it| format!("buyer {it:?}"));
     let HoldView { id, name: ItemName { tenant, item }, region, .. } = hold;
+    if hold.is_order() {
+        return format!(
+            "it looks like a line of order {id} of tenant {tenant}, with key {key:?} and {buyer}. \
+             Give the row exactly these, and that line's region. If this is a further sale, give \
+             it another key"
+        );
+    }
     format!(
         "it looks like hold {id} or a line of it, on {item:?} of tenant {tenant} with key {key:?}, \
          {buyer} and region {region:?}. Give that hold a row with exactly these. If this is a \

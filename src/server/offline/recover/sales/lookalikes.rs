@@ -19,7 +19,7 @@ pub(super) struct ItemSpellings {
 impl ItemSpellings {
     pub(super) fn of(ledgers: &[Ledger]) -> ItemSpellings {
         let mut all = ItemSpellings { items: BTreeMap::new(), tenants: BTreeSet::new() };
-        for item in ledgers.iter().flat_map(Ledger::roll) {
+        for item in ledgers.iter().flat_map(Ledger::stock_items) {
             all.tenants.insert(item.name.tenant.clone());
             all.items.entry(loose(&item.name.item)).or_default().insert(item.name);
         }
@@ -103,7 +103,7 @@ fn unclaimed_items(
     let members = members_of(ledgers, hold).into_iter().filter(|it| !(it.is_part && is_paid));
     let open = members.filter(|member| match &member.hold {
         Some(own) if claimed.contains(&own.id) => false,
-        Some(own) => is_paid || member.line.is_none() || has_units(own),
+        Some(own) => is_paid || member.line.is_none() || hold.is_order() || has_units(own),
         None => !is_paid && has_units(hold),
     });
     open.filter_map(|member| member.name).collect()

@@ -7,9 +7,12 @@
 //! | nothing, or an expired or waiting hold | `placing.rs` takes the units again |
 //! | a released hold or a voided key | listed: no later confirm can have succeeded |
 //!
+//! The key may also lie in the order book; `book.rs` has the rules of such rows.
+//!
 //! The law: every paid unit is recorded exactly once, or a row is listed and every item that it
 //! needs stays off sale. A row that could mean two things is therefore listed.
 
+mod book;
 mod bundles;
 mod comparison;
 mod lookalikes;
@@ -57,9 +60,25 @@ pub struct PaidSale {
     pub shipped: u64,
     /// The hold that this one has replaced.
     pub predecessor: Option<SalePredecessor>,
+    /// Whether the shop says that the units are a line of an order.
+    pub as_order: bool,
+    /// The reference of that order.
+    pub order_reference: Option<String>,
 }
 
 impl PaidSale {
+    /// Returns the sale of a row without optional columns.
+    pub fn new(row: usize, scope: KeyScope, quantity: u64, seats: Vec<String>) -> PaidSale {
+        let (predecessor, as_order, order_reference) = (None, false, None);
+        PaidSale { row, scope, quantity, seats, shipped: 0, predecessor, as_order, order_reference }
+    }
+
+    /// Returns the tenant, buyer and key, which the rows of one cart or order share.
+    pub(crate) fn purchase(&self) -> (String, Option<String>, String) {
+        let KeyScope { name, buyer, key, .. } = &self.scope;
+        (name.tenant.clone(), buyer.clone(), key.clone())
+    }
+
     /// Returns the key under which the sale is placed if a sold cart has its own.
     fn substitute_key(&self) -> String {
         paid_key(&format!("{} {} {:?}", self.scope.key, self.quantity, self.seats))
@@ -93,6 +112,8 @@ struct LostSale {
     key: Option<String>,
     /// The lines of carts that the new sale stands in for.
     replaces: Vec<LineAddress>,
+    /// Whether the units become a line of a new order, instead of a sale of their own.
+    joins_order: bool,
 }
 
 /// The state of the work between the steps of a reconciliation.
@@ -141,8 +162,9 @@ pub(super) fn confirm_held<'a>(ledgers: &mut [Ledger], sales: &'a [PaidSale]) ->
         report: SalesReport::default(),
     };
     for rows in orders.into_values() {
-        let (mut fitting, mut was_unsold) = (Vec::new(), false);
-        let carts = OrderCarts::find(ledgers, &rows, &rows);
+        let (mut fitting, carts) = (Vec::new(), OrderCarts::find(ledgers, &rows, &rows));
+        let mut was_unsold = carts.order.as_ref().is_some_and(|(_, order)| !is_sold(order));
+        let in_book = book::confirm_order(ledgers, &carts, &rows);
         for &sale in &rows {
             let outcome = match receipt(ledgers, &sale.scope) {
                 Some((_, Receipt::Voided)) => Err("its key was voided".to_owned()),
@@ -151,6 +173,7 @@ pub(super) fn confirm_held<'a>(ledgers: &mut [Ledger], sales: &'a [PaidSale]) ->
                     was_unsold |= !is_sold(&hold);
                     confirm_if_held(ledgers, shard, &hold, (sale, &carts))
                 }
+                Some((_, Receipt::Unknown)) | None if in_book.is_err() => in_book.clone(),
                 Some((_, Receipt::Unknown)) | None if carts.has_released() => {
                     Err("its cart was released".to_owned())
                 }
@@ -203,7 +226,7 @@ impl SalesWork<'_> {
     /// Takes the units of the lost sales, and removes from `carts` the lines that this repairs.
     pub(super) fn place_lost(&mut self, ledgers: &mut [Ledger], carts: &mut Vec<BrokenCart>) {
         let mut placer = SalePlacer::new(ledgers);
-        let lost = std::mem::take(&mut self.lost);
+        let lost = self.take_placements(placer.ledgers);
         let mut failed = self.place_each(&mut placer, lost);
         // An exchange may have freed the seats of a sale that failed before it.
         for _ in 0..EXCHANGE_ROUNDS_MAX {
@@ -214,7 +237,7 @@ impl SalesWork<'_> {
             }
         }
         for (lost, why) in failed {
-            self.refuse(placer.ledgers, &lost.sale, why);
+            lost.iter().for_each(|lost| self.refuse(placer.ledgers, &lost.sale, why.clone()));
         }
         self.report.released = placer.released;
         self.ship_all(ledgers);
@@ -234,32 +257,42 @@ impl SalesWork<'_> {
         carts.retain(|cart| !cart.missing.is_empty());
     }
 
-    /// Tries each sale once. Returns those that do not fit, with the reasons.
+    /// Tries each placement once. Returns those that do not fit, with the reasons.
     fn place_each(
         &mut self,
         placer: &mut SalePlacer<'_>,
-        sales: Vec<LostSale>,
-    ) -> Vec<(LostSale, String)> {
+        placements: Vec<Vec<LostSale>>,
+    ) -> Vec<(Vec<LostSale>, String)> {
         let mut failed = Vec::new();
-        for lost in sales {
-            match placer.place(&lost.sale, lost.key.clone()) {
-                Ok(hold) => {
-                    if lost.key.is_none() {
-                        self.note_placed(&lost.sale, hold);
-                    }
-                    let (PaidSale { row, scope, predecessor, .. }, ledgers) =
-                        (&lost.sale, &*placer.ledgers);
-                    let exchanged = predecessor.iter().filter(|it| it.returned > 0);
-                    let unknown =
-                        exchanged.filter(|it| it.find(ledgers, &scope.name.tenant).is_none());
-                    self.report.unknown_predecessors.extend(unknown.map(|_| row));
-                    self.settle(&lost.sale, RowResult::Placed);
-                    self.repaired.extend(lost.replaces);
+        for sales in placements {
+            let placed = match &sales[..] {
+                [LostSale { sale, key, joins_order: false, .. }] => {
+                    placer.place(sale, key.clone()).map(|hold| vec![vec![hold]])
                 }
-                Err(why) => failed.push((lost, why)),
+                lines => placer.place_order(&Vec::from_iter(lines.iter().map(|it| &it.sale))),
+            };
+            match placed {
+                Ok(holds) => {
+                    for (lost, holds) in sales.into_iter().zip(holds) {
+                        self.note_sold(placer.ledgers, lost, &holds);
+                    }
+                }
+                Err(why) => failed.push((sales, why)),
             }
         }
         failed
+    }
+
+    fn note_sold(&mut self, ledgers: &[Ledger], lost: LostSale, holds: &[HoldId]) {
+        if lost.key.is_none() {
+            holds.iter().for_each(|hold| self.note_placed(&lost.sale, *hold));
+        }
+        let PaidSale { row, scope, predecessor, .. } = &lost.sale;
+        let exchanged = predecessor.iter().filter(|it| it.returned > 0);
+        let unknown = exchanged.filter(|it| it.find(ledgers, &scope.name.tenant).is_none());
+        self.report.unknown_predecessors.extend(unknown.map(|_| row));
+        self.settle(&lost.sale, RowResult::Placed);
+        self.repaired.extend(lost.replaces);
     }
 }
 

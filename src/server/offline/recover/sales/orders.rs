@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use super::book::order_of;
 use super::{PaidSale, hold_of, is_sold, region_of, seats_of};
 use crate::server::ledger::{
-    HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, paid_line_key,
+    HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, ShardId, paid_line_key,
 };
 
 /// A cart's own hold, or one of its lines.
@@ -76,6 +77,8 @@ pub(super) fn members_of(ledgers: &[Ledger], cart: &HoldView) -> Vec<CartMember>
 pub(super) struct OrderCarts<'a> {
     /// Each member, with the row that leads to its cart and the row that stands for it.
     pub(super) members: Vec<(CartMember, &'a PaidSale, Option<usize>)>,
+    /// The one among the carts that lies in the order book. No row stands for its own hold.
+    pub(super) order: Option<(ShardId, Box<HoldView>)>,
 }
 
 impl<'a> OrderCarts<'a> {
@@ -100,11 +103,43 @@ impl<'a> OrderCarts<'a> {
                 members.push((member, anchor, row));
             }
         }
-        let mut carts = OrderCarts { members };
+        let mut carts = OrderCarts { members, order: None };
+        carts.add_order(ledgers, anchors, rows);
         for sale in rows.iter().filter(|sale| sale.scope.region.is_none()) {
             carts.give_up_other_regions(ledgers, sale);
         }
         carts
+    }
+
+    /// Adds the order of the rows' key, unless it is unsold and other holds explain every row.
+    fn add_order(&mut self, ledgers: &[Ledger], anchors: &[&'a PaidSale], rows: &[&PaidSale]) {
+        let Some((shard, order)) = anchors.first().and_then(|it| order_of(ledgers, &it.scope))
+        else {
+            return;
+        };
+        let leads_here = |sale: &&PaidSale| is_sold(&order) || self.has_no_other(ledgers, sale);
+        let Some(anchor) = anchors.iter().copied().find(leads_here) else { return };
+        for member in members_of(ledgers, &order) {
+            let row = row_of(ledgers, &member, rows).filter(|_| !member.is_part);
+            self.members.push((member, anchor, row));
+        }
+        self.order = Some((shard, order));
+    }
+
+    pub(super) fn is_of_order(&self, member: &CartMember) -> bool {
+        self.order.as_ref().is_some_and(|(_, order)| order.id == member.cart)
+    }
+
+    /// Returns whether a row stands for no hold outside an order.
+    pub(super) fn has_no_other(&self, ledgers: &[Ledger], sale: &PaidSale) -> bool {
+        hold_of(ledgers, &sale.scope).is_none()
+            && self.of_row(sale.row).all(|member| self.is_of_order(member))
+    }
+
+    /// Returns whether the order has a requested line for which no row stands.
+    pub(super) fn has_line_without_row(&self) -> bool {
+        let mut lines = self.members.iter().filter(|(it, ..)| it.line.is_some() && !it.is_part);
+        lines.any(|(line, _, row)| row.is_none() && self.is_of_order(line))
     }
 
     /// Takes the lines of other regions from a row that has units of its own region, and too few

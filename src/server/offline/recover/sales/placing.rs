@@ -101,7 +101,7 @@ impl<'a> SalePlacer<'a> {
     }
 
     /// Finds the item and the bucket that owns a key.
-    fn owner(&self, scope: &KeyScope) -> Result<(ItemRef, BucketPlacement), String> {
+    pub(super) fn owner(&self, scope: &KeyScope) -> Result<(ItemRef, BucketPlacement), String> {
         let shards = u16::try_from(self.ledgers.len()).unwrap_or(u16::MAX);
         let home = &self.ledgers[usize::from(home_shard(scope.name.borrowed(), shards).0)];
         let Found::Item(view) = home.run_query(&Query::Item(scope.name.clone())) else {

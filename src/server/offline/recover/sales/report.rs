@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::book::order_of;
 use super::bundles::includes_of;
 use super::orders::members_of;
 use super::{PaidSale, SalesWork, hold_of};
-use crate::server::ledger::{HoldView, ItemName, Ledger};
+use crate::server::ledger::{HoldView, ItemName, Ledger, OrderBook};
 use crate::server::offline::recover::ItemWarning;
 
 /// The number of sales with each result.
@@ -74,7 +75,8 @@ impl SalesWork<'_> {
         self.withhold(ledgers, sale.row, meant.chain([name.clone()]).collect());
         let Some(whole) = self.by_row.get(&sale.row).copied() else { return };
         self.withhold(ledgers, sale.row, vec![whole.scope.name.clone()]);
-        if let Some((_, hold)) = hold_of(ledgers, &whole.scope) {
+        let holds = [hold_of(ledgers, &whole.scope), order_of(ledgers, &whole.scope)];
+        for (_, hold) in holds.into_iter().flatten() {
             self.withhold_cart(ledgers, sale.row, &hold);
         }
         let parts = self.placed_parts.get(&sale.row).cloned();
@@ -88,7 +90,7 @@ impl SalesWork<'_> {
     }
 
     fn withhold(&mut self, ledgers: &[Ledger], row: usize, names: Vec<ItemName>) {
-        for name in names {
+        for name in names.into_iter().filter(|name| !OrderBook::is_named(&name.item)) {
             let parts = includes_of(ledgers, &name).iter();
             let parts = parts.map(|it| ItemName { item: it.item.clone(), ..name.clone() });
             for name in parts.chain([name.clone()]) {

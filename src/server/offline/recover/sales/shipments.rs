@@ -62,7 +62,7 @@ impl Shipment {
 }
 
 /// Returns a hold and, if it is a bundle, its parts: each with its units in one unit of the hold.
-fn with_parts(ledgers: &[Ledger], hold: &HoldView) -> Vec<(HoldId, u64)> {
+pub(super) fn with_parts(ledgers: &[Ledger], hold: &HoldView) -> Vec<(HoldId, u64)> {
     let (mut all, parts) = (vec![(hold.id, 1)], hold.bundle_parts());
     let cart = hold.facts.as_ref().and_then(|facts| facts.line).map_or(hold.id, |line| line.cart);
     if !parts.is_empty()

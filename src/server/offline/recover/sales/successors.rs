@@ -2,10 +2,12 @@
 //!
 //! Without it, the predecessor would keep those units: a hold until its deadline, a sale for good.
 
-use super::{PaidSale, hold_of, is_sold, unit_ids};
+use super::book::order_of;
+use super::orders::members_of;
+use super::{PaidSale, hold_of, is_sold, seats_of, unit_ids};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Found, HoldId, HoldState, HoldView, KeyScope, Ledger, Place, PlaceOptions, Query,
+    Found, HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, Place, PlaceOptions, Query,
     ReturnedUnits, ShardId,
 };
 
@@ -37,10 +39,41 @@ impl SalePredecessor {
     pub(super) fn find(&self, ledgers: &[Ledger], tenant: &str) -> Option<Box<HoldView>> {
         let (_, hold) = match &self.hold {
             PredecessorName::Id(id) => hold_by_id(ledgers, *id, tenant)?,
-            PredecessorName::Key(scope) => hold_of(ledgers, scope)?,
+            PredecessorName::Key(scope) => match hold_of(ledgers, scope) {
+                Some(found) => found,
+                None => return self.line_of(ledgers, &order_of(ledgers, scope)?.1, &scope.name),
+            },
         };
+        if let Some(line) = self.instead_of_line(ledgers, &hold) {
+            return Some(line);
+        }
         let substitute = hold.replaced_by().filter(|_| self.returned > 0 && !is_sold(&hold));
         Some(substitute.and_then(|id| hold_by_id(ledgers, id, tenant)).map_or(hold, |it| it.1))
+    }
+
+    /// Finds the counterpart of an expired order's line in the substitute of that order.
+    fn instead_of_line(&self, ledgers: &[Ledger], line: &HoldView) -> Option<Box<HoldView>> {
+        let (_, order) = hold_by_id(ledgers, line.facts.as_ref()?.line?.cart, &line.name.tenant)?;
+        let substitute = order.replaced_by().filter(|_| order.is_order() && !is_sold(line))?;
+        self.line_of(ledgers, &hold_by_id(ledgers, substitute, &line.name.tenant)?.1, &line.name)
+    }
+
+    /// Finds an order's requested line on an item, if possible one that has the returned units.
+    fn line_of(
+        &self,
+        ledgers: &[Ledger],
+        order: &HoldView,
+        name: &ItemName,
+    ) -> Option<Box<HoldView>> {
+        let lines = members_of(ledgers, order).into_iter().filter(|it| !it.is_part);
+        let has_units = |line: &HoldView| {
+            line.sold >= self.returned && self.seats.iter().all(|it| seats_of(line).contains(it))
+        };
+        lines
+            .filter_map(|it| it.hold)
+            .filter(|it| it.name == *name)
+            .max_by_key(has_units)
+            .map(Box::new)
     }
 }
 

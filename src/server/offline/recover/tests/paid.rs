@@ -16,7 +16,7 @@ fn upgrade(ledger: &mut Ledger, version: SchemaVersion) {
     ledger.apply_entry(LogIndex(ledger.applied().0 + 1), &entry.decode().expect("a batch"));
 }
 
-fn shop(total: u64, version: SchemaVersion) -> Shop {
+pub(super) fn shop(total: u64, version: SchemaVersion) -> Shop {
     let mut shop = Shop::new(total, &Definition::default(), DAY_MS / 24);
     shop.0.iter_mut().for_each(|ledger| upgrade(ledger, version));
     shop

@@ -139,14 +139,7 @@ impl Shop {
                 Some(UnitChoice::Named(ids)) => ids.iter().map(str::to_owned).collect(),
                 Some(UnitChoice::Best(_)) | None => Vec::new(),
             };
-            PaidSale {
-                row,
-                scope: scope(place),
-                quantity: place.quantity,
-                seats,
-                shipped: 0,
-                predecessor: None,
-            }
+            PaidSale::new(row, scope(place), place.quantity, seats)
         };
         let sales = Some((paid.iter().enumerate().map(sale).collect(), WallClock::system()));
         reconcile_shards(&mut self.0, &RecoveryOptions { sales, closes: false }).expect("paused")

@@ -105,8 +105,7 @@ impl Case {
                 let scope = place.borrowed().key_scope().owned();
                 let needs = units_of(place, 1).map(|(item, _)| item).collect();
                 let (quantity, seats) = (place.quantity, seats_of(place));
-                let sale =
-                    PaidSale { row: 0, scope, quantity, seats, shipped: 0, predecessor: None };
+                let sale = PaidSale::new(0, scope, quantity, seats);
                 add_row(&mut rows, sale, needs);
             }
         }
