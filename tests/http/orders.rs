@@ -122,3 +122,38 @@ async fn wrong_member_is_named() {
         assert_eq!(problem["errors"][0]["field"], field, "{problem}");
     }
 }
+
+#[tokio::test]
+async fn cancellation_leaves_shipped_lines_which_can_still_come_back() {
+    let shop = open().await;
+    shop.put("gone", r#"{"total": 1}"#).await;
+    let lines = ["gone", "mug", "cap"].map(|item| json!({"item": item, "quantity": 1}));
+    let order = post(&shop, "orders", "k", json!({"buyer": "ann", "lines": lines})).await;
+    is_problem(&act(&shop, &order, "confirm", json!({"quantity": 1})).await, "validation");
+    act(&shop, &order, "confirm", json!({})).await;
+    act(&shop, &order["lines"][1], "ship", json!({})).await;
+    shop.call("DELETE", "/v1/items/gone", &[], "").await;
+    let cancelled = act(&shop, &order, "return", json!({})).await;
+    has(&cancelled["lines"][0], json!({"item": "mug", "kept_units": true}));
+    has(&cancelled["lines"][1], json!({"item": "cap", "kept_units": null, "sold": 0}));
+    let path = format!("holds/{}/return", order["id"].as_str().expect("an id"));
+    let parcel =
+        post(&shop, &path, "parcel", json!({"after_shipment": true, "restock": false})).await;
+    has(&parcel, json!({"state": "returned", "stayed_sold": null}));
+    assert_eq!([shop.stock("mug").await, shop.stock("cap").await], [(4, 0, 0), (3, 0, 0)]);
+
+    let order = act(&shop, &post(&shop, "orders", "2", both()).await, "confirm", json!({})).await;
+    for line in order["lines"].as_array().expect("lines") {
+        act(&shop, line, "ship", json!({})).await;
+    }
+    is_problem(&act(&shop, &order, "return", json!({})).await, "hold-shipped");
+}
+
+#[tokio::test]
+async fn order_that_is_only_in_its_own_way_is_not_retryable() {
+    let shop = open().await;
+    shop.put("none", r#"{"total": 0}"#).await;
+    let lines = json!([{"item": "cap", "quantity": 3}, {"from": ["cap", "none"], "quantity": 1}]);
+    let refused = post(&shop, "orders", "k", json!({"buyer": "ann", "lines": lines})).await;
+    has(&refused, json!({"line": 1, "may_return": false, "retryable": false}));
+}

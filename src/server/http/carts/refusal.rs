@@ -43,8 +43,11 @@ pub(super) async fn of_refused_line(
         estimated.to_mut().options.returns.clone_from(&order.cart.options.returns);
     }
     let (mut failure, outlook) = of_hold(state, &estimated, refusal, origin, deadline).await;
-    if line.options.alternatives.is_some() && failure.problem.available_hint.is_some() {
-        failure.problem.detail.to_mut().push_str(" No item of `from` has the whole quantity.");
+    if line.options.alternatives.is_some()
+        && (failure.problem.available_hint.is_some() || failure.problem.may_return.is_some())
+    {
+        let note = " No item of `from` has the whole quantity beside the order's other lines.";
+        failure.problem.detail.to_mut().push_str(note);
     }
     if counts_cart {
         let note =

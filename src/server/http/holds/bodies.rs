@@ -83,6 +83,10 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     cart: Option<String>,
+    #[doc = "True within `lines` for each line that `stayed_sold` lists. Prefer it to those \
+             indexes: `lines` omits a line that is forgotten, or whose item was deleted."]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    kept_units: bool,
     /// True while a cart does not have all its lines.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     gathering: bool,
@@ -185,6 +189,8 @@ impl HoldBody {
         positions: Positions,
     ) -> HoldBody {
         let show = |hold| HoldBody::new(hold, positions);
+        let may_have_kept = lines.as_deref().filter(|_| view.bundle().is_some());
+        let numbers = may_have_kept.map(|lines| view.numbers_of(lines)).unwrap_or_default();
         let mut body = show(view);
         body.lines = lines.map(|lines| lines.into_iter().map(show).collect());
         // A line that is a bundle passes a return on by itself.
@@ -193,6 +199,9 @@ impl HoldBody {
             body.stayed_sold.extend(&line.stayed_sold);
         }
         body.stayed_sold.sort_unstable();
+        for (line, number) in body.lines.iter_mut().flatten().zip(numbers) {
+            line.kept_units = body.stayed_sold.contains(&number);
+        }
         body
     }
 
@@ -230,6 +239,7 @@ impl HoldBody {
             replaces: facts.and_then(|it| it.replaces).map(|id| id.to_string()),
             replaced_by: facts.and_then(|it| it.replaced_by).map(|id| id.to_string()),
             cart: None,
+            kept_units: false,
             gathering: false,
             line_count: None,
             lines: None,

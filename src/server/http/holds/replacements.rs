@@ -82,7 +82,8 @@ pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpEr
         ReplaceObstacle::Waiting => "is waiting and has no units. Release it, and wait again",
         ReplaceObstacle::InCart => {
             "is a cart, a bundle or a line. Release or return it, and place a new one. From schema \
-             version 7 on, `returns` takes a sold cart or line that is no bundle and no part"
+             version 7 on, `returns` takes a sold cart or line that is no bundle and no part. To \
+             change a line of an order, use `POST /v1/orders`"
         }
         ReplaceObstacle::OtherItem => {
             "is for another item. Place the new hold first, then release or return the old one. \

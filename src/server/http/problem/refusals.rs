@@ -251,7 +251,7 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
         }
         HoldState::Returned if hold.is_order() && kind == K::HoldConfirmed => {
             "The order was returned, but some lines had shipped or were exchanged, and stay sold. \
-             Read the order, and return those lines by their ids."
+             Read the order. When its parcel is back, return it with `after_shipment`."
                 .to_owned()
         }
         HoldState::Expired if hold.cart().is_some() => format!(

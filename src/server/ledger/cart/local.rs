@@ -21,7 +21,7 @@ enum Distance {
 
 impl Distance {
     /// Refuses a line of an order that cannot take the steps because of `ability`.
-    fn refusal(self, item: &str, ability: &str) -> Refusal {
+    fn refusal(self, (field, item): (&str, &str), ability: &str) -> Refusal {
         let cause = match self {
             Distance::NotHere => return Refusal::ItemNotFound,
             Distance::Spread => "has several buckets or regions",
@@ -32,7 +32,7 @@ impl Distance {
             "cannot be in an order with {ability}, because `{item}` {cause}. Put it into an \
              order of its own"
         );
-        Refusal::invalid("item", &rule)
+        Refusal::invalid(field, &rule)
     }
 }
 
@@ -120,9 +120,9 @@ impl Ledger {
                     ),
                     (Err(_), None) => return refuse(Refusal::NotLocal),
                     (Err(why), Some(ability)) => {
-                        return Err(
-                            Answer::Refused(why.refusal(item, ability)).of_line(number, item)
-                        );
+                        let field = if line.has_from() { "from" } else { "item" };
+                        return Err(Answer::Refused(why.refusal((field, item), ability))
+                            .of_line(number, item));
                     }
                 }
             }

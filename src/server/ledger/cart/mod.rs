@@ -217,6 +217,15 @@ impl HoldView {
         sites.enumerate().map(line).collect()
     }
 
+    /// Returns the number of each of a cart's remaining `lines`. Those of one bucket go together.
+    pub(crate) fn numbers_of(&self, lines: &[HoldView]) -> Vec<usize> {
+        let mut sites = self.cart().into_iter().flat_map(|cart| &cart.terms.sites).enumerate();
+        let number = |&HoldView { id: HoldId { home, item, bucket, .. }, .. }| {
+            Some(sites.find(|(_, site)| site.bucket == BucketRef { home, item, bucket })?.0)
+        };
+        lines.iter().map_while(number).collect()
+    }
+
     /// Returns whether a cart's lines are to be sold, or `None` until that is decided. A view shows
     /// applied state, so a decision is final. The exception is an order that is confirmed late,
     /// which leaves no line for an older decision to end.

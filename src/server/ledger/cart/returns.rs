@@ -104,9 +104,12 @@ impl HoldRecord<'_> {
 
     /// Returns whether a returned hold leads to lines which may be sold.
     pub(in crate::server::ledger) fn may_have_sold_lines(&self) -> bool {
-        let has_kept =
-            self.parts.get::<ReturnDebt>().is_some_and(|debt| !debt.stayed_sold.is_empty());
-        self.has_requested_lines() || has_kept
+        self.has_requested_lines() || self.has_kept_lines()
+    }
+
+    /// Returns whether a return has left units with some of the hold's lines.
+    pub(in crate::server::ledger) fn has_kept_lines(&self) -> bool {
+        self.parts.get::<ReturnDebt>().is_some_and(|debt| !debt.stayed_sold.is_empty())
     }
 
     /// Returns the hold's debt after a return of its own `units`, if lines must hear of it.
@@ -123,7 +126,8 @@ impl HoldRecord<'_> {
         if options.lines && self.has_requested_lines() {
             owed.whole = owed.whole.or(Some(options.write_off));
         }
-        let is_new = owed != before.owed || (is_bundle && options.after_shipment);
+        let is_new =
+            owed != before.owed || ((is_bundle || options.lines) && options.after_shipment);
         is_new.then_some(ReturnDebt { owed, is_delivered: false, ..before })
     }
 
@@ -214,8 +218,8 @@ impl HoldView {
             let mut requested = self.lines();
             requested.truncate(self.requested_lines());
             let mut parcels = PartParcels::default();
-            if self.is_order() && came_back.units() > 0 {
-                parcels.came_back = totals;
+            if self.is_order() {
+                parcels.came_back = came_back.scaled(u64::MAX, u64::saturating_mul);
             }
             let message = |line| ReturnLine { line, totals, parcels };
             lines.extend(requested.into_iter().map(message).enumerate());

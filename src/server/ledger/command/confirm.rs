@@ -85,6 +85,8 @@ impl Confirm {
         };
         let (hold, operation) =
             ledger.operation(&confirm.hold, &confirm.tenant, &confirm.key, arguments)?;
+        let rule = "must be left out for an order, which is sold whole: edit it to sell less";
+        require(!hold.bucket.is_book || confirm.quantity.is_none(), "quantity", rule)?;
         let record = hold.record;
         let mut status = record.status_at(ledger.context.now.0);
         if planted(Fault::ConfirmsExpired) && status == RecordStatus::Expired {

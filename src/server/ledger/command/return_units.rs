@@ -96,16 +96,23 @@ impl Return {
         let arguments = HoldOperation::Return { quantity: 0, options };
         let (order, operation) =
             ledger.operation(&self.hold, &self.tenant, &self.key, arguments)?;
-        if order.record.status != RecordStatus::Sold {
+        let record = order.record;
+        // The parcel of an order whose rest was cancelled can still come back.
+        let has_parcel =
+            options.after_shipment && record.has_kept_lines() && record.came_back() == 0;
+        if record.status != RecordStatus::Sold && !has_parcel {
             return ledger.ended(&order);
-        } else if !options.after_shipment {
-            ledger.check_returnable(&order, 1, options)?;
+        } else if !options.after_shipment && ledger.has_order_shipped(&order) {
+            return refuse(Refusal::HoldShipped { hold: ledger.view_of(&order) });
         }
         // The lines may have shipped one by one, which the order does not know.
-        let shipped = options.after_shipment.then(|| order.record.parts.with(&Shipped(1)));
+        let shipped = options.after_shipment.then(|| record.parts.with(&Shipped(1)));
         let totals = ReturnTotals::of(1, options.write_off);
         let parts = ledger.parts_after_return(&order, shipped, totals, options);
-        Ok(Transition { parts, ..order.change(operation, HoldEffect::Return { units: 1 }) })
+        Ok(Transition {
+            parts,
+            ..order.change(operation, HoldEffect::Return { units: record.sold })
+        })
     }
 
     /// Checks the command. `named` selects units by their bits in the hold's list.

@@ -29,10 +29,19 @@ impl Ledger {
         }
         let mut best = None;
         for item in line.items() {
-            let answer = match plan(item) {
+            let mut answer = match plan(item) {
                 Ok(plan) => return Ok(plan),
                 Err(answer) => answer,
             };
+            if let Answer::Refused(
+                why @ (Refusal::SoldOut { .. } | Refusal::SoldOutWithList { .. }),
+            ) = &mut *answer
+                && let Some((key, stored)) = self.named(NameRef { tenant, item })
+                && let Some(bucket) = self.buckets_of(key).next()
+            {
+                // The units of the order's own lines do not come back for its retry.
+                *why = self.sold_out(stored, bucket);
+            }
             let Some(hope) = hope_of(&answer) else { return Err(answer.of_line(number, item)) };
             if best.as_ref().is_none_or(|(most, _)| hope > *most) {
                 best = Some((hope, answer.of_line(number, item)));

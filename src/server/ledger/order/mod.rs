@@ -17,6 +17,7 @@ mod locations;
 pub(super) mod references;
 
 use super::cart::{CartRole, LINES_MAX};
+use super::hold::transitions::HoldRef;
 use super::validate::{Checked, require};
 use super::{HoldView, Ledger, NameRef, PlaceRef};
 
@@ -114,6 +115,15 @@ impl Ledger {
     /// chance, and a shop must not come to rely on that.
     pub(crate) fn is_sole_shard(&self) -> bool {
         self.context.settings.shards == 1
+    }
+
+    /// Returns whether a sold order has shipped: as a whole or, on one shard, line by line.
+    pub(super) fn has_order_shipped(&self, order: &HoldRef<'_>) -> bool {
+        let lines = if self.is_sole_shard() { self.full_view(order).lines() } else { Vec::new() };
+        let lines = || lines.iter().filter_map(|line| self.line_hold(line)).map(|it| it.record);
+        order.record.shipped() > 0
+            || (lines().all(|it| it.unshipped() == 0 && it.open() == 0)
+                && lines().any(|it| it.with_buyer() > 0))
     }
 
     /// Returns whether this shard has a tenant's book.
