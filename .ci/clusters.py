@@ -41,7 +41,7 @@ def start_cluster(
 ) -> Iterator[Callable[..., list[str]]]:
     """A function that founds a cluster of three with extra `key=value` settings; returns URLs."""
 
-    def start(*settings: str) -> list[str]:
+    def start(*settings: str, shards: int | None = None) -> list[str]:
         folder = tmp_path_factory.mktemp("cluster")
         with ExitStack() as stack:
             held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(6)]
@@ -54,6 +54,7 @@ def start_cluster(
             processes[f"http://{http}"] = process
         urls = [f"http://{http}" for http in addresses[:3]]
         init = [str(binary), "cluster", "init", "--nodes", ",".join(urls)]
+        init += ["--shards", str(shards)] if shards else []
         # With `--url` instead, the command would also ask whatever runs on the default port.
         own = {**os.environ, "HOLDFAST_URL": urls[0]}
         deadline = time.monotonic() + 120
@@ -69,3 +70,15 @@ def start_cluster(
 @pytest.fixture(scope="module")
 def nodes(start_cluster: Callable[..., list[str]]) -> list[str]:
     return start_cluster()
+
+
+@pytest.fixture(scope="session")
+def one_shard(binary: Path) -> Iterator[list[str]]:
+    """The URL of a single node with one shard. Give each test its own tenant."""
+    command = [str(binary), "serve", "--dev", "--shards", "1"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
+        try:
+            assert node.stdout
+            yield [node.stdout.readline().strip()]
+        finally:
+            node.terminate()

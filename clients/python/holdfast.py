@@ -45,10 +45,13 @@ from urllib.parse import SplitResult, quote, urlsplit
 
 __all__ = [
     "Adjusted",
+    "AdjustedItem",
+    "AdjustedTogether",
     "Adjustment",
     "BundlePart",
     "Client",
     "Counted",
+    "Delta",
     "Done",
     "DrawSource",
     "Event",
@@ -63,6 +66,10 @@ __all__ = [
     "Json",
     "Movement",
     "MovementPage",
+    "NotSold",
+    "OrderBook",
+    "Pending",
+    "Purchase",
     "Refused",
     "Region",
     "Response",
@@ -70,6 +77,7 @@ __all__ = [
     "SaleWindow",
     "Section",
     "SectionDefinition",
+    "Sold",
     "Stock",
     "StockCause",
     "StockChange",
@@ -107,6 +115,9 @@ _GRACE_SECONDS = 0.05
 _FINAL = {"key-voided", "idempotency-key-reused", "hold-confirmed", "hold-released", "hold-shipped"}
 # So does `not-replaceable`, except for a hold that can still get its units or be sold.
 _MAY_BECOME_REPLACEABLE = ("waiting", "not-sold")
+# These statuses judge the request itself, unlike those of an outage, a pause, a limit or a token.
+_LASTING = (404, 409, 410, 413, 422)
+_ENDED = ("hold-expired", "hold-released", "hold-returned")
 _FLAG_DEFAULTS = {
     "restock": True,
     "lines": False,
@@ -126,6 +137,7 @@ class Hold:
 
     `state` and `sold` describe the hold's own item: a `returned` cart may still have sold `lines`.
     `shipped` never falls, so `sold + came_back - shipped` units are left to ship.
+    An `order` has no item and no units of its own, only `lines`.
     """
 
     id: str
@@ -159,6 +171,7 @@ class Hold:
     came_back: int = 0
     replaced_by: str | None = None
     lines_not_shipped: bool = False
+    order: bool = False
 
 
 @dataclass(frozen=True)
@@ -193,6 +206,33 @@ class HoldRules(TypedDict, total=False):
     max_extends: int
 
 
+class OrderBook(TypedDict, total=False):
+    """The rules for all orders of a tenant."""
+
+    hold: HoldRules
+    sold_retention_ms: int
+
+
+class Purchase(TypedDict, total=False):
+    """The arguments of `place_order`, or with `item`, those of `place` or `place_or_wait`."""
+
+    buyer: str
+    lines: list[Json]
+    reference: str | None
+    ttl_ms: int | None
+    replaces: str | None
+    returns: Json | None
+    item: str
+    quantity: int
+    region: str
+    units: list[str]
+    category: str
+    section: str
+    row: str
+    adjacent: bool
+    wait_ms: int
+
+
 class SaleWindow(TypedDict, total=False):
     """The period in which holds can be placed, in RFC 3339."""
 
@@ -222,6 +262,16 @@ class BundlePart(_WithItem, total=False):
     """An item of which each unit of a bundle takes `quantity` units, or one."""
 
     quantity: int
+
+
+class _WithDelta(_WithItem):
+    delta: int
+
+
+class Delta(_WithDelta, total=False):
+    """One change of `Client.adjust_together`. For a removal, `only_free` defaults to true."""
+
+    only_free: bool
 
 
 class _WithQuota(TypedDict):
@@ -401,7 +451,7 @@ class MovementPage:
 
 @dataclass(frozen=True)
 class Event:
-    """One change of the item `subject`. A `hold.*` event has its `data` as `hold` too.
+    """One change of the item or order `subject`. A `hold.*` event has its `data` as `hold` too.
 
     An event can arrive twice: apply it only if (`revision`, `step`) exceeds the row's last pair.
     """
@@ -440,6 +490,24 @@ class Adjusted:
     item: str
     total: int
     revision: int
+    replayed: bool
+
+
+@dataclass(frozen=True)
+class AdjustedItem:
+    """An item's figures after a joint adjustment."""
+
+    item: str
+    total: int
+    available: int
+    revision: int
+
+
+@dataclass(frozen=True)
+class AdjustedTogether:
+    """All totals were changed. `items` are in the order of the changes."""
+
+    items: list[AdjustedItem] = field(hash=False)
     replayed: bool
 
 
@@ -504,6 +572,33 @@ class Unknown:
     """
 
     key: str
+    detail: str
+
+
+@dataclass(frozen=True)
+class Sold:
+    """The checkout has sold the hold or order. Keep the payment."""
+
+    hold: Hold
+
+
+@dataclass(frozen=True)
+class NotSold:
+    """The checkout has ended without a sale. `reason` is `declined`, or that of a refusal."""
+
+    reason: str
+    detail: str
+    problem: Json = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Pending:
+    """The checkout has no result yet. Repeat it later, and refund nothing meanwhile.
+
+    `reason` is `payment`, `waiting`, `outcome-unknown`, or that of a refusal.
+    """
+
+    reason: str
     detail: str
 
 
@@ -778,16 +873,21 @@ def _member(name: str, value: object, prefix: str) -> object:
     label = prefix + name
     if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "allowance", "set_total"):
         return _integer(label, value)
-    if name in ("adjacent", "reacquire"):
+    if name in ("adjacent", "reacquire", "only_free"):
         return _flag(label, value)
     if name == "returns":
         return _sold_units(label, value)
-    if name in ("units", "lines"):
-        if not isinstance(value, list | tuple):
-            raise TypeError(_wrong(label, "a list", value))
-        check = _text if name == "units" else _line
-        return [check(f"{label}[{at}]", each) for at, each in enumerate(value)]
+    if name in ("units", "from"):
+        return _each(label, value, _text)
+    if name == "lines":
+        return _each(label, value, _line)
     return _text(label, value)
+
+
+def _each(name: str, value: object, check: Callable[[str, object], _T]) -> list[_T]:
+    if not isinstance(value, list | tuple):
+        raise TypeError(_wrong(name, "a list", value))
+    return [check(f"{name}[{at}]", each) for at, each in enumerate(value)]
 
 
 def _members(prefix: str = "", /, **members: object) -> Json:
@@ -810,6 +910,29 @@ def _line(name: str, line: object) -> Json:
             raise TypeError(_wrong(f"a member of {name}", _LINE_MEMBER.pattern, member))
     _text(f"{name}.item", line.get("item"))
     return _selection(f"{name}.", **line)
+
+
+def _order_line(name: str, line: object) -> Json:
+    given = _dict(name, line)
+    if (items := given.pop("from", None)) is None:
+        return _line(name, given)
+    if given.keys() - {"quantity", "region", "reference"}:
+        raise TypeError(f'beside "from", {name} takes only "quantity", "region" and "reference"')
+    return _selection(f"{name}.", **given | {"from": items})
+
+
+def _order(lines: object, buyer: object, confirm: object, **members: object) -> Json:
+    body = {"buyer": _text("buyer", buyer), "lines": _each("lines", lines, _order_line)}
+    return body | _members(**members) | _flags(confirm=confirm)
+
+
+def _delta(name: str, change: object) -> Json:
+    given = _dict(name, change)
+    for member in given.keys() - {"item", "delta", "only_free"}:
+        raise TypeError(_wrong(f"a member of {name}", "item, delta or only_free", member))
+    _segment(f"{name}.item", given.get("item"))
+    delta = _integer(f"{name}.delta", given.pop("delta", None))
+    return _members(f"{name}.", **given) | {"delta": delta}
 
 
 def _sold_units(name: str, value: object) -> Json:
@@ -871,8 +994,8 @@ def _early_refusal(body: Json) -> _Attempt | None:
     parts += [(f"lines.{at}.", it) for at, it in enumerate(lines)]
     for prefix, part in parts:
         for name, value in part.items():
-            texts = value if name == "units" else [value]
-            if not texts:
+            texts = value if name in ("units", "from") else [value]
+            if name == "units" and not texts:
                 rule = "must list at least one unit"
             elif any(isinstance(it, str) and re.search("[\ud800-\udfff]", it) for it in texts):
                 rule = "must be Unicode text, without a lone surrogate"
@@ -1045,7 +1168,8 @@ class _BaseClient(ABC):
         terms |= _members(adjacent=adjacent, ttl_ms=ttl_ms, reference=reference, lines=lines)
         if not terms.get("lines"):
             terms.pop("lines", None)
-        return await self._place(item, key, _members(buyer=buyer, region=region), terms, again)
+        scope = _members(item=_text("item", item), buyer=buyer, region=region)
+        return await self._place(key, scope, terms, again)
 
     async def place_or_wait(
         self,
@@ -1066,22 +1190,49 @@ class _BaseClient(ABC):
         """
         terms = _selection(quantity=quantity, ttl_ms=ttl_ms, reference=reference)
         terms["wait_ms"] = _integer("wait_ms", wait_ms)
-        scope = _members(buyer=_text("buyer", buyer), region=region)
-        placed = await self._place(item, key, scope, terms, again)
+        scope = _members(item=_text("item", item), buyer=_text("buyer", buyer), region=region)
+        placed = await self._place(key, scope, terms, again)
         if isinstance(placed, Held) and placed.hold.state == "waiting":
             return Waiting(placed.hold, placed.replayed)
         return placed
 
-    async def _place(
-        self, item: str, key: str, scope: Json, terms: Json, again: bool
+    async def place_order(
+        self,
+        lines: Sequence[Json],
+        *,
+        key: str,
+        buyer: str,
+        reference: str | None = None,
+        ttl_ms: int | None = None,
+        replaces: str | None = None,
+        returns: Json | None = None,
+        confirm: bool = False,
+        again: bool = False,
     ) -> Held | Refused | Unknown:
-        body = terms | scope
-        path = f"{_item_path(item)}/holds"
-        call = _Call("POST", path, body, _check_header("key", key))
-        operation = {"op": "place", "key": key, "item": item} | body
+        """Sets the units of all lines aside, or none. The results are those of `place`.
+
+        A line is like `{"item": "cap", "quantity": 2}`, or has `from`: a list of items, of which
+        the first with enough stock serves it. `replaces` names the order that this one edits.
+        `returns` and `confirm` make an exchange, as in `place`, but of any item.
+        """
+        terms = _order(lines, buyer, confirm, reference=reference, ttl_ms=ttl_ms)
+        terms |= _members(replaces=replaces, returns=returns)
+        return await self._place(key, {"order": True, "buyer": buyer}, terms, again)
+
+    async def _place(
+        self, key: str, scope: Json, terms: Json, again: bool
+    ) -> Held | Refused | Unknown:
+        """`scope` says where the key is kept, and is the body of its void."""
+        body = terms | {name: scope[name] for name in ("buyer", "region") if name in scope}
         is_cart = "lines" in body
-        # An older node refuses a cart in a batch.
-        attempt = self._sender(call, None if is_cart else operation)
+        operation: Json | None
+        if "order" in scope:
+            path, operation = "/v1/orders", {"op": "order", "key": key} | body
+        else:
+            path = f"{_item_path(scope['item'])}/holds"
+            # An older node refuses a cart in a batch.
+            operation = None if is_cart else {"op": "place", "key": key} | scope | body
+        attempt = self._sender(_Call("POST", path, body, _check_header("key", key)), operation)
         deadline = time.monotonic() + self._timeout
         time_to_void = min(self._timeout / 4, 1.0)
         early = _early_refusal(body)
@@ -1099,7 +1250,7 @@ class _BaseClient(ABC):
             return last.refusal()
 
         path = f"/v1/receipts/{_segment('key', key)}/void"
-        voiding = _Call("POST", path, scope | {"item": item}, key, is_urgent=True)
+        voiding = _Call("POST", path, scope, key, is_urgent=True)
         void, _ = await self._call(voiding, deadline)
         if void.kind == "ok" and (found := void.body.get("hold")):
             live = {"held", "sold"} | ({"waiting"} if "wait_ms" in body else set())
@@ -1114,12 +1265,45 @@ class _BaseClient(ABC):
             # The refusal of a line is the reason that its cart has ended.
             if "line" in last.body:
                 return last.refusal()
-            return Refused(f"hold-{hold.state}", f"the key made {hold.id}, which is {hold.state}")
+            detail = f"the key made {hold.id}, which is {hold.state}"
+            return Refused(f"hold-{hold.state}", detail, {"hold": found})
         if void.body.get("state") == "voided" or void.slug == "idempotency-key-reused":
             problem = last.body and last.body | {"retry_same_key": False}
             detail = f"{last.detail} (the key is now void: a new attempt needs a new key)"
             return replace(last, body=problem, detail=detail).refusal()
         return Unknown(key, f"{last.detail}; the void failed too: {void.detail}")
+
+    async def checkout(
+        self,
+        purchase: Purchase,
+        *,
+        key: str,
+        charge: Callable[[str, Hold], bool | Awaitable[bool | None] | None],
+        refund: Callable[[str], object],
+        paid: bool = False,
+        first_try: bool = False,
+    ) -> Sold | NotSold | Pending:
+        """Holds a purchase, takes its payment, and sells it.
+
+        Store `purchase` and `key` first. Repeat the call after `Pending`, an exception or a crash.
+        `charge(key, hold)` returns whether the buyer has paid, or `None` while that is open.
+        `refund(key)` cancels or refunds the key's payment, if any. Both must be idempotent.
+
+        `paid` says that the payment has arrived: `charge` is skipped, and an expired hold is sold
+        if it can be. `first_try` promises that the key is new: a refusal then ends the checkout.
+        """
+        terms = _dict("purchase", purchase)
+        for member in terms.keys() - Purchase.__annotations__.keys():
+            raise TypeError(f"purchase has no member {member!r}")
+        self._check_callback("charge", charge)
+        self._check_callback("refund", refund)
+        # A purchase that is paid needs its refund, even if its key is new.
+        is_new = _flag("first_try", first_try) & (not _flag("paid", paid))
+        return await _Checkout(self, terms, key, charge, refund, paid, is_new).run()
+
+    def _check_callback(self, name: str, callback: object) -> None:
+        if not callable(callback):
+            raise TypeError(_wrong(name, "a function", callback))
 
     async def record_sale(
         self,
@@ -1158,7 +1342,30 @@ class _BaseClient(ABC):
         )
         body |= _members(adjacent=adjacent, ttl_ms=ttl_ms, reference=reference, lines=lines)
         body |= _members(buyer=buyer, region=region, wait_ms=wait_ms) | _flags(confirm=confirm)
-        call = _Call("POST", f"{_item_path(item)}/sales", body, _check_header("key", key))
+        return await self._record(f"{_item_path(item)}/sales", body, key, again)
+
+    async def record_order(
+        self,
+        lines: Sequence[Json],
+        *,
+        key: str,
+        buyer: str,
+        reference: str | None = None,
+        ttl_ms: int | None = None,
+        replaces: str | None = None,
+        returns: Json | None = None,
+        confirm: bool = False,
+        again: bool = False,
+    ) -> Done | Refused | Unknown:
+        """Like `record_sale`, for an order. Its lines name the items and seats that were sold."""
+        terms = _order(lines, buyer, confirm, reference=reference, ttl_ms=ttl_ms)
+        terms |= _members(replaces=replaces, returns=returns)
+        return await self._record("/v1/sales", terms, key, again)
+
+    async def _record(
+        self, path: str, body: Json, key: str, again: bool
+    ) -> Done | Refused | Unknown:
+        call = _Call("POST", path, body, _check_header("key", key))
         deadline = time.monotonic() + self._timeout
         last, doubt = await self._checked_call(call, deadline)
         return await self._changed(call, last, doubt or again, deadline)
@@ -1314,6 +1521,28 @@ class _BaseClient(ABC):
         last, doubt = await self._checked_call(call.alone(), time.monotonic() + self._timeout)
         return call.result(kind, last, doubt or again)
 
+    async def adjust_together(
+        self, changes: Sequence[Delta], *, key: str, reason: str, again: bool = False
+    ) -> AdjustedTogether | Refused | Unknown:
+        """Changes the totals of up to 250 different items, all or none. Needs one shard."""
+        body = {"reason": _text("reason", reason), "changes": _each("changes", changes, _delta)}
+        call = _Call("POST", "/v1/adjustments", body, _check_header("key", key))
+        last, doubt = await self._checked_call(call, time.monotonic() + self._timeout)
+        if last.kind == "ok":
+            items = [_typed(AdjustedItem, it) for it in last.body["items"]]
+            return AdjustedTogether(items, last.replayed)
+        is_open = (doubt or again) and not last.is_final()
+        return Unknown(key, last.detail) if is_open else last.refusal()
+
+    async def move(
+        self, source: str, target: str, *, quantity: int, key: str, reason: str, again: bool = False
+    ) -> AdjustedTogether | Refused | Unknown:
+        """Moves free units from one item to another, by `adjust_together`."""
+        if _integer("quantity", quantity) < 1:
+            raise ValueError(_wrong("quantity", "above 0", quantity))
+        changes = [Delta(item=source, delta=-quantity), Delta(item=target, delta=quantity)]
+        return await self.adjust_together(changes, key=key, reason=reason, again=again)
+
     async def adjust_many(
         self, changes: Iterable[StockChange], *, again: bool = False
     ) -> list[Adjusted | Counted | Refused | Unknown]:
@@ -1384,6 +1613,14 @@ class _BaseClient(ABC):
         body = _dict("definition", definition)
         return _typed(Item, await self.request("PUT", _item_path(item), body, if_match=if_match))
 
+    async def order_book(self) -> OrderBook:
+        """Reads the rules for orders. Raises `HoldfastError`."""
+        return cast(OrderBook, await self.request("GET", "/v1/order-book?consistency=leader"))
+
+    async def put_order_book(self, rules: OrderBook) -> OrderBook:
+        """Sets the rules for orders. An absent member keeps its value. Raises `HoldfastError`."""
+        return cast(OrderBook, await self.request("PUT", "/v1/order-book", _dict("rules", rules)))
+
     async def pause_item(self, item: str) -> Item:
         """Stops new holds until `resume_item`. Raises `HoldfastError`."""
         return _typed(Item, await self.request("POST", f"{_item_path(item)}/pause"))
@@ -1452,6 +1689,11 @@ class _BaseClient(ABC):
         """Lists a buyer's holds on all items, fetching page after page. Raises `HoldfastError`."""
         query = _members(buyer=_text("buyer", buyer), state=state)
         return self._list("/v1/holds", "holds", query, _hold)
+
+    def find_orders(self, reference: str) -> AsyncIterator[Hold]:
+        """Lists the orders with this reference, newest first. Raises `HoldfastError`."""
+        query = {"reference": _text("reference", reference), "limit": 100}
+        return self._list("/v1/orders", "orders", query, _hold)
 
     def list_unshipped(
         self, *, item: str | None = None, buyer: str | None = None
@@ -1726,6 +1968,123 @@ class _BaseClient(ABC):
         return replace(attempt, node=node)
 
 
+async def _awaited(result: object) -> object:
+    return await result if inspect.isawaitable(result) else result
+
+
+def _is_lasting(refused: Refused) -> bool:
+    awaits_upgrade = refused.problem.get("reason") == "schema-version"
+    return refused.problem.get("status") in _LASTING and not awaits_upgrade
+
+
+def _pending(result: Refused | Unknown) -> Pending:
+    reason = result.reason if isinstance(result, Refused) else "outcome-unknown"
+    return Pending(reason, result.detail)
+
+
+@dataclass(frozen=True)
+class _Checkout:
+    """One run of a checkout. The key's hold is the only record of earlier runs.
+
+    It charges only for held units. It refunds only after the key is void or its hold is released:
+    both are final, so neither a request in transit nor another run can sell afterwards.
+    """
+
+    client: _BaseClient
+    terms: Json
+    key: str
+    charge: Callable[[str, Hold], object]
+    refund: Callable[[str], object]
+    is_paid: bool
+    is_new: bool
+
+    async def run(self) -> Sold | NotSold | Pending:
+        placed = await self._place(again=False)
+        if isinstance(placed, Refused) and not self._own_hold(placed):
+            if self.is_new:
+                return NotSold(placed.reason, placed.detail, placed.problem)
+            # A pause keeps the key: after a restore, its sale may yet be recorded.
+            if not _is_lasting(placed):
+                return _pending(placed)
+            if placed.reason not in _FINAL:
+                voided = await self._place(again=True)
+                if not (isinstance(voided, Refused) and voided.reason == "key-voided"):
+                    placed = voided
+        if isinstance(placed, Unknown):
+            return _pending(placed)
+        if isinstance(placed, Waiting):
+            return Pending("waiting", "the hold is in the waiting list")
+        if isinstance(placed, Refused):
+            return await self._after_refusal(placed)
+        if placed.hold.state != "held":
+            return Sold(placed.hold)
+        is_paid = self.is_paid or await _awaited(self.charge(self.key, placed.hold))
+        if is_paid is None:
+            return Pending("payment", "the payment has no result yet")
+        if _flag("the result of charge", is_paid):
+            return await self._confirm(placed.hold.id)
+        return await self._cancel(placed.hold.id, Refused("declined", "the payment was declined"))
+
+    async def _place(self, again: bool) -> Held | Waiting | Refused | Unknown:
+        if "item" not in self.terms:
+            return await self.client.place_order(**self.terms, key=self.key, again=again)
+        if "wait_ms" in self.terms:
+            return await self.client.place_or_wait(**self.terms, key=self.key, again=again)
+        return await self.client.place(**self.terms, key=self.key, again=again)
+
+    @staticmethod
+    def _own_hold(refused: Refused) -> Json | None:
+        """Returns the key's hold. That of `hold-shipped` is the one in `returns`."""
+        is_own = refused.reason.startswith("hold-") and refused.reason != "hold-shipped"
+        return refused.problem.get("hold") if is_own else None
+
+    async def _after_refusal(self, refused: Refused) -> Sold | NotSold | Pending:
+        if refused.reason == "idempotency-key-reused":
+            # The key's payment may belong to a sale with other terms.
+            return _pending(refused)
+        if not (hold := self._own_hold(refused)):
+            return await self._refund(refused)
+        if refused.reason == "hold-confirmed":
+            return await self._sold(hold)
+        if refused.reason == "hold-expired" and self.is_paid:
+            return await self._confirm(hold["id"])
+        if refused.reason in _ENDED:
+            return await self._cancel(hold["id"], refused)
+        return _pending(refused)
+
+    async def _confirm(self, hold_id: str) -> Sold | NotSold | Pending:
+        result = await self.client.confirm(hold_id, key=f"{hold_id}-confirm", reacquire=True)
+        if isinstance(result, Done):
+            return Sold(result.hold)
+        if isinstance(result, Refused) and _is_lasting(result):
+            return await self._cancel(hold_id, result)
+        return _pending(result)
+
+    async def _cancel(self, hold_id: str, cause: Refused) -> Sold | NotSold | Pending:
+        result = await self.client.release(hold_id, key=f"{hold_id}-release")
+        if isinstance(result, Done):
+            state = result.hold.state
+        elif isinstance(result, Refused) and result.reason == "hold-confirmed":
+            return await self._sold(result.problem["hold"])
+        elif isinstance(result, Refused) and result.reason == "hold-released":
+            state = result.problem["hold"]["state"]
+        else:
+            return _pending(result)
+        if state == "returned":
+            # The shop has taken the sale back, and has decided on the refund then.
+            return NotSold(cause.reason, cause.detail, cause.problem)
+        return await self._refund(cause)
+
+    async def _sold(self, hold: Json) -> Sold:
+        # A problem omits the hold's units and lines.
+        deadline = time.monotonic() + self.client._timeout
+        return Sold(_hold(await self.client._read_hold(hold, deadline) or hold))
+
+    async def _refund(self, cause: Refused) -> NotSold:
+        await _awaited(self.refund(self.key))
+        return NotSold(cause.reason, cause.detail, cause.problem)
+
+
 class _BaseEvents(ABC):
     """A position in the events. It changes only after a read, so a failed read loses nothing."""
 
@@ -1849,6 +2208,11 @@ class _SocketClient(_BaseClient):
         self._state = _ProcessState(len(self._nodes))
         self._last_socket: socket.socket | None = None
         self._interrupted = False
+
+    def _check_callback(self, name: str, callback: object) -> None:
+        super()._check_callback(name, callback)
+        if inspect.iscoroutinefunction(callback):
+            raise TypeError(f"{name} is async, so it needs holdfast.aio.AsyncClient")
 
     def _own_state(self) -> _ProcessState:
         state = self._state
@@ -2068,7 +2432,10 @@ class Client:
 
     place = _blocking(_BaseClient.place)
     place_or_wait = _blocking(_BaseClient.place_or_wait)
+    place_order = _blocking(_BaseClient.place_order)
+    checkout = _blocking(_BaseClient.checkout)
     record_sale = _blocking(_BaseClient.record_sale)
+    record_order = _blocking(_BaseClient.record_order)
     confirm = _blocking(_BaseClient.confirm)
     extend = _blocking(_BaseClient.extend)
     release = _blocking(_BaseClient.release)
@@ -2080,10 +2447,14 @@ class Client:
     adjust = _blocking(_BaseClient.adjust)
     set_total = _blocking(_BaseClient.set_total)
     adjust_many = _blocking(_BaseClient.adjust_many)
+    adjust_together = _blocking(_BaseClient.adjust_together)
+    move = _blocking(_BaseClient.move)
     movements = _blocking(_BaseClient.movements)
     get_hold = _blocking(_BaseClient.get_hold)
     get_item = _blocking(_BaseClient.get_item)
     put_item = _blocking(_BaseClient.put_item)
+    order_book = _blocking(_BaseClient.order_book)
+    put_order_book = _blocking(_BaseClient.put_order_book)
     pause_item = _blocking(_BaseClient.pause_item)
     resume_item = _blocking(_BaseClient.resume_item)
     close_item = _blocking(_BaseClient.close_item)
@@ -2098,6 +2469,7 @@ class Client:
     list_stock = _iterating(_BaseClient.list_stock)
     list_holds = _iterating(_BaseClient.list_holds)
     holds_of = _iterating(_BaseClient.holds_of)
+    find_orders = _iterating(_BaseClient.find_orders)
     list_unshipped = _iterating(_BaseClient.list_unshipped)
     list_movements = _iterating(_BaseClient.list_movements)
     list_adjustments = _iterating(_BaseClient.list_adjustments)

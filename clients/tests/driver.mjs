@@ -14,8 +14,16 @@ async function collect(iterable, take) {
   return all;
 }
 
+async function checkout(purchase, { charge: answer = true, first_try: firstTry, ...rest }) {
+  const payments = [];
+  const charge = async () => payments.push("charge") && answer;
+  const refund = async () => payments.push("refund");
+  return { ...(await client.checkout(purchase, { ...rest, firstTry, charge, refund })), payments };
+}
+
 async function run({ call, target, units, value = units, options = {} }) {
   if (call === "get") return client.request("GET", target);
+  if (call === "checkout") return checkout(target, options);
   const { take, if_match: ifMatch, ...rest } = options;
   const given = [target, value].filter((each) => each != null);
   const method = call === "return" ? "returnUnits" : camelCase(call);

@@ -13,6 +13,7 @@ from itertools import islice
 
 from holdfast import Client, Hold, HoldfastError, Item, MovementPage, Section, Stock
 
+OUTCOMES = {"NotSold": "not-sold", "AdjustedTogether": "adjusted"}
 job = json.load(sys.stdin)
 timeout = job["timeout_ms"] / 1000
 settings = {"tenant": job["tenant"], "timeout": timeout, "attempt_timeout": timeout / 3}
@@ -23,6 +24,10 @@ def begin(client, call):
     options = {name: it for name, it in call["options"].items() if name != "take"}
     if call["call"] == "get":
         return client.request("GET", call["target"])
+    if call["call"] == "checkout":
+        answer, log = options.get("charge", True), call.setdefault("payments", [])
+        options["charge"] = lambda *_: log.append("charge") or answer
+        options["refund"] = lambda _: log.append("refund")
     given = [call[name] for name in ("target", "value") if call.get(name) is not None]
     if "units" in call:
         given = [Stock(**call["target"]), call["units"]]
@@ -39,7 +44,8 @@ def shown(result, source=None):
     if isinstance(result, list) and source is None:
         return [shown(each) for each in result]
     if is_dataclass(result) and not isinstance(result, Hold | Item | MovementPage | Section):
-        return asdict(result) | {"outcome": type(result).__name__.lower()}
+        name = type(result).__name__
+        return asdict(result) | {"outcome": OUTCOMES.get(name, name.lower())}
     return result
 
 
@@ -86,4 +92,7 @@ if sys.argv[1:] == ["asyncio"]:
     results = asyncio.run(run_tasks())
 else:
     results = run_threads()
+for call, result in zip(job["calls"], results, strict=True):
+    if "payments" in call:
+        result["payments"] = call["payments"]
 print(json.dumps(results, default=asdict))

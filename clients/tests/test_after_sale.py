@@ -195,7 +195,7 @@ class WithTerms(Proxy):
     """Adds a tenant and further terms to the plain placement of a checkout example."""
 
     def __init__(self, shop, terms):
-        super().__init__(shop.node, ["pass"])
+        super().__init__(shop.node, ["pass"], read_script=["403"])
         self.tenant, self.terms = shop.tenant, terms
 
     def forward(self, request):
@@ -245,5 +245,5 @@ def test_checkouts_say_sold_after_an_exchange(nodes, released_checkout, kind):
     for checkout in (released_checkout, CHECKOUTS["typescript"]):
         with WithTerms(shop, terms) as proxy:
             said = subprocess.check_output([*checkout, proxy.url, "x", "ann", "o"], text=True)
-        # Without a read, the node's answer alone has decided, as it does for an older client.
-        assert (said.strip(), proxy.reads) == ("sold", [])
+        # Reads fail, so the node's answer alone has decided. Today's checkout asks for the lines.
+        assert (said.strip(), len(proxy.reads)) == ("sold", int(checkout != released_checkout))

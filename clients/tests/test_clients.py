@@ -2,6 +2,7 @@
 
 A case names a call, the state `before` it, a `script` of faults (see proxy.py), and the expected
 result, requests and final figures. With `gives_back`, the placement names the hold from `before`.
+With `order`, the placement is an order of one line.
 `make clients` builds the programs and runs this file.
 """
 
@@ -113,6 +114,8 @@ def test_case(nodes, language, case):
         key = options["key"] = "successor"
         returns = {"hold": hold, "quantity": 1}
         options[gives_back] = returns if gives_back == "returns" else hold
+    if case.get("order"):
+        call |= {"call": "place_order", "target": [{"item": shop.item}]}
     if verb == "ship":
         call["options"] = options = {}
     if verb == "count":
@@ -133,7 +136,8 @@ def test_case(nodes, language, case):
             shop.client.request("POST", f"{shop.path}/adjustments", restock, key="restock")
             proxy.forward(request)
 
-    scope = urlencode({"item": shop.item, "buyer": "ann"}, quote_via=quote)
+    keeper = {"order": "true"} if case.get("order") else {"item": shop.item}
+    scope = urlencode(keeper | {"buyer": "ann"}, quote_via=quote)
     receipt = shop.client.request("GET", f"/v1/receipts/{quote(key, safe='')}?{scope}")
     verbs = [request.path.split("/")[-1].replace("holds", "place") for request in proxy.requests]
     seen = result | shop.figures() | {"requests": verbs, "receipt": receipt["state"]}

@@ -50,6 +50,8 @@ export interface Hold {
   replaced_by?: string;
   /** This call of `Client.ship` left the lines of a cart or a bundle alone. */
   lines_not_shipped?: boolean;
+  /** An order has no item and no units of its own, only `lines`. */
+  order?: boolean;
 }
 
 /**
@@ -91,6 +93,20 @@ export interface Adjusted {
   item: string;
   total: number;
   revision: number;
+  replayed: boolean;
+}
+
+/** One change of `Client.adjustTogether`. For a removal, `only_free` defaults to true. */
+export interface Delta {
+  item: string;
+  delta: number;
+  only_free?: boolean;
+}
+
+/** All totals were changed. `items` are in the order of the changes. */
+export interface AdjustedTogether {
+  outcome: "adjusted";
+  items: Pick<Stock, "item" | "total" | "available" | "revision">[];
   replayed: boolean;
 }
 
@@ -225,7 +241,7 @@ export interface HoldfastEvent {
   id: string;
   /** Such as `hold.confirmed`. Ignore the types that you do not know. */
   type: string;
-  /** The item. */
+  /** The item, or the id of an order. */
   subject: string;
   time: string;
   data: Json;
@@ -363,6 +379,66 @@ export interface PlaceOptions extends Keyed, UnitSelection {
   reference?: string;
 }
 
+/** A line of an order. With `from`, the first of these items with enough stock serves it. */
+export type OrderLine =
+  | Line
+  | ({ from: readonly string[] } & Pick<Line, "quantity" | "region" | "reference">);
+
+export interface OrderOptions extends Keyed, Pick<PlaceOptions, "confirm" | "ttl_ms"> {
+  buyer: string;
+  /** Your order number, for `Client.findOrders`. */
+  reference?: string;
+  /** The order that this one edits. It stands if this one is refused. */
+  replaces?: string;
+  /** Takes back these sold units, of any item, in the same step. */
+  returns?: SoldUnits;
+}
+
+/** The rules for all orders of a tenant. */
+export type OrderBook = Pick<ItemDefinition, "hold" | "sold_retention_ms">;
+
+/** The arguments of `placeOrder`, or with `item`, those of `place` or `placeOrWait`. */
+export type Purchase =
+  | ({ lines: readonly OrderLine[] } & Omit<OrderOptions, keyof Keyed | "confirm">)
+  | ({ item: string; wait_ms?: number } & Omit<PlaceOptions, keyof Keyed | "confirm">);
+
+export interface CheckoutOptions {
+  /** The key of the placement and of its payment. */
+  key: string;
+  /** Gives whether the buyer has paid, or `undefined` while that is open. Must be idempotent. */
+  charge: (key: string, hold: Hold) => boolean | undefined | Promise<boolean | undefined>;
+  /** Cancels or refunds the key's payment, if there is one. Must be idempotent. */
+  refund: (key: string) => unknown;
+  /** The payment has arrived: `charge` is skipped, and an expired hold is sold if it can be. */
+  paid?: boolean;
+  /** Promises that the key is new. A refusal then ends the checkout, without a void or a refund. */
+  firstTry?: boolean;
+}
+
+/** The checkout has sold the hold or order. Keep the payment. */
+export interface Sold {
+  outcome: "sold";
+  hold: Hold;
+}
+
+/** The checkout has ended without a sale. `reason` is `declined`, or that of a refusal. */
+export interface NotSold {
+  outcome: "not-sold";
+  reason: string;
+  detail: string;
+  problem: Json;
+}
+
+/** The checkout has no result yet. Repeat it later, and refund nothing meanwhile. */
+export interface Pending {
+  outcome: "pending";
+  /** `payment`, `waiting`, `outcome-unknown`, or that of a refusal. */
+  reason: string;
+  detail: string;
+}
+
+export type CheckoutResult = Sold | NotSold | Pending;
+
 export interface ReturnOptions extends Keyed, Part {
   /** `false` writes the units off. */
   restock?: boolean;
@@ -445,6 +521,9 @@ const FINAL = [
 ];
 /** So does `not-replaceable`, except for a hold that can still get its units or be sold. */
 const MAY_BECOME_REPLACEABLE = ["waiting", "not-sold"];
+/** These statuses judge the request, unlike those of an outage, a pause, a limit or a token. */
+const LASTING = [404, 409, 410, 413, 422];
+const ENDED = ["hold-expired", "hold-released", "hold-returned"];
 /** Error codes which prove that no request was sent. */
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
 /** So does any error of these system calls. */
@@ -460,6 +539,7 @@ const SELECTION = ["quantity", "units", "category", "section", "row", "adjacent"
 const GIVEN_BACK = ["replaces", "returns"];
 const PLACEMENT = [...SELECTION, ...GIVEN_BACK, "buyer", "region", "ttl_ms", "reference", "lines"];
 const SALE = [...PLACEMENT, "wait_ms"];
+const ORDER = [...GIVEN_BACK, "buyer", "ttl_ms", "reference"];
 const INTEGERS = ["quantity", "ttl_ms", "wait_ms", "allowance", "set_total"];
 const LINE = [...SELECTION, "item", "region", "reference", "buyer"];
 const EVENT_EFFECTS = ["returned", "after_shipment", "restock", "parcel", "adjustments"];
@@ -723,14 +803,16 @@ function rejectMisspelt(options: unknown, known: readonly string[]): Json {
 function member(name: string, value: unknown, prefix: string): unknown {
   const label = prefix + name;
   if (INTEGERS.includes(name)) return checkInteger(label, value);
-  if (["adjacent", "reacquire"].includes(name)) return checkFlag(label, value);
+  if (["adjacent", "reacquire", "only_free"].includes(name)) return checkFlag(label, value);
   if (name === "returns") return soldUnits(label, value);
-  if (["units", "lines"].includes(name)) {
-    if (!Array.isArray(value)) throw new TypeError(wrong(label, "an array", value));
-    const check = name === "units" ? checkText : line;
-    return Array.from(value, (each: unknown, at) => check(`${label}[${at}]`, each));
-  }
+  if (["units", "from"].includes(name)) return checkEach(label, value, checkText);
+  if (name === "lines") return checkEach(label, value, line);
   return checkText(label, value);
+}
+
+function checkEach<T>(name: string, value: unknown, check: (name: string, it: unknown) => T): T[] {
+  if (!Array.isArray(value)) throw new TypeError(wrong(name, "an array", value));
+  return Array.from(value, (each: unknown, at) => check(`${name}[${at}]`, each));
 }
 
 /** Returns checked copies of the named members that are neither `undefined` nor `null`. */
@@ -753,6 +835,26 @@ function line(name: string, value: unknown): Json {
   const given = rejectUnknown(name, value, LINE);
   checkText(`${name}.item`, given.item);
   return selection(given, LINE, `${name}.`);
+}
+
+function orderLine(name: string, value: unknown): Json {
+  if (checkObject(name, value).from === undefined) return line(name, value);
+  const names = ["from", "quantity", "region", "reference"];
+  return selection(rejectUnknown(name, value, names), names, `${name}.`);
+}
+
+function orderBody(lines: unknown, options: unknown): Json {
+  const given = rejectUnknown("options", options, [...ORDER, "confirm", "key", "again"]);
+  checkText("buyer", given.buyer);
+  const terms = { ...members(given, ORDER), ...changedFlags(given, { confirm: false }) };
+  return { ...terms, lines: checkEach("lines", lines, orderLine) };
+}
+
+function jointDelta(name: string, value: unknown): Json {
+  const given = rejectUnknown(name, value, ["item", "delta", "only_free"]);
+  const item = checkId(`${name}.item`, given.item);
+  const delta = checkInteger(`${name}.delta`, given.delta);
+  return { item, delta, ...members(given, ["only_free"], `${name}.`) };
 }
 
 function soldUnits(name: string, value: unknown): Json {
@@ -809,8 +911,9 @@ function stockChange(name: string, change: unknown): StockCall {
 /** Refuses, as a node would, two faults that come from a buyer's input rather than from code. */
 function earlyRefusal(body: Json, prefix = ""): Attempt | undefined {
   for (const [name, value] of Object.entries(body)) {
-    const texts = name === "units" ? (value as string[]) : [asText(value)];
-    if (texts.length > 0 && !texts.some((text) => LONE_SURROGATE.test(text))) continue;
+    const texts = ["units", "from"].includes(name) ? (value as string[]) : [asText(value)];
+    const lacksUnits = name === "units" && texts.length === 0;
+    if (!lacksUnits && !texts.some((text) => LONE_SURROGATE.test(text))) continue;
     const field = prefix + name;
     const rule = texts.length
       ? "must be Unicode text, without a lone surrogate"
@@ -1105,14 +1208,36 @@ export class Client {
     const isCart = Array.isArray(body.lines) && body.lines.length > 0;
     if (!isCart) delete body.lines;
     if (waitMs !== undefined) body.wait_ms = waitMs;
-    const { key, again } = options;
-    const call = { method: "POST", path: itemPath(item, "/holds"), body, key };
+    const call = { method: "POST", path: itemPath(item, "/holds"), body, key: options.key };
     const scope = { item: checkId("item", item), buyer: body.buyer, region: body.region };
-    const voidPath = `/v1/receipts/${segment("key", checkHeader("key", key))}/void`;
-    const operation = { op: "place", key, item: scope.item, ...body };
     // An older node refuses a cart in a batch.
+    const operation = isCart ? undefined : { op: "place", item: scope.item };
+    return this.#placeOrVoid(call, scope, operation, options.again);
+  }
+
+  /** Sets the units of all lines aside, or none. The results and batches are those of `place`. */
+  async placeOrder(
+    lines: readonly OrderLine[],
+    options: OrderOptions,
+  ): Promise<Held | Refused | Unknown> {
+    const body = orderBody(lines, options);
+    const call = { method: "POST", path: "/v1/orders", body, key: options.key };
+    const scope = { order: true, buyer: body.buyer };
+    return this.#placeOrVoid(call, scope, { op: "order" }, options.again);
+  }
+
+  /** `scope` is the body of the key's void. `operation` names the call in a batch. */
+  async #placeOrVoid(
+    call: Call & { key: string; body: Json },
+    scope: Json,
+    operation: Json | undefined,
+    again: boolean | undefined,
+  ): Promise<Held | Refused | Unknown> {
+    const { key, body } = call;
+    const isCart = "lines" in body;
+    const voidPath = `/v1/receipts/${segment("key", checkHeader("key", key))}/void`;
     const send = (turn: Turn): Promise<Attempt> =>
-      isCart ? this.#send(call, turn) : this.#submit(operation, call, turn);
+      operation ? this.#submit({ ...operation, key, ...body }, call, turn) : this.#send(call, turn);
     const deadline = performance.now() + this.#timeoutMs;
     const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
     const early = earlyRefusal(body);
@@ -1137,7 +1262,7 @@ export class Client {
     const { last: receipt } = await this.#call(voiding, deadline);
     if (receipt.kind === "ok" && receipt.body.hold) {
       let hold = receipt.body.hold as Hold;
-      const live = waitMs === undefined ? ["held", "sold"] : ["held", "sold", "waiting"];
+      const live = "wait_ms" in body ? ["held", "sold", "waiting"] : ["held", "sold"];
       if ((isCart || hold.line_count) && [...live, "returned"].includes(hold.state)) {
         // A receipt omits a cart's lines.
         hold = (await this.#readHold(hold, deadline)) ?? hold;
@@ -1148,7 +1273,7 @@ export class Client {
       // The refusal of a line is the reason that its cart has ended.
       if ("line" in last.body) return refusal(last);
       const detail = `the key made ${hold.id}, which is ${hold.state}`;
-      return { outcome: "refused", reason: `hold-${hold.state}`, detail, problem: {} };
+      return { outcome: "refused", reason: `hold-${hold.state}`, detail, problem: { hold } };
     }
     if (receipt.body.state === "voided" || receipt.slug === "idempotency-key-reused") {
       const problem = "type" in last.body ? { ...last.body, retry_same_key: false } : last.body;
@@ -1160,14 +1285,30 @@ export class Client {
   }
 
   /**
+   * Holds a purchase, takes its payment, and sells it. Store `purchase` and the key first.
+   * Repeat the call after `pending`, a rejection or a crash.
+   */
+  async checkout(purchase: Purchase, options: CheckoutOptions): Promise<CheckoutResult> {
+    return new Checkout(this, purchase, options).run();
+  }
+
+  /**
    * Records a paid sale after a restore, with the key and terms of its lost placement. The items
    * must be paused. A sale that the cluster knows is a replay. No key is voided.
    */
   async recordSale(item: string, options: PlaceOptions & { wait_ms?: number }): Promise<Changed> {
     const given = rejectUnknown("options", options, [...SALE, "confirm", "key", "again"]);
     const body = { ...selection(given, SALE), ...changedFlags(given, { confirm: false }) };
-    const key = checkHeader("key", given.key);
-    const call = { method: "POST", path: itemPath(item, "/sales"), body, key };
+    return this.#record(itemPath(item, "/sales"), body, options);
+  }
+
+  /** Like `recordSale`, for an order. Its lines name the items and seats that were sold. */
+  async recordOrder(lines: readonly Line[], options: OrderOptions): Promise<Changed> {
+    return this.#record("/v1/sales", orderBody(lines, options), options);
+  }
+
+  async #record(path: string, body: Json, given: Keyed): Promise<Changed> {
+    const call = { method: "POST", path, body, key: checkHeader("key", given.key) };
     const deadline = performance.now() + this.#timeoutMs;
     const { last, doubt } = await this.#checkedCall(call, deadline);
     return this.#changed(call, "sale", { last, doubt: doubt || Boolean(given.again) }, deadline);
@@ -1303,6 +1444,36 @@ export class Client {
     return stockResult(call.key, await this.#checkedCall(call), options.again);
   }
 
+  /** Changes the totals of up to 250 different items, all or none. Needs one shard. */
+  async adjustTogether(
+    changes: readonly Delta[],
+    options: Keyed & { reason: string },
+  ): Promise<AdjustedTogether | Refused | Unknown> {
+    const given = rejectUnknown("options", options, ["key", "again", "reason"]);
+    const [key, reason] = [checkHeader("key", given.key), checkText("reason", given.reason)];
+    const body = { reason, changes: checkEach("changes", changes, jointDelta) };
+    const call = { method: "POST", path: "/v1/adjustments", body, key };
+    const last = stockResult(key, await this.#checkedCall(call), given.again);
+    if ("outcome" in last) return last;
+    const items = last.body.items as AdjustedTogether["items"];
+    return { outcome: "adjusted", items, replayed: last.replayed };
+  }
+
+  /** Moves free units from one item to another, by `adjustTogether`. */
+  async move(
+    source: string,
+    target: string,
+    options: Keyed & { quantity: number; reason: string },
+  ): Promise<AdjustedTogether | Refused | Unknown> {
+    rejectUnknown("options", options, ["key", "again", "quantity", "reason"]);
+    const { quantity, ...rest } = options;
+    if (checkInteger("quantity", quantity) < 1) {
+      throw new RangeError(wrong("quantity", "above 0", quantity));
+    }
+    const removal = { item: source, delta: -quantity };
+    return this.adjustTogether([removal, { item: target, delta: quantity }], rest);
+  }
+
   /**
    * Makes any number of independent changes, and gives the result of each. They travel 500 to a
    * request, in no fixed order. Each request has the whole `timeoutMs`.
@@ -1312,8 +1483,7 @@ export class Client {
     options: { again?: boolean } = {},
   ): Promise<(Adjusted | Counted | Refused | Unknown)[]> {
     const { again } = rejectUnknown("options", options, ["again"]);
-    if (!Array.isArray(changes)) throw new TypeError(wrong("changes", "an array", changes));
-    const calls = Array.from(changes, (each: unknown, at) => stockChange(`changes[${at}]`, each));
+    const calls = checkEach("changes", changes, stockChange);
     const results = [];
     for (let start = 0; start < calls.length; start += BATCH_MAX) {
       const group = calls.slice(start, start + BATCH_MAX);
@@ -1361,6 +1531,16 @@ export class Client {
   async putItem(item: string, definition: ItemDefinition, options?: Conditional): Promise<Item> {
     const body = checkBody(checkObject("definition", definition));
     return this.#configure("PUT", itemPath(item), body, options);
+  }
+
+  /** Reads the rules for orders. */
+  async orderBook(): Promise<OrderBook> {
+    return this.request("GET", "/v1/order-book?consistency=leader");
+  }
+
+  /** Sets the rules for orders. An absent member keeps its value. */
+  async putOrderBook(rules: OrderBook): Promise<OrderBook> {
+    return this.#configure("PUT", "/v1/order-book", checkBody(checkObject("rules", rules)));
   }
 
   /** Stops new holds until `resumeItem`. */
@@ -1443,6 +1623,11 @@ export class Client {
   ): AsyncGenerator<Hold> {
     const filter = filters(options, ["state", "buyer"]);
     yield* this.#list<Hold>("/v1/holds", "holds", { item, ...filter });
+  }
+
+  /** Lists the orders with this reference, newest first. */
+  async *findOrders(reference: string): AsyncGenerator<Hold> {
+    yield* this.#list<Hold>("/v1/orders", "orders", { reference, limit: 100 });
   }
 
   /** Lists the sales that have units to ship. Each line of a cart is an entry of its own. */
@@ -1807,5 +1992,129 @@ export class Client {
     const isFailing = result.kind === "retry" || result.kind === "unanswered" || lacksToken(result);
     if (this.#current === node && isFailing) this.#current = (node + 1) % this.#nodes.length;
     return { ...result, node };
+  }
+}
+
+function isLasting({ problem }: Refused): boolean {
+  return LASTING.includes(Number(problem.status)) && problem.reason !== "schema-version";
+}
+
+/** Returns the key's hold. That of `hold-shipped` is the one in `returns`. */
+function ownHold({ reason, problem }: Refused): Hold | undefined {
+  const isOwn = reason.startsWith("hold-") && reason !== "hold-shipped";
+  return isOwn ? (problem.hold as Hold | undefined) : undefined;
+}
+
+function pending(result: Refused | Unknown): Pending {
+  const reason = result.outcome === "refused" ? result.reason : "outcome-unknown";
+  return { outcome: "pending", reason, detail: result.detail };
+}
+
+function notSold({ reason, detail, problem }: Omit<NotSold, "outcome">): NotSold {
+  return { outcome: "not-sold", reason, detail, problem };
+}
+
+/**
+ * One run of a checkout. The key's hold is the only record of earlier runs.
+ *
+ * It charges only for held units. It refunds only after the key is void or its hold is released:
+ * both are final, so neither a request in transit nor another run can sell afterwards.
+ */
+class Checkout {
+  readonly #client: Client;
+  readonly #purchase: Purchase;
+  readonly #options: CheckoutOptions;
+
+  constructor(client: Client, purchase: Purchase, options: CheckoutOptions) {
+    const known = ["key", "charge", "refund", "paid", "firstTry"];
+    const given = rejectUnknown("options", options, known);
+    const absent = ["charge", "refund"].find((name) => typeof given[name] !== "function");
+    if (absent) throw new TypeError(wrong(absent, "a function", given[absent]));
+    for (const name of ["paid", "firstTry"]) checkFlag(name, given[name] ?? false);
+    rejectUnknown("purchase", purchase, [...SALE, "item"]);
+    this.#client = client;
+    this.#purchase = structuredClone(purchase);
+    this.#options = { ...options };
+  }
+
+  async run(): Promise<CheckoutResult> {
+    const { key, charge, paid, firstTry } = this.#options;
+    let placed = await this.#place(false);
+    if (placed.outcome === "refused" && !ownHold(placed)) {
+      // A purchase that is paid needs its refund, even if its key is new.
+      if (firstTry && !paid) return notSold(placed);
+      // A pause keeps the key: after a restore, its sale may yet be recorded.
+      if (!isLasting(placed)) return pending(placed);
+      if (!FINAL.includes(placed.reason)) {
+        const voided = await this.#place(true);
+        if (voided.outcome !== "refused" || voided.reason !== "key-voided") placed = voided;
+      }
+    }
+    if (placed.outcome === "unknown") return pending(placed);
+    if (placed.outcome === "waiting") {
+      return { outcome: "pending", reason: "waiting", detail: "the hold is in the waiting list" };
+    }
+    if (placed.outcome === "refused") return this.#afterRefusal(placed);
+    const { hold } = placed;
+    if (hold.state !== "held") return { outcome: "sold", hold };
+    const isPaid = paid === true || (await charge(key, hold));
+    if (isPaid == null) {
+      return { outcome: "pending", reason: "payment", detail: "the payment has no result yet" };
+    }
+    if (checkFlag("the result of charge", isPaid)) return this.#confirm(hold);
+    const declined = { reason: "declined", detail: "the payment was declined", problem: {} };
+    return this.#cancel(hold, notSold(declined));
+  }
+
+  #place(again: boolean): Promise<Held | Waiting | Refused | Unknown> {
+    const terms = { ...this.#purchase, key: this.#options.key, again };
+    if (!("item" in terms)) {
+      const { lines, ...options } = terms;
+      return this.#client.placeOrder(lines, options);
+    }
+    const { item, wait_ms, ...options } = terms;
+    if (wait_ms == null) return this.#client.place(item, options);
+    const buyer = checkText("buyer", options.buyer);
+    return this.#client.placeOrWait(item, { ...options, buyer, wait_ms });
+  }
+
+  async #afterRefusal(refused: Refused): Promise<CheckoutResult> {
+    // The key's payment may belong to a sale with other terms.
+    if (refused.reason === "idempotency-key-reused") return pending(refused);
+    const hold = ownHold(refused);
+    if (!hold) return this.#refund(notSold(refused));
+    if (refused.reason === "hold-confirmed") return this.#sold(hold);
+    if (refused.reason === "hold-expired" && this.#options.paid) return this.#confirm(hold);
+    return ENDED.includes(refused.reason) ? this.#cancel(hold, notSold(refused)) : pending(refused);
+  }
+
+  async #confirm(hold: Hold): Promise<CheckoutResult> {
+    const options = { key: `${hold.id}-confirm`, reacquire: true };
+    const result = await this.#client.confirm(hold.id, options);
+    if (result.outcome === "done") return { outcome: "sold", hold: result.hold };
+    if (result.outcome === "unknown" || !isLasting(result)) return pending(result);
+    return this.#cancel(hold, notSold(result));
+  }
+
+  async #cancel({ id }: Hold, ending: NotSold): Promise<CheckoutResult> {
+    const result = await this.#client.release(id, { key: `${id}-release` });
+    if (result.outcome === "unknown") return pending(result);
+    const hold = result.outcome === "done" ? result.hold : (result.problem.hold as Hold);
+    if (result.outcome === "refused" && result.reason !== "hold-released") {
+      return result.reason === "hold-confirmed" ? this.#sold(hold) : pending(result);
+    }
+    // The shop that has taken a sale back has decided on the refund then.
+    return hold.state === "returned" ? ending : this.#refund(ending);
+  }
+
+  async #sold(hold: Hold): Promise<Sold> {
+    // A problem omits the hold's units and lines.
+    const whole = await this.#client.getHold(hold.id).catch(() => undefined);
+    return { outcome: "sold", hold: whole ?? hold };
+  }
+
+  async #refund(ending: NotSold): Promise<NotSold> {
+    await this.#options.refund(this.#options.key);
+    return ending;
   }
 }
