@@ -4,11 +4,11 @@ import sys
 import uuid
 
 from basket import Basket, Till
-from holdfast import Client
+from holdfast import Client, Hold
 
 
-def charge(basket: Basket) -> bool:
-    print(f"charged for {basket.quantities}")
+def charge(key: str, order: Hold) -> bool:
+    print(f"charged for {sum(line.quantity for line in order.lines or [])} units")
     return True
 
 
@@ -19,10 +19,9 @@ def main(urls: str) -> None:
         client.request("PUT", f"/v1/items/{item}", {"total": 3}, key=item)
     till = Till(client, save=lambda _: None, charge=charge, refund=lambda _: print("refunded"))
     basket = Basket(f"basket-{run}", buyer="ann")
-    for item, quantity in (mug, 2), (cap, 3), (mug, 3), (cap, 4), (cap, 1):
-        print(f"{quantity} of {item}: {till.set_quantity(basket, item, quantity) or 'held'}")
-    till.checkout(basket, agreed={mug: 3, cap: 1})
-    print(basket.state)
+    for mugs, caps in (2, 3), (3, 4), (3, 1):
+        print(f"mugs {mugs}, caps {caps}: {till.edit(basket, {mug: mugs, cap: caps})}")
+    print(till.checkout(basket, agreed={mug: 3, cap: 1}))
 
 
 if __name__ == "__main__":

@@ -59,7 +59,9 @@ def consume_page(db: psycopg.Connection, client: Client) -> None:
         return take_snapshot(db, client, after, error.problem["reason"])
     with db.transaction():
         move_cursor(db, after, page["next"])
-        store(db, UPSERT + IF_NEWER, (event["data"] for event in page["events"]))
+        # An order has no units of its own. Its lines have events too, and carry its reference.
+        holds = (event["data"] for event in page["events"] if not event["data"].get("order"))
+        store(db, UPSERT + IF_NEWER, holds)
 
 
 def take_snapshot(db: psycopg.Connection, client: Client, after: str | None, reason: str) -> None:

@@ -35,9 +35,13 @@ COLUMNS = ["item", "state", "quantity", "sold", "buyer", "reference", "expires_a
 
 
 def buy(client: Client) -> None:
-    """Takes one hold through a random life."""
+    """Takes one hold or order through a random life."""
     key, item = uuid.uuid4().hex, random.choice(ITEMS)
-    placed = client.place(item, random.randint(1, 3), key=key, buyer=key[:4], ttl_ms=1_000)
+    if random.random() < 0.2:
+        lines = [{"item": each} for each in random.sample(ITEMS, 2)]
+        placed = client.place_order(lines, key=key, buyer=key[:4], reference=key, ttl_ms=1_000)
+    else:
+        placed = client.place(item, random.randint(1, 3), key=key, buyer=key[:4], ttl_ms=1_000)
     if not isinstance(placed, Held):
         return
     hold = placed.hold.id
@@ -46,7 +50,7 @@ def buy(client: Client) -> None:
     if random.random() < 0.6:
         client.confirm(hold, key="confirm", reference=f"order-{key[:8]}")
         if random.random() < 0.2:
-            client.return_units(hold, key="return", quantity=1)
+            client.return_units(hold, key="return", quantity=None if placed.hold.order else 1)
     elif random.random() < 0.5:
         client.release(hold, key="release")
 

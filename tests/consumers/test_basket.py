@@ -1,16 +1,15 @@
-"""Runs examples/basket against three real nodes."""
+"""Runs examples/basket against a real node."""
 
 import copy
 import itertools
 import os
-import socket
 import sys
 import uuid
 from pathlib import Path
 
 import pytest
-from basket import Basket, Pending, Till
-from holdfast import Client, Done, Held
+from basket import Basket, Till
+from holdfast import Client, Done, Held, Hold
 from servers import run, wait_until
 
 ROOT = Path(__file__).parent.parent.parent
@@ -39,106 +38,80 @@ class Shop:
             raise Crash
         self.stored = copy.deepcopy(basket)
 
-    def charge(self, _: Basket) -> bool:
-        self.payments.append("charge")
+    def charge(self, key: str, _: Hold) -> bool:
+        self.payments.append(f"charge {key}")
         return True
 
-    def refund(self, _: Basket) -> None:
-        self.payments.append("refund")
+    def refund(self, key: str) -> None:
+        self.payments.append(f"refund {key}")
 
     def fill(self) -> None:
-        for item, quantity in ("mug", 2), ("cap", 3), ("mug", 3), ("cap", 1):
-            assert self.till.set_quantity(self.basket, item, quantity) is None
+        for quantities in {"mug": 2, "cap": 3}, FULL:
+            assert self.till.edit(self.basket, quantities) == "held"
 
     def held_and_sold(self) -> list[tuple[int, int]]:
         figures = [self.client.availability(item, linearizable=True) for item in ("mug", "cap")]
         return [(each["held"], each["sold"]) for each in figures]
 
-    def lose_cap(self) -> None:
-        assert isinstance(self.client.release(self.basket.holds["cap"], key="support"), Done)
+    def lose_order(self) -> None:
+        assert isinstance(self.client.release(str(self.basket.order), key="support"), Done)
 
 
 @pytest.fixture
-def shop(nodes: list[str]) -> Shop:
-    return Shop(nodes)
+def shop(one_shard: list[str]) -> Shop:
+    return Shop(one_shard)
 
 
-def test_program_of_the_page_sells_its_basket(nodes: list[str]) -> None:
+def test_program_prints_what_its_page_shows(one_shard: list[str]) -> None:
     env = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "clients/python")}
-    output = run(sys.executable, ROOT / "examples/basket/run_basket.py", ",".join(nodes), env=env)
-    words = [line.split()[-1] for line in output.splitlines()]
-    assert words == ["held", "held", "held", "sold-out", "held", "1}", "sold"]
+    folder = ROOT / "examples/basket"
+    output = run(sys.executable, folder / "run_basket.py", ",".join(one_shard), env=env)
+    assert f"```text\n{output.strip()}\n```" in (folder / "README.md").read_text()
 
 
-def test_refused_edit_keeps_the_line_and_zero_removes_it(shop: Shop) -> None:
+def test_refused_edit_keeps_the_old_list(shop: Shop) -> None:
     shop.fill()
-    assert shop.till.set_quantity(shop.basket, "mug", 4) in ("sold-out", "insufficient-stock")
-    assert shop.till.set_quantity(shop.basket, "cap", 0) is None
-    assert (shop.stored.quantities, shop.held_and_sold()) == ({"mug": 3}, [(3, 0), (0, 0)])
+    assert shop.till.edit(shop.basket, {"mug": 4}) in ("sold-out", "insufficient-stock")
+    assert shop.till.edit(shop.basket, {}) == "validation"
+    assert (shop.stored.current.quantities, shop.held_and_sold()) == (FULL, [(3, 0), (1, 0)])
+    assert shop.till.edit(shop.basket, {"mug": 3}) == "held"
+    assert shop.held_and_sold() == [(3, 0), (0, 0)]
 
 
-def test_expired_line_is_held_again_before_the_payment(shop: Shop) -> None:
-    shop.client.request("PUT", "/v1/items/cap", {"hold": {"ttl_ms": 1}}, key="brief")
+def test_expired_basket_is_held_again_before_the_payment(shop: Shop) -> None:
+    shop.client.put_order_book({"hold": {"ttl_ms": 1}})
     shop.fill()
-    old = shop.basket.holds["cap"]
-    path = f"/v1/holds/{old}"
+    path = f"/v1/holds/{shop.basket.order}"
     wait_until("the expiry", lambda: shop.client.request("GET", path)["state"] == "expired")
-    shop.client.request("PUT", "/v1/items/cap", {}, key="usual")
+    shop.client.put_order_book({"hold": {}})
     shop.till.checkout(shop.basket, FULL)
-    assert shop.basket.holds["cap"] != old
     assert (shop.stored.state, shop.held_and_sold()) == ("sold", [(0, 3), (0, 1)])
 
 
-def test_line_that_is_lost_before_the_payment_is_not_charged(shop: Shop) -> None:
+def test_basket_that_lost_a_line_before_the_payment_is_not_charged(shop: Shop) -> None:
     shop.fill()
-    shop.lose_cap()
+    shop.lose_order()
     assert isinstance(shop.client.place("cap", 3, key="rival"), Held)
-    for _ in range(2):
-        shop.till.checkout(shop.basket, FULL)
-    assert (shop.stored.state, shop.stored.quantities, shop.payments) == ("open", {"mug": 3}, [])
+    assert shop.till.checkout(shop.basket, FULL) == "sold-out"
+    assert (shop.stored.state, shop.payments) == ("open", [])
     shop.till.checkout(shop.basket, {"mug": 3})
     assert (shop.stored.state, shop.held_and_sold()) == ("sold", [(0, 3), (3, 0)])
 
 
-def test_failed_confirm_returns_the_sold_lines_and_refunds(shop: Shop) -> None:
-    def charge(basket: Basket) -> bool:
-        shop.lose_cap()
-        return shop.charge(basket)
+def test_basket_that_is_lost_during_the_payment_is_refunded(shop: Shop) -> None:
+    def charge(key: str, order: Hold) -> bool:
+        shop.lose_order()
+        return shop.charge(key, order)
 
-    shop.fill()
     shop.till.charge = charge
     shop.till.checkout(shop.basket, FULL)
-    assert (shop.stored.state, shop.payments) == ("cancelled", ["charge", "refund"])
-    assert (
-        shop.client.request("GET", f"/v1/holds/{shop.basket.holds['mug']}")["state"] == "returned"
-    )
+    assert (shop.stored.state, shop.payments) == ("cancelled", ["charge b1-1", "refund b1-1"])
     assert shop.held_and_sold() == [(0, 0), (0, 0)]
 
 
-def test_line_without_a_result_stops_the_checkout_before_the_payment(shop: Shop) -> None:
-    shop.fill()
-    shop.client.request("POST", "/v1/items/cap/pause", key="pause")
-    pytest.raises(Pending, shop.till.checkout, shop.basket, FULL)
-    assert (shop.stored.state, shop.stored.quantities, shop.payments) == ("open", FULL, [])
-
-
-def test_confirm_without_an_answer_is_repeated_and_not_refunded(shop: Shop) -> None:
-    def charge(basket: Basket) -> bool:
-        shop.till.client = Client(f"http://127.0.0.1:{silent.getsockname()[1]}", timeout=0.2)
-        return shop.charge(basket)
-
-    shop.fill()
-    shop.till.charge = charge
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        pytest.raises(Pending, shop.till.checkout, shop.basket, FULL)
-    shop.till.client = shop.client
-    shop.till.checkout(shop.stored, FULL)
-    assert (shop.payments, shop.held_and_sold()) == (["charge"], [(0, 3), (0, 1)])
-
-
-def test_crash_before_any_save_sells_the_basket_once(nodes: list[str]) -> None:
+def test_crash_before_any_save_sells_the_basket_once(one_shard: list[str]) -> None:
     for saves in itertools.count(1):
-        shop = Shop(nodes)
+        shop = Shop(one_shard)
         shop.saves_left = saves
         try:
             shop.fill()
@@ -146,8 +119,7 @@ def test_crash_before_any_save_sells_the_basket_once(nodes: list[str]) -> None:
             break
         except Crash:
             shop.basket = copy.deepcopy(shop.stored)
-        if shop.basket.state == "open":
-            shop.fill()
         shop.till.checkout(shop.basket, FULL)
         assert (shop.stored.state, shop.held_and_sold()) == ("sold", [(0, 3), (0, 1)]), saves
-    assert saves > 10
+        assert len(shop.payments) == 1
+    assert saves > 8
