@@ -386,7 +386,8 @@ fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
 
 async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<(), CliError> {
     let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
-    let voided = client.void_raw(&scope.item, buyer, region, &scope.key, client.deadline()).await?;
+    let voided =
+        client.void_raw(Some(&scope.item), buyer, region, &scope.key, client.deadline()).await?;
     let Some(hold) = voided else {
         console.object(&serde_json::json!({ "key": scope.key, "state": "voided" }));
         console.message(crate::api::VOIDED_MEANS);

@@ -46,6 +46,10 @@ pub(super) fn not_a(expected: &str, cause: impl std::fmt::Display) -> CallError 
     CallError::Invalid(format!("the answer is not {expected}: {cause}"))
 }
 
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 pub(super) fn to_json<T: Serialize + ?Sized>(body: &T) -> Result<Bytes, CallError> {
     let json = finite::check(body).and_then(|()| serde_json::to_vec(body)).map(Bytes::from);
     json.map_err(|e| CallError::Invalid(format!("cannot be sent as JSON: {e}")))

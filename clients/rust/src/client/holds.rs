@@ -128,15 +128,18 @@ pub enum Changed {
 }
 
 /// The parts of a placement that its retries and its void depend on.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 #[doc(hidden)]
 pub struct PlaceCall<'a> {
-    pub item: &'a str,
+    /// An order has no item.
+    pub item: Option<&'a str>,
     pub buyer: Option<&'a str>,
     pub region: Option<&'a str>,
     pub key: &'a str,
     /// Whether an earlier call may have left the key unresolved.
     pub key_was_used: bool,
+    /// Whether a refusal must rule out the attempts of an earlier call too, by a void.
+    pub settles_key: bool,
     pub is_cart: bool,
     /// Whether the placement also sells its hold, so that `hold-confirmed` is its replay.
     pub confirms: bool,
@@ -145,7 +148,7 @@ pub struct PlaceCall<'a> {
 impl<'a> PlaceCall<'a> {
     pub(super) fn new(item: &'a str, new: &'a NewHold, key: &'a str) -> PlaceCall<'a> {
         let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
-        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart: false, confirms: false }
+        PlaceCall { item: Some(item), buyer, region, key, ..PlaceCall::default() }
     }
 }
 
@@ -201,7 +204,10 @@ impl RawHold {
 
 #[derive(Serialize)]
 struct VoidBody<'a> {
-    item: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    item: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    order: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     buyer: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -243,7 +249,10 @@ impl Client {
         deadline: Instant,
     ) -> Result<RawHold, Box<Placing>> {
         let PlaceCall { item, key, key_was_used, .. } = call;
-        let path = ["/v1/items/", &path_segment(item), "/holds"].concat();
+        let path = match item {
+            Some(item) => ["/v1/items/", &path_segment(item), "/holds"].concat(),
+            None => "/v1/orders".to_owned(),
+        };
         let body = to_json(body).map_err(|e| Placing::Invalid(e.to_string()))?;
         let started = now();
         let left = if deadline > started { deadline - started } else { Duration::ZERO };
@@ -254,7 +263,7 @@ impl Client {
             self.retry_batched(&request, operation, until).await;
         let limit = problem.filter(|problem| problem.status == 429);
         // A limit says nothing about the key, so an earlier call may have a hold.
-        let is_in_doubt = unanswered || (key_was_used && limit.is_some());
+        let is_in_doubt = unanswered || call.settles_key || (key_was_used && limit.is_some());
         let result = limit.map_or(result, |problem| Err(CallError::Refused(*problem)));
         let gave_up = |last| Placing::GaveUp { key: key.to_owned(), last };
         let (last, voided) = match result {
@@ -358,24 +367,24 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Voiding, CallError> {
-        let Some(hold) = self.void_raw(item, buyer, region, key, deadline).await? else {
+        let Some(hold) = self.void_raw(Some(item), buyer, region, key, deadline).await? else {
             return Ok(Voiding::Voided);
         };
         RawHold::found(&hold).hold().map(Voiding::Made).map_err(CallError::Invalid)
     }
 
-    /// As [`Client::void`], and returns the key's hold as the node sent it.
+    /// As [`Client::void`], and returns the key's hold as the node sent it. An order has no item.
     #[doc(hidden)]
     pub async fn void_raw(
         &self,
-        item: &str,
+        item: Option<&str>,
         buyer: Option<&str>,
         region: Option<&str>,
         key: &str,
         deadline: Instant,
     ) -> Result<Option<Value>, CallError> {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
-        let body = VoidBody { item, buyer, region };
+        let body = VoidBody { item, order: item.is_none(), buyer, region };
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
         let request = ClientRequest { is_void: true, ..request };
         // A void is idempotent, so the first response is final.

@@ -44,6 +44,16 @@ impl Client {
         parse: fn(Value) -> Result<T, serde_json::Error>,
     ) -> Listing<T> {
         let path = format!("{route}?limit={LIST_LIMIT_MAX}{}", query_of(filters));
+        self.listing_at(path, member, parse)
+    }
+
+    /// Starts the list whose first page is at `path`, which has a query.
+    pub(super) fn listing_at<T>(
+        &self,
+        path: String,
+        member: &'static str,
+        parse: fn(Value) -> Result<T, serde_json::Error>,
+    ) -> Listing<T> {
         let (entries, cursor) = (VecDeque::new(), Some(String::new()));
         Listing { client: self.clone(), path, member, parse, entries, cursor }
     }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::encoding::{not_a, resource};
-use super::{CallError, Client, Hold, HoldDetails, HoldState, Listing, WaitingHold};
+use super::{CallError, Client, Hold, HoldDetails, HoldState, Listing, Reservation, WaitingHold};
 
 /// A hold in any state, as a read, a list or an event shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -71,6 +71,16 @@ impl HoldFilter {
 }
 
 impl Client {
+    /// Reads a hold or an order, with its lines. Returns `None` if it is unknown or forgotten.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::get`].
+    pub async fn reservation(&self, id: &str) -> Result<Option<Reservation>, CallError> {
+        let hold = self.find(&resource("holds", id)?).await?;
+        hold.map(serde_json::from_value).transpose().map_err(|e| not_a("a hold", e))
+    }
+
     /// Reads a hold, with its lines if it is a cart. Returns `None` if the hold is unknown or has
     /// been forgotten.
     ///

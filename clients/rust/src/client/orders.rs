@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::encoding::is_default;
 use super::holds::{PlaceCall, RawHold};
 use super::{ChangeCall, Changed, Client, Hold, Placing, Step};
 use crate::api::Timestamp;
@@ -208,7 +209,15 @@ impl HoldOrder {
     pub fn call<'a>(&'a self, item: &'a str, key: &'a str) -> PlaceCall<'a> {
         let (buyer, region) = (self.buyer.as_deref(), self.region.as_deref());
         let (is_cart, confirms) = (!self.lines.is_empty(), self.confirm);
-        PlaceCall { item, buyer, region, key, key_was_used: false, is_cart, confirms }
+        PlaceCall {
+            item: Some(item),
+            buyer,
+            region,
+            key,
+            is_cart,
+            confirms,
+            ..PlaceCall::default()
+        }
     }
 }
 
@@ -225,12 +234,12 @@ pub struct HoldDetails {
     pub lines: Vec<LineDetails>,
     /// The number of lines, which is 0 unless the hold is a cart. A cart in the state `returned`
     /// was paid, and only its own item came back.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub line_count: usize,
     /// The cart's id, if the hold is a line.
     pub cart: Option<String>,
     /// The sold units that have left the shelf.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub shipped: u64,
     /// The id of the hold whose units this hold's placement gave back.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -257,7 +266,7 @@ pub struct HoldDetails {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release_reason: Option<String>,
     /// The shipped units that were returned. `shipped` still includes them.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub came_back: u64,
     /// The id of the latest hold that took units of this one in a replacement or an exchange.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -271,10 +280,6 @@ fn is_true(flag: &bool) -> bool {
     *flag
 }
 
-fn is_zero<T: Default + PartialEq>(count: &T) -> bool {
-    *count == T::default()
-}
-
 /// A line as its cart shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -286,13 +291,13 @@ pub struct LineDetails {
     #[serde(default)]
     pub units: Vec<String>,
     /// The line's sold units that have left the shelf.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub shipped: u64,
     /// Whether the line is a part of a bundle. It then comes back only with its bundle.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub included: bool,
     /// The shipped units that were returned. `shipped` still includes them.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub came_back: u64,
     /// The id of the latest hold that took units of this one in a replacement or an exchange.
     #[serde(default, skip_serializing_if = "Option::is_none")]

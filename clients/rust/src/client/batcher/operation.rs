@@ -34,10 +34,15 @@ impl BatchOperation {
         key: Option<&str>,
         body: &[u8],
     ) -> Self {
-        let mut json =
-            Vec::with_capacity(48 + subject.len() + key.map_or(0, str::len) + body.len());
+        BatchOperation::encode(verb, Some(subject), key, body)
+    }
+
+    fn encode(verb: &str, subject: Option<&str>, key: Option<&str>, body: &[u8]) -> Self {
+        let mut json = Vec::with_capacity(
+            48 + subject.map_or(0, str::len) + key.map_or(0, str::len) + body.len(),
+        );
         let subject_name = if verb == "place" { ",\"item\":" } else { ",\"hold\":" };
-        let members = [("{\"op\":", Some(verb)), (",\"key\":", key), (subject_name, Some(subject))];
+        let members = [("{\"op\":", Some(verb)), (",\"key\":", key), (subject_name, subject)];
         for (name, value) in members {
             let Some(value) = value else { continue };
             json.extend_from_slice(name.as_bytes());
@@ -56,7 +61,8 @@ impl BatchOperation {
 
     /// Encodes a placement. An older node refuses a cart in a batch, and it is then sent alone.
     pub(in crate::client) fn place(call: PlaceCall<'_>, body: &[u8]) -> Self {
-        let plain = BatchOperation::new("place", call.item, Some(call.key), body);
+        let verb = if call.item.is_some() { "place" } else { "order" };
+        let plain = BatchOperation::encode(verb, call.item, Some(call.key), body);
         if call.is_cart { BatchOperation { class: CallClass::Cart, ..plain } } else { plain }
     }
 }
