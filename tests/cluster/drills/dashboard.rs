@@ -9,6 +9,9 @@ use crate::movements::adjust;
 use crate::{draw, sales};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
+/// Returns the rows of all cards of holds.
+const HOLD_ROWS: &str = "return [...document.querySelectorAll('.hold tbody tr')]
+    .map((row) => [...row.cells].map((cell) => cell.textContent).join('|'))";
 
 /// Checks the current view at 360 px in both colour schemes, and the console since the last check.
 async fn check_view(browser: &Browser) {
@@ -207,7 +210,7 @@ async fn check_catalogue(browser: &Browser) {
         .map((name) => name.textContent)";
     finds(browser, names, json!(["sku-0044", MARKUP])).await;
     check_view(browser).await;
-    browser.type_at("order", "B").await;
+    browser.type_at("sorting", "B").await;
     finds(browser, names, json!([MARKUP, "sku-0000"])).await;
     browser.type_at("next", "\n").await;
     finds(browser, names, json!(["sku-0019", "sku-0020"])).await;
@@ -291,11 +294,9 @@ async fn check_buyer(browser: &Browser, fleet: &Fleet) {
     browser.press("\t\t\n").await;
     let text = browser.sees("2 holds over all items").await;
     assert!(text.contains("Sold: the buyer has 5 of 6 units, 3 shipped."), "{text}");
-    let rows = "return [...document.querySelectorAll('.hold tbody tr')]
-        .map((row) => [...row.cells].map((cell) => cell.textContent).join('|'))";
     let expected =
         ["hall|<i>.A.6|sold|1|1|0|0", "sku-0001||sold|5|4|3|1", &format!("{MARKUP}|sold|3|3|0|0")];
-    assert_eq!(browser.run(rows).await, json!(expected));
+    assert_eq!(browser.run(HOLD_ROWS).await, json!(expected));
     check_view(browser).await;
     retype(browser, "who", &format!("{line}\n")).await;
     browser.sees("line of the cart hld_").await;
@@ -327,6 +328,57 @@ async fn check_after_the_sale(browser: &Browser, fleet: &Fleet) {
     let text = browser.sees(&format!("exchanged for wide.2, passed on to {MARKUP} sold")).await;
     assert!(text.contains("the buyer has 2 units.") && !text.contains("undone"), "{text}");
     check_view(browser).await;
+}
+
+#[tokio::test]
+async fn support_follows_an_order_through_its_edit_and_exchange() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    let Some(browser) = Browser::start().await else { return };
+    for item in ["medium", "large"] {
+        fleet.put_units(item, 9).await;
+    }
+    let place = async |item: &str, quantity: u64, mut body: Value| {
+        body["lines"] = json!([{"item": item, "quantity": quantity}]);
+        fleet.insist(1, "/v1/orders", &format!("k{quantity}"), &body).await.body
+    };
+    let first = place("medium", 2, json!({"buyer": "ann", "reference": MARKUP})).await;
+    let order = place("medium", 3, json!({"buyer": "ann", "replaces": first["id"]})).await;
+    for verb in ["confirm", "ship"] {
+        sales::change(&fleet, &order, verb, json!({})).await;
+    }
+    let line = order["lines"][0]["id"].as_str().expect("an id");
+    let returns = json!({"hold": line, "quantity": 1, "after_shipment": true});
+    let gift =
+        place("large", 1, json!({"buyer": "bob", "confirm": true, "returns": returns})).await;
+    sales::change(&fleet, &gift["lines"][0], "return", json!({})).await;
+
+    open(&browser, &fleet, "order").await;
+    browser.type_at("number", &format!("{MARKUP}\n")).await;
+    let text = browser.sees("2 orders with this number, and 1 earlier version.").await;
+    for expected in [
+        "Returned: the sale was undone.",
+        "In exchange for medium, passed on by ann",
+        "Sold: the buyer has 2 of 3 units, all shipped.",
+        "Replaces an order of 2 × medium",
+        "medium exchanged for 1 × large, passed on to bob",
+        "Order replaced by 3 × medium sold",
+    ] {
+        assert!(text.contains(expected), "{expected} in {text}");
+    }
+    let expected = ["large|returned|1|0|0|1", "medium|sold|3|2|3|1|1", "medium|released|2"];
+    assert_eq!(browser.run(HOLD_ROWS).await, json!(expected));
+    check_view(&browser).await;
+    for (address, expected) in [
+        (format!("order/{line}"), "A line of this order has this id."),
+        ("order/none".to_owned(), "No order has this number"),
+        (format!("buyer/{line}"), "line of the order hld_"),
+        ("buyer/ann".to_owned(), "2 holds over all items"),
+    ] {
+        open(&browser, &fleet, &address).await;
+        browser.sees(expected).await;
+    }
+    browser.type_at("with-key", "\n\tk1\t\tbob\n").await;
+    browser.sees("In exchange for medium").await;
 }
 
 #[tokio::test]

@@ -47,7 +47,7 @@ export class SaleView {
       this.#selection += 1;
       refresh();
     };
-    for (const id of ["prefix", "order", "low"]) byId(id).oninput = () => select(0);
+    for (const id of ["prefix", "sorting", "low"]) byId(id).oninput = () => select(0);
     byId("previous").onclick = () => this.#offset && select(this.#offset - PAGE_SIZE);
     byId("next").onclick = () => this.#hasNext && select(this.#offset + PAGE_SIZE);
   }
@@ -70,7 +70,7 @@ export class SaleView {
     const low = field("low").validity.valid && field("low").valueAsNumber || 5;
     /** @type {Catalog | ReadError} */
     const catalog = await read("v1/catalog", {
-      filter: this.#filter, order: field("order").value, low: String(low), prefix,
+      filter: this.#filter, order: field("sorting").value, low: String(low), prefix,
       limit: String(PAGE_SIZE), offset: String(this.#offset),
     });
     if (catalog instanceof ReadError) {

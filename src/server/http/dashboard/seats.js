@@ -261,7 +261,7 @@ export class SeatMap {
 
   /** @param {string} unit */
   async #showHolder(unit) {
-    /** @type {{holds: import("./buyer.js").Hold[]} | ReadError} */
+    /** @type {{holds: import("./hold.js").Hold[]} | ReadError} */
     const page = await read("v1/holds", { item: this.item, unit });
     if (this.#isClosed || unit !== field("seat").value.trim()) return;
     const name = el("b", verbatim(unit));

@@ -1,0 +1,149 @@
+// The card of a hold, a cart or an order: its state in words, its relatives and its lines.
+import { badge, clock, count, el, linkTo, plural, table, verbatim } from "./dom.js";
+
+/**
+ * @typedef {{id: string, item: string, state: string, quantity: number, sold: number,
+ *   shipped?: number, units?: string[], buyer?: string, reference?: string, placed_at: string,
+ *   confirm_reference?: string, release_reason?: string, expires_at: string, ahead?: number,
+ *   wait_ms?: number, offered_at?: string, replaces?: string, cart?: string, line_count?: number,
+ *   lines?: Hold[], included?: boolean, gathering?: boolean, returning?: boolean,
+ *   came_back?: number, replaced_by?: string, order?: boolean, successor?: Hold,
+ *   predecessor?: Hold, whole?: Hold}} Hold The page adds the last three members.
+ */
+
+/** The most lines that the link to an order names. */
+const NAMED_LINES_MAX = 3;
+
+/** @type {Record<string, "good" | "warn">} */
+const HOLD_TONES = { sold: "good", held: "warn", waiting: "warn" };
+
+/** @param {Hold} hold */
+export const withItsLines = (hold) => [hold, ...hold.lines ?? []];
+
+/** Returns the holds that have units. An order has none of its own. @param {Hold} hold */
+const partsOf = (hold) => withItsLines(hold).filter(({ order }) => !order);
+
+/** @param {Hold | undefined} hold */
+const viewOf = (hold) => hold?.order ? "order" : "buyer";
+
+/** Names a hold's seats or units, or an order's first lines. @param {Hold} hold */
+function contentsOf({ id, order, lines = [], units, quantity }) {
+  if (!order) return units?.join(", ") ?? plural(quantity, "unit");
+  const names = lines.filter(({ included }) => !included).map((line) =>
+    line.units ? `${line.item} ${line.units.join(", ")}` : `${line.quantity} × ${line.item}`);
+  const more = names.splice(NAMED_LINES_MAX).length;
+  return (names.join("; ") || id) + (more ? ` and ${plural(more, "more line")}` : "");
+}
+
+/** Says what an order has taken the place of. @param {Hold} hold */
+function predecessorLine({ buyer, predecessor: old }) {
+  if (!old) return [];
+  const link = linkTo("order", old.id, verbatim(old.order ? contentsOf(old) : old.item));
+  const owner = old.buyer && old.buyer !== buyer
+    ? [", passed on by ", linkTo("buyer", old.buyer)] : [];
+  return [el("p", old.order ? "Replaces an order of " : "In exchange for ", link, ...owner)];
+}
+
+/** Says what has taken the place of a hold's units. @param {Hold} hold */
+function successorLine({ order, item, buyer, state, replaced_by, successor }) {
+  if (!replaced_by) return [];
+  const verb = state === "sold" || state === "returned" ? "exchanged for" : "replaced by";
+  const name = verbatim(successor ? contentsOf(successor) : replaced_by);
+  const link = linkTo(viewOf(successor), replaced_by, name);
+  const owner = successor?.buyer && successor.buyer !== buyer
+    ? [", passed on to ", linkTo("buyer", successor.buyer)] : [];
+  return el("p", order ? "Order" : verbatim(item), ` ${verb} `, link, ...owner, " ",
+    successor ? holdBadge(successor) : "");
+}
+
+/** @param {Hold} hold */
+const holdBadge = ({ state, replaced_by }) =>
+  badge(HOLD_TONES[state] ?? "plain", state === "returned" && replaced_by ? "exchanged" : state);
+
+/** Says what a hold, with its lines, means for its buyer. @param {Hold} hold */
+function holdSentence(hold) {
+  const [parts, deadline] = [partsOf(hold), clock(hold.expires_at)];
+  const [whole, noun] = hold.order ? ["order", "order"] : ["cart", "hold"];
+  // A bundle stands for its parts.
+  const ordered = parts.filter((part) => part === hold || !part.included);
+  /** @param {(part: Hold) => number} figure */
+  const total = (figure) => ordered.reduce((units, part) => units + figure(part), 0);
+  const [quantity, sold] = [total((part) => part.quantity), total((part) => part.sold)];
+  const units = plural(quantity, "unit");
+  const shipped = total((part) => (part.shipped ?? 0) - (part.came_back ?? 0));
+  if (hold.gathering) return `The ${whole} is still gathering its lines. Search again in a moment.`;
+  if (hold.returning) return "A return is under way and has not reached every line yet.";
+  if ((hold.line_count ?? 0) > (hold.lines?.length ?? 0)) {
+    const lines = plural(hold.line_count ?? 0, hold.order ? "line" : "further line");
+    return hold.order ? `The order is ${hold.state}. It has ${lines}, not all shown here.`
+      : `A cart with ${lines}, not all shown here.`;
+  }
+  if (hold.state === "sold" && parts.some(({ state }) => state === "held")) {
+    return "Sold: the confirmation has not reached every line yet.";
+  }
+  if (sold) {
+    const share = sold === quantity ? units : `${count(sold)} of ${units}`;
+    const shipping = shipped === sold ? ", all shipped" : `, ${count(shipped)} shipped`;
+    return `Sold: the buyer has ${share}${shipped ? shipping : ""}.`;
+  }
+  if (parts.some((part) => part.sold)) return "Returned, but some parts of a bundle stay sold.";
+  // An order stays sold when its lines come back one by one.
+  const state = hold.state === "sold" ? "returned" : hold.state;
+  if (withItsLines(hold).some((part) => part.replaced_by)) {
+    const verb = state === "returned" ? "Exchanged" : "Replaced";
+    return `${verb}: another ${noun} has taken its place.`;
+  }
+  const hasOnlyWaited = hold.wait_ms && !hold.offered_at;
+  /** @type {Record<string, string>} */
+  const sentences = {
+    waiting: `Waiting: in the list for ${units} until ${deadline}, with `
+      + `${plural(hold.ahead ?? 0, "hold")} ahead. Nothing is set aside yet.`,
+    held: `Held: ${units} set aside until ${deadline}. The sale is not confirmed yet.`,
+    released: hasOnlyWaited ? "Released: the place in the waiting list was given up."
+      : `Released: the hold on ${units} was given up.`,
+    expired: hasOnlyWaited ? `Expired: the wait ended at ${deadline} without units.`
+      : `Expired: no confirmation came by ${deadline}, so ${units} went back to stock.`,
+    returned: parts.some((part) => part.came_back) ? "Returned: the parcel came back."
+      : "Returned: the sale was undone.",
+  };
+  return sentences[state] ?? state;
+}
+
+/** @param {Hold} hold */
+function holdCells(hold) {
+  const { item, included, units, state, quantity, sold, shipped = 0, came_back } = hold;
+  // A hold's record does not tell a partial confirmation from a partial return.
+  const isSale = state === "sold" || state === "returned";
+  return [
+    el("span", linkTo("item", item), included ? el("span.quiet", " in a bundle") : ""),
+    units && el("span", ...units.flatMap((unit, at) => [at ? ", " : "", verbatim(unit)])),
+    holdBadge(hold),
+    count(quantity),
+    isSale && count(sold),
+    isSale && count(shipped),
+    !!came_back && count(came_back),
+    isSale && count(quantity - sold),
+  ];
+}
+
+/** @param {Hold} hold */
+export function holdCard(hold) {
+  const { id, buyer, reference, confirm_reference: payment, release_reason, cart, replaces } = hold;
+  const facts = Object.entries({
+    placed: clock(hold.placed_at),
+    buyer: buyer && linkTo("buyer", buyer),
+    order: hold.order && reference && linkTo("order", reference),
+    reference: !hold.order && reference && verbatim(reference),
+    "confirmed with": payment && payment !== reference && verbatim(payment),
+    reason: release_reason && verbatim(release_reason),
+    id: linkTo(viewOf(hold), id),
+    [`line of the ${hold.whole?.order ? "order" : "cart"}`]:
+      cart && linkTo(viewOf(hold.whole), cart),
+    replaces: replaces && !hold.predecessor && linkTo(viewOf(hold), replaces),
+  }).flatMap(([name, value]) => value ? el("span", el("span.quiet", `${name} `), value) : []);
+  const heads = ["Item", "Seats", "State", "#Asked for", "#Sold", "#Shipped", "#Came back",
+    hold.order ? "#Returned" : "#Returned or not bought"];
+  return el("li.card.hold", el("h3", holdSentence(hold)), ...predecessorLine(hold),
+    ...withItsLines(hold).flatMap(successorLine), el("p.counts", ...facts),
+    table(heads, partsOf(hold).map(holdCells)));
+}

@@ -1,0 +1,37 @@
+// The order view: finds the orders with a number, or one by its id or that of a line.
+import { ReadError, read } from "./api.js";
+import { plural } from "./dom.js";
+import { isHoldId, readHold } from "./search.js";
+
+const NO_ORDER = "No order has this number or id. Upper and lower case differ. Ended orders and "
+  + "old sales are forgotten after their retention. Find carts and single holds by their buyer.";
+
+/** @type {import("./search.js").Finder} */
+export async function findOrders(subject) {
+  if (isHoldId(subject)) {
+    const found = await findOrderById(subject);
+    if (!(found instanceof ReadError) || found.status !== 404) return found;
+  }
+  /** @type {{orders: import("./hold.js").Hold[], next_cursor?: string} | ReadError} */
+  const page = await read("v1/orders", { reference: subject });
+  if (page instanceof ReadError) return page;
+  const current = page.orders.filter(({ replaced_by }) => !replaced_by);
+  const replaced = page.orders.filter(({ replaced_by }) => replaced_by);
+  const versions = replaced.length ? `, and ${plural(replaced.length, "earlier version")}` : "";
+  const remark = page.next_cursor
+    ? `This list is incomplete: it has only the newest ${plural(page.orders.length, "order")}.`
+    : `${plural(current.length, "order")} with this number${versions}.`;
+  return { holds: [...current, ...replaced], remark: page.orders.length ? remark : NO_ORDER };
+}
+
+/** @param {string} id */
+async function findOrderById(id) {
+  const hold = await readHold(id);
+  if (hold instanceof ReadError) return hold;
+  if (hold.order) return { holds: [hold], remark: "One order has this id." };
+  const whole = hold.cart ? await readHold(hold.cart) : hold;
+  if (whole instanceof ReadError && whole.status !== 404) return whole;
+  return whole instanceof ReadError || !whole.order
+    ? { holds: [hold], remark: "This hold belongs to no known order." }
+    : { holds: [whole], remark: "A line of this order has this id." };
+}
