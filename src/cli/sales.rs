@@ -7,6 +7,7 @@
 mod directory;
 mod feed;
 pub(super) mod opening;
+mod orders;
 mod record;
 mod row;
 mod state;
@@ -26,6 +27,7 @@ use crate::server::clock::WallClock;
 use crate::server::ledger::events::EventCursor;
 use directory::{SalesDirectory, SalesDraft};
 use feed::{SalesFeed, SalesGap};
+use orders::SoldOrders;
 use state::{SalesFile, SalesFileKind, SalesState};
 
 /// A sheet of Excel or LibreOffice has 1,048,576 rows, and the header takes one.
@@ -129,17 +131,21 @@ impl SalesExport {
     async fn export_from(&mut self, mut cursor: EventCursor) -> Result<Option<SalesGap>, CliError> {
         let (start, mut draft) = (cursor.clone(), None::<SalesDraft>);
         let bar = progress::bar(self.feed.end.entries_since(&start), "log entries");
+        let mut orders = SoldOrders::default();
         let ended = loop {
             if cursor.covers(&self.feed.end) {
                 self.state.complete_at = Some(self.started_at);
                 break Ok(None);
             }
             let room = self.args.rows_max - draft.as_ref().map_or(0, |draft| draft.file.rows);
-            let page = match self.feed.page_after(&cursor, room).await {
+            let mut page = match self.feed.page_after(&cursor, room).await {
                 Ok(Ok(page)) => page,
                 Ok(Err(gap)) => break Ok(Some(gap)),
                 Err(error) => break Err(error),
             };
+            if let Err(error) = orders.merge_into_lines(&mut page.events, &self.feed).await {
+                break Err(error);
+            }
             cursor = page.next;
             bar.set_position(cursor.entries_since(&start));
             if page.events.is_empty() {

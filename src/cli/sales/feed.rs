@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::row::SaleEvent;
+use super::row::{SaleEvent, SaleEventHold};
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
-use crate::client::{CallError, Client};
+use crate::client::{CallError, Client, path_segment};
 use crate::server::ledger::events::{EventCursor, EventPosition};
 use crate::server::runtime;
 
@@ -83,6 +83,19 @@ impl SalesFeed {
                 return Err(CliError::Unavailable(cause.to_owned()));
             }
             runtime::sleep(LAG_PAUSE).await;
+        }
+    }
+
+    /// Reads the cart or order of a line that was sold. Returns `None` if it is forgotten.
+    pub(super) async fn sold_cart(&self, id: &str) -> Result<Option<SaleEventHold>, CallError> {
+        let read = async |query: &str| {
+            let hold = self.client.find(&format!("/v1/holds/{}{query}", path_segment(id))).await?;
+            hold.map(serde_json::from_value::<SaleEventHold>).transpose().map_err(unreadable)
+        };
+        // The node's replica needs no quorum, but it may lack the confirm.
+        match read("?consistency=local").await? {
+            Some(cart) if !cart.order || cart.sold > 0 => Ok(Some(cart)),
+            Some(_) | None => read("").await,
         }
     }
 

@@ -8,7 +8,7 @@ use super::row::{COLUMNS, header};
 use super::text::text_cell;
 use crate::api::Timestamp;
 use crate::cli::item::sheet::cells::{Delimiter, quoted};
-use crate::server::ledger::{HoldView, Ledger};
+use crate::server::ledger::{Found, HoldView, Ledger, Query};
 
 /// Writes a row for each remembered sale, and one for the forgotten sales of each bucket.
 pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Result<()> {
@@ -21,6 +21,7 @@ pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Resu
         let forgotten = (forgotten > 0).then_some((forgotten, None));
         for (units, hold) in forgotten.into_iter().chain(sales.map(|it| (it.sold, Some(it)))) {
             number += 1;
+            let order = hold.as_ref().and_then(|line| order_of(line, ledgers));
             let cells = COLUMNS.map(|column| match column {
                 "time" => time.clone(),
                 "event" => text_cell(&format!("opening_{now}_{number}")),
@@ -28,13 +29,33 @@ pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Resu
                 "item" => text_cell(&name.item),
                 "units" | "units_kept" => units.to_string(),
                 _ => {
-                    text_cell(&hold.as_ref().and_then(|it| text_of(it, column)).unwrap_or_default())
+                    let own = hold.as_ref().and_then(|it| text_of(it, column));
+                    let text = own.or_else(|| inherited_text(order.as_ref()?, column));
+                    text_cell(&text.unwrap_or_default())
                 }
             });
             writeln!(out, "{},{}", cells.join(","), text_cell(&name.tenant))?;
         }
     }
     Ok(())
+}
+
+fn order_of(line: &HoldView, ledgers: &[Ledger]) -> Option<Box<HoldView>> {
+    let id = line.facts.as_ref()?.line?.cart;
+    let query = Query::Hold { id, tenant: line.name.tenant.clone() };
+    let Found::Hold(cart) = ledgers.get(usize::from(id.home.0))?.run_query(&query) else {
+        return None;
+    };
+    cart.is_order().then_some(cart)
+}
+
+/// Returns the value that an order gives to a line without its own, as in an export.
+fn inherited_text(order: &HoldView, column: &str) -> Option<String> {
+    match column {
+        "reference" => order.reference.clone().or_else(|| order.note.clone()),
+        "confirm_reference" | "replaces" => text_of(order, column),
+        _ => None,
+    }
 }
 
 fn text_of(hold: &HoldView, column: &str) -> Option<String> {

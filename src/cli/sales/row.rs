@@ -34,7 +34,7 @@ pub(super) struct SaleEvent {
     #[serde(rename = "type")]
     kind: SaleEventKind,
     time: String,
-    data: SaleEventHold,
+    pub(super) data: SaleEventHold,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize)]
@@ -46,25 +46,40 @@ enum SaleEventKind {
 }
 
 /// The hold after the event.
-#[derive(Debug, Deserialize)]
-struct SaleEventHold {
-    id: String,
+#[derive(Debug, Clone, Deserialize)]
+pub(super) struct SaleEventHold {
+    pub(super) id: String,
+    #[serde(default)]
+    pub(super) order: bool,
     item: String,
     region: String,
-    sold: u64,
+    pub(super) sold: u64,
     /// Absent if an older build recorded or serves a return.
     returned: Option<u64>,
     buyer: Option<String>,
     reference: Option<String>,
     confirm_reference: Option<String>,
-    cart: Option<String>,
-    line_count: Option<u64>,
+    pub(super) cart: Option<String>,
+    pub(super) line_count: Option<u64>,
     replaces: Option<String>,
     #[serde(default)]
     included: bool,
     /// The seats that are still sold. Once none is, all that the hold was placed with.
     #[serde(default)]
     units: Vec<String>,
+}
+
+impl SaleEventHold {
+    /// Fills a line's empty members from its order.
+    pub(super) fn inherit(&mut self, order: &SaleEventHold) {
+        for (own, shared) in [
+            (&mut self.reference, &order.reference),
+            (&mut self.confirm_reference, &order.confirm_reference),
+            (&mut self.replaces, &order.replaces),
+        ] {
+            *own = own.take().or_else(|| shared.clone());
+        }
+    }
 }
 
 /// Returns the first line. Without its byte order mark, Excel assumes the system's code page.

@@ -1,0 +1,71 @@
+//! Gives the rows of an order's lines the values that only the order has.
+//!
+//! An order makes no row. Its event is usually on its lines' page; otherwise the order is read. The
+//! values never change after the confirm, so a row does not depend on where a page or a run ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, stream};
+
+use super::feed::SalesFeed;
+use super::row::{SaleEvent, SaleEventHold};
+use crate::cli::CliError;
+use crate::server::ledger::{HoldId, ItemNumber, ShardId};
+
+/// The most orders that are kept for later pages, which bounds the memory of a long run.
+const KEPT_ORDERS_MAX: usize = 50_000;
+/// The most concurrent reads of orders. More could time out under a tenant's rate limit.
+const READS_AT_ONCE: usize = 8;
+
+/// The orders that a run has met.
+#[derive(Default)]
+pub(super) struct SoldOrders {
+    by_id: BTreeMap<String, SaleEventHold>,
+    /// The items on which plain carts were placed. No hold of theirs is an order.
+    cart_items: BTreeSet<(ShardId, ItemNumber)>,
+}
+
+impl SoldOrders {
+    /// Removes the events of orders from a page, and completes those of their lines.
+    pub(super) async fn merge_into_lines(
+        &mut self,
+        events: &mut Vec<SaleEvent>,
+        feed: &SalesFeed,
+    ) -> Result<(), CliError> {
+        if self.by_id.len() > KEPT_ORDERS_MAX {
+            self.by_id.clear();
+        }
+        events.iter().for_each(|event| self.remember(&event.data));
+        events.retain(|event| !event.data.order);
+        let carts = events.iter().filter_map(|event| event.data.cart.clone());
+        let missing: BTreeSet<_> = carts.filter(|id| self.may_lack(id)).collect();
+        let reads = stream::iter(&missing).map(|id| feed.sold_cart(id));
+        let mut reads = reads.buffer_unordered(READS_AT_ONCE);
+        while let Some(cart) = reads.next().await {
+            cart?.iter().for_each(|cart| self.remember(cart));
+        }
+        for SaleEvent { data: line, .. } in events {
+            if let Some(order) = line.cart.as_ref().and_then(|id| self.by_id.get(id)) {
+                line.inherit(order);
+            }
+        }
+        Ok(())
+    }
+
+    fn remember(&mut self, hold: &SaleEventHold) {
+        if hold.order {
+            self.by_id.insert(hold.id.clone(), hold.clone());
+        } else if hold.line_count.is_some() {
+            self.cart_items.extend(item_of(&hold.id));
+        }
+    }
+
+    /// Returns whether a line's cart may be an order that the run has not met.
+    fn may_lack(&self, id: &str) -> bool {
+        !self.by_id.contains_key(id) && item_of(id).is_some_and(|it| !self.cart_items.contains(&it))
+    }
+}
+
+fn item_of(id: &str) -> Option<(ShardId, ItemNumber)> {
+    id.parse().ok().map(|id: HoldId| (id.home, id.item))
+}
