@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::item::includes::parts_of;
 use super::json::JsonFields;
+use super::order::view::{ORDER_LABEL, as_order, as_row};
 use super::output::{Console, cell};
 use super::request::note_unknown_item;
 use super::serve::stop_signal;
@@ -146,11 +147,15 @@ impl EventsArgs {
 fn line(event: &Value) -> String {
     let data = event["data"].get("definition").unwrap_or(&event["data"]);
     let [time, kind, item] = ["time", "type", "subject"].map(|name| cell(&event[name]));
+    let order = as_order(data);
+    let item = if order.is_some() { ORDER_LABEL } else { &item };
+    let lines = order.map(|order| format!(" line_count={}", order.line_count));
+    let data = &as_row(data);
     let members =
         LINE_MEMBERS.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
     let parts = data.has("includes").then(|| format!(" includes={}", parts_of(data).join(",")));
     let adjustments = data.list("adjustments").iter();
     let causes = adjustments.map(|it| format!(" adjustment={}:{}", it.text("cause"), it["units"]));
-    let members: String = members.chain(parts).chain(causes).collect();
+    let members: String = members.chain(lines).chain(parts).chain(causes).collect();
     format!("{time}  {kind:<14}  {item} {members}").replace('\n', "\\n")
 }

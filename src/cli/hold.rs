@@ -1,7 +1,8 @@
 //! `holdfast hold`: places, changes and looks up holds.
 
 mod list;
-mod place;
+pub(super) mod place;
+mod receipt;
 
 use std::path::{Path, PathBuf};
 
@@ -10,6 +11,7 @@ use http::Method;
 use serde_json::Value;
 
 use super::json::{JsonFields, read_input};
+use super::order::view::{as_order, print_hold};
 use super::output::advice::shell_quote;
 use super::output::{Console, list_in, rows};
 use super::parse::{quantity, total_units, whole_ms};
@@ -17,8 +19,9 @@ use super::request::{KeyArg, repeatable, with_key};
 use super::{CliError, GlobalArgs};
 use crate::client::{
     CallError, ChangeCall, Changed, Client, Hold, Placing, Problem, ReturnOrder, Step, is_cart,
-    is_exchanged, is_restored_alone, path_segment,
+    is_exchanged, path_segment,
 };
+use receipt::ReceiptArgs;
 
 /// The note for a cart in the state `returned`.
 const CART_IS_PAID: &str =
@@ -29,8 +32,11 @@ const RESTORED_IS_PAID: &str = "a restore recorded this sale, and it was returne
                                 line of an order: do not refund the others";
 
 /// Explains why a hold in the state `returned` counts as paid.
-fn why_paid(hold: &Value) -> String {
-    if !is_exchanged(hold) {
+pub(super) fn why_paid(hold: &Value) -> String {
+    if as_order(hold).is_some() {
+        return "the order was paid, and then returned: do not refund a line that is still sold"
+            .into();
+    } else if !is_exchanged(hold) {
         return if is_cart(hold) { CART_IS_PAID } else { RESTORED_IS_PAID }.to_owned();
     }
     let successor = hold.text("replaced_by");
@@ -157,8 +163,9 @@ pub(super) enum HoldVerb {
   holdfast hold list --unshipped")]
     List(list::HoldListArgs),
     /// Look up the outcome of a placement by its idempotency key.
-    #[command(after_help = "Example:
-  holdfast hold receipt 7c9e --item ticket-1 --buyer ann")]
+    #[command(after_help = "Examples:
+  holdfast hold receipt 7c9e --item ticket-1 --buyer ann
+  holdfast hold receipt o7-1 --order --buyer ann")]
     Receipt(ReceiptArgs),
     /// Void a placement's key so that it can no longer create a hold. Never undoes a sale.
     #[command(after_help = "Example:
@@ -180,25 +187,9 @@ Exits 1 when any operation was refused; the results show which.")]
 #[derive(Debug, Args)]
 pub(super) struct HoldArgs {
     /// The hold's id.
-    id: String,
+    pub(super) id: String,
     #[command(flatten)]
-    key: KeyArg,
-}
-
-/// A placement's idempotency key and its scope.
-#[derive(Debug, Args)]
-pub(super) struct ReceiptArgs {
-    /// The placement's idempotency key.
-    key: String,
-    /// The item's id.
-    #[arg(long)]
-    item: String,
-    /// The buyer given in the placement.
-    #[arg(long)]
-    buyer: Option<String>,
-    /// The region given in the placement.
-    #[arg(long)]
-    region: Option<String>,
+    pub(super) key: KeyArg,
 }
 
 impl HoldVerb {
@@ -209,7 +200,7 @@ impl HoldVerb {
             HoldVerb::Get { id, local } => {
                 let tail = if local { "?consistency=local" } else { "" };
                 let path = format!("/v1/holds/{}{tail}", path_segment(&id));
-                console.object(&client.get(&path).await?.body);
+                print_hold(console, &client.get(&path).await?.body);
             }
             HoldVerb::Extend { ttl_ms, hold } => {
                 hold.change(&client, console, Step::Extend { ttl_ms }, None).await?;
@@ -229,26 +220,13 @@ impl HoldVerb {
                 (order.quantity, order.units) = (quantity, units);
                 (order.restock, order.lines) = (!no_restock, lines);
                 order.after_shipment = after_shipment;
-                hold.return_units(&client, console, &order).await?;
-            }
-            HoldVerb::List(list) => list.run(&client, console).await?,
-            HoldVerb::Receipt(scope) => {
-                let query = query(&[
-                    ("item", Some(scope.item)),
-                    ("buyer", scope.buyer),
-                    ("region", scope.region),
-                ]);
-                let path = format!("/v1/receipts/{}?{query}", path_segment(&scope.key));
-                let body = client.get(&path).await?.body;
-                console.object(&body);
-                if body["state"] == "not_found" {
-                    console.message(
-                        "no result yet, but an attempt may still be in flight: use `holdfast hold \
-                         void` to settle it",
-                    );
+                if let Some(warning) = hold.return_units(&client, console, &order).await? {
+                    console.message(&warning);
                 }
             }
-            HoldVerb::Void(scope) => void(&client, console, &scope).await?,
+            HoldVerb::List(list) => list.run(&client, console).await?,
+            HoldVerb::Receipt(scope) => scope.look_up(&client, console).await?,
+            HoldVerb::Void(scope) => scope.void(&client, console).await?,
             HoldVerb::Batch { file } => batch(&client, console, &file).await?,
         }
         Ok(())
@@ -280,7 +258,7 @@ pub(super) fn placed(placing: Placing) -> Result<(Hold, bool), CliError> {
 }
 
 impl HoldArgs {
-    async fn change(
+    pub(super) async fn change(
         self,
         client: &Client,
         console: Console,
@@ -305,12 +283,13 @@ impl HoldArgs {
         Ok(())
     }
 
-    async fn return_units(
+    /// Returns a warning if a full refund would be premature or too much.
+    pub(super) async fn return_units(
         self,
         client: &Client,
         console: Console,
         order: &ReturnOrder,
-    ) -> Result<(), CliError> {
+    ) -> Result<Option<String>, CliError> {
         let key = self.key.or_fresh(client);
         let returning = send_change(client, &self.id, ChangeCall::of_return(order, &key));
         let (body, changed) = with_key(&key, returning).await?;
@@ -318,15 +297,14 @@ impl HoldArgs {
         let was_for_all = order.quantity.is_none() && order.units.is_none();
         if body["returning"] == true {
             let read = format!("holdfast hold get {}", hold.id);
-            console.message(&format!("the lines are still coming back. Before a refund: {read}"));
-        } else if body.has("stayed_sold") || (was_for_all && hold.sold > 0) {
-            console.message("some units are still sold: refund only those that came back");
+            return Ok(Some(format!("the lines are still coming back. Before a refund: {read}")));
         }
-        Ok(())
+        let is_partial = body.has("stayed_sold") || (was_for_all && hold.sold > 0);
+        Ok(is_partial.then(|| "some units are still sold: refund only those that came back".into()))
     }
 }
 
-async fn ship(
+pub(super) async fn ship(
     client: &Client,
     console: Console,
     id: &str,
@@ -363,7 +341,7 @@ async fn send_change(client: &Client, id: &str, call: ChangeCall<'_>) -> (Value,
 fn show_change(console: Console, body: &Value, changed: Changed) -> Result<(Hold, bool), CliError> {
     match changed {
         Changed::Done { hold, replayed } => {
-            console.object(body);
+            print_hold(console, body);
             if replayed {
                 console.message("(already done: nothing was changed now)");
             }
@@ -382,31 +360,6 @@ fn show_change(console: Console, body: &Value, changed: Changed) -> Result<(Hold
 /// shortens a hold.
 fn moved_deadline(step: &Step, expires_in_ms: u64) -> bool {
     !matches!(step, Step::Extend { ttl_ms: Some(ttl_ms) } if expires_in_ms > *ttl_ms)
-}
-
-async fn void(client: &Client, console: Console, scope: &ReceiptArgs) -> Result<(), CliError> {
-    let (buyer, region) = (scope.buyer.as_deref(), scope.region.as_deref());
-    let voided =
-        client.void_raw(Some(&scope.item), buyer, region, &scope.key, client.deadline()).await?;
-    let Some(hold) = voided else {
-        console.object(&serde_json::json!({ "key": scope.key, "state": "voided" }));
-        console.message(crate::api::VOIDED_MEANS);
-        return Ok(());
-    };
-    console.object(&hold);
-    let (id, kind) = (hold.text("id"), if is_cart(&hold) { "cart" } else { "hold" });
-    let release = format!("holdfast hold release {id}");
-    console.message(&match hold.text("state") {
-        "waiting" => format!("the key had already joined the list. To leave it: {release}"),
-        "held" => format!("the key had already created this hold. To release it: {release}"),
-        "returned" if is_exchanged(&hold) => why_paid(&hold),
-        "returned" if is_cart(&hold) => {
-            format!("{CART_IS_PAID}. To see the lines: holdfast hold get {id}")
-        }
-        "returned" if is_restored_alone(&hold) => RESTORED_IS_PAID.to_owned(),
-        state => format!("the key had already created this {kind}, which is {state}"),
-    });
-    Ok(())
 }
 
 async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), CliError> {

@@ -3,6 +3,7 @@
 mod adjustments;
 mod barcodes;
 mod create;
+mod delivery;
 mod draw;
 mod ending;
 mod export;
@@ -12,8 +13,9 @@ mod layout;
 mod lookalikes;
 mod mode;
 mod movements;
+mod moving;
 mod resume;
-mod rules;
+pub(super) mod rules;
 pub(super) mod sections;
 pub(super) mod sheet;
 mod shelves;
@@ -127,6 +129,19 @@ hall.json:
   holdfast item adjust mug --allowance 50 --if-match 8         # pre-orders
   holdfast item adjust mug --allowance -2 --if-match 9         # safety stock")]
     Adjust(adjustments::AdjustArgs),
+    /// Move free units from one item to another, in one step. Needs a cluster of one shard.
+    #[command(after_help = "Example:
+  holdfast item move mug/berlin mug/lyon --quantity 5 --reason 'van 12' --key van-12")]
+    Move(moving::MoveItemArgs),
+    /// Add the units of a delivery note, all or none. Needs a cluster of one shard.
+    ///
+    /// The note is a CSV file with the columns `item` and `quantity`, or usual headers such as SKU
+    /// and Qty. The command is safe to repeat: an item gets each --number once.
+    #[command(after_help = "Examples:
+  holdfast item receive note.csv --number acme-4711 --dry-run
+  holdfast item receive note.csv --number acme-4711 --item-suffix /berlin \\
+    --column item='Your code' --column quantity=Packed --subtract Damaged")]
+    Receive(Box<delivery::ReceiveArgs>),
     /// List the changes of an item's total, newest first: time, delta and reason.
     #[command(after_help = "Example:
   holdfast item adjustments ticket-1")]
@@ -258,7 +273,7 @@ impl ItemVerb {
     pub(super) fn shows_progress(&self) -> bool {
         matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_) | ItemVerb::Sections(_))
             || matches!(self, ItemVerb::Close { .. } | ItemVerb::Delete { .. })
-            || matches!(self, ItemVerb::Movements(_))
+            || matches!(self, ItemVerb::Movements(_) | ItemVerb::Receive(_))
             || matches!(self, ItemVerb::Resume(resume) if resume.has_file())
     }
 
@@ -284,6 +299,8 @@ impl ItemVerb {
             ItemVerb::Import(import) => return import.run(&client, console).await,
             ItemVerb::Export(export) => return export.run(&client, console).await,
             ItemVerb::Adjust(adjust) => adjust.run(&client, console).await?,
+            ItemVerb::Move(args) => return Box::pin(args.run(&client, console)).await,
+            ItemVerb::Receive(args) => return Box::pin(args.run(&client, console)).await,
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,
             ItemVerb::Movements(list) => return Box::pin(list.run(&client, console)).await,
             ItemVerb::Draw(draw) => return draw.run(&client, console).await,

@@ -24,6 +24,7 @@ mod local_cluster;
 mod manual;
 mod members;
 mod node;
+mod order;
 mod output;
 mod parse;
 mod paths;
@@ -63,8 +64,8 @@ Exit codes:
   1  refused (sold out, not found, ...), or a check fails (audit, backup verify, bench)
   2  the command line or a file is invalid
   3  no node could act, or the outcome is unknown (stderr shows the key to retry with)
-  4  done, but something needs attention (backup, cluster limits, doctor, link, recover, restore,
-     status), or stdout could not be written";
+  4  done, but something needs attention (backup, cluster limits, doctor, link, order return,
+     recover, restore, status), or stdout could not be written";
 
 /// How long a normally quick command waits before it prints a notice.
 const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
@@ -189,6 +190,15 @@ enum CliVerb {
   holdfast hold list ticket-1 --state held"
     )]
     Hold(hold::HoldVerb),
+    /// Place, edit, pay, ship and find orders of several items.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  holdfast order place --buyer ann --reference o7 --line cap=1 --line mug=2
+  holdfast order confirm o7
+  holdfast order show o7"
+    )]
+    Order(order::OrderVerb),
     /// Print the changes of holds, stock and items, in order.
     Events(events::EventsArgs),
     /// Export sales and returns for the accounts, or record lost sales.
@@ -299,6 +309,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Item(item) if item.shows_progress() => block_on(item.run(global)),
         CliVerb::Item(item) => block_on(with_wait_notice(console, item.run(global))),
         CliVerb::Hold(hold) => block_on(with_wait_notice(console, hold.run(global))),
+        CliVerb::Order(order) => block_on(with_wait_notice(console, order.run(global))),
         CliVerb::Events(events) => block_on(events.run(global)),
         CliVerb::Sales(sales) => block_on(sales.run(global)),
         CliVerb::Unit(unit) => block_on(with_wait_notice(console, unit.run(global))),

@@ -10,13 +10,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 /// A running `serve --dev`. Dropping it kills it.
-struct DevNode {
+pub(crate) struct DevNode {
     child: Child,
     stdout: BufReader<ChildStdout>,
 }
 
 /// Returns the command, with `tmp` as its working and its temporary directory.
-fn dev(tmp: &Path) -> Command {
+pub(crate) fn dev(tmp: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
     command.args(["serve", "--dev"]).env("TMPDIR", tmp).current_dir(tmp);
     command
@@ -27,13 +27,13 @@ fn entries(dir: &Path) -> usize {
 }
 
 impl DevNode {
-    fn start(command: &mut Command) -> DevNode {
+    pub(crate) fn start(command: &mut Command) -> DevNode {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the binary runs");
         let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
         DevNode { child, stdout }
     }
 
-    fn line(&mut self) -> String {
+    pub(crate) fn line(&mut self) -> String {
         let mut line = String::new();
         self.stdout.read_line(&mut line).expect("text");
         line.strip_suffix('\n').expect("the node prints a line").to_owned()

@@ -2,6 +2,7 @@
 
 mod client;
 mod count_sheet;
+mod deliveries;
 mod dev;
 mod endings;
 mod hall;
@@ -9,6 +10,7 @@ mod import;
 mod item_kinds;
 mod manual;
 mod operator;
+mod orders;
 mod paths;
 mod reasons;
 mod resume;

@@ -21,7 +21,7 @@ TOPICS = (
     "spread events movements books"
 )
 PAGES = ["README.md", *(f"docs/{topic}.md" for topic in TOPICS.split())]
-ONE_SHARD_PAGES = ["docs/orders.md"]
+ONE_SHARD_PAGES = ["docs/orders.md", "docs/deliveries.md"]
 CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]
 # A block with one of these texts is not run.
 NOT_RUN = {

@@ -8,6 +8,7 @@ use super::query;
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
 use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::order::view::{as_order, as_row};
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::client::Client;
 
@@ -55,9 +56,12 @@ impl HoldListArgs {
         };
         let holds = list_in(&body);
         columns.extend(present(holds, &["shipped", "came_back", "units", "replaced_by"]));
+        if holds.iter().any(|hold| as_order(hold).is_some()) {
+            columns.extend(present(holds, &["reference"]));
+        }
         console.data(&body, || match self.unshipped {
             true => packing_list(holds),
-            false => rows(holds, &columns),
+            false => rows(&Vec::from_iter(holds.iter().map(as_row)), &columns),
         });
         if let Some(next) = body["next_cursor"].as_str() {
             console.message(&format!("more: --cursor {next}"));

@@ -78,7 +78,10 @@ pub(in crate::cli) struct PlaceArgs {
 }
 
 /// Parses `name=quantity` or `name=unit,unit`. Every unit's id has a dot.
-fn units_of<'a>(text: &'a str, example: &str) -> Result<(&'a str, Selection), String> {
+pub(in crate::cli) fn units_of<'a>(
+    text: &'a str,
+    example: &str,
+) -> Result<(&'a str, Selection), String> {
     let parts = text.rsplit_once('=').filter(|(name, _)| !name.is_empty());
     let (name, units) = parts.ok_or_else(|| format!("must look like {example}"))?;
     let selection = if units.contains('.') {
@@ -89,17 +92,21 @@ fn units_of<'a>(text: &'a str, example: &str) -> Result<(&'a str, Selection), St
     Ok((name, selection))
 }
 
-fn line(text: &str) -> Result<OrderLine, String> {
+pub(in crate::cli) fn line(text: &str) -> Result<OrderLine, String> {
     let (item, selection) = units_of(text, "parking=1 or late-show=104.12.8,104.12.9")?;
     Ok(OrderLine::new(item, selection))
 }
 
 fn sold_units(text: &str) -> Result<SoldUnits, String> {
     let (hold, selection) = units_of(text, "hld_...=1 or hld_...=104.12.8,104.12.9")?;
-    Ok(match selection.units.is_empty() {
+    Ok(sold_units_of(hold, selection))
+}
+
+pub(in crate::cli) fn sold_units_of(hold: &str, selection: Selection) -> SoldUnits {
+    match selection.units.is_empty() {
         true => SoldUnits::any(hold, selection.quantity),
         false => SoldUnits::named(hold, selection.units),
-    })
+    }
 }
 
 impl PlaceArgs {

@@ -62,7 +62,7 @@ fn timestamp(text: &str) -> Result<Timestamp, String> {
     Timestamp::read(text).map_err(str::to_owned)
 }
 
-fn retention_ms(text: &str) -> Result<u64, String> {
+pub(in crate::cli) fn retention_ms(text: &str) -> Result<u64, String> {
     let ms = if text == "0" { Some(0) } else { any_span_ms(text) };
     let rule = "must be 0, or a time with its unit, like 400d, up to 3660d";
     ms.filter(|ms| *ms <= SOLD_RETENTION_MS_MAX).ok_or_else(|| rule.to_owned())

@@ -5,6 +5,7 @@ pub(in crate::cli) mod cells;
 pub(super) mod columns;
 pub(super) mod count;
 mod decimals;
+pub(super) mod delivery;
 pub(super) mod encoding;
 mod entries;
 mod header;
@@ -66,6 +67,8 @@ enum SheetKind {
     List,
     /// A count: the units on the shelf.
     Count,
+    /// A delivery note: the units that have arrived.
+    Delivery,
 }
 
 impl SheetKind {
@@ -74,6 +77,7 @@ impl SheetKind {
         match self {
             SheetKind::List => "total",
             SheetKind::Count => "on_hand",
+            SheetKind::Delivery => "quantity",
         }
     }
 
@@ -84,6 +88,7 @@ impl SheetKind {
                 ["item"].into_iter().chain(columns::COLUMNS.iter().map(|it| it.name)).collect()
             }
             SheetKind::Count => vec!["item", "on_hand", "shipped", "revision", "allowance"],
+            SheetKind::Delivery => vec!["item", "quantity"],
         }
     }
 }

@@ -2,11 +2,13 @@
 
 use serde_json::Value;
 
+use crate::cli::order::view::as_order;
 use crate::client::{Problem, is_exchanged};
 
 /// Describes a refusal and its remedy.
 pub(in crate::cli) fn describe(problem: &Problem) -> String {
-    let message = cli_detail(problem).unwrap_or_else(|| problem.detail.clone());
+    let message = order_detail(problem).or_else(|| cli_detail(problem));
+    let message = message.unwrap_or_else(|| problem.detail.clone());
     let message = message.trim_end();
     if message.is_empty() { problem.to_string() } else { format!("{}: {message}", problem.slug) }
 }
@@ -94,9 +96,35 @@ fn cli_detail(problem: &Problem) -> Option<String> {
     Some(message)
 }
 
+/// As [`cli_detail`], for a problem that shows an order.
+fn order_detail(problem: &Problem) -> Option<String> {
+    let order = as_order(problem.members.get("hold")?)?;
+    let id = &order.id;
+    Some(match problem.slug.as_str() {
+        "hold-confirmed" => format!("the order was paid. `holdfast order show {id}` shows it."),
+        "hold-released" => format!(
+            "the order was edited. `holdfast order show {}` shows its successor.",
+            order.replaced_by?
+        ),
+        "hold-expired" => format!(
+            "the order expired at {}. In a cluster of one shard, `holdfast order confirm \
+             --reacquire` sells it late, unless an item was redefined, is spread or has a draw. \
+             Otherwise release it, and then refund it or place a new order.",
+            order.expires_at
+        ),
+        "hold-shipped" => "the order has shipped. If all of it came back, add --after-shipment. \
+             For a part, use `holdfast hold return` with a line's id."
+            .to_owned(),
+        _ => return None,
+    })
+}
+
 fn why_not_replaceable(reason: &str) -> Option<&'static str> {
     Some(match reason {
-        "sold" => "the old hold is sold. To exchange its units, use --returns HOLD=UNITS.",
+        "sold" => {
+            "the old hold is sold. To exchange its units, use --returns HOLD=UNITS, or \
+             `holdfast order exchange` for an order."
+        }
         "not-sold" => "the old hold is not sold. To change it, use --replaces HOLD.",
         "ended" => {
             "the old hold has ended, perhaps by another replacement. `holdfast hold list --buyer` \

@@ -1,4 +1,4 @@
-//! Reads the name and the quantity of each row of a stock list or a count.
+//! Reads the name and the quantity of each row of a stock list, a count or a delivery note.
 //!
 //! A row is left out only with `--skip-invalid`, and then it is listed. A name that differs from
 //! its cells in an unexpected way gets a note.
@@ -13,7 +13,7 @@ use super::remarks::{Remark, Remarks};
 use super::shops::InventoryStates;
 use super::signs::{OffSale, Placeholders};
 use super::table::{TableRow, read_rows};
-use super::{ParsedRows, SheetError, SheetKind, SkippedRow, letters};
+use super::{ParsedRows, SheetError, SheetKind, SkippedRow, delivery, letters};
 use crate::api::UNITS_MAX;
 use crate::cli::item::barcodes::is_like_barcode;
 use crate::cli::output::format::counted;
@@ -75,7 +75,9 @@ pub(super) fn read_entries<T: QuantityRow>(
     mut complete: impl FnMut(StockEntry, &TableRow<'_>, &mut Vec<SheetError>) -> T,
 ) -> ParsedRows<T> {
     let columns = QuantityColumns::named(header, kind.quantity());
-    let quantity = columns.as_ref().map_or("", |columns| header.record.cell(columns.base));
+    // A supplier's columns say nothing about the products that the shop sells.
+    let of_shop = columns.as_ref().filter(|_| kind != SheetKind::Delivery);
+    let quantity = of_shop.map_or("", |columns| header.record.cell(columns.base));
     let mut reader = EntryReader {
         header,
         options,
@@ -155,6 +157,10 @@ impl EntryReader<'_> {
         }
         let item = name.map_err(|error| errors.push(error)).ok();
         let quantity = quantity.ok().flatten();
+        if self.kind == SheetKind::Delivery {
+            let rule = quantity.and_then(delivery::broken_rule);
+            errors.extend(rule.map(|rule| row.error("quantity", rule)));
+        }
         let quantity = quantity.map(|units| self.review(row, item.as_deref().unwrap_or(""), units));
         match item.as_ref().map(|item| self.claim(item, quantity, row)) {
             Some(Ok(false)) => return None,

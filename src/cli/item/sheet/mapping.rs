@@ -19,19 +19,19 @@ const NAME_PARTS_MAX: usize = 8;
 /// The most columns of a header that a message lists.
 const LISTED_COLUMNS_MAX: usize = 100;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(next_help_heading = "A shop's own file")]
 pub(in crate::cli) struct MappingArgs {
     /// Read FIELD from the column HEADER. Repeat it for each field: other columns are not read. Up
     /// to 8 columns for `item` are joined with `/`, as in mug/berlin.
     #[arg(long = "column", value_name = "FIELD=HEADER", value_parser = ColumnFlag::parse)]
-    columns: Vec<ColumnFlag>,
+    pub(super) columns: Vec<ColumnFlag>,
     /// Read the quantity from this column in the rows that fill it, such as 'On hand (new)'.
     #[arg(long, value_name = "HEADER")]
-    prefer: Option<String>,
+    pub(super) prefer: Option<String>,
     /// Take this column's units off the quantity, such as reserved or damaged ones. Up to 8 times.
     #[arg(long, value_name = "HEADER")]
-    subtract: Vec<String>,
+    pub(super) subtract: Vec<String>,
     /// Read a negative total as 0. A count keeps a negative quantity.
     #[arg(long)]
     pub(super) negative_as_zero: bool,
@@ -44,7 +44,7 @@ pub(in crate::cli) struct MappingArgs {
     pub(super) repeated: Option<RepeatedNames>,
     /// The decimal mark of numbers such as 19.000, if their column does not show it.
     #[arg(long, value_enum, value_name = "MARK")]
-    decimal_mark: Option<DecimalMark>,
+    pub(super) decimal_mark: Option<DecimalMark>,
     /// Append TEXT to every name, such as /berlin for the stock of one location.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(super) item_suffix: Option<String>,
@@ -65,9 +65,9 @@ pub(super) enum RepeatedNames {
 
 /// One `--column`, `--prefer` or `--subtract`.
 #[derive(Debug, Clone)]
-struct ColumnFlag {
-    field: &'static str,
-    header: String,
+pub(super) struct ColumnFlag {
+    pub(super) field: &'static str,
+    pub(super) header: String,
 }
 
 impl ColumnFlag {
@@ -127,16 +127,20 @@ impl MappingArgs {
                 SheetKind::Count if !kind.fields().contains(&field) => {
                     "is a rule, which a count does not change".to_owned()
                 }
-                SheetKind::List | SheetKind::Count => match (field, earlier) {
-                    ("item", ..NAME_PARTS_MAX) | (_, 0) => {
-                        flags.push(ColumnFlag { field, header: header.clone() });
-                        continue;
-                    }
-                    ("item", _) => format!("can be given {NAME_PARTS_MAX} times at most"),
-                    _ => "is given twice. For several locations, import the file once for each, \
+                SheetKind::List | SheetKind::Count | SheetKind::Delivery => {
+                    match (field, earlier) {
+                        ("item", ..NAME_PARTS_MAX) | (_, 0) => {
+                            flags.push(ColumnFlag { field, header: header.clone() });
+                            continue;
+                        }
+                        ("item", _) => format!("can be given {NAME_PARTS_MAX} times at most"),
+                        _ => {
+                            "is given twice. For several locations, import the file once for each, \
                           with --item-suffix"
-                        .to_owned(),
-                },
+                                .to_owned()
+                        }
+                    }
+                }
             };
             return Err(CliError::Usage(format!("--column {field}=… {mistake}")));
         }
@@ -178,7 +182,7 @@ impl ColumnMap {
                     has(&"item") && fields[1..].iter().any(has)
                 }
                 SheetKind::Count if self.flags.is_empty() => fields[..2].iter().all(has),
-                SheetKind::List | SheetKind::Count => {
+                SheetKind::List | SheetKind::Count | SheetKind::Delivery => {
                     self.flags.iter().all(|flag| !flag.positions(record).is_empty())
                 }
             }
@@ -239,7 +243,7 @@ impl ColumnMap {
 
     /// Says why no row is the header, and which flags would read the file.
     fn explain(&self, text: &str) -> SheetError {
-        let advice = shops::advice(text, self.kind);
+        let advice = shops::advice(text, self.kind).filter(|_| self.kind != SheetKind::Delivery);
         let has = |flag: &ColumnFlag, record: &CsvRecord<'_>| !flag.positions(record).is_empty();
         let nearest = SheetHeader::find(text, |row| self.flags.iter().any(|flag| has(flag, row)));
         let mut error = match nearest {

@@ -249,7 +249,7 @@ impl StockColumns {
                 ". The shop lowers its quantities at the order, not at the shipment, so as a count \
                  they leave out unshipped units a second time"
             }
-            (_, SheetKind::List) => "",
+            (_, SheetKind::List | SheetKind::Delivery) => "",
         }
     }
 }

@@ -1,0 +1,166 @@
+//! `holdfast order`: places, changes and finds orders, by their number or their id.
+
+mod lookup;
+mod place;
+mod rules;
+pub(super) mod view;
+
+use clap::{Args, Subcommand};
+
+use super::hold::{self, HoldArgs};
+use super::parse::whole_ms;
+use super::request::KeyArg;
+use super::{CliError, GlobalArgs};
+use crate::client::{Client, ReturnOrder, Step, path_segment};
+use lookup::{OrderArg, OrderStage};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum OrderVerb {
+    /// Set several items aside for a buyer, all or none.
+    #[command(after_help = "Examples:
+  holdfast order place --buyer ann --reference o7 --line cap=1 --line concert=104.12.8,104.12.9
+  holdfast order place --buyer ann --from mug/berlin,mug/lyon=2 --key o8-1   # safe to repeat")]
+    Place(Box<place::PlaceOrderArgs>),
+    /// Replace all lines of an unpaid order. Needs a cluster of one shard.
+    ///
+    /// Give the whole new list: a line that you leave out is released. The order keeps its number
+    /// and its deadline, and gets a new id. After a refusal the old order stands.
+    #[command(after_help = "Example:
+  holdfast order edit o7 --line cap=1 --line mug=3")]
+    Edit(Box<place::EditOrderArgs>),
+    /// Take sold units back, and sell others as a new order. Needs a cluster of one shard.
+    #[command(after_help = "Examples:
+  holdfast order exchange o7 --return shirt/M=1 --line shirt/L=1 --after-shipment
+  holdfast order exchange o7 --return concert=104.12.8 --line concert=104.12.8 --buyer bob")]
+    Exchange(Box<place::ExchangeArgs>),
+    /// Show one order with its lines.
+    #[command(
+        visible_alias = "get",
+        after_help = "Example:
+  holdfast order show o7"
+    )]
+    Show(OrderArg),
+    /// List all orders with a number, the newest first. Exits 1 if there is none.
+    #[command(after_help = "Example:
+  holdfast order find o7
+
+For a buyer's orders, use `holdfast hold list --buyer`.")]
+    Find(OrderArg),
+    /// Extend an order's deadline, within the limits of the order book and its items.
+    #[command(after_help = "Example:
+  holdfast order extend o7 --ttl-ms 300000")]
+    Extend {
+        /// New lifetime from now, in ms. Default: the order's own lifetime.
+        #[arg(long, value_name = "MS", value_parser = whole_ms)]
+        ttl_ms: Option<u64>,
+        #[command(flatten)]
+        order: KeyedOrderArgs,
+    },
+    /// Sell all lines of an order.
+    #[command(after_help = "Examples:
+  holdfast order confirm o7 --reference pay-81
+  holdfast order confirm o7 --reacquire        # even after expiry, if stock remains")]
+    Confirm {
+        /// If the order has expired, take all its units from stock again. Needs one shard.
+        #[arg(long)]
+        reacquire: bool,
+        /// Your reference of the payment, by which the order is found too.
+        #[arg(long)]
+        reference: Option<String>,
+        #[command(flatten)]
+        order: KeyedOrderArgs,
+    },
+    /// Cancel an unpaid order and free its units.
+    #[command(after_help = "Example:
+  holdfast order release o7 --reason 'payment failed'")]
+    Release {
+        /// The reason to record.
+        #[arg(long)]
+        reason: Option<String>,
+        #[command(flatten)]
+        order: KeyedOrderArgs,
+    },
+    /// Report that all lines have left the shelf. This is safe to repeat.
+    #[command(after_help = "Example:
+  holdfast order ship o7
+
+For a part, use `holdfast hold ship` with a line's id.")]
+    Ship(OrderArg),
+    /// Take a whole paid order back. Exits 4 if some units are still sold or were exchanged.
+    #[command(after_help = "Examples:
+  holdfast order return o7
+  holdfast order return o7 --after-shipment    # the parcel came back
+
+For a part, use `holdfast hold return` with a line's id.")]
+    Return {
+        /// Take back the shipped units too.
+        #[arg(long)]
+        after_shipment: bool,
+        /// Write the units off instead of selling them again. A seat is blocked.
+        #[arg(long)]
+        no_restock: bool,
+        #[command(flatten)]
+        order: KeyedOrderArgs,
+    },
+    /// Show the rules of the tenant's order book, or change the given ones.
+    #[command(after_help = "Examples:
+  holdfast order rules
+  holdfast order rules --ttl-ms 900000 --sold-retention 400d")]
+    Rules(rules::OrderRuleArgs),
+}
+
+/// The order that a command changes, and the key of the change.
+#[derive(Debug, Args)]
+pub(super) struct KeyedOrderArgs {
+    #[command(flatten)]
+    named: OrderArg,
+    #[command(flatten)]
+    key: KeyArg,
+}
+
+impl KeyedOrderArgs {
+    async fn resolve(self, client: &Client, stage: OrderStage) -> Result<HoldArgs, CliError> {
+        Ok(HoldArgs { id: self.named.id(client, stage).await?, key: self.key })
+    }
+}
+
+impl OrderVerb {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
+        let (client, console) = (&global.client()?, global.console());
+        let change = async |order: KeyedOrderArgs, step| {
+            order.resolve(client, OrderStage::Any).await?.change(client, console, step, None).await
+        };
+        match self {
+            OrderVerb::Place(place) => Box::pin(place.run(client, console)).await,
+            OrderVerb::Edit(edit) => Box::pin(edit.run(client, console)).await,
+            OrderVerb::Exchange(exchange) => Box::pin(exchange.run(client, console)).await,
+            OrderVerb::Show(order) => {
+                let id = order.id(client, OrderStage::Any).await?;
+                let path = format!("/v1/holds/{}", path_segment(&id));
+                view::print_hold(console, &client.get(&path).await?.body);
+                Ok(())
+            }
+            OrderVerb::Find(order) => {
+                view::print_list(console, &order.orders(client).await?);
+                Ok(())
+            }
+            OrderVerb::Extend { ttl_ms, order } => change(order, Step::Extend { ttl_ms }).await,
+            OrderVerb::Confirm { reacquire, reference, order } => {
+                change(order, Step::Confirm { quantity: None, reacquire, reference }).await
+            }
+            OrderVerb::Release { reason, order } => change(order, Step::Release { reason }).await,
+            OrderVerb::Ship(order) => {
+                let id = order.id(client, OrderStage::Paid).await?;
+                hold::ship(client, console, &id, None, true).await
+            }
+            OrderVerb::Return { after_shipment, no_restock, order } => {
+                let mut all = ReturnOrder::all();
+                (all.after_shipment, all.restock) = (after_shipment, !no_restock);
+                let order = order.resolve(client, OrderStage::Paid).await?;
+                let warning = order.return_units(client, console, &all).await?;
+                warning.map(CliError::Attention).map_or(Ok(()), Err)
+            }
+            OrderVerb::Rules(rules) => Box::pin(rules.run(client, console)).await,
+        }
+    }
+}

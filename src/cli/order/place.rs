@@ -1,0 +1,175 @@
+//! `holdfast order place`, `edit` and `exchange`: the three ways to a new order.
+
+use clap::Args;
+use serde_json::Value;
+use unicode_normalization::UnicodeNormalization;
+
+use super::lookup::{OrderArg, OrderStage, earlier_choice, with_lines};
+use super::view::print_hold;
+use crate::cli::CliError;
+use crate::cli::hold::place::{line, sold_units_of, units_of};
+use crate::cli::hold::{placed, why_paid};
+use crate::cli::output::Console;
+use crate::cli::parse::whole_ms;
+use crate::cli::request::{KeyArg, with_key};
+use crate::client::{
+    Client, OrderLine, PlaceCall, Purchase, PurchaseLine, Reservation, ReservationState,
+};
+
+/// The flags of every new order.
+#[derive(Debug, Args)]
+struct NewOrderArgs {
+    /// An item with its quantity or seats, like mug=2 or concert=104.12.8,104.12.9 (repeatable).
+    #[arg(long = "line", value_name = "ITEM=UNITS", value_parser = line,
+        required_unless_present = "choices")]
+    lines: Vec<OrderLine>,
+    /// A line from the first of up to 8 items that has its quantity, like mug/berlin,mug/lyon=2
+    /// (repeatable). Needs a cluster of one shard.
+    #[arg(long = "from", value_name = "ITEMS=UNITS", value_parser = choice)]
+    choices: Vec<PurchaseLine>,
+    /// Your order number. An edit or an exchange keeps the old one by default.
+    #[arg(long)]
+    reference: Option<String>,
+    #[command(flatten)]
+    key: KeyArg,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct PlaceOrderArgs {
+    /// The buyer's id.
+    #[arg(long)]
+    buyer: String,
+    #[command(flatten)]
+    new: NewOrderArgs,
+    /// The buyer's region on every line.
+    #[arg(long)]
+    region: Option<String>,
+    /// Lifetime of the order, in ms. Default: see `order rules`.
+    #[arg(long, value_name = "MS", value_parser = whole_ms)]
+    ttl_ms: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct EditOrderArgs {
+    #[command(flatten)]
+    old: OrderArg,
+    #[command(flatten)]
+    new: NewOrderArgs,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ExchangeArgs {
+    #[command(flatten)]
+    old: OrderArg,
+    /// The units that come back, like shirt/M=1 or concert=104.12.8. ORDER may also be the id of
+    /// their line, or of any sold hold.
+    #[arg(long = "return", value_name = "ITEM=UNITS", value_parser = line)]
+    returned: OrderLine,
+    #[command(flatten)]
+    new: NewOrderArgs,
+    /// The buyer of the new order. Default: that of the old one.
+    #[arg(long)]
+    buyer: Option<String>,
+    /// Take back shipped units instead of unshipped ones.
+    #[arg(long)]
+    after_shipment: bool,
+    /// Write the old units off instead of selling them again.
+    #[arg(long)]
+    no_restock: bool,
+    /// Only hold the new order, as for a surcharge. The old units stay returned if it expires.
+    #[arg(long)]
+    no_confirm: bool,
+}
+
+fn choice(text: &str) -> Result<PurchaseLine, String> {
+    let (items, selection) = units_of(text, "mug/berlin,mug/lyon=2")?;
+    if !selection.units.is_empty() {
+        return Err("must end with a whole quantity: name seats with --line".to_owned());
+    }
+    Ok(PurchaseLine::first_of(items.split(',').map(str::trim), selection.quantity))
+}
+
+impl PlaceOrderArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let mut order = self.new.order_of(&self.buyer);
+        order.ttl_ms = self.ttl_ms;
+        order.lines.iter_mut().for_each(|line| line.region.clone_from(&self.region));
+        self.new.send(client, console, &order).await
+    }
+}
+
+impl EditOrderArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let found = self.old.orders(client).await?;
+        let earlier = earlier_choice(client, found.iter(), (self.new.key.key.as_deref(), None));
+        let old = earlier.await?.map_or_else(|| self.old.choose(&found, OrderStage::Any), Ok)?;
+        let mut order = self.new.order_of(old.buyer.as_deref().unwrap_or_default());
+        order.replaces = Some(old.id.clone());
+        self.new.send(client, console, &order).await
+    }
+}
+
+impl ExchangeArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let (item, selection) = (self.returned.item.nfc().to_string(), self.returned.selection);
+        let found = self.old.holds(client).await?;
+        let lines = found.iter().flat_map(with_lines).filter(|line| line.item == item);
+        let scope = (self.new.key.key.as_deref(), self.buyer.as_deref());
+        let old = match earlier_choice(client, lines, scope).await? {
+            Some(line) => line,
+            None => self.old.choose_line(&found, &item, &selection.units)?,
+        };
+        let Some(buyer) = self.buyer.as_ref().or(old.buyer.as_ref()) else {
+            return Err(CliError::Usage("the old sale has no buyer: add --buyer".to_owned()));
+        };
+        let mut sold = sold_units_of(&old.id, selection);
+        (sold.after_shipment, sold.restock) = (self.after_shipment, !self.no_restock);
+        let mut order = self.new.order_of(buyer);
+        (order.returns, order.confirm) = (Some(sold), !self.no_confirm);
+        // The line lacks a number that its order got with the confirm.
+        let whole = found.iter().find(|hold| old.cart.as_ref() == Some(&hold.id));
+        order.reference = order.reference.or_else(|| whole?.reference.clone());
+        self.new.send(client, console, &order).await
+    }
+}
+
+impl NewOrderArgs {
+    fn order_of(&self, buyer: &str) -> Purchase {
+        let mut order = Purchase::order(buyer);
+        let lines =
+            self.lines.iter().map(|line| PurchaseLine::of(&line.item, line.selection.clone()));
+        order.lines = lines.chain(self.choices.iter().cloned()).collect();
+        order.reference.clone_from(&self.reference);
+        order
+    }
+
+    async fn send(
+        self,
+        client: &Client,
+        console: Console,
+        order: &Purchase,
+    ) -> Result<(), CliError> {
+        // An earlier run with this key may have had an unknown outcome.
+        let key_was_used = self.key.key.is_some();
+        let key = self.key.or_fresh(client);
+        let call = PlaceCall { key_was_used, ..order.call(&key) };
+        let raw = match with_key(&key, client.place_raw(call, order, client.deadline())).await? {
+            Ok(raw) => raw,
+            Err(failed) => return placed(*failed).map(drop),
+        };
+        let body: Value = raw.parse().map_err(CliError::Usage)?;
+        let Reservation { id, state, .. } = raw.parse().map_err(CliError::Usage)?;
+        print_hold(console, &body);
+        if raw.replayed {
+            console.message("(replayed: this key already created this order)");
+        }
+        if state == ReservationState::Returned {
+            console.message(&why_paid(&body));
+        } else if state == ReservationState::Held && order.returns.is_some() {
+            console.message(&format!(
+                "the old units are returned. To sell the new ones: holdfast order confirm {id}"
+            ));
+        }
+        Ok(())
+    }
+}

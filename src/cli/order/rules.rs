@@ -1,0 +1,54 @@
+//! `holdfast order rules`: shows and changes the rules of a tenant's order book.
+
+use clap::Args;
+use serde_json::json;
+
+use crate::api::HoldRules;
+use crate::cli::CliError;
+use crate::cli::item::rules::retention_ms;
+use crate::cli::output::Console;
+use crate::cli::parse::whole_ms;
+use crate::cli::request::repeatable;
+use crate::client::{Client, OrderRules};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct OrderRuleArgs {
+    /// Default lifetime of an order, in ms. No order lives longer than its items allow.
+    #[arg(long, value_name = "MS", value_parser = whole_ms)]
+    ttl_ms: Option<u64>,
+    /// Maximum lifetime that a request may ask for, in ms.
+    #[arg(long, value_name = "MS", value_parser = whole_ms)]
+    max_ttl_ms: Option<u64>,
+    /// Maximum number of extensions per order.
+    #[arg(long, value_name = "N")]
+    max_extends: Option<u32>,
+    /// Maximum time from placement to expiry, including extensions and edits, in ms.
+    #[arg(long, value_name = "MS", value_parser = whole_ms)]
+    max_lifetime_ms: Option<u64>,
+    /// Remember each paid order for at least this long, like 400d. Its lines follow their items'
+    /// rules. With 0, only the cluster's retention applies. After a shorter time is set, older
+    /// orders are forgotten for good.
+    #[arg(long, value_name = "TIME", value_parser = retention_ms)]
+    sold_retention: Option<u64>,
+}
+
+impl OrderRuleArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let mut book = client.order_book().await?;
+        let old = book.hold.clone().unwrap_or_default();
+        let hold = HoldRules {
+            ttl_ms: self.ttl_ms.or(old.ttl_ms),
+            max_ttl_ms: self.max_ttl_ms.or(old.max_ttl_ms),
+            max_extends: self.max_extends.or(old.max_extends),
+            max_lifetime_ms: self.max_lifetime_ms.or(old.max_lifetime_ms),
+        };
+        let mut change = OrderRules::default();
+        (change.hold, change.sold_retention_ms) =
+            ((hold != old).then_some(hold), self.sold_retention);
+        if change != OrderRules::default() {
+            book = repeatable(client.put_order_book(&change, client.deadline())).await??;
+        }
+        console.object(&json!(book));
+        Ok(())
+    }
+}

@@ -1,0 +1,107 @@
+//! Shows orders. An order's own `quantity`, `sold` and `shipped` count no units, so no table has
+//! them.
+
+use comfy_table::Table;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::cli::json::without_nulls;
+use crate::cli::output::format::{counted, listed};
+use crate::cli::output::{Console, members, present, rows};
+use crate::client::{Reservation, ReservationState};
+
+/// Stands in the place of an order's item.
+pub(in crate::cli) const ORDER_LABEL: &str = "(order)";
+/// The members of a hold or an event that count the order itself.
+const OWN_FIGURES: [&str; 6] = ["quantity", "sold", "shipped", "came_back", "returned", "parcel"];
+/// The most lines that a list names for one order.
+const NAMED_LINES_MAX: usize = 3;
+
+/// Returns a hold if it is an order.
+pub(in crate::cli) fn as_order(hold: &Value) -> Option<Reservation> {
+    Reservation::deserialize(hold).ok().filter(|hold| hold.order)
+}
+
+/// Returns a hold as a row among others.
+pub(in crate::cli) fn as_row(hold: &Value) -> Value {
+    let mut row = hold.clone();
+    if let Some(members) = row.as_object_mut().filter(|_| as_order(hold).is_some()) {
+        members.retain(|name, _| !OWN_FIGURES.contains(&name.as_str()));
+        members.insert("item".to_owned(), ORDER_LABEL.into());
+    }
+    row
+}
+
+/// Prints any hold as the node sent it. Without `--json`, an order has a table of its lines.
+pub(in crate::cli) fn print_hold(console: Console, hold: &Value) {
+    let Some(order) = as_order(hold).filter(|_| !console.is_json()) else {
+        return console.object(hold);
+    };
+    console.table(members(&summary(&order)));
+    if order.lines.is_empty() {
+        let lines = counted(order.line_count, "line");
+        console.message(&format!("to see its {lines}: holdfast order show {}", order.id));
+    } else {
+        console.table(line_table(&order.lines));
+        if order.lines.len() < order.line_count && !order.gathering {
+            console
+                .message("some lines are missing: never placed, forgotten, or of a deleted item");
+        }
+    }
+}
+
+pub(super) fn print_list(console: Console, orders: &[Reservation]) {
+    console.data(&json!({ "orders": orders }), || order_table(orders));
+}
+
+/// Tabulates orders with enough of each to tell them apart.
+pub(super) fn order_table<'a>(orders: impl IntoIterator<Item = &'a Reservation>) -> Table {
+    let row = |order: &Reservation| {
+        let state = order.replaced_by.as_ref().map_or(json!(order.state), |_| "replaced".into());
+        json!({"id": order.id, "state": state, "buyer": order.buyer, "placed_at": order.placed_at,
+            "lines": contents(order)})
+    };
+    let orders = Vec::from_iter(orders.into_iter().map(row));
+    rows(&orders, &["id", "state", "buyer", "placed_at", "lines"])
+}
+
+pub(super) fn line_table<'a>(lines: impl IntoIterator<Item = &'a Reservation>) -> Table {
+    let lines = Vec::from_iter(lines.into_iter().map(line_row));
+    let optional = ["shipped", "came_back", "units", "included", "replaced_by"];
+    let mut columns = vec!["id", "item", "state", "quantity", "sold"];
+    columns.extend(present(&lines, &optional));
+    rows(&lines, &columns)
+}
+
+fn line_row(line: &Reservation) -> Value {
+    let if_any = |units: u64| (units > 0).then_some(units);
+    json!({
+        "id": line.id, "item": line.item, "state": line.state, "quantity": line.quantity,
+        "sold": line.sold, "shipped": if_any(line.shipped), "came_back": if_any(line.came_back),
+        "units": (!line.units.is_empty()).then_some(&line.units),
+        "included": line.included.then_some("yes"), "replaced_by": line.replaced_by,
+    })
+}
+
+fn summary(order: &Reservation) -> Value {
+    let is_held = order.state == ReservationState::Held;
+    let has_deadline = is_held || order.state == ReservationState::Expired;
+    without_nulls(json!({
+        "id": order.id, "state": order.state, "buyer": order.buyer, "reference": order.reference,
+        "confirm_reference": order.confirm_reference, "release_reason": order.release_reason,
+        "replaces": order.replaces, "replaced_by": order.replaced_by, "placed_at": order.placed_at,
+        "expires_at": has_deadline.then_some(order.expires_at),
+        "extends_left": is_held.then_some(order.extends_left),
+        "gathering": order.gathering.then_some(true), "returning": order.returning.then_some(true),
+    }))
+}
+
+fn contents(order: &Reservation) -> String {
+    let ordered = order.lines.iter().filter(|line| !line.included);
+    let mut names = ordered.map(|line| format!("{}={}", line.item, line.quantity));
+    let first = listed(names.by_ref().take(NAMED_LINES_MAX));
+    match names.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
