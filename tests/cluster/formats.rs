@@ -9,6 +9,7 @@
 mod after_sale;
 mod backup;
 mod doors;
+mod orders;
 mod sales;
 pub(crate) mod shop;
 
@@ -210,6 +211,8 @@ async fn make(name: &str) {
         }
         if version >= 7 {
             Box::pin(after_sale::add_records(&fleet, round)).await;
+            Box::pin(orders::add_records(&fleet, round)).await;
+            Box::pin(orders::add_records_of_one_shard(&fleet, round)).await;
         }
         if round == 0 {
             wait_for("a purged log", SOON, async || {
@@ -232,6 +235,7 @@ async fn make(name: &str) {
     }
     if version >= 7 {
         reads.extend(after_sale::note_reads(&fleet, 2, true).await);
+        reads.extend(orders::note_reads(&fleet, 2, true).await);
     }
     fleet.terminate(1);
     fleet.wait_exit(1, Duration::from_secs(10)).await;
@@ -376,6 +380,9 @@ async fn goes_on(name: &str, schema: u16) {
         assert_eq!(sales::read_back(&fleet).await, sales, "{name}");
     }
     shop::check_reads(&fleet, &reads).await;
+    if schema >= 7 {
+        orders::check_retries(&fleet).await;
+    }
     let stock = fleet.read(1, "/v1/stock").await.body;
     let items = stock["items"].as_array().expect("a list");
     let units_sold: u64 = items.iter().filter_map(|item| item["sold"].as_u64()).sum();

@@ -26,6 +26,7 @@ mod many_items;
 mod monitoring;
 mod movements;
 mod on_request;
+mod orders;
 mod race;
 mod released;
 mod replacements;

@@ -22,6 +22,12 @@ pub(super) const READING_VERBS: [&str; 10] = [
     "help",
 ];
 
+/// The commands that change `ITEM` and `other` in one write, which needs a cluster of one shard.
+pub(super) const JOINT_COMMANDS: [&str; 2] = [
+    "item move ITEM other --quantity 2 --key van",
+    "item receive FILE --number 7 < item,quantity\nITEM,10\nother,20",
+];
+
 /// A command and its starting state. In a line, `ITEM` stands for the item, and `FILE` for a file
 /// with the text after ` < `.
 #[derive(Debug)]

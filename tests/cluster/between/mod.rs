@@ -13,7 +13,7 @@ use std::process::{Child, Stdio};
 
 use serde_json::{Value, json};
 
-use self::cases::{AMPLE, Case, QUICK_CASES, READING_VERBS, all_cases, attempts};
+use self::cases::{AMPLE, Case, JOINT_COMMANDS, QUICK_CASES, READING_VERBS, all_cases, attempts};
 use self::proxy::SteppingProxy;
 use crate::access::call;
 use crate::harness::{Answer, Caller, Fleet, Plan, SOON, command, holdfast, wait_for};
@@ -225,6 +225,18 @@ async fn command_killed_between_any_two_writes_sells_nothing_forbidden_and_can_b
     }
 }
 
+#[tokio::test]
+async fn command_that_changes_several_items_makes_one_write_and_can_be_repeated() {
+    let counter = Counter { fleet: Fleet::start(Plan::new(1, 1)).await, serial: Cell::new(0) };
+    counter.fleet.put_units("mug", 5).await;
+    counter.fleet.put_units("other", 0).await;
+    for line in JOINT_COMMANDS {
+        assert_eq!(counter.step(line, "mug", &[], usize::MAX).await, 1, "{line}");
+        counter.step(line, "mug", &[], usize::MAX).await;
+    }
+    assert_eq!([counter.settled("mug").await, counter.settled("other").await], [13, 22]);
+}
+
 #[test]
 fn every_verb_that_changes_an_item_has_a_case() {
     for noun in ["item", "unit"] {
@@ -235,7 +247,8 @@ fn every_verb_that_changes_an_item_has_a_case() {
         assert!(verbs.contains(&"list"), "{help}");
         for verb in verbs.into_iter().filter(|it| !it.is_empty() && !READING_VERBS.contains(it)) {
             let start = format!("{noun} {verb} ");
-            assert!(all_cases().any(|case| case.command.starts_with(&start)), "no case of {start}");
+            let mut commands = all_cases().map(|case| case.command).chain(JOINT_COMMANDS);
+            assert!(commands.any(|command| command.starts_with(&start)), "no case of {start}");
         }
     }
 }

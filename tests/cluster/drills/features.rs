@@ -26,6 +26,7 @@ const SALES: &[&str] = &[
     "hold with a bundle",
     "successor",
     "ship",
+    "order across shards",
 ];
 
 const OTHER_FEATURES: &[&str] = &[
@@ -60,6 +61,8 @@ const OTHER_FEATURES: &[&str] = &[
     "cart with a bundle",
     "successor of a sale",
     "count",
+    "order with seats",
+    "order with a spread item",
 ];
 
 #[tokio::test]
@@ -68,6 +71,7 @@ async fn features_meet_and_keep_their_laws_through_a_recovery() {
     let (mut fleet, sluices) = Sluices::start(plan).await;
     let mut workload = Workload::start(fleet.all_http()).await;
     workload.keep_stock().await;
+    workload.use_order_book();
     workload.allow_leaders(&[1, 2, 3]);
     for _ in 0..rounds(1) {
         workload.reach(VERBS_PER_ROUND, &[SALES, OTHER_FEATURES].concat()).await;
@@ -106,6 +110,7 @@ async fn recover(fleet: &mut Fleet, cuts: [u16; 3]) -> Value {
     let made = fleet.recover(&["--json", &old, "--to", &new, "--accept-loss"]);
     assert_eq!(made.code, Some(0), "{}", made.output());
     println!("{}", made.stderr);
+    assert!(!made.stderr.contains(" orders of tenant"), "the book is listed as an item");
     let report: Value = serde_json::from_str(&made.stdout).expect("JSON");
     let left = &report["left"]["shards"];
     let figure = |shard: u16, name| left[usize::from(shard)][name].as_u64().expect("a number");

@@ -235,6 +235,23 @@ impl Showroom<'_> {
         cart
     }
 
+    /// The order book with its rules, keys and references.
+    async fn orders(&mut self) {
+        self.change("PUT /v1/order-book", json!({"hold": {"ttl_ms": 900_000}})).await;
+        self.change("PUT /v1/items/cap", json!({"total": 4})).await;
+        let body = crate::orders::basket("o7", &["cap", "cap"]);
+        let [sold, held, voided] =
+            ["sold", "held", "voided"].map(|key| self.call("POST /v1/orders", key, body.clone()));
+        let confirm = format!("POST /v1/holds/{}/confirm", self.show(sold, "").await.text_of("id"));
+        self.show(self.call(&confirm, "pay", json!({"reference": "pay-7"})), "").await;
+        self.show(held, "").await;
+        self.change("POST /v1/receipts/voided/void", json!({"order": true, "buyer": "ann"})).await;
+        self.show(voided, "key-voided").await;
+        for path in ["order-book", "orders?reference=o7", "orders?reference=pay-7"] {
+            self.read(path).await;
+        }
+    }
+
     /// A holder and three buyers who wait. Returns the ids of their holds.
     async fn waiting(&mut self) -> Vec<String> {
         let rules = json!({"total": 1, "limit_per_buyer": 1, "waiting": {"max": 3}});
@@ -322,6 +339,7 @@ async fn cluster_restarted_from_checkpoints_answers_as_before_with_every_feature
     Box::pin(room.keys_and_limits()).await;
     Box::pin(room.closed_doors()).await;
     Box::pin(room.drawn()).await;
+    Box::pin(room.orders()).await;
     let (cart, queue) = (Box::pin(room.seats()).await, Box::pin(room.waiting()).await);
     Box::pin(room.cluster_records()).await;
     room.change("PUT /v1/webhooks/orders", json!({"url": url, "type": "hold.released"})).await;

@@ -25,6 +25,7 @@ mod lifecycle;
 mod links;
 mod loading;
 mod membership;
+mod orders;
 mod power_cuts;
 mod quorum;
 mod recover;

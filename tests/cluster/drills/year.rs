@@ -6,8 +6,10 @@ use futures_util::FutureExt;
 
 use crate::harness::Plan;
 use crate::workload::year::Chore::{
-    self, Cancel, CancelCart, CancelOrphans, Count, CountAcrossParcels, Deliver, Exchange, Move,
-    OfferPreOrders, Recount, Sell, SellAfterWait, SellCart, Ship, ShipCart, TakeBack,
+    self, Cancel, CancelCart, CancelOrder, CancelOrphans, Count, CountAcrossParcels, Deliver,
+    EditOrder, Exchange, ExchangeItems, Move, MoveAtOnce, OfferPreOrders, PayLate, Recount, Sell,
+    SellAfterWait, SellCart, SellFromEither, SellOrder, Ship, ShipCart, ShipOrder, TakeBack,
+    TakeBackOrder,
 };
 use crate::workload::year::Good::{self, Cup, GiftSet, Mug, Night, Print, Seat};
 use crate::workload::year::{DAY, PaidSales, Year};
@@ -28,7 +30,7 @@ const CALENDAR: [(u64, Option<PaidSales>); 9] = [
 ];
 
 /// The chores of one day, with the number of each.
-const CHORES: [(Chore, usize); 16] = [
+const CHORES: [(Chore, usize); 20] = [
     (Sell, 3),
     (SellCart, 4),
     (SellAfterWait, 1),
@@ -39,18 +41,33 @@ const CHORES: [(Chore, usize); 16] = [
     (CancelOrphans, 1),
     (TakeBack, 4),
     (Exchange, 3),
-    (Deliver, 1),
+    (Deliver, 2),
     (Count, 1),
     (Recount, 1),
     (CountAcrossParcels, 1),
     (OfferPreOrders, 1),
     (Move, 1),
+    (SellOrder, 3),
+    (ShipOrder, 2),
+    (CancelOrder, 1),
+    (TakeBackOrder, 1),
+];
+
+/// The further chores of a day on one shard.
+const ONE_SHARD_CHORES: [(Chore, usize); 6] = [
+    (EditOrder, 2),
+    (PayLate, 1),
+    (SellFromEither, 1),
+    (ExchangeItems, 3),
+    (MoveAtOnce, 1),
+    (Deliver, 1),
 ];
 
 async fn keeps_its_laws(plan: Plan) {
+    let day = CHORES.iter().chain(ONE_SHARD_CHORES.iter().filter(|_| plan.shards == 1));
+    let chores: Vec<_> = day.flat_map(|&(chore, times)| vec![chore; times]).collect();
     let Some(mut year) = Box::pin(Year::open(plan, &Good::ALL)).await else { return };
-    let chores: Vec<_> = CHORES.iter().flat_map(|&(chore, times)| vec![chore; times]).collect();
-    year.work(&[Sell, SellCart, SellCart, Deliver].repeat(5)).await;
+    year.work(&[Sell, SellCart, SellCart, SellOrder, Deliver].repeat(5)).await;
     year.trade(&chores).await;
     for (hour, fire) in CALENDAR {
         year.jump_to(hour).await;

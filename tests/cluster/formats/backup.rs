@@ -3,7 +3,7 @@
 //! `tests/formats/backup-v5` has a base and a log file of a cluster with two shards and every kind
 //! of record. `backup-v5.json` has the answers of that cluster. [`make`] wrote both, with the first
 //! build that had backups. `backup-v6` adds the records of `shop.rs`, and `backup-v7` those of
-//! `after_sale.rs`. Never regenerate them: users keep such files for years.
+//! `after_sale.rs` and `orders.rs`. Never regenerate them: users keep such files for years.
 //! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once.
 
 use std::fs;
@@ -11,8 +11,8 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{
-    add_version_4_records, add_version_5_records, after_sale, ask, formats, rights, sales, shop,
-    start_sample,
+    add_version_4_records, add_version_5_records, after_sale, ask, formats, orders, rights, sales,
+    shop, start_sample,
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
@@ -92,6 +92,7 @@ async fn make(name: &str) {
         add_spread_records(&fleet, round).await;
         Box::pin(shop::add_records(&fleet, round)).await;
         Box::pin(after_sale::add_records(&fleet, round)).await;
+        Box::pin(orders::add_records(&fleet, round)).await;
         match round {
             0 => checkpoint(&fleet, SHARDS).await,
             1 => drop(exits(&fleet, "backup --to backup", 0)),
@@ -101,7 +102,8 @@ async fn make(name: &str) {
     fleet.settle().await;
     let answers = read_back(&fleet).await;
     let mut reads = shop::note_reads(&fleet, ROUNDS, false).await;
-    let later = after_sale::note_reads(&fleet, ROUNDS, false).await;
+    let mut later = after_sale::note_reads(&fleet, ROUNDS, false).await;
+    later.extend(orders::note_reads(&fleet, ROUNDS, false).await);
     reads.as_object_mut().expect("an object").extend(later);
     Job::follow(&fleet, "").await.stop().await;
     let mut restores = report_of(&fleet, "backup verify backup", 0)["restores"].take();

@@ -9,6 +9,7 @@ use crate::access::{Call, call};
 use crate::backup::command_in;
 use crate::cart_rules::{hall, in_batch};
 use crate::harness::{Fleet, Plan, finish};
+use crate::orders::{basket, moving, order, with};
 use crate::sales::{change, place, post, sell};
 use crate::shipments::item_on;
 
@@ -181,6 +182,33 @@ async fn each_change_of_version_7_is_refused_at_version_6_and_made_after_the_upg
         doors.extend(Box::pin(changes_of_sales(&fleet, is_batched)).await);
     }
     open_with_the_upgrade(&fleet, &doors, &["needs schema version 7"]).await;
+}
+
+#[tokio::test]
+async fn orders_are_refused_at_version_6_and_placed_after_the_upgrade() {
+    let fleet = start_sample(Plan::new(1, 1), 1, 6).await;
+    for item in ["mug", "cup", "paused"] {
+        fleet.put_units(item, 100).await;
+    }
+    post(&fleet, "/v1/items/paused/pause", json!({})).await;
+    let old = sell(&fleet, "cup", json!({"buyer": "ann", "quantity": 1})).await;
+    let exchange = json!({"returns": {"hold": old["id"], "quantity": 1}, "confirm": true});
+    let (mug, paid) = (|| basket("o7", &["mug"]), || basket("o8", &["paused"]));
+    let void = || json!({"order": true, "buyer": "ann"});
+    let single = |line, body| Door::Single(call("", line).key("k").json(body));
+    let doors = [
+        Door::Single(order("exchange", with(mug(), exchange))),
+        Door::Single(order("plain", mug())),
+        Door::Batch(with(mug(), json!({"op": "order", "key": "batched"}))),
+        single("POST /v1/sales", paid()),
+        Door::Batch(with(paid(), json!({"op": "sale", "order": true, "key": "paid"}))),
+        single("POST /v1/receipts/gone/void", void()),
+        Door::Batch(with(void(), json!({"op": "void", "key": "lost"}))),
+        single("PUT /v1/order-book", json!({"hold": {"ttl_ms": 900_000}})),
+        single("POST /v1/adjustments", moving(1, "mug", "cup")),
+    ];
+    assert_eq!(fleet.read(1, "/v1/orders?reference=o7").await.body, json!({"orders": []}));
+    open_with_the_upgrade(&fleet, &doors, &[r#""reason":"schema-version""#]).await;
 }
 
 /// The upgrade is an entry of shard 0, so the other shard's ledger still has the old rules.

@@ -8,8 +8,9 @@ use holdfast::server::clock::WallClock;
 use serde_json::{Value, json};
 
 use super::relay::Loss;
-use super::stage::{PATIENCE, STRANDED, Stage, Step, one, put, release};
+use super::stage::{PATIENCE, STRANDED, Stage, Step, get, one, put, release};
 use crate::access::{call, everywhere};
+use crate::orders::{basket, order};
 
 pub(super) async fn limit(stage: &Stage, tenant: &str, limits: Value) {
     everywhere(stage.fleet(), &format!("PUT /admin/v1/tenants/{tenant}"), limits).await;
@@ -100,6 +101,31 @@ pub(super) async fn refusals_and_replays_are_current_on_every_node(stage: Rc<Sta
     all_say("ann", (409, "hold-released")).await;
     stage.gets(201, one(&item, "k", "bob")).await;
     all_say("cat", (409, "sold-out")).await;
+}
+
+/// A has answered that there is no book, and B then creates it.
+pub(super) async fn order_book_is_current_on_every_node(stage: Rc<Stage>) {
+    let near = stage.create("near", 0, json!({"total": 9})).await;
+    let far = stage.create("far", 1, json!({"total": 9})).await;
+    let place = |key| order(key, basket("o7", &[&near, &far]));
+    let all_find = async |count| {
+        for node in stage.fleet().ids() {
+            let found = get("/v1/orders?reference=o7").gets(200, stage.fleet(), node).await;
+            assert_eq!(found.body["orders"].as_array().map(Vec::len), Some(count), "{found:?}");
+        }
+    };
+
+    stage.enter(Step::Warm).await;
+    all_find(0).await;
+
+    stage.enter(Step::Away).await;
+    stage.gets(201, place("first")).await;
+    all_find(1).await;
+
+    stage.enter(Step::Back).await;
+    stage.gets(200, place("first")).await;
+    stage.gets(201, place("second")).await;
+    all_find(2).await;
 }
 
 pub(super) async fn attempts_are_counted_from_zero(stage: Rc<Stage>) {

@@ -27,6 +27,7 @@ const PROBES: &[relay::Probe] = &[
     |stage| Box::pin(spread::layout_of_a_deleted_item_is_forgotten(stage)),
     |stage| Box::pin(gate::claims_are_released(stage)),
     |stage| Box::pin(gate::refusals_and_replays_are_current_on_every_node(stage)),
+    |stage| Box::pin(gate::order_book_is_current_on_every_node(stage)),
     |stage| Box::pin(gate::attempts_are_counted_from_zero(stage)),
     |stage| Box::pin(gate::holds_are_counted_again(stage)),
     |stage| Box::pin(gate::ledger_time_has_run_on(stage)),

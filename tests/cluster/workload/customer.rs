@@ -125,6 +125,7 @@ impl Customer {
             ask: Ask::post(format!("/v1/items/{item}/holds"), &key, body),
             wares: wares.iter().copied().map(Some).collect(),
             has_bundle: wares.contains(&BUNDLE),
+            is_in_book: false,
             fate: Fate::Refused,
         }
     }
@@ -152,11 +153,15 @@ impl Customer {
 
     /// Places an order and settles its key. Returns its hold, if it has one.
     async fn place(&mut self, market: &Market, link: &mut Link, order: Order) -> Option<SeenHold> {
+        let fits_book = market.has_book && order.wares.len() > 1 && !order.has_bundle;
+        let order = if fits_book && self.dice.chance(25) { order.into_book(market) } else { order };
         let (key, mut ask) = (order.ask.key.clone(), order.ask.clone());
         if let [Some(ware)] = order.wares[..]
             && self.dice.chance(25)
         {
             ask = ask.in_batch(&[("op", "place"), ("item", &market.name(ware))]);
+        } else if order.is_in_book && self.dice.chance(25) {
+            ask = ask.in_batch(&[("op", "order")]);
         }
         let (mut answers, mut is_settled) = (Vec::new(), false);
         match self.dice.below(10) {
@@ -223,7 +228,8 @@ impl Customer {
             self.open.swap_remove(at);
             return;
         };
-        let sold: Vec<_> = parts.iter().filter(|part| own.was_sold() && part.taken() > 0).collect();
+        let is_sold = |part: &&SeenHold| own.was_sold() && part.taken() > 0 && !part.order;
+        let sold: Vec<_> = parts.iter().filter(is_sold).collect();
         let roll = self.dice.below(100);
         if market.keeps_stock() && self.dice.chance(25) {
             let is_single = parts.len() == 1 && (own.taken() > 0 || !own.was_sold());
@@ -350,7 +356,7 @@ impl Customer {
 
 /// Checks that the parts of a cart on its own item count together against the buyer's limit.
 fn check_parts_together(market: &Market, order: &Order, answer: &Answer) {
-    let ware = market.wares[order.wares[0].expect("the item exists")].borrow();
+    let Some(ware) = order.wares[0].map(|at| market.wares[at].borrow()) else { return };
     let own = order.ask.body.as_ref().expect("a placement");
     let lines = own["lines"].as_array().into_iter().flatten();
     let lines = lines.filter(|line| line["item"] == ware.name && line["region"] == own["region"]);
@@ -372,6 +378,7 @@ fn note_placement(market: &Market, order: &Order, answer: &Answer) {
     let kind = match wares.len() {
         1 if may_wait => "wait",
         1 => "hold",
+        _ if order.is_in_book => "order",
         _ => "cart",
     };
     if answer.status >= 300 {

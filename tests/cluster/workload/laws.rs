@@ -88,6 +88,7 @@ impl Market {
     pub(super) async fn judge(&self) {
         let link = &mut self.link();
         wait_for("the cluster agrees with the record", SOON, async || {
+            self.judge_book(link).await;
             for at in 0..self.wares.len() {
                 let holds = self.list(link, at).await;
                 self.judge_holds(at, &holds);
@@ -218,7 +219,7 @@ fn judge_map(ware: &Ware, map: &Answer) -> Result<(), String> {
 
 /// Checks that a refused order has taken nothing, and that a cart has all its parts or none.
 fn judge_order(record: &Record, key: &str, order: &Order) -> Result<(), String> {
-    let ordered = (0..order.wares.len()).filter(|part| order.wares[*part].is_some());
+    let ordered = (0..order.wares.len()).filter(|part| order.has_part(*part));
     let parts: Vec<_> = ordered.map(|part| record.hold_of(key, part)).collect();
     let found: Vec<&SeenHold> = parts.iter().flatten().copied().collect();
     let own = record.hold_of(key, 0);
@@ -229,7 +230,7 @@ fn judge_order(record: &Record, key: &str, order: &Order) -> Result<(), String> 
     let is_held = |hold: &&SeenHold| hold.state == HoldPhase::Held;
     let is_whole = found.len() == parts.len();
     let has_sale = found.iter().any(|hold| hold.was_sold());
-    if order.wares[0].is_some() && !record.broken.contains(key) {
+    if order.has_part(0) && !record.broken.contains(key) {
         assert!(own.is_some() || !found.iter().any(is_held), "a line lacks its cart: {found:?}");
         let is_live = has_sale || own.as_ref().is_some_and(is_held);
         assert!(is_whole || !is_live, "cart {key} lacks a part: {found:?}");

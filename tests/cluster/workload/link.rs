@@ -10,30 +10,30 @@ use super::record::SeenHold;
 use crate::harness::{Answer, Caller, Dice, Lost, SOON, Sent, pass};
 
 /// The deadline of an attempt that is meant to be answered, in ms.
-pub(super) const DEADLINE_MS: u64 = 5_000;
+pub(crate) const DEADLINE_MS: u64 = 5_000;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// A request with an idempotency key.
 #[derive(Debug, Clone)]
-pub(super) struct Ask {
-    pub(super) method: &'static str,
-    pub(super) path: String,
-    pub(super) key: String,
-    pub(super) body: Option<Value>,
-    pub(super) if_match: Option<String>,
+pub(crate) struct Ask {
+    pub(crate) method: &'static str,
+    pub(crate) path: String,
+    pub(crate) key: String,
+    pub(crate) body: Option<Value>,
+    pub(crate) if_match: Option<String>,
 }
 
 impl Ask {
-    pub(super) fn new(method: &'static str, path: String, key: &str, body: Option<Value>) -> Ask {
+    pub(crate) fn new(method: &'static str, path: String, key: &str, body: Option<Value>) -> Ask {
         Ask { method, path, key: key.to_owned(), body, if_match: None }
     }
 
-    pub(super) fn post(path: String, key: &str, body: Value) -> Ask {
+    pub(crate) fn post(path: String, key: &str, body: Value) -> Ask {
         Ask::new("POST", path, key, Some(body))
     }
 
     /// Wraps the request in a batch. `members` replace its path.
-    pub(super) fn in_batch(&self, members: &[(&str, &str)]) -> Ask {
+    pub(crate) fn in_batch(&self, members: &[(&str, &str)]) -> Ask {
         let mut operation = self.body.clone().unwrap_or_default();
         // A shipment takes no key in a batch.
         let key = (!members.contains(&("op", "ship"))).then_some(("key", self.key.as_str()));
@@ -45,21 +45,21 @@ impl Ask {
 }
 
 /// One participant's connections.
-pub(super) struct Link {
+pub(crate) struct Link {
     callers: Vec<Caller>,
     dice: Dice,
     /// Whether the last call of [`Link::insist`] made an attempt whose outcome is unknown.
-    pub(super) was_unknown: bool,
+    pub(crate) was_unknown: bool,
 }
 
 impl Link {
-    pub(super) fn new(nodes: &[SocketAddr], seed: u64) -> Link {
+    pub(crate) fn new(nodes: &[SocketAddr], seed: u64) -> Link {
         let callers = nodes.iter().copied().map(Caller::new).collect();
         Link { callers, dice: Dice(seed), was_unknown: false }
     }
 
     /// Makes one attempt. The result of a batch takes the form of a single call's answer.
-    pub(super) async fn attempt(&mut self, ask: &Ask, deadline_ms: u64) -> Sent {
+    pub(crate) async fn attempt(&mut self, ask: &Ask, deadline_ms: u64) -> Sent {
         let deadline_ms = deadline_ms.to_string();
         let mut headers = vec![("Idempotency-Key", &*ask.key)];
         headers.push(("Holdfast-Deadline-Ms", &deadline_ms));
@@ -80,7 +80,7 @@ impl Link {
     }
 
     /// Repeats a request until it succeeds or is refused. An operator's pause is a refusal.
-    pub(super) async fn insist(&mut self, ask: &Ask) -> Answer {
+    pub(crate) async fn insist(&mut self, ask: &Ask) -> Answer {
         let until = Instant::now() + SOON * 2;
         self.was_unknown = false;
         loop {
@@ -98,7 +98,7 @@ impl Link {
     }
 
     /// Repeats an operator's request until every shard has the change.
-    pub(super) async fn enforce(&mut self, ask: &Ask) -> Answer {
+    pub(crate) async fn enforce(&mut self, ask: &Ask) -> Answer {
         let until = Instant::now() + SOON * 2;
         loop {
             let answer = self.insist(ask).await;
@@ -111,21 +111,21 @@ impl Link {
     }
 
     /// Makes a linearizable read.
-    pub(super) async fn find(&mut self, path: &str) -> Answer {
+    pub(crate) async fn find(&mut self, path: &str) -> Answer {
         let separator = if path.contains('?') { '&' } else { '?' };
         let path = format!("{path}{separator}consistency=linearizable");
         self.insist(&Ask::new("GET", path, "read", None)).await
     }
 
     /// Makes a linearizable read that must succeed.
-    pub(super) async fn read(&mut self, path: &str) -> Answer {
+    pub(crate) async fn read(&mut self, path: &str) -> Answer {
         let answer = self.find(path).await;
         assert_eq!(answer.status, 200, "{path}: {answer:?}");
         answer
     }
 
     /// Reads every page of a list, and returns the elements of `member`. `path` has a query.
-    pub(super) async fn pages(&mut self, path: &str, member: &str) -> Vec<Value> {
+    pub(crate) async fn pages(&mut self, path: &str, member: &str) -> Vec<Value> {
         let (mut all, mut cursor) = (Vec::new(), String::new());
         loop {
             let read = Ask::new("GET", format!("{path}{cursor}"), "read", None);

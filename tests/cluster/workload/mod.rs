@@ -12,13 +12,15 @@
 //! | a verb of an operator | `operator.rs` |
 //! | a law | `record.rs` for one hold, `laws.rs` for an item or a cart |
 //! | a count, or a law of bundles or successors | `stock_keeping.rs` |
+//! | a cart that is sent to `/v1/orders` | `order_book.rs` |
 //! | anything that happens days after a sale | `year/` |
 
 mod catalog;
 mod customer;
 mod laws;
-mod link;
+pub(crate) mod link;
 mod operator;
+mod order_book;
 mod record;
 mod recovery;
 mod stock_keeping;
@@ -74,6 +76,8 @@ struct Market {
     is_open: Cell<bool>,
     /// Whether a recovery has paused every item.
     is_paused: Cell<bool>,
+    /// Whether some carts are placed in the order book.
+    has_book: bool,
     /// Seeds the choice of nodes.
     dice: RefCell<Dice>,
 }
@@ -130,6 +134,7 @@ impl Workload {
             steps: Cell::new(0),
             is_open: Cell::new(false),
             is_paused: Cell::new(false),
+            has_book: false,
             dice: RefCell::new(dice),
         };
         for ware in 0..market.wares.len() {

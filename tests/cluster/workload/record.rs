@@ -42,6 +42,8 @@ pub(super) struct SeenHold {
     pub(super) units: Option<Vec<String>>,
     pub(super) cart: Option<String>,
     #[serde(default)]
+    pub(super) order: bool,
+    #[serde(default)]
     pub(super) gathering: bool,
     #[serde(default)]
     pub(super) included: bool,
@@ -157,13 +159,19 @@ pub(super) enum Fate {
 pub(super) struct Order {
     pub(super) ask: Ask,
     pub(super) void: Ask,
-    /// The items of its own hold and of each line, or `None` for one that was deleted.
+    /// The items of its own hold and of each line, or `None` for the book or a deleted item.
     pub(super) wares: Vec<Option<usize>>,
     pub(super) has_bundle: bool,
+    pub(super) is_in_book: bool,
     pub(super) fate: Fate,
 }
 
 impl Order {
+    /// Returns whether the item of one part still exists.
+    pub(super) fn has_part(&self, part: usize) -> bool {
+        self.wares[part].is_some() || (part == 0 && self.is_in_book)
+    }
+
     /// Returns whether the order has lines, of its own or as a bundle.
     pub(super) fn is_cart(&self) -> bool {
         self.wares.len() > 1 || self.has_bundle
@@ -239,7 +247,7 @@ impl Record {
         self.gone.extend(self.holds.extract_if(.., |_, hold| hold.item == name).map(|it| it.0));
         for order in self.orders.values_mut() {
             order.wares.iter_mut().for_each(|part| *part = part.filter(|at| *at != ware));
-            if order.wares[0].is_none() {
+            if !order.has_part(0) {
                 order.fate = Fate::Forgotten;
             }
         }

@@ -38,7 +38,7 @@ impl Workload {
     /// Judges the paused cluster that `report` describes, and continues the record from it.
     pub(crate) async fn judge_recovery(&mut self, safe: &SafeHolds, report: &Value) {
         let (market, link) = (&self.market, &mut self.market.link());
-        let mut recovered = BTreeMap::new();
+        let mut recovered = market.list_book(link).await;
         for at in 0..market.wares.len() {
             let (name, holds) = (market.name(at), market.list(link, at).await);
             let item = link.read(&format!("/v1/items/{name}")).await;

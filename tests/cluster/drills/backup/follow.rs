@@ -34,6 +34,7 @@ async fn job_follows_through_kills_and_its_files_restore_every_feature() {
     let mut fleet = Fleet::start(workload::plan().set("checkpoint.interval_ms", 500)).await;
     let mut workload = Workload::start(fleet.all_http()).await;
     workload.keep_stock().await;
+    workload.use_order_book();
     let bases = |fleet: &Fleet| names_in(fleet, "backup", ".base").len();
     let job = Job::follow(&fleet, "").await;
     workload.round_with(2, async { drop(job) }).await;

@@ -29,8 +29,13 @@ pub(super) enum Way {
     /// The item in the path of a cart.
     CartsOwn,
     Line,
+    /// The only line of an order.
+    Order,
+    BatchedOrder,
     Reacquire,
     BatchedReacquire,
+    /// The reacquire of an order.
+    LateOrder,
     /// A placement with `wait_ms`.
     Wait,
     BatchedWait,
@@ -39,7 +44,7 @@ pub(super) enum Way {
 use Way::*;
 
 /// Waits come last, because a waiting hold changes the answers of the other doors.
-pub(super) const WAYS: [Way; 11] = [
+pub(super) const WAYS: [Way; 14] = [
     Single,
     PlainBatch,
     GeneralBatch,
@@ -47,16 +52,21 @@ pub(super) const WAYS: [Way; 11] = [
     GeneralRun,
     CartsOwn,
     Line,
+    Order,
+    BatchedOrder,
     Reacquire,
     BatchedReacquire,
+    LateOrder,
     Wait,
     BatchedWait,
 ];
 pub(super) const RUNS: &[Way] = &[PlainRun, GeneralRun];
-pub(super) const CARTS: &[Way] = &[CartsOwn, Line];
-pub(super) const REACQUIRES: &[Way] = &[Reacquire, BatchedReacquire];
+pub(super) const CARTS: &[Way] = &[CartsOwn, Line, Order, BatchedOrder];
+pub(super) const ORDERS: &[Way] = &[Order, BatchedOrder];
+pub(super) const REACQUIRES: &[Way] = &[Reacquire, BatchedReacquire, LateOrder];
 pub(super) const WAITS: &[Way] = &[Wait, BatchedWait];
-pub(super) const KEY_IN_HEADER: &[Way] = &[Single, CartsOwn, Line, Reacquire, Wait];
+pub(super) const KEY_IN_HEADER: &[Way] =
+    &[Single, CartsOwn, Line, Order, Reacquire, LateOrder, Wait];
 pub(super) const ITEM_IN_PATH: &[Way] = &[Single, CartsOwn, Wait];
 
 pub(super) fn all_but(ways: &[Way]) -> Vec<Way> {
@@ -82,7 +92,7 @@ impl Door {
     pub(super) fn all() -> impl Iterator<Item = Door> {
         let both = |way| [false, true].map(|is_forwarded| Door { way, is_forwarded, spare: SPARE });
         let by_steps = |&way| Door { way, is_forwarded: true, spare: SPREAD_SPARE };
-        CARTS.iter().map(by_steps).chain(WAYS.into_iter().flat_map(both))
+        [CartsOwn, Line].iter().map(by_steps).chain(WAYS.into_iter().flat_map(both))
     }
 
     /// Returns whether the door sends all its wishes in one request.
@@ -130,7 +140,17 @@ impl Door {
                 let line = merged(fields, &json!({"item": item, "buyer": null}));
                 placing(self.spare, json!({"buyer": wish["buyer"], "quantity": 1, "lines": [line]}))
             }
-            Reacquire => {
+            Order => {
+                let line = if wish["paid"] == true { "POST /v1/sales" } else { "POST /v1/orders" };
+                let call = signed(wish, line).key(text(wish, "key")).json(order_of(wish));
+                Knock { call, parser: None }
+            }
+            BatchedOrder => batch(&|wish| {
+                let op = if wish["paid"] == true { "sale" } else { "order" };
+                let operation = json!({"op": op, "order": wish["paid"], "key": wish["key"]});
+                merged(order_of(wish), &operation)
+            }),
+            Reacquire | LateOrder => {
                 let line = format!("POST /v1/holds/{}/confirm", text(wish, "hold"));
                 let call = signed(wish, &line).key(text(wish, "key")).json(confirm_of(wish));
                 Knock { call, parser: None }
@@ -191,6 +211,13 @@ pub(super) fn encoded(name: &str) -> String {
 fn fields_of(wish: &Value) -> Value {
     let others = ["item", "key", "token", "tenant", "hold", "confirm", "paid"];
     merged(wish.clone(), &others.into_iter().map(|name| (name, Value::Null)).collect::<Value>())
+}
+
+/// Returns the body of an order whose only line is the wish.
+fn order_of(wish: &Value) -> Value {
+    let mut line = merged(fields_of(wish), &json!({"item": wish["item"]}));
+    let own = ["buyer", "ttl_ms", "replaces", "returns"].map(|name| (name, line[name].take()));
+    merged(json!({"lines": [merged(line, &json!({}))]}), &Value::from_iter(own))
 }
 
 fn place_operation(wish: &Value) -> Value {

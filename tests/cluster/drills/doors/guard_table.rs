@@ -144,7 +144,8 @@ pub(super) fn modes() -> Vec<Guard> {
         sale("after the sale", json!({"closes_at": "2000-01-01T00:00:00Z"})),
         Guard::new("buyer required", invalid("buyer"))
             .rule(Define(json!({"buyer_required": true})))
-            .forbids(json!({"buyer": null})),
+            .forbids(json!({"buyer": null}))
+            .except(&[Way::LateOrder], Absent, "orders.md: every order has a buyer"),
         Guard::new("limit for a buyer", merged(problem(409, "buyer-limit"), &json!({"limit": 2})))
             .rule(Define(json!({"limit_per_buyer": 2})))
             .allows(json!({"quantity": 2}))
@@ -177,6 +178,11 @@ pub(super) fn regions() -> Vec<Guard> {
             .allows(json!({"region": "eu"}))
             .forbids(json!({"region": "us"}))
             .except(WAITS, Absent, NO_LIST)
+            .except(
+                &[Way::LateOrder],
+                Absent,
+                "orders.md: a late confirm needs items of one bucket",
+            )
     };
     let without_us = json!({"regions": {"eu": {"quota": 200}, "us": {"quota": 0}}});
     let never_pulls = "spread.md: only a placement waits at a dry bucket";
@@ -259,6 +265,7 @@ pub(super) fn schema_version_3() -> Vec<Guard> {
             .forbids(forbidden)
             .except(CARTS, Allowed(refusal()), why)
             .except(WAITS, Allowed(refusal()), why)
+            .except(&[Way::LateOrder], Absent, "upgrade.md: orders need version 7")
     };
     let placing = |name, forbidden| row(name, forbidden).except(REACQUIRES, Absent, NO_SUCH_FIELD);
     vec![

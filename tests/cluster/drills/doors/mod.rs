@@ -4,13 +4,14 @@
 //! `guard_table.rs` and `limit_table.rs` have one row for each rule, and every row is tried at
 //! every door. A row lists the doors that differ, each with its reason. A rule gives a
 //! replacement two answers, so `successors.rs` has a table of its own. `sales.rs` has that of paid
-//! sales.
+//! sales, and `orders.rs` those of `from` and of joint adjustments.
 
 mod door;
 mod guard_table;
 mod guards;
 mod limit_table;
 mod limits;
+mod orders;
 mod rates;
 mod sales;
 mod shop;

@@ -28,11 +28,11 @@ pub(super) enum Step {
     TakeRest,
     /// Replaces a resource below the item that needs `If-Match`.
     Replace(&'static str, Value),
-    /// Voids a placing key.
+    /// Voids a placing key, on the item and in the order book.
     Void { key: &'static str, buyer: &'static str },
     /// Sets the tenant's limits.
     Limit(Value),
-    /// Limits the tenant's holds to those of the item and this many more.
+    /// Limits the tenant's holds to those of the item, the expired orders and this many more.
     HoldsLeft(u64),
 }
 
@@ -69,6 +69,8 @@ pub(super) struct Shop {
     token: String,
     tenant: String,
     serial: u64,
+    /// The tenant's orders that were placed to be reacquired.
+    expired_orders: u64,
     /// The batches that must have reached each parser, by node.
     batches: BTreeMap<(usize, &'static str), u32>,
     mismatches: Vec<String>,
@@ -98,6 +100,7 @@ impl Shop {
             token,
             tenant: String::new(),
             serial: 0,
+            expired_orders: 0,
             batches: BTreeMap::new(),
             mismatches: Vec::new(),
         }
@@ -106,6 +109,7 @@ impl Shop {
     /// Makes a new tenant the default, and gives it the spare item.
     pub(super) async fn open_tenant(&mut self, name: &str) {
         name.clone_into(&mut self.tenant);
+        self.expired_orders = 0;
         let rules = json!({"total": 1_000_000, "limit_per_buyer": null, "waiting": null});
         let mut spread = rules.clone();
         spread["regions"] = json!({"default": {"quota": 999_999}, "far": {"quota": 1}});
@@ -140,7 +144,9 @@ impl Shop {
         if REACQUIRES.contains(&door.way) {
             let brief = json!({"key": format!("first-{}", self.serial), "ttl_ms": 1});
             let brief = merged(merged(wish.clone(), &brief), &self.operator());
-            let expired = self.until(&DIRECT.knock(&[brief]).call, &[410]).await;
+            let way = if door.way == Way::LateOrder { Way::Order } else { Way::Single };
+            self.expired_orders += u64::from(way == Way::Order);
+            let expired = self.until(&Door { way, ..DIRECT }.knock(&[brief]).call, &[410]).await;
             wish["hold"] = expired.body["hold"]["id"].clone();
         }
         wish
@@ -256,15 +262,17 @@ impl Shop {
                 on_item("PUT", below).header("If-Match", tag).json(body.clone())
             }
             Step::Void { key, buyer } => {
-                let scope = json!({"item": item, "buyer": buyer});
-                signed(&operator, &format!("POST /v1/receipts/{key}/void")).json(scope)
+                let void = signed(&operator, &format!("POST /v1/receipts/{key}/void"));
+                let in_book = void.clone().json(json!({"order": true, "buyer": buyer}));
+                self.until(&in_book, &[200]).await;
+                void.json(json!({"item": item, "buyer": buyer}))
             }
             Step::Limit(limits) => return self.limit(limits.clone()).await,
             Step::HoldsLeft(more) => {
                 let list = signed(&operator, &format!("GET /v1/holds?item={}", encoded(item)));
                 let holds = self.until(&list, &[200]).await.body["holds"].take();
                 let count = holds.as_array().expect("holds").len() as u64;
-                return self.limit(json!({"holds": count + more})).await;
+                return self.limit(json!({"holds": count + self.expired_orders + more})).await;
             }
         };
         self.until(&call, &[200, 201, 202]).await;

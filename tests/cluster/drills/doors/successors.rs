@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::door::{Door, Way};
+use super::door::{Door, ORDERS, Way};
 use super::guards::secured_shop;
 use super::shop::Shop;
 use super::shop::Step::{self, Define, HoldsLeft, Limit, Send, Take, TakeRest};
@@ -16,6 +16,7 @@ use crate::draw;
 struct SuccessorRule {
     /// Also the name of the item.
     name: &'static str,
+    ways: &'static [Way],
     /// Changes the predecessors' wishes.
     before: Value,
     /// Runs after the predecessors are placed.
@@ -28,7 +29,16 @@ struct SuccessorRule {
 
 /// Starts a rule that refuses only further units.
 fn rule(name: &'static str, steps: Vec<Step>, growing: Value) -> SuccessorRule {
-    SuccessorRule { name, before: json!({}), steps, after: json!({}), keeping: granted(), growing }
+    let ways = &[Way::Single, Way::GeneralBatch, Way::Order, Way::BatchedOrder];
+    SuccessorRule {
+        name,
+        ways,
+        before: json!({}),
+        steps,
+        after: json!({}),
+        keeping: granted(),
+        growing,
+    }
 }
 
 impl SuccessorRule {
@@ -38,9 +48,9 @@ impl SuccessorRule {
     }
 
     /// Places a predecessor, and returns the wish for its successor.
-    async fn prepare(&self, shop: &mut Shop, is_sold: bool) -> Value {
+    async fn prepare(&self, shop: &mut Shop, way: Way, is_sold: bool) -> Value {
         let first = shop.wish(self.name, &merged(json!({"quantity": 2}), &self.before));
-        let door = Door { way: Way::Single, is_forwarded: false, spare: super::door::SPARE };
+        let door = Door { way, is_forwarded: false, spare: super::door::SPARE };
         let placed = shop.send(false, &door.knock(std::slice::from_ref(&first)).call).await;
         assert_eq!(placed.status, 201, "{}: {}", self.name, placed.text);
         let id = placed.text_of("id");
@@ -55,9 +65,13 @@ impl SuccessorRule {
 
     async fn check(&self, shop: &mut Shop) {
         let mut wishes = Vec::new();
-        for door in Door::all().filter(|door| matches!(door.way, Way::Single | Way::GeneralBatch)) {
-            for is_sold in [false, true] {
-                wishes.push((door, self.prepare(shop, is_sold).await));
+        for door in Door::all().filter(|door| self.ways.contains(&door.way)) {
+            wishes.push((door, self.prepare(shop, Way::Single, true).await));
+            if !ORDERS.contains(&door.way) {
+                wishes.push((door, self.prepare(shop, Way::Single, false).await));
+            } else if self.after["buyer"].is_null() {
+                // An edit cannot pass an order to another buyer.
+                wishes.push((door, self.prepare(shop, Way::Order, false).await));
             }
         }
         shop.apply(self.name, &self.steps).await;
@@ -110,7 +124,9 @@ async fn rules_treat_a_successor_alike_at_every_door() {
     let (early, late) = (&buyers[0].1, &buyers[buyers.len() - 1].1);
     shop.apply("ticket", &[Step::draw(2000), Take(json!({"buyer": early}))]).await;
     let drawn = rule("ticket", Vec::new(), problem(409, "not-admitted"));
-    let drawn = SuccessorRule { before: json!({"buyer": early}), ..drawn };
+    // An order with a draw replaces nothing, which `orders.rs` checks.
+    let ways = &[Way::Single, Way::GeneralBatch];
+    let drawn = SuccessorRule { ways, before: json!({"buyer": early}), ..drawn };
     drawn.for_all(json!({"buyer": late})).check(&mut shop).await;
     for rule in rules(&shop).await {
         shop.apply(rule.name, &Step::counted_item()).await;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Year;
-use super::goods::{Good, WAIT_MS};
+use super::goods::{Good, USUAL_RETENTION, WAIT_MS};
 use crate::workload::link::Ask;
 use crate::workload::record::{HoldPhase, SeenHold};
 
@@ -14,6 +14,10 @@ pub(super) struct Purchase {
     pub(super) buyer: String,
     /// Its places in [`Year::sales`], the cart's own first.
     pub(super) sales: std::ops::Range<usize>,
+    /// The shop's number for an order. A cart or a single hold has none.
+    pub(super) number: Option<String>,
+    /// The last hour at which the cluster must remember its key.
+    pub(super) kept_until: u64,
 }
 
 /// One item of a purchase. A bundle's parts have no record of their own.
@@ -67,9 +71,20 @@ impl Year {
 
     /// Holds free units of up to `items_max` items that share no stock.
     pub(super) async fn fill_basket(&mut self, items_max: usize) -> Option<Basket> {
+        let goods = self.pick_goods(items_max, &[]);
+        let lines: Vec<_> = goods.get(1..)?.iter().map(line).collect();
+        Some(self.place(goods, json!({"lines": (!lines.is_empty()).then_some(lines)})).await)
+    }
+
+    /// Picks free units of items that share no stock with each other or with `held`.
+    pub(super) fn pick_goods(
+        &mut self,
+        items_max: usize,
+        held: &[(Good, u64)],
+    ) -> Vec<(Good, u64)> {
         let mut goods: Vec<(Good, u64)> = Vec::new();
         for _ in 0..items_max {
-            let taken: Vec<_> = goods.iter().flat_map(|it| it.0.contents()).collect();
+            let taken: Vec<_> = goods.iter().chain(held).flat_map(|it| it.0.contents()).collect();
             let is_new = |(good, _)| taken.iter().all(|it| it.0 != good);
             let mut offer = self.goods(|it| self.free(it) > 0 && it.contents().all(is_new));
             // Bundles have the most ways to go wrong, so they sell twice as often.
@@ -78,9 +93,7 @@ impl Year {
             let wanted = if items_max == 1 { 3 } else { 1 + self.dice.below(2) };
             goods.push((good, wanted.min(self.free(good))));
         }
-        let line = |(good, units): &(Good, u64)| json!({"item": good.name(), "quantity": units});
-        let lines: Vec<_> = goods.get(1..)?.iter().map(line).collect();
-        Some(self.place(goods, json!({"lines": (!lines.is_empty()).then_some(lines)})).await)
+        goods
     }
 
     /// Places the first of `goods` with these further members, by default for a new buyer.
@@ -137,24 +150,28 @@ impl Year {
             self.sales.push(sale);
         }
         let sales = first..self.sales.len();
-        self.purchases.push(Purchase { placement, buyer: hold.buyer, sales });
+        let number = hold.order.then_some(hold.reference);
+        let kept_until =
+            if hold.order { self.hour + USUAL_RETENTION } else { self.sales[first].kept_until };
+        self.purchases.push(Purchase { placement, buyer: hold.buyer, sales, number, kept_until });
     }
 
     /// Repeats a placement as a background job does, and its confirm as a payment's webhook does.
     /// Refunds the payment if an answer means "not sold" in the manual's tables.
     pub(super) async fn repeat_checkout(&mut self, purchase: usize) {
-        let Purchase { placement, sales, .. } = &self.purchases[purchase];
+        let Purchase { placement, sales, kept_until, .. } = &self.purchases[purchase];
         let own = &self.sales[sales.start];
-        if own.kept_until < self.hour {
+        if *kept_until < self.hour {
             return;
         }
-        for ask in [placement, &confirm(placement, &own.hold.id)] {
+        let is_exchange = placement.body.as_ref().is_some_and(|body| body["returns"].is_object());
+        for ask in [placement, &confirm(placement, own.hold.cart_id())] {
             let answer = self.link.insist(ask).await;
             match (answer.status, answer.slug()) {
                 (200, _) if ask.key != placement.key => {}
                 (409, "hold-confirmed") => {}
                 // The successor of a sale has no payment of its own.
-                (409, "hold-released") if own.hold.replaces.is_some() && own.units() == 0 => {}
+                (409, "hold-released") if is_exchange && own.units() == 0 => {}
                 (409, "hold-released") | (410, "hold-expired") => {
                     if std::mem::take(&mut self.payments[own.payment]) > 0 {
                         println!("a refund follows {ask:?}: {}", answer.text);
@@ -165,6 +182,10 @@ impl Year {
         }
         self.judge_payment(own.payment);
     }
+}
+
+pub(super) fn line((good, units): &(Good, u64)) -> Value {
+    json!({"item": good.name(), "quantity": units})
 }
 
 pub(super) fn confirm(placement: &Ask, id: &str) -> Ask {

@@ -6,7 +6,7 @@ use super::warehouse::Stock;
 use super::{DAY, Year};
 
 /// The cluster's retention of sales, and that of the items that are booked long ahead, in hours.
-const USUAL_RETENTION: u64 = 90 * DAY;
+pub(super) const USUAL_RETENTION: u64 = 90 * DAY;
 const LONG_RETENTION: u64 = 400 * DAY;
 pub(super) const WAIT_MS: u64 = 600_000;
 

@@ -3,6 +3,7 @@
 //! 1. No unit is promised twice, and none is stuck.
 //! 2. No buyer has both the goods and a refund, or neither.
 //! 3. The books and the movements add up to the figures.
+//! 4. An order is found by its number for as long as it is remembered (`orders.rs`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,9 +17,10 @@ use super::warehouse::Stock;
 use crate::harness::{SOON, wait_for};
 use crate::workload::laws::{agrees, by_id};
 use crate::workload::link::Ask;
+use crate::workload::record::SeenHold;
 
 impl Year {
-    /// Judges all three laws.
+    /// Judges all laws.
     pub(crate) async fn judge(&mut self) {
         for good in self.goods(|_| true) {
             Box::pin(self.buy_up(good)).await;
@@ -27,6 +29,7 @@ impl Year {
         }
         if self.has_version_7 {
             self.judge_unshipped().await;
+            self.judge_search().await;
             wait_for("the books add up", SOON, async || Box::pin(self.judge_books()).await).await;
         }
     }
@@ -63,14 +66,20 @@ impl Year {
         figures
     }
 
-    /// Checks that new buyers get every free unit and no other. They then release their holds.
-    async fn buy_up(&mut self, good: Good) {
-        let (mut left, mut holds) = (self.free(good), Vec::new());
+    /// Lets new buyers hold all but `spared` of the units that are not sold.
+    pub(super) async fn hold_rest(&mut self, good: Good, spared: u64) -> Vec<SeenHold> {
+        let (mut left, mut holds) = (self.free(good).saturating_sub(spared), Vec::new());
         while left > 0 {
             let units = good.limit().unwrap_or(left).min(left);
             holds.push(self.place(vec![(good, units)], json!({})).await.hold);
             left -= units;
         }
+        holds
+    }
+
+    /// Checks that new buyers get every free unit and no other. They then release their holds.
+    async fn buy_up(&mut self, good: Good) {
+        let holds = self.hold_rest(good, 0).await;
         let body = json!({"buyer": "latecomer", "quantity": 1});
         let more = self.link.insist(&self.request("POST", good.path("/holds"), body)).await;
         assert_eq!(more.status, 409, "a unit is promised twice: {}", more.text);
@@ -79,14 +88,15 @@ impl Year {
         for seat in sold.chain(&holds).flat_map(|hold| hold.seats()) {
             assert!(seats.insert(seat), "{good:?} {seat} is promised twice");
         }
-        for hold in holds {
-            self.release(&hold.id).await;
-        }
+        self.release(&holds).await;
         self.judge_figures("a release of all free units").await;
     }
 
-    async fn release(&mut self, id: &str) {
-        self.link.enforce(&Ask::post(format!("/v1/holds/{id}/release"), "over", json!({}))).await;
+    pub(super) async fn release(&mut self, holds: &[SeenHold]) {
+        for hold in holds {
+            let path = format!("/v1/holds/{}/release", hold.id);
+            self.link.enforce(&Ask::post(path, "over", json!({}))).await;
+        }
     }
 
     /// Checks that a buyer's limit counts no unit that has come back.
@@ -95,7 +105,7 @@ impl Year {
         let room = good.limit().map_or(0, |limit| limit - owned).min(self.free(good));
         if room > 0 {
             let basket = self.place(vec![(good, room)], json!({"buyer": buyer})).await;
-            self.release(&basket.hold.id).await;
+            self.release(&[basket.hold]).await;
         }
     }
 
@@ -127,6 +137,7 @@ impl Year {
     /// Checks that the list of unshipped sales has exactly the parcels that the shop owes.
     async fn judge_unshipped(&mut self) {
         let holds = self.link.holds("unshipped=true").await;
+        assert!(holds.iter().all(|hold| !hold.order), "an order is listed as a parcel: {holds:?}");
         for good in self.goods(|good| good != Good::GiftSet) {
             let listed = holds.iter().filter(|it| it.item == good.name()).map(|it| &*it.id);
             let open = self.sales.iter().filter(|sale| sale.owed > 0);
@@ -151,7 +162,10 @@ impl Year {
     /// Adds up the books and the movements. Both come from a node's events, which may lag.
     async fn judge_books(&mut self) -> Result<(), String> {
         self.accountant.export("", 0);
-        self.accountant.take();
+        for row in self.accountant.take() {
+            let item = row["item"].trim_start_matches('\'').to_owned();
+            assert!(self.item_names().contains(&item), "a row has no item: {row:?}");
+        }
         for item in self.item_names() {
             let path = format!("/v1/items/{item}");
             let sold = self.link.read(&format!("{path}/audit")).await.number_of("sold");

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | an item | `goods.rs` |
 //! | a step of the checkout | `checkout.rs` |
+//! | a way to place or end an order | `orders.rs` |
 //! | a change of a sale | `parcels.rs` |
 //! | a report about the shelf | `warehouse.rs` |
 //! | a step after the loss of the cluster | `restore.rs` |
@@ -16,6 +17,7 @@
 mod checkout;
 mod goods;
 mod laws;
+mod orders;
 mod parcels;
 mod restore;
 mod warehouse;
@@ -59,6 +61,15 @@ pub(crate) enum Chore {
     CountAcrossParcels,
     OfferPreOrders,
     Move,
+    SellOrder,
+    ShipOrder,
+    CancelOrder,
+    TakeBackOrder,
+    EditOrder,
+    PayLate,
+    SellFromEither,
+    ExchangeItems,
+    MoveAtOnce,
 }
 
 /// An acknowledged call that the shop will send again.
@@ -101,6 +112,7 @@ impl Year {
         let mut workload = Box::pin(Workload::start_with(fleet.all_http(), wares)).await;
         if has_crowd {
             workload.keep_stock().await;
+            workload.use_order_book();
             Box::pin(workload.round_with(4, async {})).await;
         }
         let schema = fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"].as_u64();
@@ -163,17 +175,33 @@ impl Year {
             Chore::CountAcrossParcels => self.count_across_parcels().await,
             Chore::OfferPreOrders => self.offer_pre_orders().await,
             Chore::Move => self.move_cups().await,
+            Chore::SellOrder => self.sell_order().await,
+            Chore::ShipOrder => self.ship_order().await,
+            Chore::CancelOrder => self.cancel_order().await,
+            Chore::TakeBackOrder => self.take_back_order().await,
+            Chore::EditOrder => self.edit_order().await,
+            Chore::PayLate => self.pay_late().await,
+            Chore::SellFromEither => self.sell_from_either().await,
+            Chore::ExchangeItems => self.exchange_items().await,
+            Chore::MoveAtOnce => self.move_cups_at_once().await,
         }
     }
 
     /// Restarts the cluster at a later hour, and repeats the old calls and checkouts.
     pub(crate) async fn jump_to(&mut self, hour: u64) {
+        let can_pay_late = self.shards == 1 && self.has_version_7 && hour < self.hour + DAY;
+        let unpaid = if can_pay_late { self.fill_order(&[]).await } else { None };
         // Node 1 then loads pages, while the others replay their logs to the same digests.
         if self.dice.chance(50) {
             checkpoint(&self.fleet, self.shards).await;
         }
         self.clock.restart_at(&mut self.fleet, (hour * 3_600).cast_signed()).await;
-        (self.hour, self.link) = (hour, self.workload.market.link());
+        self.link = self.workload.market.link();
+        // The retention of this sale begins at the hour of its placement.
+        if let Some(order) = unpaid {
+            Box::pin(self.reacquire(order)).await;
+        }
+        self.hour = hour;
         Box::pin(self.repeat_calls()).await;
     }
 

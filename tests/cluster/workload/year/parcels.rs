@@ -10,10 +10,10 @@ use super::{DAY, OldCall, Year};
 
 /// Units that a buyer gives back.
 #[derive(Debug, Clone, Copy)]
-struct Surrender {
-    units: u64,
-    after_shipment: bool,
-    restocks: bool,
+pub(super) struct Surrender {
+    pub(super) units: u64,
+    pub(super) after_shipment: bool,
+    pub(super) restocks: bool,
 }
 
 impl Year {
@@ -48,12 +48,17 @@ impl Year {
 
     /// Changes a sale or one of its parts, alone or in a batch, and notes the call for repetition.
     async fn change(&mut self, at: usize, id: &str, verb: &str, body: Value) {
+        self.change_until(self.sales[at].kept_until, id, verb, body).await;
+    }
+
+    /// As [`Year::change`], for a hold that is remembered until the hour `kept`.
+    pub(super) async fn change_until(&mut self, kept: u64, id: &str, verb: &str, body: Value) {
         let mut ask = self.request("POST", format!("/v1/holds/{id}/{verb}"), body);
         if self.dice.chance(30) {
             ask = ask.in_batch(&[("op", verb), ("hold", id)]);
         }
         self.demand(&ask).await;
-        let until = self.sales[at].kept_until.max(self.hour + DAY - 1);
+        let until = kept.max(self.hour + DAY - 1);
         self.old_calls.push(OldCall { ask, until });
     }
 
@@ -94,11 +99,11 @@ impl Year {
         Some(())
     }
 
-    fn has_on_shelf(&self, good: Good, units: u64) -> bool {
+    pub(super) fn has_on_shelf(&self, good: Good, units: u64) -> bool {
         good.contents().all(|(part, each)| self.stock[&part].shelf >= units * each)
     }
 
-    fn pack(&mut self, at: usize, units: u64) {
+    pub(super) fn pack(&mut self, at: usize, units: u64) {
         let sale = &mut self.sales[at];
         sale.owed -= units;
         sale.delivered += units;
@@ -135,7 +140,7 @@ impl Year {
     }
 
     /// Takes units from a buyer in the shop's records. Returns the members that report it.
-    fn surrender(&mut self, at: usize, surrender: Surrender) -> Value {
+    pub(super) fn surrender(&mut self, at: usize, surrender: Surrender) -> Value {
         let Surrender { units, after_shipment, restocks } = surrender;
         let sale = &mut self.sales[at];
         let mut body = match &mut sale.hold.units {
@@ -157,7 +162,7 @@ impl Year {
     }
 
     /// Refunds every unit of a sale that has not left.
-    fn refund_rest(&mut self, at: usize) {
+    pub(super) fn refund_rest(&mut self, at: usize) {
         let Sale { owed: units, payment, .. } = self.sales[at];
         self.surrender(at, Surrender { units, after_shipment: false, restocks: true });
         self.payments[payment] -= units;

@@ -19,7 +19,7 @@ use crate::workload::link::Ask;
 pub(crate) enum PaidSales {
     /// `restore --sales`.
     File,
-    /// `POST /v1/items/{item}/sales`.
+    /// `POST /v1/items/{item}/sales`, and `POST /v1/sales` for an order.
     Route,
 }
 
@@ -28,9 +28,15 @@ impl Year {
     pub(crate) async fn burn_down(&mut self, way: PaidSales) {
         let (first, calls) = (self.purchases.len(), self.old_calls.len());
         let exchanged = self.pick_for_exchange(|sale| sale.delivered == 0);
-        // The backup has one sale of the list, a held cart and a waiting buyer.
-        self.work(&[Chore::Sell]).await;
+        let giver = exchanged.map(|at| self.sales[at].hold.buyer.clone());
+        let swapped = self.pick_for_exchange(|sale| {
+            sale.delivered == 0 && Some(&sale.hold.buyer) != giver.as_ref()
+        });
+        // The backup has two sales of the list, a held cart, a held order and a waiting buyer.
+        self.work(&[Chore::Sell, Chore::SellOrder]).await;
         let held = self.fill_basket(3).await.expect("the shop has stock");
+        let taken = [&held.goods[..], &[(Good::Lamp, 0)]].concat();
+        let mut order = self.fill_order(&taken).await.expect("the shop has stock");
         let has_lamps = held.goods.iter().any(|it| it.0 == Good::Lamp);
         let waiting = if has_lamps { None } else { self.join_list().await };
         self.run(&format!("backup --to backup-{}", self.hour));
@@ -41,10 +47,18 @@ impl Year {
         for basket in [held].into_iter().chain(waiting) {
             self.pay(basket).await;
         }
+        if self.shards == 1 {
+            order = Box::pin(self.edit(order)).await;
+        }
+        self.pay(order).await;
+        if let Some(at) = swapped.filter(|_| self.shards == 1) {
+            self.exchange_for_any_item(at).await;
+        }
         if let Some(at) = exchanged {
             self.exchange_some_of(at).await;
         }
         self.work(&[Chore::Sell, Chore::Sell, Chore::SellCart, Chore::SellCart]).await;
+        self.work(&[Chore::SellOrder, Chore::SellOrder]).await;
         self.work(&[Chore::Ship, Chore::Ship, Chore::Ship]).await;
         let miscount = self.count_sheet(Good::Lamp, 1_000).await;
         self.old_calls.truncate(calls);
@@ -98,6 +112,7 @@ impl Year {
             let mut holds = self.link.holds(&format!("buyer={}&state=sold", purchase.buyer)).await;
             let earlier = &self.sales[..purchase.sales.start];
             holds.retain(|hold| earlier.iter().all(|sale| sale.hold.id != hold.id));
+            holds.retain(|hold| earlier.iter().all(|sale| !sale.parts.contains(&hold.id)));
             for sale in &mut self.sales[purchase.sales.clone()] {
                 let seats = BTreeSet::from_iter(sale.hold.seats().to_vec());
                 sale.identify(&holds);
@@ -110,16 +125,21 @@ impl Year {
     }
 
     fn file_of(&self, paid: &[Purchase]) -> String {
-        let mut file = "item,buyer,key,quantity,seats,replaces,returns\n".to_owned();
-        for Purchase { placement, buyer, sales } in paid {
-            let returns = &placement.body.as_ref().expect("a placement")["returns"];
-            let old = returns["hold"].as_str().unwrap_or_default();
+        let mut file =
+            "item,buyer,key,quantity,seats,replaces,returns,as_order,order_reference\n".to_owned();
+        for Purchase { placement, buyer, sales, number, .. } in paid {
+            // The last order is not marked as one, so its lines return as separate sales.
+            let number = number.as_ref().filter(|_| sales.end < self.sales.len());
+            let order = number.map_or(",".to_owned(), |number| format!("yes,{number}"));
+            let body = placement.body.as_ref().expect("a placement");
+            let returns = &body["returns"];
+            let old = returns["hold"].as_str().or(body["replaces"].as_str()).unwrap_or_default();
             let seats = Vec::<String>::deserialize(&returns["units"]).unwrap_or_default();
             let given = returns["quantity"].as_u64().map_or(seats.join(" "), |it| it.to_string());
             for sale in &self.sales[sales.clone()] {
                 let (item, seats) = (sale.good.name(), sale.hold.seats().join(" "));
                 let (key, units) = (&placement.key, sale.units());
-                file += &format!("{item},{buyer},{key},{units},{seats},{old},{given}\n");
+                file += &format!("{item},{buyer},{key},{units},{seats},{old},{given},{order}\n");
             }
         }
         file
@@ -128,10 +148,12 @@ impl Year {
     /// Returns the lost placement as a paid sale. It names the seats that the buyer has got.
     fn sale_of(&self, purchase: &Purchase) -> Ask {
         let (mut ask, sales) = (purchase.placement.clone(), &self.sales[purchase.sales.clone()]);
-        ask.path = sales[0].good.path("/sales");
+        let is_order = purchase.number.is_some();
+        ask.path = if is_order { "/v1/sales".to_owned() } else { sales[0].good.path("/sales") };
         let body: &mut Value = ask.body.as_mut().expect("a placement");
         for (at, sale) in sales.iter().enumerate().filter(|it| it.1.good.is_named()) {
-            let part = if at == 0 { &mut *body } else { &mut body["lines"][at - 1] };
+            let line = at.checked_sub(usize::from(!is_order));
+            let part = if let Some(line) = line { &mut body["lines"][line] } else { &mut *body };
             part["units"] = json!(sale.hold.units);
         }
         ask

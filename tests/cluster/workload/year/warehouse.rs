@@ -141,6 +141,22 @@ impl Year {
         Some(())
     }
 
+    /// As [`Year::move_cups`], with both ends of the move in one request.
+    pub(super) async fn move_cups_at_once(&mut self) -> Option<()> {
+        let (from, to) = *self.dice.pick(&[(Good::Cup, Good::FarCup), (Good::FarCup, Good::Cup)]);
+        let free = self.free(from);
+        let [too_many, two] = [free.cast_signed() + 1, 2].map(|units| {
+            let body = crate::orders::moving(units, &from.name(), &to.name());
+            self.request("POST", "/v1/adjustments".to_owned(), body)
+        });
+        self.is_refused(&too_many, 1, from).await;
+        self.judge_figures("a refused move").await;
+        (free >= 2).then(|| self.stock_of(from).lose(2))?;
+        self.stock_of(to).shelf += 2;
+        self.report(two).await;
+        Some(())
+    }
+
     /// Tries to move one cup more than are free, and then moves two.
     pub(super) async fn move_cups(&mut self) -> Option<()> {
         let (from, to) = *self.dice.pick(&[(Good::Cup, Good::FarCup), (Good::FarCup, Good::Cup)]);
