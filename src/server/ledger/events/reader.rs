@@ -6,12 +6,14 @@
 //!
 //! A successor may lie in an earlier slot than its predecessor, whose event must come first. The
 //! successors that an entry places therefore follow all other holds, in the order of the commands.
+//! The lines of a successor go with it, because they take the units that were given back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::causes::{CauseNote, MovementKind};
 use super::figures::StockFigures;
 use super::{EventFilter, EventKind, form, tag};
+use crate::server::ledger::cart::LinePart;
 use crate::server::ledger::hold::replace::Predecessor;
 use crate::server::ledger::hold::view::hold_view;
 use crate::server::ledger::page::value;
@@ -257,9 +259,23 @@ impl<'a> EntryEvents<'a> {
         if successors.is_empty() {
             return self.holds.sort_by_key(|hold| hold.at);
         }
+        let follows =
+            |it: &&HoldNote<'_>| self.cart_of(it).is_some_and(|at| successors.contains(&at));
+        let lines: Vec<_> = self.holds.iter().filter(follows).map(|it| it.at).collect();
+        successors.extend(lines);
         self.holds.sort_by_key(|hold| {
             if successors.contains(&hold.at) { (true, None) } else { (false, Some(hold.at)) }
         });
+    }
+
+    /// Returns the position of a new line's cart, if the entry has changed that cart's bucket.
+    fn cart_of(&self, line: &HoldNote<'_>) -> Option<(usize, u16, u64)> {
+        // A placement in a run is never a line.
+        (line.kind == EventKind::Placed && line.own.is_empty()).then_some(())?;
+        let cart = HoldRecord::decode(line.record)?.parts.get::<LinePart>()?.cart;
+        let key = BucketRef { home: cart.home, item: cart.item, bucket: cart.bucket };
+        let bucket = self.buckets.binary_search_by_key(&key, |bucket| bucket.key).ok()?;
+        Some((bucket, cart.slot, cart.sequence))
     }
 
     /// Iterates over the wanted events from step `first` on. `None` stands for a malformed record.
