@@ -53,7 +53,7 @@ async fn first_orders_race_beside_an_item_called_orders_and_are_found_after_a_re
 }
 
 /// Checks that the events after `cursor` are those of one entry, the same on every node. `expected`
-/// lists the types of the hold events by item, and those of orders under "".
+/// lists the types of the hold events by item, those of orders under "", and offers apart.
 async fn one_entry(fleet: &Fleet, cursor: &mut String, expected: Value) {
     fleet.settle().await;
     let elsewhere = events_after(fleet, 2, &mut cursor.clone()).await;
@@ -66,7 +66,8 @@ async fn one_entry(fleet: &Fleet, cursor: &mut String, expected: Value) {
         assert_eq!(data["revision"], events[0]["data"]["revision"], "{}", json!(events));
         assert_eq!(data["order"] == true, item.is_empty(), "{event}");
         assert_eq!(event["subject"], data[if item.is_empty() { "id" } else { "item" }], "{event}");
-        types.entry(item).or_default().extend(kind.strip_prefix("hold."));
+        let group = if data["offered_at"].is_null() { item } else { "offer" };
+        types.entry(group).or_default().extend(kind.strip_prefix("hold."));
     }
     let types: Value = types.into_iter().map(|(item, types)| (item, types.join(" "))).collect();
     assert_eq!(types, expected);
@@ -142,6 +143,7 @@ async fn exchange_is_one_entry_and_its_refusal_gives_the_waiting_list_nothing() 
     *cursor = cursor_now(&fleet).await;
     larger.gets(201, &fleet, 1).await;
     assert_eq!(larger.to(&fleet, 2).await.slug(), "hold-confirmed");
-    let served = json!({"": new, "large": "placed confirmed", "medium": "returned placed"});
+    let served =
+        json!({"": new, "large": "placed confirmed", "medium": "returned", "offer": "placed"});
     one_entry(&fleet, cursor, served).await;
 }

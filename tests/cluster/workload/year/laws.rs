@@ -161,7 +161,7 @@ impl Year {
 
     /// Adds up the books and the movements. Both come from a node's events, which may lag.
     async fn judge_books(&mut self) -> Result<(), String> {
-        self.accountant.export("", 0);
+        self.accountant.export("--timeout-ms 30000", 0);
         for row in self.accountant.take() {
             let item = row["item"].trim_start_matches('\'').to_owned();
             assert!(self.item_names().contains(&item), "a row has no item: {row:?}");
