@@ -7,32 +7,23 @@
 //! against `holdfast demo` after `holdfast item create gig --total 100`:
 //!
 //! ```no_run
-//! use holdfast::client::{Changed, Client, ClientConfig, NewHold, Placing, Step};
+//! use holdfast::client::{Checkout, CheckoutOutcome, Payment, Purchase, Selection};
+//! use holdfast::client::{Client, ClientConfig};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn main() -> Result<(), holdfast::client::CheckoutError> {
 //! let nodes = ["http://127.0.0.1:7101", "http://127.0.0.1:7102", "http://127.0.0.1:7103"];
 //! let client = Client::new(ClientConfig::new(nodes))?;
 //!
-//! // `place` retries with the same key, and voids the key before it gives up.
-//! let wanted = NewHold { quantity: 2, buyer: Some("ann".into()), ..NewHold::default() };
-//! let hold = match client.place("gig", &wanted, "order-81", client.deadline()).await {
-//!     Placing::Placed { hold, .. } => hold,
-//!     Placing::Unresolved { key, .. } => return Err(format!("unknown: retry {key}").into()),
-//!     other => return Err(format!("no new hold: {other:?}").into()),
-//! };
+//! // Call your payment provider in these two, with the key as its idempotency key.
+//! let charge = async |_key, _hold| Ok(Payment::Paid);
+//! let refund = async |_key| Ok(());
 //!
-//! // Take the payment here. Then confirm until the answer is definite; never refund before.
-//! let confirm = Step::Confirm { quantity: None, reacquire: false, reference: None };
-//! loop {
-//!     match client.change(&hold.id, &confirm, "pay-81", client.deadline()).await {
-//!         Changed::Done { hold, .. } => break println!("sold {} units", hold.sold),
-//!         Changed::Unavailable(_) | Changed::Unresolved { .. } => continue,
-//!         Changed::Refused(no) if matches!(&*no.slug, "hold-expired" | "hold-released") => {
-//!             break println!("not sold: refund the payment");
-//!         }
-//!         other => return Err(format!("check this order: {other:?}").into()),
-//!     }
+//! let tickets = Purchase::of("gig", Selection::any(2), "ann");
+//! match client.checkout(Checkout::new(tickets, "order-81"), charge, refund).await? {
+//!     CheckoutOutcome::Sold(hold) => println!("sold {} units", hold.sold),
+//!     CheckoutOutcome::NotSold(cause) => println!("not sold: {cause}"),
+//!     CheckoutOutcome::Pending(cause) => println!("repeat the checkout later: {cause}"),
 //! }
 //! # Ok(())
 //! # }

@@ -2,7 +2,7 @@
 
 use holdfast::client::{
     AdjustOptions, Adjusted, CallError, Client, EventQuery, HoldFilter, HoldState, ItemDefinition,
-    Section, StockChange, StockReport, StockRow,
+    ListedHold, Section, StockChange, StockReport, StockRow,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -53,7 +53,7 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
     })
 }
 
-fn typed(result: Result<impl Serialize, CallError>) -> Value {
+pub(super) fn typed(result: Result<impl Serialize, CallError>) -> Value {
     let reason = match result {
         Ok(value) => return json!(value),
         Err(CallError::Refused(problem)) => problem.slug,
@@ -64,7 +64,7 @@ fn typed(result: Result<impl Serialize, CallError>) -> Value {
     json!({"outcome": "error", "reason": reason})
 }
 
-fn filter(options: &Options) -> HoldFilter {
+pub(super) fn filter(options: &Options) -> HoldFilter {
     let filter = if options.state == "waiting" {
         HoldFilter::default().waiting()
     } else {
@@ -122,7 +122,10 @@ async fn events(client: &Client, options: &Options) -> Result<Value, CallError> 
     while options.take != Some(events.len())
         && let Some(event) = reader.next().await?
     {
-        events.push(event);
+        let (mut shown, hold) = (json!(event), event.reservation());
+        assert_eq!(event.hold.as_ref().map(ListedHold::id), hold.as_ref().map(|it| &*it.id));
+        shown["hold"] = json!(hold);
+        events.push(shown);
     }
     Ok(json!({"events": events, "cursor": reader.cursor()}))
 }

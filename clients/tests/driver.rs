@@ -1,6 +1,9 @@
 //! Makes the calls of a job (JSON on stdin) at once with the Rust client; prints the results.
+//!
+//! With the argument `older`, it uses the calls that precede `Purchase` and `Reservation`.
 
 mod catalogue;
+mod purchases;
 
 use std::error::Error;
 use std::time::Duration;
@@ -78,6 +81,15 @@ struct Options {
     follow: Option<bool>,
     /// The number of events after which the driver stops.
     take: Option<usize>,
+    reference: Option<String>,
+    ttl_ms: Option<u64>,
+    from: Vec<String>,
+    paid: bool,
+    first_try: bool,
+    /// Whether the buyer of a checkout pays; `None` while that is open.
+    charge: Option<bool>,
+    /// The callback of a checkout that fails: `charge` or `refund`.
+    fails: String,
 }
 
 #[derive(Deserialize)]
@@ -108,6 +120,21 @@ struct Line {
 }
 
 impl Options {
+    fn returned(&self) -> ReturnOrder {
+        let mut order = self.quantity.map_or_else(ReturnOrder::all, ReturnOrder::any);
+        if self.restock == Some(false) {
+            order = order.without_restock();
+        }
+        if self.lines == true {
+            order = order.with_lines();
+        }
+        if self.after_shipment {
+            order = order.after_shipment();
+        }
+        order.units.clone_from(&self.units);
+        order
+    }
+
     /// Returns the order, if the call has a quantity, is about seats or gives units back.
     fn order(&self) -> Option<HoldOrder> {
         let returns = self.returns.as_ref().map(Returns::sold_units);
@@ -145,7 +172,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+fn is_older() -> bool {
+    std::env::args().any(|argument| argument == "older")
+}
+
 async fn run(client: &Client, call: &Call) -> Value {
+    if !is_older()
+        && let Some(result) = Box::pin(purchases::run(client, call)).await
+    {
+        return result;
+    }
     match call.call.as_str() {
         "place" | "place_or_wait" => place(client, call).await,
         "get" => match client.get(call.name()).await {
@@ -278,16 +314,7 @@ async fn change(client: &Client, call: &Call, step: Step) -> Value {
 }
 
 async fn return_units(client: &Client, call: &Call) -> Value {
-    let mut order = call.options.quantity.map_or_else(ReturnOrder::all, ReturnOrder::any);
-    if call.options.restock == Some(false) {
-        order = order.without_restock();
-    }
-    if call.options.lines == true {
-        order = order.with_lines();
-    }
-    if call.options.after_shipment {
-        order = order.after_shipment();
-    }
+    let order = call.options.returned();
     changed(client.return_units(call.name(), &order, &call.options.key, client.deadline()).await)
 }
 

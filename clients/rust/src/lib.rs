@@ -1,8 +1,9 @@
 //! The client of Holdfast, a replicated inventory store that sells the last unit exactly once.
 //!
-//! [`Client`] places, confirms and releases holds, manages items and reads events. It runs on
-//! Tokio. [`client`] explains its keys, retries and deadlines, and [`api`] has the types of the
-//! HTTP API. The package's README has a whole checkout.
+//! [`Client::checkout`] sells a [`Purchase`] together with its payment. [`Client::reserve`] only
+//! holds one, as a [`Reservation`]. The client runs on Tokio, and also manages items and reads
+//! events. [`client`] explains its keys, retries and deadlines, and [`api`] has the types of the
+//! HTTP API. The package's README has a whole program.
 //!
 //! The hidden modules and items are shared with the server. They promise nothing.
 

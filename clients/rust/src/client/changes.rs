@@ -18,7 +18,7 @@ use crate::runtime::Instant;
 ///
 /// # async fn refund(client: &Client, hold: &str) {
 /// let broken = ReturnOrder::any(1).without_restock();
-/// let (changed, _) = client.return_units(hold, &broken, "refund-81", client.deadline()).await;
+/// let returned = client.take_back(hold, &broken, "refund-81", client.deadline()).await;
 /// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -137,6 +137,8 @@ impl<'a> ChangeCall<'a> {
 
 impl Client {
     /// Changes a hold under `key`, retrying with the same key until the deadline.
+    ///
+    /// New code uses [`Client::extend`], [`Client::confirm`] and [`Client::release`].
     pub async fn change(&self, hold: &str, step: &Step, key: &str, deadline: Instant) -> Changed {
         let changed = self.change_raw(hold, ChangeCall::of_step(step, None, key), deadline).await;
         changed.map_or_else(|failed| *failed, RawHold::into_changed)
@@ -144,6 +146,8 @@ impl Client {
 
     /// As [`Client::change`] with [`Step::Return`], and can write the units off or take back a
     /// whole cart. Shipped units need [`ReturnOrder::after_shipment`].
+    ///
+    /// New code uses [`Client::take_back`].
     pub async fn return_units(
         &self,
         hold: &str,
@@ -159,6 +163,8 @@ impl Client {
     ///
     /// `shipped` is the hold's running total, and `None` means all its sold units. The total never
     /// falls, so the call needs no key and is safe to repeat.
+    ///
+    /// New code uses [`Client::ship_all`].
     pub async fn ship(
         &self,
         hold: &str,
@@ -172,6 +178,8 @@ impl Client {
 
     /// As [`Client::ship`], for a whole cart, or for a bundle with its parts. With `shipped`, only
     /// the hold's own parts follow it, and no requested line.
+    ///
+    /// New code uses [`Client::ship_all`].
     pub async fn ship_with_lines(
         &self,
         hold: &str,
@@ -190,16 +198,24 @@ impl Client {
         call: ChangeCall<'_>,
         deadline: Instant,
     ) -> Result<RawHold, Box<Changed>> {
+        self.run_change(hold, call, deadline).await.map_err(unchanged)
+    }
+
+    pub(super) async fn run_change(
+        &self,
+        hold: &str,
+        call: ChangeCall<'_>,
+        deadline: Instant,
+    ) -> Result<RawHold, CallError> {
         if call.body["units"].as_array().is_some_and(Vec::is_empty) {
-            return Err(Box::new(Changed::Refused(no_units())));
+            return Err(CallError::Refused(no_units()));
         }
         let path = format!("/v1/holds/{}/{}", path_segment(hold), call.verb);
-        let body = to_json(&call.body).map_err(|e| Changed::Invalid(e.to_string()))?;
+        let body = to_json(&call.body)?;
         let operation = BatchOperation::new(call.verb, hold, call.key, &body);
         let request = ClientRequest::new(Method::POST, &path, call.key, body);
         let outcome = self.retry_batched(&request, Some(operation), deadline).await;
-        let key = call.key.unwrap_or_default();
-        let unresolved = |last: String| Changed::Unresolved { key: key.to_owned(), last };
+        let unresolved = |last: String| CallError::Unknown { key: request.key.clone(), last };
         let is_final = |problem: &Problem| !outcome.unanswered || call.is_settled_by(problem);
         let failed = match outcome.result {
             Ok(answer) => return Ok(RawHold::of(answer)),
@@ -209,19 +225,29 @@ impl Client {
                         return Ok(RawHold::found(&cart));
                     }
                     ReviewedRefusal::PaidCart { problem, .. }
-                    | ReviewedRefusal::Stands(problem) => Changed::Refused(problem),
+                    | ReviewedRefusal::Stands(problem) => CallError::Refused(problem),
                     ReviewedRefusal::Unreadable(_) => {
                         unresolved("the hold was returned, but lines of it may be sold".into())
                     }
                 }
             }
             Err(CallError::Refused(problem)) => unresolved(problem.to_string()),
-            Err(CallError::Unavailable(last)) => Changed::Unavailable(last),
-            Err(CallError::Unknown { last, .. }) => unresolved(last),
-            Err(CallError::Invalid(reason)) => Changed::Invalid(reason),
+            Err(error) => error,
         };
-        Err(Box::new(failed))
+        Err(failed)
     }
+}
+
+/// Converts a failure for the calls that answer [`Changed`].
+pub(super) fn unchanged(error: CallError) -> Box<Changed> {
+    Box::new(match error {
+        CallError::Refused(problem) => Changed::Refused(problem),
+        CallError::Unavailable(last) => Changed::Unavailable(last),
+        CallError::Unknown { key, last } => {
+            Changed::Unresolved { key: key.unwrap_or_default(), last }
+        }
+        CallError::Invalid(reason) => Changed::Invalid(reason),
+    })
 }
 
 /// Returns the refusal that a node gives for an empty list of units.

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::encoding::{not_a, query_of};
 use super::request::ClientRequest;
-use super::{CallError, Client, ListedHold, StockCause};
+use super::{CallError, Client, ListedHold, Reservation, StockCause};
 use crate::api::Timestamp;
 use crate::runtime::sleep;
 
@@ -88,7 +88,7 @@ pub struct Event {
     /// know.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The item.
+    /// The item, or the id of an order.
     pub subject: String,
     /// The ledger time of the change.
     pub time: Timestamp,
@@ -100,7 +100,7 @@ pub struct Event {
     /// The number of the event within its revision.
     #[serde(skip_deserializing)]
     pub step: u64,
-    /// The `data` of a `hold.*` event, unless a newer node sent a state that this client lacks.
+    /// As [`Event::reservation`], with the older type.
     #[serde(skip_deserializing)]
     pub hold: Option<ListedHold>,
     /// In `hold.returned`: the units that came back with this event.
@@ -121,6 +121,12 @@ pub struct Event {
 }
 
 impl Event {
+    /// Returns the hold or order of a `hold.*` event, unless this client lacks its state. An order
+    /// and each line have their own events, so count units only where `order` is false.
+    pub fn reservation(&self) -> Option<Reservation> {
+        Reservation::deserialize(self.kind.starts_with("hold.").then_some(&self.data)?).ok()
+    }
+
     /// Fills in the fields that come from `data`.
     fn completed(self) -> Event {
         let [revision, step] =

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::batcher::BatchOperation;
 use super::request::ClientRequest;
@@ -140,6 +140,8 @@ pub struct PlaceCall<'a> {
     pub key_was_used: bool,
     /// Whether a refusal must rule out the attempts of an earlier call too, by a void.
     pub settles_key: bool,
+    /// Whether an ended hold that the void finds is a refusal, instead of [`Placing::GaveUp`].
+    pub shows_ended_hold: bool,
     pub is_cart: bool,
     /// Whether the placement also sells its hold, so that `hold-confirmed` is its replay.
     pub confirms: bool,
@@ -218,6 +220,8 @@ impl Client {
     /// Places a hold under `key`. Retries with the same key, and voids it before giving up on an
     /// unanswered attempt. The whole call ends by `deadline`, plus the transit time of the last
     /// response.
+    ///
+    /// New code uses [`Client::reserve`].
     pub async fn place(&self, item: &str, new: &NewHold, key: &str, deadline: Instant) -> Placing {
         let placed = self.place_raw(PlaceCall::new(item, new, key), new, deadline).await;
         placed.map_or_else(|failed| *failed, RawHold::into_placing)
@@ -228,6 +232,8 @@ impl Client {
     /// Voids the key before returning [`Placing::GaveUp`], even if no attempt of this call took
     /// effect. A refusal covers only this call: an earlier call's attempt can still arrive until
     /// the key is void.
+    ///
+    /// New code uses [`Client::reserve`].
     pub async fn place_again(
         &self,
         item: &str,
@@ -328,7 +334,12 @@ impl Client {
                     }
                 }
                 // The refusal of a line is the reason that its cart has ended.
-                if matches!(&voided, Placing::Refused(why) if why.members.contains_key("line")) {
+                let lost_line =
+                    matches!(&voided, Placing::Refused(why) if why.members.contains_key("line"));
+                if call.shows_ended_hold && !(lost_line && hold["state"] == "released") {
+                    return Err(Box::new(Placing::Refused(ended(&hold))));
+                }
+                if lost_line {
                     return Err(Box::new(voided));
                 }
                 let last = format!("{last}; the key had made {id}, which has ended");
@@ -353,6 +364,8 @@ impl Client {
 
     /// Voids a placement key permanently, retrying until the deadline. A void neither stops nor
     /// undoes a [`Client::change`].
+    ///
+    /// New code uses [`Client::void_key`].
     ///
     /// # Errors
     ///
@@ -400,6 +413,21 @@ impl Client {
 /// belongs to another request, or its hold has ended.
 fn settles_placement(problem: &Problem) -> bool {
     problem.settles() || problem.slug == "hold-expired"
+}
+
+/// Returns the refusal that a node gives to the retry of a placement whose hold has ended.
+fn ended(hold: &Value) -> Problem {
+    let [id, state] = ["id", "state"].map(|name| hold[name].as_str().unwrap_or_default());
+    let (status, slug) =
+        if state == "expired" { (410, "hold-expired") } else { (409, "hold-released") };
+    let members = [
+        ("type", json!(format!("/problems/{slug}"))),
+        ("status", json!(status)),
+        ("detail", json!(format!("The key made {id}, which is {state}."))),
+        ("hold", hold.clone()),
+    ];
+    let members = members.into_iter().map(|(name, value)| (name.to_owned(), value));
+    Problem::from_members(status, members.collect(), None)
 }
 
 fn with_key_voided(outcome: Placing) -> Placing {

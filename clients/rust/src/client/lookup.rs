@@ -7,6 +7,8 @@ use super::encoding::{not_a, resource};
 use super::{CallError, Client, Hold, HoldDetails, HoldState, Listing, Reservation, WaitingHold};
 
 /// A hold in any state, as a read, a list or an event shows it.
+///
+/// New code uses [`Reservation`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 #[non_exhaustive]
@@ -43,11 +45,13 @@ impl ListedHold {
     }
 }
 
-/// The holds that [`Client::list_holds`] keeps. The default keeps all.
+/// The holds that [`Client::list_reservations`] keeps: name an item, a buyer or `unshipped`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HoldFilter {
     state: Option<String>,
     buyer: Option<String>,
+    item: Option<String>,
+    is_unshipped: bool,
 }
 
 impl HoldFilter {
@@ -55,6 +59,18 @@ impl HoldFilter {
     #[must_use]
     pub fn in_state(self, state: HoldState) -> HoldFilter {
         HoldFilter { state: json!(state).as_str().map(str::to_owned), ..self }
+    }
+
+    /// Keeps only this item's holds.
+    #[must_use]
+    pub fn of_item(self, item: impl Into<String>) -> HoldFilter {
+        HoldFilter { item: Some(item.into()), ..self }
+    }
+
+    /// Keeps only the sales that have units to ship.
+    #[must_use]
+    pub fn unshipped(self) -> HoldFilter {
+        HoldFilter { is_unshipped: true, ..self }
     }
 
     /// Keeps only the holds in the waiting list, instead of those in a [`HoldState`].
@@ -67,6 +83,16 @@ impl HoldFilter {
     #[must_use]
     pub fn of_buyer(self, buyer: impl Into<String>) -> HoldFilter {
         HoldFilter { buyer: Some(buyer.into()), ..self }
+    }
+
+    /// Returns the query. `item` takes the place of the filter's own.
+    fn parameters<'a>(&'a self, item: Option<&'a str>) -> [(&'a str, Option<&'a str>); 4] {
+        [
+            ("item", item.or(self.item.as_deref())),
+            ("buyer", self.buyer.as_deref()),
+            ("state", self.state.as_deref()),
+            ("unshipped", self.is_unshipped.then_some("true")),
+        ]
     }
 }
 
@@ -81,8 +107,15 @@ impl Client {
         hold.map(serde_json::from_value).transpose().map_err(|e| not_a("a hold", e))
     }
 
+    /// Lists holds and orders. Each line is an entry of its own.
+    pub fn list_reservations(&self, filter: &HoldFilter) -> Listing<Reservation> {
+        self.listing("/v1/holds", &filter.parameters(None), "holds", serde_json::from_value)
+    }
+
     /// Reads a hold, with its lines if it is a cart. Returns `None` if the hold is unknown or has
     /// been forgotten.
+    ///
+    /// New code uses [`Client::reservation`].
     ///
     /// # Errors
     ///
@@ -93,12 +126,16 @@ impl Client {
     }
 
     /// Lists an item's holds, in the order of their ids.
+    ///
+    /// New code uses [`Client::list_reservations`].
     pub fn list_holds(&self, item: &str, filter: &HoldFilter) -> Listing<ListedHold> {
         self.holds(Some(item), filter)
     }
 
     /// Lists the sales that have units to ship: all, or those of an item, a buyer or both. Each
     /// line of a cart is an entry of its own.
+    ///
+    /// New code uses [`Client::list_reservations`].
     pub fn list_unshipped(&self, item: Option<&str>, buyer: Option<&str>) -> Listing<ListedHold> {
         let filters = [("unshipped", Some("true")), ("item", item), ("buyer", buyer)];
         self.listing("/v1/holds", &filters, "holds", |hold| ListedHold::parse(&hold))
@@ -106,6 +143,8 @@ impl Client {
 
     /// Lists a buyer's holds on all items, or only those in `state`. Follows the cursors to the
     /// last page; each page has its own deadline.
+    ///
+    /// New code uses [`Client::list_reservations`].
     ///
     /// # Errors
     ///
@@ -120,8 +159,7 @@ impl Client {
     }
 
     fn holds(&self, item: Option<&str>, filter: &HoldFilter) -> Listing<ListedHold> {
-        let (buyer, state) = (filter.buyer.as_deref(), filter.state.as_deref());
-        let filters = [("item", item), ("buyer", buyer), ("state", state)];
+        let filters = filter.parameters(item);
         self.listing("/v1/holds", &filters, "holds", |hold| ListedHold::parse(&hold))
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! Every attempt of an operation carries the same key, and every call ends by its deadline. A write
 //! that was sent but not answered is never reported as refused, because it may still arrive, even
-//! after its deadline. [`Client::place`] therefore voids the key before it gives up, and also when
+//! after its deadline. [`Client::reserve`] therefore voids the key before it gives up, and also if
 //! a retry is refused after an unanswered attempt.
 //!
 //! A call does not wait for a rate limit that outlasts its deadline. A placement is then refused
 //! with `too-many-requests`, and [`Problem::retry_after_s`] has the wait. A change is
-//! [`Changed::Unavailable`], because a limit says nothing about an earlier call with its key.
+//! [`CallError::Unavailable`], because a limit says nothing about an earlier call with its key.
 //!
 //! Share one client among all tasks of a process: it sends concurrent calls in one request (see
 //! [`Client::with_batching`]).
@@ -19,6 +19,8 @@ mod adjustments;
 mod backoff;
 mod batcher;
 mod changes;
+mod checkout;
+mod config;
 #[doc(hidden)]
 pub mod connector;
 mod credentials;
@@ -29,6 +31,7 @@ mod finite;
 mod holds;
 mod items;
 mod joint_adjustment;
+mod lifecycle;
 mod listing;
 mod lookup;
 mod movements;
@@ -63,6 +66,8 @@ pub use adjustments::{AdjustOptions, Adjusted};
 #[doc(hidden)]
 pub use changes::ChangeCall;
 pub use changes::ReturnOrder;
+pub use checkout::{Checkout, CheckoutCause, CheckoutError, CheckoutOutcome, Payment};
+pub use config::ClientConfig;
 pub use credentials::Credentials;
 #[doc(hidden)]
 pub use download::Download;
@@ -73,6 +78,7 @@ pub use holds::{Changed, Placing, Step, Voiding};
 pub use holds::{PlaceCall, RawHold};
 pub use items::{BundlePart, DrawSource, ItemDefinition, ItemInfo, WaitingList};
 pub use joint_adjustment::{AdjustedItem, AdjustedTogether, ItemDelta, JointAdjustment};
+pub use lifecycle::ConfirmOptions;
 pub use listing::Listing;
 pub use lookup::{HoldFilter, ListedHold};
 pub use movements::{Movement, MovementPage, StockCause};
@@ -103,49 +109,6 @@ use slots::RequestSlots;
 
 /// Longer timeouts, such as `Duration::MAX`, count as a year, so that no deadline overflows.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
-
-/// The addresses, timeouts and backoff of a client.
-#[derive(Debug, Clone)]
-pub struct ClientConfig {
-    /// Base URLs of the nodes, `http://host:port` or `https://host:port`; at least one.
-    pub nodes: Vec<String>,
-    /// The tenant, sent as `Holdfast-Tenant`; the server's default when absent.
-    pub tenant: Option<String>,
-    /// The total time for an operation without an explicit deadline.
-    pub operation_within: Duration,
-    /// The time for one attempt before the client tries the next node.
-    pub attempt_within: Duration,
-    /// How long to keep trying while no node has accepted a connection. The operation's deadline
-    /// still applies.
-    pub unreachable_within: Duration,
-    /// The upper bound of the first pause between attempts. It doubles with each attempt.
-    pub backoff_first: Duration,
-    /// The upper bound of every pause between attempts.
-    pub backoff_max: Duration,
-    /// Makes keys and pauses repeatable (simulator, tests); random when absent.
-    pub seed: Option<u64>,
-}
-
-impl ClientConfig {
-    /// Returns the defaults for these nodes: 10 s per operation, 2 s per attempt, and a backoff
-    /// that grows from 10 ms to 500 ms.
-    pub fn new<I, S>(nodes: I) -> ClientConfig
-    where
-        I: IntoIterator<Item = S>,
-        S: Into<String>,
-    {
-        ClientConfig {
-            nodes: nodes.into_iter().map(Into::into).collect(),
-            tenant: None,
-            operation_within: Duration::from_secs(10),
-            attempt_within: Duration::from_secs(2),
-            unreachable_within: Duration::MAX,
-            backoff_first: Duration::from_millis(10),
-            backoff_max: Duration::from_millis(500),
-            seed: None,
-        }
-    }
-}
 
 /// A failed call.
 #[derive(Debug, Clone, thiserror::Error)]

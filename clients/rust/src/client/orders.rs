@@ -57,18 +57,7 @@ impl Selection {
 
 /// A placement with a choice of units, further items, or both. Needs schema version 5.
 ///
-/// ```no_run
-/// use holdfast_client::{Client, HoldOrder, Placing, Selection};
-///
-/// # async fn checkout(client: &Client) {
-/// let order = HoldOrder::new(Selection::adjacent(2).in_category("gold"), "ann")
-///     .with_line("parking", Selection::any(1));
-/// let result = client.place_order("concert", &order, "order-81", client.deadline()).await;
-/// if let (Placing::Placed { hold, .. }, details) = result {
-///     println!("{} has the seats {:?}", hold.id, details.units);
-/// }
-/// # }
-/// ```
+/// New code uses [`super::Purchase`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct HoldOrder {
@@ -101,7 +90,7 @@ pub struct HoldOrder {
     pub confirm: bool,
 }
 
-/// Sold units that a [`HoldOrder`] takes back, by number or by name.
+/// Sold units that a [`super::Purchase`] takes back, by number or by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct SoldUnits {
@@ -222,6 +211,8 @@ impl HoldOrder {
 }
 
 /// The members of a hold that [`super::Hold`] lacks. Empty if the call returned no hold.
+///
+/// New code uses [`super::Reservation`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -281,6 +272,8 @@ fn is_true(flag: &bool) -> bool {
 }
 
 /// A line as its cart shows it.
+///
+/// New code uses [`super::Reservation`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LineDetails {
@@ -307,6 +300,8 @@ pub struct LineDetails {
 impl Client {
     /// As [`Client::place`], for seats and carts. A cart is held whole or not at all; pass its id
     /// to [`Client::change`] to extend, confirm or release all of it.
+    ///
+    /// New code uses [`Client::reserve`].
     pub async fn place_order(
         &self,
         item: &str,
@@ -319,6 +314,8 @@ impl Client {
     }
 
     /// As [`Client::place_again`], for seats and carts.
+    ///
+    /// New code uses [`Client::reserve`].
     pub async fn place_order_again(
         &self,
         item: &str,
@@ -333,6 +330,8 @@ impl Client {
 
     /// As [`Client::change`], and confirms or returns only `units`. `None` means the whole hold,
     /// and an empty list is refused.
+    ///
+    /// New code uses [`Client::confirm`] and [`Client::take_back`].
     pub async fn change_units(
         &self,
         hold: &str,

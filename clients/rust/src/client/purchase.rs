@@ -139,6 +139,7 @@ impl Purchase {
             // A waiting hold is polled with its key.
             key_was_used: self.again || self.wait_ms.is_some(),
             settles_key: self.again,
+            shows_ended_hold: true,
             is_cart: !self.lines.is_empty(),
             confirms: self.confirm,
         }
@@ -189,8 +190,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// After `Refused` or `Unavailable`, no attempt of this call can still hold anything: the client
-    /// voids the key if one went unanswered. `hold-confirmed` means that the key's hold is sold.
+    /// After `Refused` or `Unavailable`, no attempt of this call can still hold anything: the
+    /// client voids the key if one went unanswered. `hold-confirmed` means that the key has a sale.
     /// After `Unknown`, repeat the call with [`Purchase::again`].
     pub async fn reserve(
         &self,

@@ -25,6 +25,8 @@ pub enum Joining {
 }
 
 /// A hold in the state `waiting`, which [`super::Hold`] cannot represent.
+///
+/// New code uses [`super::Reservation`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename = "waiting")]
 #[non_exhaustive]
@@ -63,6 +65,8 @@ impl Client {
     ///
     /// The call does not wait for the units. Repeat it with the same arguments to see whether the
     /// hold has them. Retries and voids work as in [`Client::place_again`].
+    ///
+    /// New code uses [`Client::reserve`].
     pub async fn place_or_wait(
         &self,
         item: &str,

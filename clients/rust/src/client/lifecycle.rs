@@ -1,0 +1,125 @@
+//! Extends, confirms, releases, ships and takes back a [`Reservation`]. Each call on an order
+//! reaches all its lines.
+
+use super::{CallError, ChangeCall, Client, Reservation, ReturnOrder, Step};
+use crate::runtime::Instant;
+
+/// The options of [`Client::confirm`]. The default sells everything that is held.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfirmOptions {
+    /// The number of units to sell. The rest are released. An order is sold whole.
+    pub quantity: Option<u64>,
+    /// As `quantity`, by the ids of the units. An empty list is refused.
+    pub units: Option<Vec<String>>,
+    /// Whether an expired hold or order may take its units again.
+    pub reacquire: bool,
+    /// The caller's own reference, at most 128 bytes.
+    pub reference: Option<String>,
+}
+
+impl ConfirmOptions {
+    /// Also sells after the deadline, if the units are still free.
+    #[must_use]
+    pub fn reacquire(self) -> ConfirmOptions {
+        ConfirmOptions { reacquire: true, ..self }
+    }
+}
+
+impl Client {
+    /// Moves the deadline to `ttl_ms` from now, by default the hold's own lifetime.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::send`].
+    pub async fn extend(
+        &self,
+        id: &str,
+        ttl_ms: Option<u64>,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        self.apply(id, ChangeCall::of_step(&Step::Extend { ttl_ms }, None, key), deadline).await
+    }
+
+    /// Sells held units. [`Client::checkout`] does this together with the payment.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::send`]. After `Unknown` the hold may be sold, so refund nothing yet.
+    pub async fn confirm(
+        &self,
+        id: &str,
+        options: &ConfirmOptions,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        let ConfirmOptions { quantity, units, reacquire, reference } = options.clone();
+        let step = Step::Confirm { quantity, reacquire, reference };
+        self.apply(id, ChangeCall::of_step(&step, units.as_deref(), key), deadline).await
+    }
+
+    /// Frees unsold units, or leaves a waiting list. No confirm succeeds afterwards.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::send`].
+    pub async fn release(
+        &self,
+        id: &str,
+        reason: Option<&str>,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        let step = Step::Release { reason: reason.map(str::to_owned) };
+        self.apply(id, ChangeCall::of_step(&step, None, key), deadline).await
+    }
+
+    /// Reports that a whole sale has shipped, with its lines and parts. It is safe to repeat.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::send`].
+    pub async fn ship_all(&self, id: &str, deadline: Instant) -> Result<Reservation, CallError> {
+        self.apply(id, ChangeCall::of_shipment(None, true), deadline).await
+    }
+
+    /// Raises the running total of a hold's or a line's shipped units, so it is safe to repeat. The
+    /// parts of a bundle follow it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::send`].
+    pub async fn ship_up_to(
+        &self,
+        id: &str,
+        shipped: u64,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        self.apply(id, ChangeCall::of_shipment(Some(shipped), true), deadline).await
+    }
+
+    /// Returns sold units. A line with [`Reservation::kept_units`] has not come back whole.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::send`].
+    pub async fn take_back(
+        &self,
+        id: &str,
+        units: &ReturnOrder,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        self.apply(id, ChangeCall::of_return(units, key), deadline).await
+    }
+
+    async fn apply(
+        &self,
+        id: &str,
+        call: ChangeCall<'_>,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        self.run_change(id, call, deadline).await?.into_reservation()
+    }
+}

@@ -1,0 +1,155 @@
+//! The driver's calls about holds and orders, with `Purchase` and `Reservation`.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use holdfast::client::{
+    CallError, Checkout, CheckoutOutcome, Client, ConfirmOptions, HoldFilter, JointAdjustment,
+    OrderRules, Payment, Purchase, PurchaseLine, Reservation, ReservationState, Selection,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::catalogue::{filter, typed};
+use super::{Call, Options, Returns, failed};
+
+/// Makes the call. Returns `None` if it is none of these.
+pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
+    let (name, options, until) = (call.name(), &call.options, client.deadline());
+    let key = &options.key;
+    let wanted = || match call.target.as_str() {
+        Some(item) => purchase(Some(item), &options.lines, options),
+        None => purchase(None, &call.target, options),
+    };
+    let done = |result| shown("done", result);
+    let list = async |filter: HoldFilter| {
+        let holds = client.list_reservations(&filter).collect().await;
+        typed(holds.map(|holds| Vec::from_iter(holds.iter().map(members))))
+    };
+    Some(match call.call.as_str() {
+        "place" | "place_or_wait" | "place_order" => {
+            shown("held", client.reserve(&wanted(), key, until).await)
+        }
+        "record_sale" | "record_order" => done(client.record_purchase(&wanted(), key, until).await),
+        "receipt" => typed(client.receipt(&wanted(), key).await),
+        "void" => typed(client.void_key(&wanted(), key, until).await),
+        "checkout" => checkout(client.clone(), call).await,
+        "extend" => done(client.extend(name, options.ttl_ms, key, until).await),
+        "confirm" => {
+            let mut how = ConfirmOptions::default();
+            (how.units, how.reacquire) = (options.units.clone(), options.reacquire);
+            done(client.confirm(name, &how, key, until).await)
+        }
+        "release" => done(client.release(name, options.reason.as_deref(), key, until).await),
+        "return" => done(client.take_back(name, &options.returned(), key, until).await),
+        "ship" => match options.shipped {
+            Some(shipped) => done(client.ship_up_to(name, shipped, until).await),
+            None if options.lines == true => done(client.ship_all(name, until).await),
+            None => return None,
+        },
+        "get_hold" => typed(client.reservation(name).await),
+        "list_holds" => list(filter(options).of_item(name)).await,
+        "holds_of" => list(filter(options).of_buyer(name)).await,
+        "list_unshipped" => {
+            list(options.item.iter().fold(filter(options).unshipped(), HoldFilter::of_item)).await
+        }
+        "find_orders" => typed(client.find_orders(name).collect().await),
+        "order_book" => typed(client.order_book().await),
+        "put_order_book" => {
+            let rules = OrderRules::deserialize(&call.target).expect("the target has rules");
+            typed(client.put_order_book(&rules, until).await)
+        }
+        "adjust_together" | "move" => {
+            let adjusted = client.adjust_together(&adjustment(call), key, until).await;
+            adjusted.map_or_else(
+                failed,
+                |it| json!({"outcome": "adjusted", "items": it.items, "replayed": it.replayed}),
+            )
+        }
+        _ => return None,
+    })
+}
+
+fn purchase(item: Option<&str>, lines: &Value, options: &Options) -> Purchase {
+    let mut purchase = match item {
+        Some(item) => Purchase::of(item, selection(options), &options.buyer),
+        None => Purchase::order(&options.buyer),
+    };
+    purchase.ttl_ms = options.ttl_ms;
+    let lines = Option::<Vec<Options>>::deserialize(lines).expect("a list of lines");
+    purchase.lines.extend(lines.iter().flatten().map(|line| match &line.item {
+        Some(item) => PurchaseLine::of(item, selection(line)),
+        None => PurchaseLine::first_of(&line.from, line.quantity.unwrap_or(1)),
+    }));
+    purchase = options.reference.iter().fold(purchase, Purchase::with_reference);
+    purchase = options.replaces.iter().fold(purchase, Purchase::replacing);
+    purchase = options.returns.iter().map(Returns::sold_units).fold(purchase, Purchase::returning);
+    purchase =
+        options.wait_ms.into_iter().map(Duration::from_millis).fold(purchase, Purchase::or_wait);
+    let purchase = if options.confirm { purchase.confirmed() } else { purchase };
+    if options.again { purchase.again() } else { purchase }
+}
+
+fn selection(options: &Options) -> Selection {
+    let quantity = options.quantity.or(options.returns.as_ref().and_then(|sold| sold.quantity));
+    let mut selection =
+        options.units.as_ref().map_or(Selection::any(quantity.unwrap_or(1)), Selection::named);
+    selection.adjacent = options.adjacent;
+    options.category.iter().fold(selection, Selection::in_category)
+}
+
+fn adjustment(call: &Call) -> JointAdjustment {
+    let reason = call.options.reason.as_ref().expect("a reason");
+    let adjustment = match call.value.as_str().zip(call.options.quantity) {
+        Some((to, quantity)) => JointAdjustment::moving(call.name(), to, quantity, reason),
+        None => JointAdjustment::new(Vec::deserialize(&call.target).expect("changes"), reason),
+    };
+    if call.options.again { adjustment.again() } else { adjustment }
+}
+
+async fn checkout(client: Client, Call { target, options, .. }: &Call) -> Value {
+    let terms = Options::deserialize(target).expect("the target is a purchase");
+    let checkout =
+        Checkout::new(purchase(terms.item.as_deref(), &terms.lines, &terms), &options.key);
+    let checkout = if options.paid { checkout.paid() } else { checkout };
+    let checkout = if options.first_try { checkout.first_try() } else { checkout };
+    let payment = match options.charge {
+        Some(true) => Payment::Paid,
+        Some(false) => Payment::Declined,
+        None => Payment::Open,
+    };
+    let ((log, payments), fails) = (mpsc::channel(), options.fails.clone());
+    // A shop runs its checkout in a task, so the future must be `Send`.
+    let task = tokio::spawn(async move {
+        let record = |step: &'static str| {
+            log.send(step)?;
+            if fails == step { Err(step.into()) } else { Ok(()) }
+        };
+        let charge = async |_, _| record("charge").map(|()| payment);
+        client.checkout(checkout, charge, async |_| record("refund")).await
+    });
+    let mut result = match task.await.expect("no panic") {
+        Ok(CheckoutOutcome::Sold(hold)) => json!({"outcome": "sold", "hold": members(&hold)}),
+        Ok(CheckoutOutcome::NotSold(why)) => json!({"outcome": "not-sold", "reason": why.reason()}),
+        Ok(CheckoutOutcome::Pending(why)) => json!({"outcome": "pending", "reason": why.reason()}),
+        Err(error) => json!({"outcome": "error", "detail": error.to_string()}),
+    };
+    result["payments"] = payments.try_iter().collect();
+    result
+}
+
+fn shown(outcome: &str, result: Result<Reservation, CallError>) -> Value {
+    result.map_or_else(failed, |hold| {
+        let outcome = if hold.state == ReservationState::Waiting { "waiting" } else { outcome };
+        json!({"outcome": outcome, "replayed": hold.replayed, "hold": members(&hold)})
+    })
+}
+
+/// Shows a hold. Unlike a node, it keeps the empty members that the cases read.
+fn members(hold: &Reservation) -> Value {
+    let mut members = json!(hold);
+    members["units"] = json!(hold.units);
+    members["shipped"] = json!(hold.shipped);
+    members["lines"] = hold.lines.iter().map(self::members).collect();
+    members
+}

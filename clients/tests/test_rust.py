@@ -1,0 +1,79 @@
+"""The calls that only the Rust client has, and its older calls."""
+
+import re
+
+import pytest
+import test_after_sale
+import test_clients
+import test_seats
+import test_stock
+from test_catalogue import call, has, run
+from test_checkout import BRIEF, HOLD, ORDER, X, check, checkout, place
+from test_clients import CASES, DRIVERS, OPENAPI, ROOT, Shop
+from test_seats import shop  # noqa: F401
+
+
+@pytest.fixture
+def older(monkeypatch):
+    monkeypatch.setitem(DRIVERS, "rust", [*DRIVERS["rust"], "older"])
+    return "rust"
+
+
+@pytest.mark.parametrize(
+    "case",
+    [it for it in CASES if not {"order", "timeout_ms"} & it.keys()],
+    ids=lambda case: case["name"],
+)
+def test_older_calls_pass_the_shared_case(nodes, older, case):
+    test_clients.test_case(nodes, older, case)
+
+
+def test_older_calls_sell_seats_and_carts(nodes, shop, older):  # noqa: F811
+    test_seats.test_named_seats_are_held_once_and_sold_and_returned_in_part(shop, older)
+    test_stock.test_buyers_holds_are_listed_over_all_items_and_pages(nodes, older)
+    test_after_sale.test_orders_ship_and_parcels_come_back(nodes, older)
+    test_after_sale.test_paid_sale_is_recorded_once_and_its_key_is_never_voided(nodes, older)
+
+
+def test_reservation_has_every_member_of_the_document():
+    source = (ROOT / "clients/rust/src/client/reservation.rs").read_text()
+    members = set(re.findall(r"pub (\w+):", source)) - {"replayed"}
+    assert members == OPENAPI["components"]["schemas"]["Hold"]["properties"].keys()
+
+
+@pytest.mark.parametrize(("purchase", "target"), [(HOLD, "x"), (ORDER, X)], ids=["hold", "order"])
+def test_key_is_voided_or_shows_its_hold(one_shard, purchase, target):
+    store = Shop(one_shard, 1)
+    made = {"id": place(store.client, "used", purchase).id}
+
+    def both(verb):
+        calls = [call(verb, target, key=key, buyer="ann") for key in ("used", "a/b ?")]
+        return run(store, "rust", *calls)
+
+    assert has(both("void"), [made, None])
+    assert has(both("receipt"), [{"state": "committed", "hold": made}, {"state": "voided"}])
+
+
+def test_checkout_goes_on_after_an_error_of_the_shop(one_shard):
+    store = Shop(one_shard, 2)
+    cases = [
+        (checkout("a", ORDER, fails="charge"), "error charge"),
+        (checkout("b", ORDER, charge=False, fails="refund"), "error charge refund"),
+        (checkout("c", ORDER | {"confirm": True}), "error"),
+        (checkout("", ORDER), "error"),
+    ]
+    check(store, "rust", cases)
+    cases = [
+        (checkout("a", ORDER), "sold charge"),
+        (checkout("b", ORDER), "not-sold hold-released refund"),
+        (checkout("typo", HOLD | {"item": "z"}), "not-sold not-found refund"),
+    ]
+    check(store, "rust", cases)
+
+
+def test_expired_order_that_the_void_finds_is_released_before_its_refund(one_shard):
+    store = Shop(one_shard, 1)
+    order = place(store.client, "o", ORDER | BRIEF)
+    cases = [(checkout("o", ORDER | BRIEF), "not-sold hold-expired refund")]
+    check(store, "rust", cases, script=["409 sold-out", "409 sold-out", "pass"])
+    assert store.client.confirm(order.id, key="late", reacquire=True).reason == "hold-released"
