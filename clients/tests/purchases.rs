@@ -33,7 +33,8 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "record_sale" | "record_order" => done(client.record_purchase(&wanted(), key, until).await),
         "receipt" => typed(client.receipt(&wanted(), key).await),
         "void" => typed(client.void_key(&wanted(), key, until).await),
-        "checkout" => checkout(client.clone(), call).await,
+        // The cases watch for the route of a confirm.
+        "checkout" => checkout(client.clone().with_batching(false), call).await,
         "extend" => done(client.extend(name, options.ttl_ms, key, until).await),
         "confirm" => {
             let mut how = ConfirmOptions::default();
@@ -42,10 +43,9 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         }
         "release" => done(client.release(name, options.reason.as_deref(), key, until).await),
         "return" => done(client.take_back(name, &options.returned(), key, until).await),
-        "ship" => match options.shipped {
+        "ship" if options.lines == true => match options.shipped {
             Some(shipped) => done(client.ship_up_to(name, shipped, until).await),
-            None if options.lines == true => done(client.ship_all(name, until).await),
-            None => return None,
+            None => done(client.ship_all(name, until).await),
         },
         "get_hold" => typed(client.reservation(name).await),
         "list_holds" => list(filter(options).of_item(name)).await,

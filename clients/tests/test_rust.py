@@ -54,6 +54,14 @@ def test_key_is_voided_or_shows_its_hold(one_shard, purchase, target):
     assert has(both("receipt"), [{"state": "committed", "hold": made}, {"state": "voided"}])
 
 
+def test_line_ships_in_part_and_then_with_its_order(one_shard):
+    store = Shop(one_shard, 3)
+    order = place(store.client, "o", ORDER | {"lines": [{"item": "x", "quantity": 3}]}, "confirm")
+    part = run(store, "rust", call("ship", order.lines[0].id, shipped=2, lines=True))
+    whole = run(store, "rust", call("ship", order.id, lines=True))
+    assert (part["hold"]["shipped"], whole["hold"]["lines"][0]["shipped"]) == (2, 3)
+
+
 def test_checkout_goes_on_after_an_error_of_the_shop(one_shard):
     store = Shop(one_shard, 2)
     cases = [
@@ -66,7 +74,8 @@ def test_checkout_goes_on_after_an_error_of_the_shop(one_shard):
     cases = [
         (checkout("a", ORDER), "sold charge"),
         (checkout("b", ORDER), "not-sold hold-released refund"),
-        (checkout("typo", HOLD | {"item": "z"}), "not-sold not-found refund"),
+        # An unknown item may have been deleted with the sale, and its keys cannot be voided.
+        (checkout("gone", HOLD | {"item": "z"}), "pending outcome-unknown"),
     ]
     check(store, "rust", cases)
 
