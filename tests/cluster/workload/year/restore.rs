@@ -6,7 +6,7 @@ use std::fs;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::checkout::Purchase;
+use super::checkout::{Purchase, Sale};
 use super::goods::Good;
 use super::{Chore, Year};
 use crate::backup::{command_in, serve};
@@ -26,11 +26,20 @@ pub(crate) enum PaidSales {
 impl Year {
     /// Takes a backup, trades on, loses every node, and reopens on one node.
     pub(crate) async fn burn_down(&mut self, way: PaidSales) {
+        self.work(&[Chore::Deliver]).await;
         let (first, calls) = (self.purchases.len(), self.old_calls.len());
-        let exchanged = self.pick_for_exchange(|sale| sale.delivered == 0);
-        let giver = exchanged.map(|at| self.sales[at].hold.buyer.clone());
-        let swapped = self.pick_for_exchange(|sale| {
-            sale.delivered == 0 && Some(&sale.hold.buyer) != giver.as_ref()
+        // A file cannot tell a buyer's new sale from a line whose cart or order is forgotten.
+        let has_orphan = |it: &&Purchase| {
+            let has_lines = self.sales[it.sales.clone()].iter().any(|it| it.hold.cart.is_some());
+            way == PaidSales::File && has_lines && it.kept_until < self.hour
+        };
+        let mut spared: Vec<_> =
+            self.purchases.iter().filter(has_orphan).map(|it| it.buyer.clone()).collect();
+        let [exchanged, swapped] = [(); 2].map(|()| {
+            let fits = |sale: &Sale| sale.delivered == 0 && !spared.contains(&sale.hold.buyer);
+            let at = self.pick_for_exchange(fits)?;
+            spared.push(self.sales[at].hold.buyer.clone());
+            Some(at)
         });
         // The backup has two sales of the list, a held cart, a held order and a waiting buyer.
         self.work(&[Chore::Sell, Chore::SellOrder]).await;
