@@ -170,10 +170,13 @@ def restored(binary, tmp_path_factory):
     def serve(stack, flag):
         keys = [f"http.listen={http}", f"peer.listen={peer}"]
         command = [binary, "serve", flag, *(f"--set={key}" for key in keys)]
-        stack.callback(stack.enter_context(subprocess.Popen(command, cwd=folder)).terminate)
+        node = stack.enter_context(subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE))
+        stack.callback(node.terminate)
+        return node
 
     with ExitStack() as stack:
-        serve(stack, "--dev")
+        # The node takes orders once it has printed its URL.
+        serve(stack, "--dev").stdout.readline()
         shop = Shop([url], 9, tenant="default")
         place(shop.client, "held", ORDER)
         shop.client.place_order(**ORDER | BRIEF, key="expired")
