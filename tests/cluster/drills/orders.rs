@@ -248,14 +248,12 @@ async fn expire_together(plan: Plan, batches: usize, lead: Duration) {
     }
 }
 
+/// `HOLDFAST_FULL_EXPIRY` selects 10,000 orders and the usual timers, for a release binary.
 #[tokio::test]
-async fn more_lines_than_one_entry_frees_all_expire() {
-    expire_together(Plan::new(3, 1).calm(), 1, Duration::from_millis(500)).await;
-}
-
-#[tokio::test]
-#[ignore = "needs a release binary in HOLDFAST_CLUSTER_BINARY, and three minutes"]
-async fn million_lines_expire_without_an_election() {
-    let plan = Plan::new(3, 1).undisturbed();
-    expire_together(plan, 10_000 / ORDERS_PER_BATCH, Duration::from_secs(150)).await;
+async fn long_orders_expire_together_without_an_election() {
+    let (plan, batches, lead_ms) = match std::env::var_os("HOLDFAST_FULL_EXPIRY") {
+        Some(_) => (Plan::new(3, 1).undisturbed(), 10_000 / ORDERS_PER_BATCH, 150_000),
+        None => (Plan::new(3, 1).calm(), 1, 500),
+    };
+    expire_together(plan, batches, Duration::from_millis(lead_ms)).await;
 }
