@@ -171,9 +171,11 @@ test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run those two briefly, the
 	$(if $(BINARY),,$(CARGO) build)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
-.PHONY: vendure lint-vendure package-vendure example-vendure test-vendure
+.PHONY: vendure lint-vendure package-vendure example-vendure test-vendure test-vendure-newest
 VENDURE = clients/vendure
 VENDURE_NODE = BINARY="$(abspath $(DEBUG_BINARY))" VENDURE_DISABLE_TELEMETRY=true node
+# The lock file has the oldest version that the plugin supports.
+VENDURE_NEWEST = 3.8.2
 
 $(VENDURE)/node_modules/.package-lock.json: $(VENDURE)/package-lock.json
 	cd $(VENDURE) && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
@@ -192,9 +194,25 @@ example-vendure: vendure ## race 20 buyers for 3 units in Vendure, without and w
 	$(if $(BINARY),,$(CARGO) build)
 	$(VENDURE_NODE) $(VENDURE)/dist/example/race.js
 
-test-vendure: lint-vendure ## test the plugin in two Vendure servers, with kills; needs PostgreSQL
+# The released plugin, whose rows the tests upgrade. It may start on any version of Vendure.
+$(VENDURE)/dist/released/index.js: | released-source vendure
+	$(VENDURE)/node_modules/.bin/tsc --noCheck --target es2022 --module nodenext --strict \
+		--experimentalDecorators --emitDecoratorMetadata --useDefineForClassFields false \
+		--outDir $(@D) target/released/source/$(VENDURE)/src/index.ts
+	sed -i 's/compatibility: "/&>=/' $(@D)/plugin.js
+
+test-vendure: lint-vendure $(VENDURE)/dist/released/index.js ## test the plugin in two Vendure servers, with kills; needs PostgreSQL
 	$(if $(BINARY),,$(CARGO) build)
-	$(VENDURE_NODE) --test-reporter=spec $(VENDURE)/dist/tests/shop.test.js
+	$(VENDURE_NODE) --test-reporter=spec $(VENDURE)/dist/tests/all.js
+
+test-vendure-newest: package-vendure $(VENDURE)/dist/released/index.js ## install the packed plugin beside the newest supported Vendure, and test it
+	$(if $(BINARY),,$(CARGO) build)
+	shop=$$(mktemp -d) && trap 'rm -rf "$$shop"' EXIT && cd "$$shop" && echo '{}' > package.json && \
+	npm install --ignore-scripts --no-audit --no-fund --loglevel=error "$(CURDIR)"/target/vendure/*.tgz \
+		@vendure/core@$(VENDURE_NEWEST) @vendure/payments-plugin@3.5.6 stripe@13 pg@8 && \
+	for part in example released tests; do cp -r "$(CURDIR)/$(VENDURE)/dist/$$part" .; done && \
+	ln -s node_modules/holdfast-vendure/dist/src src && \
+	$(VENDURE_NODE) --test-reporter=spec tests/all.js
 
 .PHONY: test-released
 RELEASED_TEST = $(CARGO) test --workspace --test cluster -- --ignored released::

@@ -2,6 +2,9 @@
 
 import { randomUUID } from "node:crypto";
 
+import { WAIT_MS_MAX } from "./processes";
+import { WEBHOOK_SECRET } from "./stripe";
+
 const ERROR = "... on ErrorResult { errorCode message }";
 const ORDER = `... on Order { id code state lines { id } payments { id } } ${ERROR}`;
 const TRANSITION = `${ORDER} ... on OrderStateTransitionError { transitionError }`;
@@ -31,7 +34,8 @@ class Session {
   async send<T = Outcome>(query: string, variables = {}): Promise<T> {
     const headers = { "content-type": "application/json", authorization: `Bearer ${this.token}` };
     const body = JSON.stringify({ query, variables });
-    const response = await fetch(this.url, { method: "POST", headers, body });
+    const signal = AbortSignal.timeout(WAIT_MS_MAX);
+    const response = await fetch(this.url, { method: "POST", headers, body, signal });
     this.token = response.headers.get("vendure-auth-token") ?? this.token;
     const { data, errors } = (await response.json()) as { data: object; errors?: Error[] };
     if (errors) throw new Error(errors[0]?.message);
@@ -77,6 +81,11 @@ export class Buyer extends Session {
     return this.send(query, { input: { method: "card", metadata } });
   }
 
+  /** Returns the id of a new payment intent at Stripe. */
+  createIntent(): Promise<string> {
+    return this.send("mutation { createStripePaymentIntent }");
+  }
+
   async checkOut(): Promise<Outcome> {
     const moved = await this.moveTo("ArrangingPayment");
     return moved.errorCode ? moved : this.pay();
@@ -93,14 +102,18 @@ export class Admin extends Session {
     return this;
   }
 
-  async createPaymentMethod(): Promise<void> {
+  async createPaymentMethods(): Promise<void> {
     await this.must(`mutation { createPaymentMethod(input: { code: "card", enabled: true,
       handler: { code: "bank", arguments: [] }, translations: [{ languageCode: en, name: "Card" }]
     }) { id } }`);
+    await this.must(`mutation { createPaymentMethod(input: { code: "stripe", enabled: true,
+      handler: { code: "stripe", arguments: [{ name: "apiKey", value: "local" },
+        { name: "webhookSecret", value: "${WEBHOOK_SECRET}" }] },
+      translations: [{ languageCode: en, name: "Stripe" }] }) { id } }`);
   }
 
-  async attachChecker(): Promise<void> {
-    const input = `{ id: 1, checker: { code: "holdfast-hold", arguments: [] } }`;
+  async attachChecker(method = 1): Promise<void> {
+    const input = `{ id: ${method}, checker: { code: "holdfast-hold", arguments: [] } }`;
     await this.must(`mutation { updatePaymentMethod(input: ${input}) { id } }`);
   }
 
@@ -123,6 +136,21 @@ export class Admin extends Session {
     const update = `mutation($input: UpdateProductVariantInput!) {
       updateProductVariants(input: [$input]) { id } }`;
     await this.must(update, { input: { id, ...changes } });
+  }
+
+  async createLocation(): Promise<string> {
+    return (await this.must(`mutation { createStockLocation(input: { name: "B" }) { id } }`)).id;
+  }
+
+  async deleteLocation(id: string, target: string | null): Promise<void> {
+    const input = `{ id: ${id}, transferToLocationId: ${target} }`;
+    const remove = `mutation { deleteStockLocation(input: ${input}) { result message } }`;
+    const { result, message } = await this.must<{ result: string; message: string }>(remove);
+    if (result !== "DELETED") throw new Error(message);
+  }
+
+  setStock(variant: string, stockLocationId: string, stockOnHand: number): Promise<void> {
+    return this.updateVariant(variant, { stockLevels: [{ stockLocationId, stockOnHand }] });
   }
 
   level(variant: string): Promise<Level> {

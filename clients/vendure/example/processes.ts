@@ -3,13 +3,15 @@
 import { ChildProcess, execFile, spawn, SpawnOptions } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { AddressInfo, createServer } from "node:net";
+import { AddressInfo, createServer, Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
 
-const WAIT_MS_MAX = 120_000;
+const START_MS_MAX = 300_000;
+/** Ends a wait that would last for ever. The variable WAIT_MS makes a failing test end sooner. */
+export const WAIT_MS_MAX = Number(process.env.WAIT_MS ?? 120_000);
 
 const running = new Set<Child>();
 const folders: string[] = [];
@@ -50,10 +52,11 @@ export class Child {
 
   /** Waits for a server's start, and fails at once if it has ended. */
   async ready(name: string, isReady: () => unknown): Promise<void> {
-    await until(`${name} starts`, () => {
+    const hasStarted = () => {
       if (this.isRunning) return isReady();
       throw new Error(`${name} has ended:\n${this.output}`);
-    });
+    };
+    await until(`${name} starts`, hasStarted, START_MS_MAX);
   }
 
   /** Waits for the end of a command. */
@@ -98,13 +101,23 @@ export function succeeds(task: Promise<unknown>): Promise<boolean> {
   );
 }
 
-export async function until(condition: string, holds: () => unknown): Promise<void> {
-  const deadline = performance.now() + WAIT_MS_MAX;
+export async function until(
+  condition: string,
+  holds: () => unknown,
+  ms = WAIT_MS_MAX,
+): Promise<void> {
+  const deadline = performance.now() + ms;
   while (!(await holds())) {
     if (stopping) throw new Error("interrupted");
-    if (performance.now() > deadline) throw new Error(`not in ${WAIT_MS_MAX} ms: ${condition}`);
+    if (performance.now() > deadline) throw new Error(`not in ${ms} ms: ${condition}`);
     await setTimeout(50);
   }
+}
+
+/** Starts a server on a free loopback port, and returns its URL. */
+export async function listen(server: Server): Promise<string> {
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
 export async function freePorts(count: number): Promise<number[]> {

@@ -2,21 +2,42 @@
 
 import { VENDURE_VERSION } from "@vendure/core/dist/version";
 
+import { Buyer } from "./api";
 import { isInterrupted, stopAll } from "./processes";
 import { Shop } from "./shop";
 
 const BUYERS = 20;
 const UNITS = 3;
+/** Stripe's plugin needs a second connection after a refusal, so ten at once can hang a server. */
+const WEBHOOKS_MAX = 8;
 
-async function race(shop: Shop, name: string): Promise<number> {
-  const variant = await shop.admin.createVariant(UNITS);
-  const buyers = await shop.buyers(BUYERS, { [variant]: 1 });
-  const outcomes = await Promise.all(buyers.map((buyer) => buyer.checkOut()));
-  const charged = shop.charges(buyers);
-  const refused = outcomes.filter((outcome) => outcome.errorCode).length;
-  const oversold = Math.max(charged - UNITS, 0);
-  console.log(`${name.padEnd(20)}${charged} charged, ${refused} refused, ${oversold} oversold`);
-  return charged;
+async function payByCard(shop: Shop, buyers: Buyer[]): Promise<void> {
+  await Promise.all(buyers.map((buyer) => buyer.checkOut()));
+}
+
+async function payByStripe(shop: Shop, buyers: Buyer[]): Promise<void> {
+  const asked = await Promise.allSettled(buyers.map((buyer) => buyer.createIntent()));
+  const intents = asked.flatMap((it) => (it.status === "fulfilled" ? it.value : []));
+  const deliver = async (server: string) => {
+    for (let id; (id = intents.pop());) await shop.stripe.succeed(id, server);
+  };
+  await Promise.all(Array.from({ length: WEBHOOKS_MAX }, (_, n) => deliver(shop.url(n % 2))));
+}
+
+/** Returns whether each way to pay has charged and served one buyer for each unit. */
+async function race(shop: Shop, name: string): Promise<boolean> {
+  let isExact = true;
+  for (const [way, pay] of Object.entries({ card: payByCard, Stripe: payByStripe })) {
+    const variant = await shop.admin.createVariant(UNITS);
+    const buyers = await shop.buyers(BUYERS, { [variant]: 1 });
+    await pay(shop, buyers);
+    const charged = buyers.filter(({ order }) => shop.balance(order) > 0).length;
+    const oversold = Math.max(charged - UNITS, 0);
+    const title = `${name}, ${way}:`.padEnd(28);
+    console.log(`${title}${charged} charged, ${BUYERS - charged} refused, ${oversold} oversold`);
+    isExact &&= charged === UNITS && (await shop.admin.level(variant)).stockAllocated === UNITS;
+  }
+  return isExact;
 }
 
 async function main(): Promise<void> {
@@ -24,11 +45,12 @@ async function main(): Promise<void> {
   const shop = await Shop.open();
   await shop.startServer(1);
   console.log(`Vendure ${VENDURE_VERSION}, two servers, ${BUYERS} buyers at once, ${UNITS} units`);
-  await race(shop, "without the plugin:");
+  await race(shop, "without the plugin");
   console.error("Restarting both servers with the plugin");
   await shop.addPlugin();
-  const charged = await race(shop, "with the plugin:");
-  if (charged !== UNITS) throw new Error(`expected ${UNITS} charges\n${shop.logs}`);
+  await shop.startServer(1);
+  const isExact = await race(shop, "with the plugin");
+  if (!isExact) throw new Error(`expected ${UNITS} charges\n${shop.logs}`);
   await shop.cluster.call("audit");
 }
 

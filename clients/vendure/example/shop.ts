@@ -1,15 +1,16 @@
-/** A whole shop: PostgreSQL, Holdfast, a bank, and two Vendure servers on one database. */
+/** A whole shop: PostgreSQL, Holdfast, payment providers, and two Vendure servers. */
 
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 
 import type { HoldfastOptions } from "../src";
-import { Admin, Buyer } from "./api";
+import { Admin, Buyer, Order } from "./api";
 import { Bank } from "./bank";
 import { Cluster } from "./cluster";
 import { Postgres, startPostgres } from "./postgres";
 import { Child, freePorts, temporaryFolder } from "./processes";
 import type { ServerSettings } from "./server";
+import { StripeStandIn } from "./stripe";
 
 export class Shop {
   readonly servers: Child[] = [];
@@ -21,32 +22,38 @@ export class Shop {
     readonly cluster: Cluster,
     readonly postgres: Postgres,
     readonly bank: Bank,
+    readonly stripe: StripeStandIn,
     private readonly ports: number[],
     private readonly settings: Omit<ServerSettings, "port" | "synchronize" | "populate">,
   ) {}
 
   /** Opens the shop with one server, without the plugin. */
-  static async open(): Promise<Shop> {
-    const [cluster, postgres] = await Promise.all([Cluster.start(), startPostgres()]);
-    const bank = new Bank();
-    const settings = { postgres, bank: await bank.start(), adminPassword: randomUUID() };
-    const shop = new Shop(cluster, postgres, bank, await freePorts(2), settings);
+  static async open(more: Partial<ServerSettings> = {}, holdfast = Cluster.start()): Promise<Shop> {
+    const [cluster, postgres] = await Promise.all([holdfast, startPostgres()]);
+    const [bank, stripe] = [new Bank(), new StripeStandIn()];
+    const providers = { bank: await bank.start(), stripe: await stripe.start() };
+    const settings = { postgres, ...providers, adminPassword: randomUUID(), ...more };
+    const shop = new Shop(cluster, postgres, bank, stripe, await freePorts(2), settings);
     await shop.startServer(0, { synchronize: true, populate: true });
     shop.admin = await new Admin(shop.url(0)).logIn(settings.adminPassword);
-    await shop.admin.createPaymentMethod();
+    await shop.admin.createPaymentMethods();
     return shop;
   }
 
-  /** Stops the servers, and starts two with the plugin. */
-  async addPlugin(options: Partial<HoldfastOptions> = {}): Promise<void> {
+  /** Stops the servers, and starts the first with the plugin. */
+  async addPlugin(
+    options: Partial<HoldfastOptions> = {},
+    more: Partial<ServerSettings> = {},
+  ): Promise<void> {
     await Promise.all(this.servers.map((server) => server.kill()));
     this.settings.holdfast = { nodes: this.cluster.urls, ...options };
-    await this.startServer(0, { synchronize: true });
-    await this.startServer(1);
+    await this.startServer(0, { synchronize: true, ...more });
     await this.admin.attachChecker();
   }
 
+  /** Starts a server, in place of a running one. */
   async startServer(n: number, more: Partial<ServerSettings> = {}): Promise<void> {
+    await this.servers[n]?.kill();
     const own = { port: this.ports[n], synchronize: false, populate: false };
     const SHOP = JSON.stringify({ ...this.settings, ...own, ...more });
     const env = { SHOP, VENDURE_DISABLE_TELEMETRY: "true", NO_COLOR: "1" };
@@ -68,6 +75,11 @@ export class Shop {
   buyers(count: number, units: Record<string, number>): Promise<Buyer[]> {
     const buyers = Array.from({ length: count }, (_, n) => new Buyer(this.url(n % 2)));
     return Promise.all(buyers.map((buyer) => buyer.fill(units)));
+  }
+
+  /** Returns the money that the providers have kept for an order. */
+  balance({ code }: Order): number {
+    return this.bank.balance(code) + this.stripe.balance(code);
   }
 
   /** Counts the bank's charges for these buyers. */

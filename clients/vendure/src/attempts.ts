@@ -8,11 +8,12 @@
 
 import { Injectable } from "@nestjs/common";
 import { ID } from "@vendure/core";
-import { Hold, HoldfastError } from "holdfast-client";
+import { Client, Hold, HoldfastError } from "holdfast-client";
 import { EntityManager, In } from "typeorm";
 
 import { Database } from "./database";
-import { Holdfast, isRefused, must } from "./holdfast";
+import { isRefused, must } from "./holdfast";
+import { Outage } from "./outage";
 import { enqueue } from "./outbox";
 import { Cart, HoldfastClaim, HoldfastOutbox } from "./tables";
 
@@ -22,7 +23,7 @@ export const ENDED = ["hold-expired", "hold-released", "not-found"];
 export class Attempts {
   constructor(
     private readonly database: Database,
-    private readonly holdfast: Holdfast,
+    private readonly outage: Outage,
   ) {}
 
   record(orderId: string, cart: Cart, variantIds: ID[]): Promise<void> {
@@ -40,9 +41,25 @@ export class Attempts {
   async abandon(db: EntityManager, orderId: string): Promise<void> {
     const held = { orderId, state: "held" } as const;
     for (const { cart, variantId } of await db.findBy(HoldfastClaim, held)) {
-      if (cart) await enqueue(db, { kind: "attempt", cart }, [variantId], orderId);
+      if (!cart) continue;
+      await enqueue(db, { kind: "attempt", cart, isAbandoned: true }, [variantId], orderId);
     }
     await db.delete(HoldfastClaim, held);
+  }
+
+  /** Deletes the attempt of a refused placement, even if the request rolls back. */
+  discard(orderId: string, { key }: Cart): Promise<void> {
+    return this.forget(this.database.outside, orderId, [key]);
+  }
+
+  /**
+   * Frees the units that other orders have given up, without waiting for the outbox. This needs no
+   * lock, because no order takes an abandoned cart back.
+   */
+  async freeAbandoned(db: EntityManager, variantIds: string[]): Promise<void> {
+    const rows = await db.findBy(HoldfastOutbox, { variantId: In(variantIds), kind: "attempt" });
+    const ids = rows.map(({ work }) => work.kind === "attempt" && work.isAbandoned && work.cart.id);
+    for (const id of new Set(ids)) if (id) await this.end(id);
   }
 
   /** Ends the cart of each of an order's attempts. The caller has the order's lock. */
@@ -55,22 +72,29 @@ export class Attempts {
         carts.set(work.cart.key, work.cart);
       }
     }
-    for (const cart of carts.values()) {
-      const id = cart.id ?? (await this.void(cart));
-      if (id) await endHold(this.holdfast, id);
-    }
+    // The claims go first: after an unanswered release, the order must not keep the cart.
     const held = await db.findBy(HoldfastClaim, { orderId, state: "held" });
     await db.remove(held.filter(({ cart }) => cart && carts.has(cart.key)));
+    for (const cart of carts.values()) {
+      const id = cart.id ?? (await this.void(cart));
+      if (id) await this.end(id);
+    }
     await this.forget(db, orderId, [...carts.keys()]);
     const variantIds = rows.flatMap(({ variantId }) => variantId ?? []);
     await enqueue(db, { kind: "moved" }, variantIds);
+  }
+
+  private end(id: string): Promise<void> {
+    return endHold((call) => this.outage.guard(call), id);
   }
 
   /** Stops a placement that may still be in transit. Returns its hold, if it made one. */
   private async void({ key, item, buyer }: Cart): Promise<string | undefined> {
     try {
       const path = `/v1/receipts/${key}/void`;
-      const receipt = await this.holdfast.client.request("POST", path, { item, buyer }, key);
+      const receipt = await this.outage.guard((client) =>
+        client.request("POST", path, { item, buyer }, key),
+      );
       return (receipt.hold as Hold | undefined)?.id;
     } catch (error) {
       if (error instanceof HoldfastError && error.reason === "not-found") return undefined;
@@ -79,11 +103,13 @@ export class Attempts {
   }
 }
 
+type Caller = <T>(call: (client: Client) => Promise<T>) => Promise<T>;
+
 /** Frees the units of a hold or cart. The release comes first, because it stops a late confirm. */
-export async function endHold({ client }: Holdfast, id: string): Promise<void> {
-  let result = await client.release(id, { key: `release-${id}` });
+export async function endHold(send: Caller, id: string): Promise<void> {
+  let result = await send((client) => client.release(id, { key: `release-${id}` }));
   if (isRefused(result, "hold-confirmed")) {
-    result = await client.returnUnits(id, { key: `undo-${id}`, lines: true });
+    result = await send((client) => client.returnUnits(id, { key: `undo-${id}`, lines: true }));
   }
   if (!isRefused(result, ...ENDED)) must(result);
 }

@@ -6,23 +6,31 @@
  */
 
 import { Injectable } from "@nestjs/common";
-import { ID, Order, OrderLine, RequestContext } from "@vendure/core";
+import {
+  ID,
+  Order,
+  OrderLine,
+  ProductVariantTranslation,
+  RequestContext,
+  StockLevel,
+} from "@vendure/core";
 import { randomUUID } from "node:crypto";
-import { EntityManager } from "typeorm";
+import { EntityManager, In } from "typeorm";
 
 import { Attempts, ENDED } from "./attempts";
 import { allowances } from "./catalog";
-import { kept, sum } from "./claims";
-import { Database, lock, lockLevels } from "./database";
+import { haveLevels, kept, sum } from "./claims";
+import { Database, lock, lockLevels, tentatively, tryLock } from "./database";
 import { Holdfast, isRefused, must, report } from "./holdfast";
 import { HOLD_MS_MAX } from "./options";
 import { Outage } from "./outage";
+import { paidRows } from "./outbox";
 import { OrderName, OutOfStock, Placement, Wish } from "./placement";
 import { HoldfastClaim, HoldfastOutbox } from "./tables";
 
 export const UNAVAILABLE = "Stock cannot be reserved at the moment. Please try again shortly.";
-const PENDING = "The payment is recorded, and the order will be completed or refunded shortly.";
-const REFUNDING = "The reservation has expired and the stock is gone. The payment is refunded.";
+export const PENDING =
+  "The payment is recorded, and the order will be completed or refunded shortly.";
 const NOT_PAYABLE = "The order no longer awaits a payment.";
 
 @Injectable()
@@ -36,74 +44,47 @@ export class Checkout {
   ) {}
 
   /**
-   * Makes sure that an order in `ArrangingPayment` has its units for another `paymentMs`. Call it
+   * Makes sure that an order has its units for another `paymentMs`, also in `AddingItems`. Call it
    * before money moves. Returns true, or the reason to show to the buyer.
    */
   async mayPay(ctx: RequestContext, order: Order): Promise<true | string> {
-    if (order.state !== "ArrangingPayment") return true;
-    const refusal = await this.database.inside(ctx, async (db, ctx) => {
-      await lock(db, "order", order.id);
-      // A second click on "pay" has waited for the first.
-      if (!(await db.existsBy(Order, { id: order.id, state: order.state }))) return NOT_PAYABLE;
-      try {
-        const name = nameOf(order);
-        if (!(await this.extend(await this.secure(ctx, db, name)))) {
-          await this.attempts.abandon(db, name.id);
-          const fresh = await this.secure(ctx, db, name);
-          if (!(await this.extend(fresh))) return UNAVAILABLE;
-        }
-        return void (await this.keep(ctx, order.id, "held"));
-      } catch (error) {
-        return explain(ctx, order, error);
-      }
-    });
-    return refusal ?? true;
-  }
-
-  /** @internal Holds the units until `keep`. Returns the reason of a refusal. */
-  hold(ctx: RequestContext, order: Order): Promise<string | undefined> {
-    return this.database.inside(ctx, async (db, ctx) => {
-      try {
-        return void (await this.secure(ctx, db, nameOf(order)));
-      } catch (error) {
-        return explain(ctx, order, error);
-      }
-    });
-  }
-
-  /**
-   * @internal Sells the units of a paid order until `keep`. Vendure ignores a refusal at this
-   * point and keeps the money, so every refusal leaves an outbox row that finishes the order.
-   */
-  sellPaid(ctx: RequestContext, order: Order): Promise<string | undefined> {
-    return this.database.inside(ctx, async (db, ctx) => {
-      const name = nameOf(order);
-      try {
-        return void (await this.sell(ctx, db, name));
-      } catch (error) {
-        const kind = error instanceof OutOfStock ? "refund" : "complete";
-        const work = { kind, channelId: String(ctx.channelId) } as const;
-        await db.insert(HoldfastOutbox, { kind, work, orderId: name.id });
-        if (kind === "refund") return REFUNDING;
-        report(`confirm the units of paid order ${order.code}, and will try again`, error);
-        // An unanswered confirm may have sold the units: the new row keeps them for this order.
+    if (order.state === "Cancelled") return NOT_PAYABLE;
+    if (order.orderPlacedAt && order.state !== "ArrangingPayment") return true;
+    return this.database.inside(ctx, (db, ctx) => {
+      const check = async () => {
+        await this.lock(db, order.id);
+        // A second click on "pay" has waited for the first.
+        if (await hasMoved(db, order, "ArrangingPayment")) return NOT_PAYABLE;
+        if (await db.existsBy(HoldfastOutbox, paidRows(order.id))) return PENDING;
+        await this.renew(ctx, db, nameOf(order));
         await this.keep(ctx, order.id, "held");
-        return PENDING;
-      }
+        return true;
+      };
+      const answer = tentatively<true | string>(db, check, (it) => it === true);
+      return answer.catch((error) => explain(ctx, db, order, error));
     });
   }
 
-  /** @internal Sells all units of an order until `keep`. An expired hold is placed again. */
-  async sell(ctx: RequestContext, db: EntityManager, order: OrderName): Promise<void> {
-    if (await this.confirm(order, await this.secure(ctx, db, order))) return;
-    await this.attempts.abandon(db, order.id);
-    if (!(await this.confirm(order, await this.secure(ctx, db, order)))) throw endedAtOnce();
+  /** @internal Takes an order's lock. Its owner may be waiting for Holdfast. */
+  lock(db: EntityManager, id: ID): Promise<void> {
+    return lock(db, "order", id, () => this.outage.mustYield);
+  }
+
+  /** @internal Holds the units until `keep`. A hold from `mayPay` may have expired meanwhile. */
+  async hold(ctx: RequestContext, db: EntityManager, order: OrderName): Promise<void> {
+    const hasHold = await db.existsBy(HoldfastClaim, { orderId: order.id, state: "held" });
+    await (hasHold ? this.renew(ctx, db, order) : this.secure(ctx, db, order));
+  }
+
+  /** @internal Sells all units of an order until `keep`, and returns their claims. */
+  sell(ctx: RequestContext, db: EntityManager, order: OrderName): Promise<HoldfastClaim[]> {
+    return this.useHold(ctx, db, order, (claims) => this.confirm(order, claims));
   }
 
   /** @internal Sells further units to a placed order. */
   async add(ctx: RequestContext, db: EntityManager, order: OrderName, wish: Wish): Promise<void> {
-    await lock(db, "order", order.id);
-    await this.undo(db, order);
+    await this.lock(db, order.id);
+    await this.attempts.undo(db, order.id);
     const claims = await this.placement.place(ctx, db, order, [wish]);
     if (!(await this.confirm(order, claims))) throw endedAtOnce();
     await this.keep(ctx, order.id, "sold");
@@ -128,15 +109,43 @@ export class Checkout {
   /** @internal Frees an order's held units after the commit. */
   release(ctx: RequestContext, id: ID): Promise<void> {
     return this.database.inside(ctx, async (db) => {
-      await lock(db, "order", id);
+      await this.lock(db, id);
       await this.attempts.abandon(db, String(id));
     });
   }
 
+  /** @internal Frees the hold of a changed basket, unless a checkout is at work on it. */
+  releaseBasket(ctx: RequestContext, id: ID): Promise<void> {
+    const orderId = String(id);
+    return this.database.inside(ctx, async (db) => {
+      if (!(await db.existsBy(HoldfastClaim, { orderId, state: "held" }))) return;
+      if (await tryLock(db, "order", id)) await this.attempts.abandon(db, orderId);
+    });
+  }
+
+  private renew(ctx: RequestContext, db: EntityManager, order: OrderName) {
+    return this.useHold(ctx, db, order, (claims) => this.extend(claims));
+  }
+
+  /** Applies `use` to the order's held claims. If that finds them ended, places them once more. */
+  private async useHold(
+    ctx: RequestContext,
+    db: EntityManager,
+    order: OrderName,
+    use: (claims: HoldfastClaim[]) => Promise<boolean>,
+  ): Promise<HoldfastClaim[]> {
+    const claims = await this.secure(ctx, db, order);
+    if (await use(claims)) return claims;
+    await this.attempts.abandon(db, order.id);
+    const fresh = await this.secure(ctx, db, order);
+    if (await use(fresh)) return fresh;
+    throw endedAtOnce();
+  }
+
   /** Returns held claims for the order's unsold units. Their holds may have expired. */
   private async secure(ctx: RequestContext, db: EntityManager, order: OrderName) {
-    await lock(db, "order", order.id);
-    await this.undo(db, order);
+    await this.lock(db, order.id);
+    await this.attempts.undo(db, order.id);
     const where = { order: { id: order.id } };
     const lines = await db.find(OrderLine, { where, order: { id: "ASC" } });
     const variantIds = lines.map((line) => line.productVariantId);
@@ -151,17 +160,14 @@ export class Checkout {
       .map((line) => ({ line, quantity: line.quantity - units(sold, line) }))
       .filter((wish) => wish.quantity > 0);
     const isCovered = wishes.every(({ line, quantity }) => units(held, line) === quantity);
-    if (isCovered && sum(held, kept) === sum(wishes, (wish) => wish.quantity)) return held;
+    if (isCovered && sum(held, kept) === sum(wishes, (wish) => wish.quantity)) {
+      const levels = await db.findBy(StockLevel, { productVariantId: In(variantIds) });
+      if (haveLevels(held, levels)) return held;
+    }
     await this.attempts.abandon(db, order.id);
-    await this.undo(db, order);
+    await this.attempts.undo(db, order.id);
     if (wishes.length === 0) return [];
-    return this.outage.guard(() => this.placement.place(ctx, db, order, wishes));
-  }
-
-  /** Frees the units of the order's earlier attempts, which it may need itself. */
-  private async undo(db: EntityManager, { id }: OrderName): Promise<void> {
-    if (!(await db.existsBy(HoldfastOutbox, { orderId: id, kind: "attempt" }))) return;
-    await this.outage.guard(() => this.attempts.undo(db, id));
+    return this.placement.place(ctx, db, order, wishes);
   }
 
   /** Returns false if a cart has ended, or cannot be made to last for a payment. */
@@ -174,7 +180,9 @@ export class Checkout {
       if (hold.expires_in_ms >= settings.paymentMs) continue;
       // With time to spare, so that a storefront's repeated checks do not each use an extension.
       const ttl_ms = Math.min(Math.max(settings.holdMs, 2 * settings.paymentMs), HOLD_MS_MAX);
-      const result = await client.extend(id, { key: randomUUID(), ttl_ms });
+      const result = await this.outage.guard(() =>
+        client.extend(id, { key: randomUUID(), ttl_ms }),
+      );
       if (isRefused(result, ...ENDED, "extend-budget-spent")) return false;
       if (must(result).hold.expires_in_ms < settings.paymentMs / 2) return false;
     }
@@ -188,7 +196,8 @@ export class Checkout {
       const own = claims.filter((claim) => claim.cart?.key === cart.key);
       const variantIds = own.map((claim) => claim.variantId);
       await this.attempts.record(order.id, cart, variantIds);
-      const result = await this.holdfast.client.confirm(cart.id, { key: `confirm-${cart.key}` });
+      const [id, key] = [cart.id, `confirm-${cart.key}`];
+      const result = await this.outage.guard((client) => client.confirm(id, { key }));
       if (isRefused(result, "hold-confirmed")) continue;
       if (isRefused(result, ...ENDED) || must(result).hold.state !== "sold") return false;
     }
@@ -200,18 +209,29 @@ export function nameOf({ id, code }: Order): OrderName {
   return { id: String(id), code };
 }
 
+/** Returns whether another request has given the order a new state that is not `harmless`. */
+export async function hasMoved(db: EntityManager, { id, state }: Order, ...harmless: string[]) {
+  return !(await db.existsBy(Order, { id, state: In([state, ...harmless]) }));
+}
+
 function endedAtOnce(): Error {
-  return new Error("a new hold ended before its confirm");
+  return new Error("a new hold ended before its use");
 }
 
 /** Returns the words for the buyer, and logs what only the operator can mend. */
-function explain(ctx: RequestContext, order: Order, error: unknown): string {
+export async function explain(
+  ctx: RequestContext,
+  db: EntityManager,
+  order: Order,
+  error: unknown,
+): Promise<string> {
   if (!(error instanceof OutOfStock)) {
     report(`hold the units of order ${order.code}`, error);
     return UNAVAILABLE;
   }
-  const line = order.lines?.find((it) => String(it.productVariantId) === error.variantId);
-  const productVariantNames = line?.productVariant?.name ?? error.variantId;
+  const names = await db.findBy(ProductVariantTranslation, { base: { id: error.variantId } });
+  const best = names.find(({ languageCode }) => languageCode === ctx.languageCode) ?? names[0];
+  const productVariantNames = best?.name ?? error.variantId;
   const key = "message.cannot-transition-to-payment-due-to-insufficient-stock";
   return ctx.translate(key, { productVariantNames });
 }

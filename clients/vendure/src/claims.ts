@@ -6,9 +6,17 @@
  * release and a cancellation.
  */
 
-import { Allocation, FulfillmentLine, ID, OrderLine, RequestContext } from "@vendure/core";
+import {
+  Allocation,
+  FulfillmentLine,
+  ID,
+  OrderLine,
+  RequestContext,
+  StockLevel,
+} from "@vendure/core";
 import { EntityManager, In, Not } from "typeorm";
 
+import { keyOf } from "./baseline";
 import { lockLevels } from "./database";
 import { enqueue, enqueueDelta } from "./outbox";
 import { correctShelf } from "./shelf";
@@ -33,6 +41,14 @@ export function share<T>(things: T[], units: number, room: (thing: T) => number)
     units -= part;
   }
   return shares;
+}
+
+/** Returns false if the location of a claim has been deleted. */
+export function haveLevels(claims: HoldfastClaim[], levels: StockLevel[]): boolean {
+  const keys = levels.map(keyOf);
+  return claims.every(({ variantId, locationId }) =>
+    keys.some((key) => key.variantId === variantId && key.locationId === locationId),
+  );
 }
 
 export function soldClaims(db: EntityManager, lineId: ID): Promise<HoldfastClaim[]> {

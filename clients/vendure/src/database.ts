@@ -4,12 +4,16 @@ import { Injectable } from "@nestjs/common";
 import { ID, RequestContext, StockLevel, TransactionalConnection } from "@vendure/core";
 import { DataSource, EntityManager, In } from "typeorm";
 import type { PostgresConnectionOptions } from "typeorm/driver/postgres/PostgresConnectionOptions";
+import type { PostgresDriver } from "typeorm/driver/postgres/PostgresDriver";
 
+import { createBaselines } from "./baseline";
+import { pause } from "./pause";
 import { HoldfastClaim, TABLES } from "./tables";
 
 const CONNECTIONS_MAX = 6;
-/** Ends a wait for a row that the waiting request's own transaction has locked. */
+/** Ends every wait for a lock. It exceeds the default time of one call to Holdfast. */
 const LOCK_WAIT_MS = 15_000;
+const LOCK_POLL_MS = 50;
 
 @Injectable()
 export class Database {
@@ -24,6 +28,7 @@ export class Database {
     this.pool = new DataSource({
       ...options,
       extra: { ...(options.extra as object), max: CONNECTIONS_MAX },
+      connectTimeoutMS: 2 * LOCK_WAIT_MS,
       subscribers: [],
       migrations: [],
       synchronize: false,
@@ -34,19 +39,33 @@ export class Database {
 
   async open(): Promise<void> {
     await this.pool.initialize();
-    const runner = this.pool.createQueryRunner();
-    const paths = TABLES.map((table) => this.pool.getMetadata(table).tablePath);
-    const found = await runner.getTables(paths).finally(() => runner.release());
-    if (found.length === paths.length) return;
-    await this.close();
-    throw new Error(
-      `HoldfastPlugin needs the tables ${paths.join(", ")}. ` +
-        "Generate and run a migration: npx vendure migrate",
-    );
+    try {
+      await this.aside(async (db) => {
+        const paths = TABLES.map((table) => this.pool.getMetadata(table).tablePath);
+        if ((await db.queryRunner?.getTables(paths))?.length !== paths.length) {
+          throw new Error(
+            `HoldfastPlugin needs the tables ${paths.join(", ")}. ` +
+              "Generate and run a migration: npx vendure migrate",
+          );
+        }
+        await lock(db, "table", "baseline");
+        await createBaselines(db);
+      });
+    } catch (error) {
+      await this.close();
+      throw error;
+    }
   }
 
   async close(): Promise<void> {
     if (this.pool.isInitialized) await this.pool.destroy();
+  }
+
+  /** The size of Vendure's own pool, and the number of requests that wait for a connection. */
+  get shopPool(): { size: number; waiting: number } {
+    const driver = this.connection.rawConnection.driver as PostgresDriver;
+    const pool = driver.master as { options: { max: number }; waitingCount: number };
+    return { size: pool.options.max, waiting: pool.waitingCount };
   }
 
   /** Commits each statement at once, whatever becomes of the request's transaction. */
@@ -75,10 +94,49 @@ export class Database {
   }
 }
 
-type Subject = "order" | "variant";
+/** Runs `task`. Undoes its changes and frees its locks if it fails, or unless `keeps` agrees. */
+export async function tentatively<T>(
+  db: EntityManager,
+  task: () => Promise<T>,
+  keeps: (result: T) => boolean = () => true,
+): Promise<T> {
+  await db.query("SAVEPOINT holdfast");
+  let isKept = false;
+  try {
+    const result = await task();
+    isKept = keeps(result);
+    return result;
+  } finally {
+    await db.query(`${isKept ? "" : "ROLLBACK TO holdfast; "}RELEASE holdfast`);
+  }
+}
 
-export async function lock(db: EntityManager, subject: Subject, id: ID): Promise<void> {
-  await db.query("SELECT pg_advisory_xact_lock(hashtextextended($1, 0))", [name(subject, id)]);
+/** Limits each of the task's waits for a row. A timeout aborts the transaction or savepoint. */
+export async function withLockLimit<T>(db: EntityManager, task: () => Promise<T>): Promise<T> {
+  const [before] = await db.query<[{ lock_timeout: string }]>("SHOW lock_timeout");
+  if (before.lock_timeout !== "0") return task();
+  await db.query(`SET LOCAL lock_timeout = ${LOCK_WAIT_MS}`);
+  const result = await task();
+  await db.query("SET LOCAL lock_timeout = 0");
+  return result;
+}
+
+type Subject = "order" | "variant" | "table";
+
+/** Rejects after `LOCK_WAIT_MS` or when `givesUp` says so. The transaction stays usable. */
+export async function lock(
+  db: EntityManager,
+  subject: Subject,
+  id: ID,
+  givesUp = () => false,
+): Promise<void> {
+  const deadline = performance.now() + LOCK_WAIT_MS;
+  while (!(await tryLock(db, subject, id))) {
+    if (givesUp() || performance.now() > deadline) {
+      throw new Error(`another transaction keeps the lock of ${subject} ${id}`);
+    }
+    await pause(LOCK_POLL_MS);
+  }
 }
 
 /** Returns false if another transaction has the lock. */
@@ -93,12 +151,14 @@ export async function tryLock(db: EntityManager, subject: Subject, id: ID): Prom
  * and then writes it, which loses concurrent changes without this lock.
  */
 export function lockLevels(db: EntityManager, variantIds: ID[]): Promise<StockLevel[]> {
-  return db.find(StockLevel, {
-    where: { productVariantId: In(variantIds) },
-    order: { id: "ASC" },
-    loadEagerRelations: false,
-    lock: { mode: "pessimistic_write" },
-  });
+  return withLockLimit(db, () =>
+    db.find(StockLevel, {
+      where: { productVariantId: In(variantIds) },
+      order: { id: "ASC" },
+      loadEagerRelations: false,
+      lock: { mode: "pessimistic_write" },
+    }),
+  );
 }
 
 function name(subject: Subject, id: ID): string {

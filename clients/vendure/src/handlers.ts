@@ -4,60 +4,47 @@ import { Injectable } from "@nestjs/common";
 import {
   EventBus,
   GlobalSettingsEvent,
+  OrderEvent,
   OrderLineEvent,
   ProductVariantEvent,
-  StockAdjustment,
-  StockLocationEvent,
   StockMovementEvent,
   Type,
   VendureEvent,
   RequestContext,
 } from "@vendure/core";
-import { EntityManager, In } from "typeorm";
+import { EntityManager } from "typeorm";
 
+import { Checkout } from "./checkout";
 import { rebalance } from "./claims";
 import { Database } from "./database";
-import { enqueue, enqueueDelta } from "./outbox";
-import { HoldfastItem } from "./tables";
+import { enqueue } from "./outbox";
 import { Watcher } from "./watcher";
-
-const VARIANTS_MAX = 1_000;
 
 @Injectable()
 export class Handlers {
   constructor(
     private readonly database: Database,
+    private readonly checkout: Checkout,
     private readonly events: EventBus,
     private readonly watcher: Watcher,
   ) {}
 
   register(): void {
     this.on(StockMovementEvent, async (db, { stockMovements }) => {
-      for (const movement of stockMovements.filter((it) => it instanceof StockAdjustment)) {
-        const { productVariant, stockLocation, quantity } = movement;
-        const level = { variantId: productVariant.id, locationId: stockLocation.id };
-        await enqueueDelta(db, level, quantity, "adjusted in Vendure");
-      }
-      const ids = stockMovements.map((movement) => movement.productVariant.id);
+      const ids = stockMovements.flatMap((movement) => movement.productVariant?.id ?? []);
       await enqueue(db, { kind: "moved" }, ids);
     });
     this.on(OrderLineEvent, async (db, { ctx, order, orderLine }) => {
       if (!order.active) await rebalance(ctx, db, orderLine.id);
+      else if (order.state === "AddingItems") await this.checkout.releaseBasket(ctx, order.id);
+    });
+    this.on(OrderEvent, async (db, { ctx, type, entity }) => {
+      if (type === "deleted") await this.checkout.releaseBasket(ctx, entity.id);
     });
     this.on(ProductVariantEvent, async (db, { entity, input }) => {
       // The plugin's own event has no input.
       const ids = input ? entity.map((variant) => variant.id) : [];
       await enqueue(db, { kind: "compare" }, ids);
-    });
-    this.on(StockLocationEvent, async (db, { type, entity }) => {
-      if (type !== "deleted") return;
-      // Vendure moves a deleted location's units without a movement, so they are counted again.
-      const items = await db.findBy(HoldfastItem, { locationId: String(entity.id) });
-      while (items.length > 0) {
-        const ids = items.splice(0, VARIANTS_MAX).map((item) => item.variantId);
-        await db.delete(HoldfastItem, { variantId: In(ids) });
-        await enqueue(db, { kind: "moved" }, ids);
-      }
     });
     this.events.ofType(GlobalSettingsEvent).subscribe(() => this.watcher.restart());
   }

@@ -60,6 +60,12 @@ export function isDefinite(error: unknown): boolean {
   return error instanceof HoldfastError && !UNREACHABLE.includes(error.reason);
 }
 
+/** Returns whether the result of a call stands for a missing answer. */
+export function isUnanswered(result: unknown): boolean {
+  const { outcome, reason = "" } = (result ?? {}) as { outcome?: string; reason?: string };
+  return outcome === "unknown" || (outcome === "refused" && UNREACHABLE.includes(reason));
+}
+
 /** Logs an error with its remedy, and returns that text. */
 export function report(task: string, error: unknown): string {
   const text = `Could not ${task}: ${error instanceof Error ? error.message : String(error)}`;

@@ -1,4 +1,4 @@
-/** Does an order's outbox rows: undoes its attempts, and finishes it if it is paid. */
+/** Does an order's outbox rows: finishes the order if it is paid, and undoes its attempts. */
 
 import { Injectable } from "@nestjs/common";
 import {
@@ -8,28 +8,36 @@ import {
   Order,
   OrderService,
   orderTotalIsCovered,
-  Payment,
   PaymentService,
   RequestContext,
   RequestContextService,
+  totalCoveredByPayments,
 } from "@vendure/core";
 import { EntityManager, In } from "typeorm";
 
 import { Attempts } from "./attempts";
-import { Checkout } from "./checkout";
 import { Database, tryLock } from "./database";
-import { LOG } from "./holdfast";
-import { postpone } from "./outbox";
+import { LOG, report } from "./holdfast";
+import { DUE, enqueuePaid, paidRows, postpone } from "./outbox";
+import { giveBack, isOwed, isUnconfirmed, REASON } from "./refunds";
 import { HoldfastOutbox } from "./tables";
 
-const REASON = "The reservation ended before the payment was complete";
+/** Each refusal by a provider adds a failed refund to the order, so the tries become rare. */
+const REFUND_RETRY_SECONDS_MAX = 21_600;
+
+/** One transaction on a paid order, which has the order's lock. */
+interface Step {
+  ctx: RequestContext;
+  db: EntityManager;
+  order: Order;
+  rows: HoldfastOutbox[];
+}
 
 @Injectable()
 export class OrderSync {
   constructor(
     private readonly database: Database,
     private readonly attempts: Attempts,
-    private readonly checkout: Checkout,
     private readonly contexts: RequestContextService,
     private readonly orders: OrderService,
     private readonly payments: PaymentService,
@@ -37,79 +45,109 @@ export class OrderSync {
 
   /** Does nothing while a request or another process has the order's lock. */
   async run(orderId: string): Promise<void> {
-    const paid = { orderId, kind: In(["complete", "refund"]) };
-    const row = await this.database.aside(async (db) => {
-      if (!(await tryLock(db, "order", orderId))) return null;
-      await this.attempts.undo(db, orderId);
-      return db.findOneBy(HoldfastOutbox, paid);
-    });
-    if (!row || !("channelId" in row.work)) return;
-    const channel = await this.database.outside.findOneBy(Channel, { id: row.work.channelId });
-    const ctx = await this.contexts.create({ apiType: "admin", channelOrToken: channel?.token });
-    await this.database.inside(ctx, async (db, ctx) => {
-      if (!(await tryLock(db, "order", orderId))) return;
-      const rows = await db.findBy(HoldfastOutbox, paid);
-      if (rows.length === 0) return;
-      await db.delete(HoldfastOutbox, paid);
-      const order = await this.orders.findOne(ctx, orderId);
-      if (!order || (order.orderPlacedAt && order.state !== "ArrangingPayment")) return;
-      order.payments = await this.orders.getOrderPayments(ctx, orderId);
-      const isLost = order.state === "Cancelled" || rows.some(({ kind }) => kind === "refund");
-      if (isLost) await this.refund(ctx, order);
-      else await this.complete(ctx, db, order, row.tries);
-    });
-  }
-
-  private async complete(ctx: RequestContext, db: EntityManager, order: Order, tries: number) {
-    const state = orderTotalIsCovered(order, "Settled") ? "PaymentSettled" : "PaymentAuthorized";
-    const result = await this.orders.transitionToState(ctx, order.id, state);
-    if (!isGraphQlErrorResult(result)) return;
-    // If the plugin refused again, it has written the next row.
-    const orderId = String(order.id);
-    const next = await db.findOneBy(HoldfastOutbox, { orderId, kind: In(["complete", "refund"]) });
-    if (!next) {
-      await this.checkout.release(ctx, order.id);
-      await this.note(ctx, order, `It could not be completed: ${result.transitionError}.`);
-    } else if (next.kind === "complete") {
-      await db.update(HoldfastOutbox, next.id, { tries });
-      await postpone(db, { id: next.id }, "The units of this paid order are not confirmed yet");
+    const { outside } = this.database;
+    const row = await outside.findOneBy(HoldfastOutbox, { ...paidRows(orderId), dueAt: DUE });
+    if (row && "channelId" in row.work) {
+      const channel = await outside.findOneBy(Channel, { id: row.work.channelId });
+      const ctx = await this.contexts.create({ apiType: "admin", channelOrToken: channel?.token });
+      const lost = await this.step(ctx, orderId, (step) => this.decide(step));
+      if (lost) await this.refund(ctx, lost);
     }
+    await this.database.aside(async (db) => {
+      if (await tryLock(db, "order", orderId)) await this.attempts.undo(db, orderId);
+    });
   }
 
-  /** Cancels the order first, so that a payment whose refund is pending cannot buy anything. */
-  private async refund(ctx: RequestContext, order: Order): Promise<void> {
+  /** Runs `task`, unless another process has the order, or has finished or postponed it. */
+  private step<T>(ctx: RequestContext, orderId: string, task: (step: Step) => Promise<T>) {
+    return this.database.inside(ctx, async (db, ctx) => {
+      if (!(await tryLock(db, "order", orderId))) return undefined;
+      const rows = await db.findBy(HoldfastOutbox, { ...paidRows(orderId), dueAt: DUE });
+      if (rows.length === 0) return undefined;
+      const order = await this.orders.findOne(ctx, orderId);
+      if (!order) return void (await db.delete(HoldfastOutbox, byId(rows)));
+      order.payments = await this.orders.getOrderPayments(ctx, orderId);
+      return task({ ctx, db, order, rows });
+    });
+  }
+
+  /** Completes or cancels the order. Returns the order if its money must go back. */
+  private async decide(step: Step): Promise<Order | undefined> {
+    const { ctx, db, order, rows } = step;
+    const isLost = rows.some(({ kind }) => kind === "refund");
+    if (isLost && order.state === "Cancelled") return order;
+    await db.delete(HoldfastOutbox, byId(rows));
+    if (order.orderPlacedAt && order.state !== "ArrangingPayment") return undefined;
     if (order.state !== "Cancelled") {
+      const obstacle = isLost ? "its stock is gone" : await this.complete(step);
+      if (!obstacle) return undefined;
+      // The order is cancelled first, so that a payment whose refund is pending buys nothing.
       const result = await this.orders.transitionToState(ctx, order.id, "Cancelled");
       if (isGraphQlErrorResult(result)) {
         throw new Error(`the order process must allow Cancelled: ${result.transitionError}`);
       }
+      await this.note(step, `${REASON}: ${obstacle}.`);
     }
-    const open: string[] = [];
-    for (const payment of order.payments) {
-      if (!(await this.giveBack(ctx, order, payment))) open.push(String(payment.id));
-    }
-    const money = open.length
-      ? `Check at your provider that payment ${open.join(", ")} is refunded.`
-      : "The money was given back.";
-    await this.note(ctx, order, `${REASON}. ${money}`);
+    await enqueuePaid(ctx, db, "refund", order.id);
+    return order;
   }
 
-  /** Returns whether the buyer is known to have the money. */
-  private async giveBack(ctx: RequestContext, order: Order, payment: Payment): Promise<boolean> {
-    if (payment.state === "Authorized") {
-      const result = await this.payments.cancelPayment(ctx, payment.id);
-      return !isGraphQlErrorResult(result) && result.state === "Cancelled";
+  /** Returns the obstacle, unless the order is complete or has a new outbox row. */
+  private async complete({ ctx, db, order, rows }: Step): Promise<string | undefined> {
+    if (order.state === "AddingItems") {
+      if (totalCoveredByPayments(order) !== order.totalWithTax) return "its total has changed";
+      const result = await this.orders.transitionToState(ctx, order.id, "ArrangingPayment");
+      if (isGraphQlErrorResult(result)) return result.transitionError;
     }
-    if (payment.state !== "Settled" || payment.amount === 0) return true;
-    const { id: paymentId, amount } = payment;
-    const input = { paymentId, amount, reason: REASON, shipping: 0, adjustment: 0 };
-    const result = await this.payments.createRefund(ctx, input, order, payment);
-    return !isGraphQlErrorResult(result) && result.state === "Settled";
+    const state = orderTotalIsCovered(order, "Settled") ? "PaymentSettled" : "PaymentAuthorized";
+    const result = await this.orders.transitionToState(ctx, order.id, state);
+    if (!isGraphQlErrorResult(result)) return undefined;
+    // If the plugin refused again, it has written the next row.
+    if (!(await db.existsBy(HoldfastOutbox, paidRows(order.id)))) return result.transitionError;
+    const next = { orderId: String(order.id), kind: "complete" } as const;
+    await db.update(HoldfastOutbox, next, { tries: Math.max(...rows.map((row) => row.tries)) });
+    await postpone(db, next, "The units of this paid order are not confirmed yet");
+    return undefined;
   }
 
-  private async note(ctx: RequestContext, { id, code }: Order, text: string): Promise<void> {
-    const note = `Order ${code} was paid, but has no stock. ${text}`;
-    Logger.warn(note, LOG);
-    await this.orders.addNoteToOrder(ctx, { id, note, isPublic: false });
+  /** Commits each refund by itself, so that a failing one neither repeats nor stops another. */
+  private async refund(ctx: RequestContext, { id: orderId, code, payments }: Order): Promise<void> {
+    let failure = "The payment provider has refused a refund";
+    for (const { id } of payments.filter(isOwed)) {
+      try {
+        const hasRun = await this.step(ctx, String(orderId), async ({ ctx, order }) => {
+          const payment = order.payments.find((it) => it.id === id);
+          if (payment && isOwed(payment)) await giveBack(this.payments, ctx, order, payment);
+          return true;
+        });
+        if (!hasRun) return;
+      } catch (error) {
+        failure = report(`refund payment ${id} of order ${code}, and will try again`, error);
+      }
+    }
+    await this.step(ctx, String(orderId), (step) => this.conclude(step, failure));
   }
+
+  private async conclude(step: Step, failure: string): Promise<void> {
+    const { db, order, rows } = step;
+    const owed = order.payments.filter(isOwed).map(({ id }) => id);
+    if (owed.length > 0) {
+      await postpone(db, byId(rows), failure, REFUND_RETRY_SECONDS_MAX);
+      if (rows.some((row) => row.tries > 0)) return;
+      return this.note(step, `The refund of payment ${owed.join(", ")} failed, and is repeated.`);
+    }
+    await db.delete(HoldfastOutbox, byId(rows));
+    const open = order.payments.filter(isUnconfirmed).map(({ id }) => id);
+    const advice = `Check at your provider that payment ${open.join(", ")} is refunded.`;
+    await this.note(step, open.length > 0 ? advice : "The money was given back.");
+  }
+
+  private async note({ ctx, order }: Step, note: string): Promise<void> {
+    Logger.warn(`Order ${order.code}: ${note}`, LOG);
+    await this.orders.addNoteToOrder(ctx, { id: order.id, note, isPublic: false });
+  }
+}
+
+function byId(rows: HoldfastOutbox[]) {
+  return { id: In(rows.map(({ id }) => id)) };
 }

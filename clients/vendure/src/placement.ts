@@ -1,14 +1,16 @@
 /** Chooses locations for an order's units, and holds them as carts. */
 
 import { Injectable } from "@nestjs/common";
-import { OrderLine, RequestContext, StockLevelService } from "@vendure/core";
+import { OrderLine, RequestContext } from "@vendure/core";
 import { Refused } from "holdfast-client";
 import { randomUUID } from "node:crypto";
 import { EntityManager } from "typeorm";
 
 import { Attempts } from "./attempts";
+import { allowances } from "./catalog";
 import { share, sum } from "./claims";
 import { Holdfast, isRefused, must } from "./holdfast";
+import { Outage } from "./outage";
 import { ShopStrategy } from "./shop-strategy";
 import { HoldfastClaim } from "./tables";
 import { VariantSync } from "./variant-sync";
@@ -50,7 +52,7 @@ export class Placement {
     private readonly attempts: Attempts,
     private readonly variants: VariantSync,
     private readonly shopStrategy: ShopStrategy,
-    private readonly levels: StockLevelService,
+    private readonly outage: Outage,
   ) {}
 
   /** Holds all the units or none, and stores their claims. The caller has the order's lock. */
@@ -62,8 +64,9 @@ export class Placement {
   ): Promise<HoldfastClaim[]> {
     const variantIds = wishes.map(({ line }) => String(line.productVariantId));
     await this.variants.prepare(db, variantIds);
+    await this.attempts.freeAbandoned(db, variantIds);
     for (let choice = 1; ; choice++) {
-      const { parts, hasChoice } = await this.choose(ctx, wishes);
+      const { parts, hasChoice } = await this.choose(ctx, db, wishes);
       try {
         const claims: HoldfastClaim[] = [];
         for (let at = 0; at < parts.length; at += CART_PARTS_MAX) {
@@ -77,42 +80,39 @@ export class Placement {
     }
   }
 
-  private async choose(ctx: RequestContext, wishes: Wish[]) {
+  private async choose(ctx: RequestContext, db: EntityManager, wishes: Wish[]) {
     const parts: Part[] = [];
     let hasChoice = false;
     for (const wish of wishes) {
       const [lineId, variantId] = [String(wish.line.id), String(wish.line.productVariantId)];
-      const ids = await this.candidates(ctx, wish);
-      let room: (locationId: string) => number = () => wish.quantity;
+      const ids = await this.shopStrategy.locations(ctx, db, wish.line, wish.quantity);
+      let shares = share(ids, wish.quantity, () => wish.quantity);
       if (ids.length > 1) {
         hasChoice = true;
-        const free = new Map<string, number>();
-        for (const id of ids) {
-          const { available } = await this.holdfast.figures(this.holdfast.item(variantId, id));
-          const chosen = parts.filter((it) => it.variantId === variantId && it.locationId === id);
-          free.set(id, available - sum(chosen, (part) => part.open));
-        }
-        room = (id) => free.get(id) ?? 0;
+        const { free, total } = await this.room(db, variantId, ids, parts);
+        shares = share(ids, Math.min(wish.quantity, total), (id) => free.get(id) ?? 0);
       }
-      const shares = share(ids, wish.quantity, room);
       if (sum(shares, ([, units]) => units) < wish.quantity) throw new OutOfStock(variantId);
       parts.push(...shares.map(([locationId, open]) => ({ lineId, variantId, locationId, open })));
     }
     return { parts, hasChoice };
   }
 
-  /** Returns the channel's locations for a line. The choice of the shop's strategy comes first. */
-  private async candidates(ctx: RequestContext, { line, quantity }: Wish): Promise<string[]> {
-    const levels = await this.levels.getStockLevelsForVariant(ctx, line.productVariantId);
-    levels.sort(
-      (a, b) => a.stockLocation.createdAt.getTime() - b.stockLocation.createdAt.getTime(),
-    );
-    const ids = levels.map((level) => String(level.stockLocationId));
-    if (ids.length < 2) return ids;
-    const all = levels.map((level) => level.stockLocation);
-    const chosen = await this.shopStrategy.it.forAllocation(ctx, all, line, quantity);
-    const preferred = chosen.map(({ location }) => String(location.id));
-    return [...new Set([...preferred.filter((id) => ids.includes(id)), ...ids])];
+  /**
+   * Returns the free units of each location, and of all together. As in Vendure's own check, the
+   * total counts the threshold once, and a location that is short lowers it.
+   */
+  private async room(db: EntityManager, variantId: string, ids: string[], parts: Part[]) {
+    const allowance = (await allowances(db, [variantId])).get(variantId) ?? 0;
+    const free = new Map<string, number>();
+    for (const id of ids) {
+      const item = this.holdfast.item(variantId, id);
+      const row = await this.outage.guard(() => this.holdfast.figures(item));
+      const chosen = parts.filter((it) => it.variantId === variantId && it.locationId === id);
+      const taken = row.held + row.sold - row.shipped + sum(chosen, (part) => part.open);
+      free.set(id, row.on_hand + row.allowance - taken);
+    }
+    return { free, total: allowance + sum([...free.values()], (units) => units - allowance) };
   }
 
   private async placeCart(db: EntityManager, order: OrderName, parts: Part[]) {
@@ -123,14 +123,16 @@ export class Placement {
     const cart = { key: randomUUID(), item: head.item, buyer: order.code };
     const variantIds = parts.map((part) => part.variantId);
     await this.attempts.record(order.id, cart, variantIds);
-    const placed = await this.holdfast.client.place(head.item, {
-      key: cart.key,
-      buyer: cart.buyer,
-      quantity: head.quantity,
-      lines,
-      ttl_ms: this.holdfast.settings.holdMs,
-    });
-    if (placed.outcome === "refused") await this.attempts.forget(db, order.id, [cart.key]);
+    const placed = await this.outage.guard((client) =>
+      client.place(head.item, {
+        key: cart.key,
+        buyer: cart.buyer,
+        quantity: head.quantity,
+        lines,
+        ttl_ms: this.holdfast.settings.holdMs,
+      }),
+    );
+    if (placed.outcome === "refused") await this.attempts.discard(order.id, cart);
     if (isRefused(placed, ...NOT_ON_SALE)) {
       throw new OutOfStock(variantIds[refusedPart(placed)] ?? "");
     }

@@ -5,6 +5,7 @@ import {
   ConfigService,
   FulfillmentProcess,
   OrderProcess,
+  PaymentProcess,
   PluginCommonModule,
   RuntimeVendureConfig,
   Type,
@@ -21,11 +22,13 @@ import { HoldfastOptions, Settings } from "./options";
 import { OrderSync } from "./order-sync";
 import { Outage } from "./outage";
 import { Placement } from "./placement";
-import { aroundFulfilments, aroundOrders } from "./processes";
+import { aroundBaskets, aroundFulfilments, aroundOrders, aroundPayments } from "./processes";
 import { Sender } from "./sender";
 import { ShopStrategy } from "./shop-strategy";
+import { StockWriters } from "./stock-writers";
 import { HoldfastStrategy } from "./strategy";
-import { TABLES } from "./tables";
+import { HoldfastBaseline, TABLES } from "./tables";
+import { Transitions } from "./transitions";
 import { VariantSync } from "./variant-sync";
 import { Watcher } from "./watcher";
 
@@ -46,9 +49,11 @@ function configure(config: RuntimeVendureConfig): RuntimeVendureConfig {
     catalogOptions.stockLocationStrategy = new HoldfastStrategy(strategy);
   }
   orderOptions.process = aroundOrders(orderOptions.process as OrderProcess<string>[]);
+  orderOptions.orderInterceptors = aroundBaskets(orderOptions.orderInterceptors);
   shippingOptions.process = aroundFulfilments(
     shippingOptions.process as FulfillmentProcess<string>[],
   );
+  paymentOptions.process = aroundPayments(paymentOptions.process as PaymentProcess<string>[]);
   const checkers = paymentOptions.paymentMethodEligibilityCheckers ?? [];
   paymentOptions.paymentMethodEligibilityCheckers = [...new Set([...checkers, holdfastChecker])];
   return config;
@@ -66,15 +71,15 @@ function shopStrategy({ catalogOptions, orderOptions }: ConfigService): ShopStra
 }
 
 @VendurePlugin({
-  compatibility: "3.7.3",
+  compatibility: ">=3.7.3 <3.9.0",
   imports: [PluginCommonModule],
-  entities: TABLES,
+  entities: [...TABLES, HoldfastBaseline],
   configuration: configure,
   providers: [
     { provide: Settings, useFactory: givenSettings },
     { provide: ShopStrategy, useFactory: shopStrategy, inject: [ConfigService] },
     ...[Attempts, Checkout, Database, Handlers, Holdfast, Outage, Placement],
-    ...[OrderSync, Sender, VariantSync, Watcher],
+    ...[OrderSync, Sender, StockWriters, Transitions, VariantSync, Watcher],
   ],
 })
 export class HoldfastPlugin implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy {
@@ -92,15 +97,18 @@ export class HoldfastPlugin implements OnModuleInit, OnApplicationBootstrap, OnM
     private readonly handlers: Handlers,
     private readonly sender: Sender,
     private readonly watcher: Watcher,
+    private readonly writers: StockWriters,
   ) {}
 
   async onModuleInit(): Promise<void> {
     await this.database.open();
     this.handlers.register();
+    this.writers.wrap();
   }
 
   onApplicationBootstrap(): void {
-    this.tasks = [this.sender.run(this.stop.signal), this.watcher.run(this.stop.signal)];
+    const { signal } = this.stop;
+    this.tasks = [this.sender.run(signal), this.watcher.run(signal), this.watcher.scan(signal)];
   }
 
   async onModuleDestroy(): Promise<void> {

@@ -1,10 +1,18 @@
-/** The plugin's steps in the state machines of orders and fulfilments. */
+/** The plugin's steps in the state machines of orders, payments and fulfilments. */
 
-import { FulfillmentProcess, Order, OrderProcess, RequestContext } from "@vendure/core";
+import {
+  FulfillmentProcess,
+  Order,
+  OrderInterceptor,
+  OrderProcess,
+  PaymentProcess,
+} from "@vendure/core";
 
 import { Checkout } from "./checkout";
 import { rebalance } from "./claims";
+import { checkingPaidOrder, isWebhook, reallocating } from "./context";
 import { Database } from "./database";
+import { Transitions } from "./transitions";
 
 /** In these states a checkout is over without a sale. A shop's own states keep the hold. */
 const GIVEN_UP = ["AddingItems", "Draft", "Cancelled"];
@@ -18,6 +26,10 @@ function around<T extends object>(first: T, processes: T[], last: T): T[] {
   return [first, ...processes.filter((process) => !own.has(process)), last];
 }
 
+function isGivingUp(from: string, to: string): boolean {
+  return from !== "Created" && GIVEN_UP.includes(to);
+}
+
 function isSale(from: string, to: string, order: Order): boolean {
   return PAID.includes(to) && (from === "ArrangingPayment" || order.active);
 }
@@ -29,21 +41,28 @@ function isSale(from: string, to: string, order: Order): boolean {
 export function aroundOrders(processes: OrderProcess<string>[]): OrderProcess<string>[] {
   let checkout: Checkout;
   let database: Database;
+  let transitions: Transitions;
   const first: OrderProcess<string> = {
     init(injector) {
       checkout = injector.get(Checkout);
       database = injector.get(Database);
+      transitions = injector.get(Transitions);
+    },
+    onTransitionStart(from, to, { ctx }) {
+      checkingPaidOrder.set(ctx, to === "ArrangingPayment" && isWebhook(ctx));
     },
     async onTransitionEnd(from, to, { ctx, order }) {
-      if (to === "ArrangingPayment") await checkout.keep(ctx, order.id, "held");
+      if (to === "ArrangingPayment") await transitions.entered(ctx, order);
       else if (isSale(from, to, order)) await checkout.keep(ctx, order.id, "sold");
-      else if (from !== "Created" && GIVEN_UP.includes(to)) await checkout.release(ctx, order.id);
+      else if (isGivingUp(from, to)) await checkout.release(ctx, order.id);
     },
   };
   const last: OrderProcess<string> = {
     async onTransitionStart(from, to, { ctx, order }) {
-      if (to === "ArrangingPayment") return checkout.hold(ctx, order);
-      if (isSale(from, to, order)) return checkout.sellPaid(ctx, order);
+      checkingPaidOrder.set(ctx, false);
+      if (to === "ArrangingPayment") return transitions.enter(ctx, order);
+      if (isSale(from, to, order)) return transitions.sell(ctx, order);
+      if (isGivingUp(from, to)) return transitions.leave(ctx, order, to);
     },
     async onTransitionEnd(from, to, { ctx, order }) {
       if (to !== "Cancelled" && !PAID.includes(to)) return;
@@ -53,8 +72,30 @@ export function aroundOrders(processes: OrderProcess<string>[]): OrderProcess<st
   return around(first, processes, last);
 }
 
-/** The requests in which Vendure is allocating the units of a cancelled fulfilment again. */
-export const reallocating = new WeakSet<RequestContext>();
+/** Vendure publishes no event when it empties a basket. */
+export function aroundBaskets(interceptors: OrderInterceptor[]): OrderInterceptor[] {
+  let checkout: Checkout;
+  const first: OrderInterceptor = { init: (injector) => void (checkout = injector.get(Checkout)) };
+  const last: OrderInterceptor = {
+    willRemoveItemFromOrder: (ctx, order) => checkout.releaseBasket(ctx, order.id),
+  };
+  return around(first, interceptors, last);
+}
+
+export function aroundPayments(processes: PaymentProcess<string>[]): PaymentProcess<string>[] {
+  let transitions: Transitions;
+  const first: PaymentProcess<string> = {
+    init: (injector) => void (transitions = injector.get(Transitions)),
+  };
+  const last: PaymentProcess<string> = {
+    async onTransitionStart(from, to, { ctx, order, payment }) {
+      if (from !== "Created" || order.state !== "ArrangingPayment") return;
+      if (to === "Settled" || to === "Authorized")
+        return transitions.record(ctx, order, payment, to);
+    },
+  };
+  return around(first, processes, last);
+}
 
 export function aroundFulfilments(
   processes: FulfillmentProcess<string>[],
@@ -63,12 +104,12 @@ export function aroundFulfilments(
   const first: FulfillmentProcess<string> = {
     init: (injector) => void (database = injector.get(Database)),
     onTransitionEnd(from, to, { ctx }) {
-      if (to === "Cancelled") reallocating.add(ctx);
+      reallocating.set(ctx, to === "Cancelled");
     },
   };
   const last: FulfillmentProcess<string> = {
     async onTransitionEnd(from, to, { ctx, fulfillment }) {
-      reallocating.delete(ctx);
+      reallocating.set(ctx, false);
       for (const { orderLineId } of fulfillment.lines) {
         await database.inside(ctx, (db) => rebalance(ctx, db, orderLineId));
       }

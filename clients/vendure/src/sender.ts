@@ -1,12 +1,12 @@
 /** Works through the outbox. Every Vendure server and worker does so; locks keep them apart. */
 
 import { Injectable } from "@nestjs/common";
-import { IsNull, Raw } from "typeorm";
+import { IsNull } from "typeorm";
 
 import { Database } from "./database";
 import { report } from "./holdfast";
 import { OrderSync } from "./order-sync";
-import { postpone } from "./outbox";
+import { DUE, postpone } from "./outbox";
 import { pause } from "./pause";
 import { HoldfastOutbox } from "./tables";
 import { VariantSync } from "./variant-sync";
@@ -28,7 +28,7 @@ export class Sender {
     while (!stop.aborted) {
       try {
         const rows = await this.database.outside.find(HoldfastOutbox, {
-          where: { dueAt: Raw((column) => `${column} <= now()`) },
+          where: { dueAt: DUE },
           // Orders come first: a takeover of the whole catalogue must not delay a refund.
           order: { orderId: { direction: "ASC", nulls: "LAST" }, dueAt: "ASC" },
           take: ROWS_MAX,
@@ -54,7 +54,7 @@ export class Sender {
       const subject = orderId ? `order ${orderId}` : `variant ${variantId}`;
       const text = report(`send the changes of ${subject}, and will try again`, error);
       const rows = orderId ? { orderId } : { variantId: String(variantId), orderId: IsNull() };
-      await postpone(this.database.outside, rows, text);
+      await postpone(this.database.outside, { ...rows, dueAt: DUE }, text);
     }
   }
 }

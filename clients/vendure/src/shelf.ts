@@ -1,12 +1,14 @@
 /**
- * Corrects `stockOnHand` in the transaction in which Vendure miscounts it. The next refresh would
- * do that too, but an adjustment before it would send Holdfast a wrong difference.
+ * Corrects `stockOnHand` in the transaction in which Vendure miscounts it. Otherwise the error
+ * would be adopted as a foreign change.
  */
 
 import { RequestContext, StockLevel } from "@vendure/core";
 import { EntityManager } from "typeorm";
 
-import { HoldfastClaim, HoldfastItem } from "./tables";
+import { shiftBaseline } from "./baseline";
+import { allowances } from "./catalog";
+import { HoldfastClaim } from "./tables";
 
 /** The units that Vendure has put on the shelf in a request, by the id of their claim. */
 const counted = new WeakMap<RequestContext, Map<number, number>>();
@@ -25,7 +27,8 @@ export async function correctShelf(
 ): Promise<void> {
   const error = units - (counted.get(ctx)?.get(id) ?? 0);
   counted.get(ctx)?.delete(id);
-  if (error === 0 || !(await db.existsBy(HoldfastItem, { variantId, locationId }))) return;
+  await shiftBaseline(db, { variantId, locationId }, "stockOnHand", units);
+  if (error === 0 || !(await allowances(db, [variantId])).has(variantId)) return;
   const level = { productVariantId: variantId, stockLocationId: locationId };
   await db.increment(StockLevel, level, "stockOnHand", error);
 }

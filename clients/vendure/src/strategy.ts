@@ -18,14 +18,16 @@ import {
 } from "@vendure/core";
 import { EntityManager, In } from "typeorm";
 
+import { shiftBaseline } from "./baseline";
 import { allowances } from "./catalog";
 import { Checkout, nameOf, UNAVAILABLE } from "./checkout";
 import { share, soldClaims, sum } from "./claims";
+import { checkingPaidOrder, reallocating } from "./context";
 import { Database, lockLevels } from "./database";
 import { report } from "./holdfast";
 import { OutOfStock } from "./placement";
-import { reallocating } from "./processes";
 import { noteCounted } from "./shelf";
+import { PLENTY } from "./shop-strategy";
 import { HoldfastClaim } from "./tables";
 import { claimShippedLine } from "./takeover";
 import { VariantSync } from "./variant-sync";
@@ -52,28 +54,33 @@ export class HoldfastStrategy implements StockLocationStrategy {
   }
 
   getAvailableStock(ctx: RequestContext, variantId: ID, levels: StockLevel[]) {
+    // Vendure would refuse the order and lose its payment. The sale decides instead.
+    if (checkingPaidOrder.isSet(ctx)) return { stockOnHand: PLENTY, stockAllocated: 0 };
     return this.shop.getAvailableStock(ctx, variantId, levels);
   }
 
   async forAllocation(...query: Query): Promise<LocationWithQuantity[]> {
     const [ctx, locations, line, quantity] = query;
-    const shares = reallocating.has(ctx)
+    const shares = reallocating.isSet(ctx)
       ? await this.choose(query, "newest", (claim) => claim.fulfilled)
       : await this.database.inside(ctx, (db, ctx) => this.take(ctx, db, line, quantity));
-    return shares ? located(shares, locations) : this.shop.forAllocation(...query);
+    const parts = shares ? located(shares, locations) : await this.shop.forAllocation(...query);
+    return this.noteAllocated(query, parts, 1);
   }
 
   async forSale(...query: Query): Promise<LocationWithQuantity[]> {
     const [ctx, locations] = query;
     const shares = await this.choose(query, "oldest", (claim) => claim.open + claim.parked);
     for (const [claim, units] of shares ?? []) noteCounted(ctx, claim, -units);
-    return shares ? located(shares, locations) : this.shop.forSale(...query);
+    const parts = shares ? located(shares, locations) : await this.shop.forSale(...query);
+    return this.noteAllocated(query, parts, -1);
   }
 
   async forRelease(...query: Query): Promise<LocationWithQuantity[]> {
     const [, locations] = query;
     const shares = await this.choose(query, "newest", (claim) => claim.open + claim.parked);
-    return shares ? located(shares, locations) : this.shop.forRelease(...query);
+    const parts = shares ? located(shares, locations) : await this.shop.forRelease(...query);
+    return this.noteAllocated(query, parts, -1);
   }
 
   async forCancellation(...query: Query): Promise<LocationWithQuantity[]> {
@@ -81,6 +88,19 @@ export class HoldfastStrategy implements StockLocationStrategy {
     const shares = await this.choose(query, "newest", (claim) => claim.fulfilled);
     for (const [claim, units] of shares ?? []) noteCounted(ctx, claim, units);
     return shares ? located(shares, locations) : this.shop.forCancellation(...query);
+  }
+
+  /** Moves the baselines as Vendure is about to move `stockAllocated`. Returns the parts. */
+  private noteAllocated([ctx, , line]: Query, parts: LocationWithQuantity[], sign: 1 | -1) {
+    const variantId = String(line.productVariantId);
+    return this.database.inside(ctx, async (db) => {
+      if (!(await allowances(db, [variantId])).has(variantId)) return parts;
+      for (const { location, quantity } of parts) {
+        const key = { variantId, locationId: String(location.id) };
+        await shiftBaseline(db, key, "stockAllocated", sign * quantity);
+      }
+      return parts;
+    });
   }
 
   /** Shares a movement out among the line's claims, if it has any. */

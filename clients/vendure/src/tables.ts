@@ -1,6 +1,8 @@
-/** The plugin's three tables. Vendure's ids are stored as text, so every id strategy works. */
+/** The plugin's tables. Vendure's ids are stored as text, so every id strategy works. */
 
 import { Column, Entity, Index, PrimaryColumn, PrimaryGeneratedColumn } from "typeorm";
+
+export type LevelKey = Pick<HoldfastItem, "variantId" | "locationId">;
 
 /** A stock level that Holdfast has taken over. */
 @Entity("holdfast_item")
@@ -9,6 +11,20 @@ export class HoldfastItem {
   @PrimaryColumn() locationId!: string;
   /** The allowance that Holdfast has acknowledged. */
   @Column() allowance!: number;
+}
+
+/**
+ * A stock level as far as the plugin knows its changes. `createBaselines` makes this table, so that
+ * an upgrade needs no migration.
+ */
+@Entity("holdfast_baseline", { synchronize: false })
+export class HoldfastBaseline {
+  @PrimaryColumn({ name: "variantId" }) variantId!: string;
+  @PrimaryColumn({ name: "locationId" }) locationId!: string;
+  @Column({ name: "stockOnHand" }) stockOnHand!: number;
+  @Column({ name: "stockAllocated" }) stockAllocated!: number;
+  /** Units that another system has allocated without an order. They lower the allowance. */
+  @Column() reserved!: number;
 }
 
 /**
@@ -23,7 +39,7 @@ export class HoldfastClaim {
   @Index() @Column() lineId!: string;
   @Column() variantId!: string;
   @Column() locationId!: string;
-  /** Null if all the units had shipped before the takeover. */
+  /** Null if all the units had shipped before the takeover, or if they await one. */
   @Column("varchar", { nullable: true }) holdId!: string | null;
   /** Null if the takeover made the claim. */
   @Column("jsonb", { nullable: true }) cart!: Cart | null;
@@ -56,7 +72,7 @@ export type Work =
   /** Refreshes the stock levels, after a change in Vendure or elsewhere. */
   | { kind: "moved" | "compare" }
   /** Releases or returns a cart, unless the transaction that asked for it commits. */
-  | { kind: "attempt"; cart: Cart }
+  | { kind: "attempt"; cart: Cart; isAbandoned?: true }
   /** Finishes an order that was paid while its units could not be confirmed. */
   | { kind: "complete" | "refund"; channelId: string };
 
@@ -74,4 +90,5 @@ export class HoldfastOutbox {
   @Column("text", { nullable: true }) error!: string | null;
 }
 
+/** The tables that the shop's migration creates. */
 export const TABLES = [HoldfastItem, HoldfastClaim, HoldfastOutbox];

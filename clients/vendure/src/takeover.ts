@@ -6,18 +6,21 @@
 
 import { FulfillmentLine, Logger, Order, OrderLine, StockLevel } from "@vendure/core";
 import { randomUUID } from "node:crypto";
-import { EntityManager } from "typeorm";
+import { EntityManager, IsNull, MoreThan } from "typeorm";
 
 import { endHold } from "./attempts";
+import { keyOf, setBaseline } from "./baseline";
 import { allocatedAt, fulfilledUnits, NOT_FULFILLED, share, sum } from "./claims";
 import { Holdfast, LOG, must } from "./holdfast";
 import { parkedUnits } from "./mirror";
-import { HoldfastClaim, HoldfastItem } from "./tables";
+import { HoldfastBaseline, HoldfastClaim, HoldfastItem } from "./tables";
 
 const REFERENCE = "takeover";
 const EXTENSIONS_MAX = 16;
 
 type OpenClaim = Pick<HoldfastClaim, "orderId" | "lineId" | "locationId" | "open" | "fulfilled"> & {
+  /** Set if the claim is stored already. */
+  id?: number;
   buyer: string;
 };
 
@@ -26,10 +29,13 @@ export async function takeOver(
   holdfast: Holdfast,
   db: EntityManager,
   levels: StockLevel[],
-  { variantId, allowance }: Pick<HoldfastItem, "variantId" | "allowance">,
+  { variantId, allowance: whole }: Pick<HoldfastItem, "variantId" | "allowance">,
 ): Promise<void> {
   const { client } = holdfast;
-  const unclaimed = await unclaimedUnits(db, variantId);
+  const unclaimed = [
+    ...(await unclaimedUnits(db, variantId)),
+    ...(await movedUnits(db, variantId)),
+  ];
   for (const level of levels) {
     const locationId = String(level.stockLocationId);
     const item = holdfast.item(variantId, locationId);
@@ -41,6 +47,8 @@ export async function takeOver(
     const onHand = level.stockOnHand - parked;
     const row = await holdfast.figures(item);
     const allocated = row.sold - row.shipped + sum(claims, (claim) => claim.open);
+    const reserved = await stillReserved(db, level, allocated + parked);
+    const allowance = whole - reserved;
     // An oversold shop has promised more than its shelf and allowance hold.
     const room = Math.max(allowance, row.held + allocated - onHand);
     const reason = "taken over from Vendure";
@@ -48,13 +56,14 @@ export async function takeOver(
     const counted = must(await client.count(row, onHand, count));
     for (const { buyer, ...claim } of claims) {
       const holdId = claim.open > 0 ? await sell(holdfast, item, buyer, claim.open) : null;
-      await db.insert(HoldfastClaim, { ...claim, variantId, holdId, state: "allocated" });
+      await db.save(HoldfastClaim, { ...claim, variantId, holdId, shipped: 0, state: "allocated" });
     }
     if (room !== allowance) {
       must(await client.setAllowance(counted, allowance, { key: randomUUID(), reason }));
     }
     await db.insert(HoldfastItem, { variantId, locationId, allowance });
-    if (allocated + parked !== level.stockAllocated) {
+    await setBaseline(db, keyOf(level), level, reserved);
+    if (allocated + parked + reserved !== level.stockAllocated) {
       const figures = `${allocated + parked} units, not Vendure's ${level.stockAllocated}`;
       Logger.warn(`The open orders of ${item} need ${figures}; the orders count`, LOG);
     }
@@ -107,6 +116,25 @@ async function unclaimedUnits(db: EntityManager, variantId: string): Promise<Ope
   return claims;
 }
 
+/** Returns the claims that have come from a deleted location, and have no hold yet. */
+async function movedUnits(db: EntityManager, variantId: string): Promise<OpenClaim[]> {
+  const where = { variantId, holdId: IsNull(), open: MoreThan(0) };
+  const claims: OpenClaim[] = [];
+  for (const claim of await db.findBy(HoldfastClaim, where)) {
+    const order = await db.findOneBy(Order, { id: claim.orderId });
+    claims.push({ ...claim, buyer: order?.code ?? claim.orderId });
+  }
+  return claims;
+}
+
+/** Returns the units that other systems have reserved since an earlier takeover of the level. */
+async function stillReserved(db: EntityManager, level: StockLevel, ordered: number) {
+  const before = await db.findOneBy(HoldfastBaseline, keyOf(level));
+  if (!before) return 0;
+  const known = Math.max(before.stockAllocated - before.reserved, ordered);
+  return Math.max(level.stockAllocated - known, 0);
+}
+
 async function sell({ client }: Holdfast, item: string, buyer: string, quantity: number) {
   const key = randomUUID();
   const { hold } = must(await client.place(item, { key, buyer, quantity, reference: REFERENCE }));
@@ -120,6 +148,7 @@ async function endOrphans(holdfast: Holdfast, db: EntityManager, item: string, v
   const claimed = new Set(claims.map((claim) => claim.holdId));
   for await (const { id, state, reference, shipped } of holdfast.client.listHolds(item)) {
     const isLive = (state === "held" || state === "sold") && !shipped;
-    if (isLive && reference === REFERENCE && !claimed.has(id)) await endHold(holdfast, id);
+    if (isLive && reference === REFERENCE && !claimed.has(id))
+      await endHold((call) => call(holdfast.client), id);
   }
 }

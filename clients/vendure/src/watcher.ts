@@ -4,18 +4,21 @@ import { Injectable } from "@nestjs/common";
 import { Logger, StockLevel } from "@vendure/core";
 import { In, MoreThan } from "typeorm";
 
+import { drifts, keyOf, reservations } from "./baseline";
 import { allowances } from "./catalog";
 import { Database } from "./database";
 import { Holdfast, LOG, report } from "./holdfast";
 import { asLevel, isSameLevel } from "./mirror";
-import { enqueue } from "./outbox";
+import { batches, enqueue } from "./outbox";
 import { pause } from "./pause";
-import { HoldfastItem } from "./tables";
+import { HoldfastItem, HoldfastOutbox } from "./tables";
 
 const LEVELS_MAX = 500;
 /** During a sale, one row then stands for many events. */
 const EVENTS_PAUSE_MS = 250;
 const RETRY_MS = 5_000;
+/** Bounds how long Holdfast lags behind plain SQL. A checkout does not wait for the scan. */
+const SCAN_MS = 5_000;
 
 @Injectable()
 export class Watcher {
@@ -40,6 +43,24 @@ export class Watcher {
         report("follow Holdfast's stock, and will try again", error);
         await pause(RETRY_MS, signal);
       }
+    }
+  }
+
+  /** Looks for levels that were written without Vendure's services. */
+  async scan(stop: AbortSignal): Promise<void> {
+    const db = this.database.outside;
+    while (!stop.aborted) {
+      try {
+        for (const ids of batches((await drifts(db)).map((drift) => drift.variantId))) {
+          const rows = await db.findBy(HoldfastOutbox, { variantId: In(ids), kind: "compare" });
+          const queued = new Set(rows.map((row) => row.variantId));
+          const fresh = ids.filter((id) => !queued.has(id));
+          await enqueue(db, { kind: "compare" }, fresh);
+        }
+      } catch (error) {
+        report("look for changed stock levels, and will try again", error);
+      }
+      await pause(SCAN_MS, stop);
     }
   }
 
@@ -83,6 +104,7 @@ export class Watcher {
     const ids = levels.map((level) => String(level.productVariantId));
     const tracked = await allowances(db, ids);
     const items = await db.findBy(HoldfastItem, { variantId: In(ids) });
+    const reservedAt = await reservations(db, ids);
     const names = items.map((item) => this.holdfast.item(item.variantId, item.locationId));
     const stock = await this.holdfast.client.stock(names);
     return levels.filter((level) => {
@@ -90,7 +112,9 @@ export class Watcher {
       const allowance = tracked.get(String(level.productVariantId));
       const row = stock.get(name);
       if (!row) return allowance !== undefined;
-      return row.allowance !== allowance || !isSameLevel(asLevel(row, 0), level);
+      const reserved = reservedAt(keyOf(level));
+      if (allowance === undefined || row.allowance !== allowance - reserved) return true;
+      return !isSameLevel(asLevel(row, 0, reserved), level);
     });
   }
 }

@@ -2,12 +2,50 @@
 
 import { Client, Hold, Stock } from "holdfast-client";
 import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { Pool } from "pg";
 
 import { Buyer, Order } from "../example/api";
+import { Cluster } from "../example/cluster";
 import { until } from "../example/processes";
 import { Shop } from "../example/shop";
+import type { Write } from "./warehouse";
+
+/** The price of one unit, with tax. */
+export const PRICE = 1_071;
+export const RELEASED = join(__dirname, "../released");
+export const ROUNDS = Number(process.env.ROUNDS ?? 1);
+
+/** Its second server shares all locations among the channels, and waits long for Holdfast. */
+export let shop: Shop;
+export let the: Fixture;
+/** A second shop, which never gets the plugin. */
+export let alone: Fixture;
+
+export async function openShops(): Promise<void> {
+  const build = process.env.PLUGIN === "released" ? RELEASED : undefined;
+  const settings = { build, extension: join(__dirname, "warehouse.js") };
+  const cluster = Cluster.start();
+  const open = async () => new Fixture(await Shop.open(settings, cluster));
+  [the, alone] = await Promise.all([open(), open()]);
+  shop = the.shop;
+}
+
+/** Declares a test that runs `ROUNDS` times. After a failure, it clears the way for the next. */
+export function repeated(name: string, run: (round: number) => Promise<void>): void {
+  test(name, async () => {
+    try {
+      for (let round = 0; round < ROUNDS; round++) await run(round);
+    } catch (error) {
+      console.error(shop.logs);
+      await the.sql.query(`SELECT pg_cancel_backend(pid) FROM pg_locks WHERE NOT granted`);
+      await shop.cluster.recover();
+      throw error;
+    }
+  });
+}
 
 export class Fixture {
   readonly client: Client;
@@ -22,6 +60,60 @@ export class Fixture {
     return new Buyer(this.shop.url(server)).fill(units);
   }
 
+  /** Returns a buyer in `ArrangingPayment`. */
+  async enter(units: Record<string, number>): Promise<Buyer> {
+    const buyer = await this.buyer(units);
+    const moved = await buyer.moveTo("ArrangingPayment");
+    assert.equal(moved.state, "ArrangingPayment", moved.transitionError);
+    return buyer;
+  }
+
+  /** Returns a new variant that Holdfast has taken over. */
+  async variant(units: number): Promise<string> {
+    const variant = await this.shop.admin.createVariant(units);
+    await this.agree(variant, units, 0);
+    return variant;
+  }
+
+  /** Changes a level as another plugin or system does. */
+  async write(way: Write["way"] | "sql", variant: string, units: number, location = "1") {
+    if (way === "sql") {
+      const update = `UPDATE stock_level SET "stockOnHand" = "stockOnHand" + $1
+        WHERE "productVariantId" = $2 AND "stockLocationId" = $3`;
+      return void (await this.sql.query(update, [units, variant, location]));
+    }
+    const body = JSON.stringify({ way, variant, units, location });
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body };
+    const response = await fetch(`${this.shop.url(0)}/warehouse`, request);
+    assert(response.ok, await response.text());
+  }
+
+  /** Ends a variant's holds behind the plugin's back, as their expiry does. */
+  async endHolds(variant: string, location = "1"): Promise<void> {
+    for (const { id } of await this.holds(variant, "held", location)) {
+      assert.equal((await this.client.release(id, { key: `end-${id}` })).outcome, "done");
+    }
+  }
+
+  /** Runs `task` while new outbox rows are not due. */
+  async withoutSender<T>(task: () => Promise<T>): Promise<T> {
+    const due = `ALTER TABLE holdfast_outbox ALTER "dueAt" SET DEFAULT now()`;
+    await this.sql.query(`${due} + interval '1 hour'`);
+    try {
+      return await task();
+    } finally {
+      await this.sql.query(due);
+      await this.sql.query(`UPDATE holdfast_outbox SET "dueAt" = now()`);
+    }
+  }
+
+  /** Runs `task` while another transaction has the locks of a statement. */
+  async whileLocked<T>(statement: string, task: () => Promise<T>): Promise<T> {
+    const blocker = await this.sql.connect();
+    await blocker.query(`BEGIN; ${statement}`);
+    return task().finally(() => blocker.release(true));
+  }
+
   async buy(units: Record<string, number>): Promise<Order> {
     const order = await (await this.buyer(units)).checkOut();
     assert.equal(order.state, "PaymentSettled", `${JSON.stringify(order)}\n${this.shop.logs}`);
@@ -33,9 +125,9 @@ export class Fixture {
     return (await this.client.availability(item, { linearizable: true })) as unknown as Stock;
   }
 
-  async holds(variant: string, state: Hold["state"]): Promise<Hold[]> {
+  async holds(variant: string, state: Hold["state"], location = "1"): Promise<Hold[]> {
     const holds: Hold[] = [];
-    const item = `vendure/${variant}/1`;
+    const item = `vendure/${variant}/${location}`;
     for await (const hold of this.client.listHolds(item, { state })) holds.push(hold);
     return holds;
   }
@@ -46,11 +138,11 @@ export class Fixture {
 
   /** Waits for an empty outbox and for these figures in both systems, with nothing held. */
   async agree(variant: string, onHand: number, allocated: number, more: Expected = {}) {
-    const { location = "1", parked = 0 } = more;
+    const { location = "1", parked = 0, reserved = 0 } = more;
     const expected = {
       outbox: 0,
       vendure: [onHand, allocated],
-      holdfast: [onHand - parked, allocated - parked, 0],
+      holdfast: [onHand - parked, allocated - parked - reserved, 0],
     };
     const level = `SELECT "stockOnHand", "stockAllocated" FROM stock_level
       WHERE "productVariantId" = $1 AND "stockLocationId" = $2`;
@@ -68,6 +160,20 @@ export class Fixture {
   async reaches(order: Order, state: string): Promise<void> {
     const hasState = async () => (await this.shop.admin.order(order.id)).state === state;
     await until(`order ${order.code} is in ${state}`, hasState);
+  }
+
+  /** Waits until an order of one unit is complete, with one payment. */
+  async completes(order: Order): Promise<void> {
+    await this.reaches(order, "PaymentSettled");
+    assert.equal(this.shop.balance(order), PRICE);
+    assert.equal((await this.shop.admin.order(order.id)).payments.length, 1);
+  }
+
+  /** Waits until an order is cancelled, and its recorded payments are back with the buyer. */
+  async refunds(order: Order, payments = 1): Promise<void> {
+    await this.reaches(order, "Cancelled");
+    await until(`order ${order.code} is refunded`, () => this.shop.balance(order) === 0);
+    assert.equal((await this.shop.admin.order(order.id)).payments.length, payments);
   }
 
   /** Runs `task` while the bank has booked the next charge and has not answered yet. */
@@ -91,4 +197,6 @@ interface Expected {
   location?: string;
   /** Units that Vendure has on the shelf for an order, and Holdfast as shipped. */
   parked?: number;
+  /** Units that are allocated without an order. */
+  reserved?: number;
 }

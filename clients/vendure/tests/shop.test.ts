@@ -1,42 +1,11 @@
-/** The plugin in two real Vendure servers. The tests share one shop and run in this order. */
+/** Checkouts, fulfilments and kills, with payments by card. The tests run in this order. */
 
 import assert from "node:assert/strict";
-import { after, before, test } from "node:test";
+import { test } from "node:test";
 
-import { Order } from "../example/api";
-import { stopAll, until } from "../example/processes";
-import { Shop } from "../example/shop";
+import { until } from "../example/processes";
 import { HoldfastPlugin } from "../src";
-import { Fixture } from "./fixture";
-
-let shop: Shop;
-let the: Fixture;
-/** The stock and orders from before the plugin. */
-let old: { variant: string; oversold: string; shipped: Order; half: Order; open: Order };
-
-before(async () => {
-  shop = await Shop.open();
-  the = new Fixture(shop);
-  const { admin } = shop;
-  const [variant, oversold] = [await admin.createVariant(10), await admin.createVariant(3)];
-  const [shipped, half] = [await the.buy({ [variant]: 2 }), await the.buy({ [variant]: 3 })];
-  old = { variant, oversold, shipped, half, open: await the.buy({ [oversold]: 3 }) };
-  await admin.fulfil(shipped, 2);
-  await admin.fulfil(half, 1);
-  await admin.updateVariant(oversold, { stockOnHand: 1 });
-  // An interrupted takeover has left a sale that no order knows.
-  const item = `vendure/${variant}/1`;
-  await the.client.putItem(item, { total: 2 });
-  const left = await the.client.place(item, { key: "left", quantity: 2, reference: "takeover" });
-  assert(left.outcome === "held");
-  await the.client.confirm(left.hold.id, { key: "left-confirm" });
-  await shop.addPlugin({ timeoutMs: 3_000 });
-});
-
-after(async () => {
-  await the?.sql.end();
-  await stopAll();
-});
+import { shop, the } from "./fixture";
 
 test("a wrong option is named", () => {
   assert.throws(() => HoldfastPlugin.init({ nodes: "" }), /set "nodes"/);
@@ -45,25 +14,11 @@ test("a wrong option is named", () => {
   assert.throws(() => HoldfastPlugin.init({ nodes, ...{ holdMS: 1 } }), /no option "holdMS"/);
 });
 
-test("the stock and the open orders of a running shop are taken over", async () => {
-  await the.agree(old.variant, 7, 2);
-  await shop.admin.fulfil(old.half, 2);
-  await the.agree(old.variant, 5, 0);
-  await shop.admin.cancel(old.shipped);
-  await shop.admin.cancel(old.half);
-  await the.agree(old.variant, 10, 0);
-
-  await the.agree(old.oversold, 1, 3);
-  const { available, short, allowance } = await the.stock(old.oversold);
-  assert.deepEqual({ available, short, allowance }, { available: 0, short: 2, allowance: 0 });
-  await shop.admin.cancel(old.open);
-  await the.agree(old.oversold, 1, 0);
-});
-
 test("of 200 buyers for 20 units, 20 are charged although the leader is killed", async () => {
   const variant = await shop.admin.createVariant(20);
   await the.agree(variant, 20, 0);
   const buyers = await shop.buyers(200, { [variant]: 1 });
+  const refunds = shop.bank.refunded.length;
   const killed = the.duringCharge(() => shop.cluster.killLeader(`vendure/${variant}/1`));
   await Promise.all(
     buyers.map(async (buyer) => {
@@ -79,7 +34,7 @@ test("of 200 buyers for 20 units, 20 are charged although the leader is killed",
   );
   await killed;
   assert.equal(shop.charges(buyers), 20);
-  assert.deepEqual(shop.bank.refunded, []);
+  assert.equal(shop.bank.refunded.length, refunds);
   await the.agree(variant, 20, 20);
   await shop.cluster.recover();
   await shop.cluster.call("audit");
@@ -171,7 +126,7 @@ test("an order of more lines than a cart has is held whole or not at all", async
 
 test("a line that spans two locations ships from both", async () => {
   const { admin } = shop;
-  const { id } = await admin.must(`mutation { createStockLocation(input: { name: "B" }) { id } }`);
+  const id = await admin.createLocation();
   const variant = await admin.createVariant(2);
   await admin.updateVariant(variant, { stockLevels: [{ stockLocationId: id, stockOnHand: 5 }] });
   const order = await the.buy({ [variant]: 4 });
@@ -181,8 +136,7 @@ test("a line that spans two locations ships from both", async () => {
   await admin.cancel(order, 1);
   await the.agree(variant, 0, 0);
   await the.agree(variant, 4, 0, { location: id });
-  const input = `{ id: ${id}, transferToLocationId: 1 }`;
-  await admin.must(`mutation { deleteStockLocation(input: ${input}) { result } }`);
+  await admin.deleteLocation(id, "1");
   await the.agree(variant, 4, 0);
 });
 

@@ -1,0 +1,116 @@
+/** Payments by webhook through the real Stripe plugin, and refunds. */
+
+import assert from "node:assert/strict";
+
+import { until } from "../example/processes";
+import { PRICE, repeated, shop, the } from "./fixture";
+
+const deliver = (intent: string) => shop.stripe.succeed(intent, shop.url(0));
+
+/** Returns a buyer in `AddingItems`, with a payment intent and an ended hold. */
+async function lateBuyer(variant: string) {
+  const buyer = await the.buyer({ [variant]: 1 });
+  const intent = await buyer.createIntent();
+  await the.endHolds(variant);
+  return { buyer, order: buyer.order, intent };
+}
+
+repeated("six webhooks for a unit that a rival holds are recorded and refunded", async () => {
+  const variant = await the.variant(1);
+  const late = [];
+  while (late.length < 6) late.push(await lateBuyer(variant));
+  const rival = await the.enter({ [variant]: 1 });
+  await Promise.all(late.map(async ({ intent }) => assert.equal(await deliver(intent), 200)));
+  for (const { order } of late) await the.refunds(order);
+  assert.equal((await rival.pay()).state, "PaymentSettled");
+  await the.agree(variant, 1, 1);
+});
+
+repeated("a webhook for a sold unit is refunded, despite a checker and a refusal", async () => {
+  await shop.admin.attachChecker(2);
+  const variant = await the.variant(1);
+  const [first, second] = [await lateBuyer(variant), await lateBuyer(variant)];
+  await deliver(first.intent);
+  await the.completes(first.order);
+  shop.stripe.refusals = 1;
+  await deliver(second.intent);
+  await the.refunds(second.order);
+  assert.equal(shop.stripe.refusals, 0);
+  await the.agree(variant, 1, 1);
+});
+
+repeated("mayPay holds or refuses in AddingItems", async () => {
+  const variant = await the.variant(1);
+  const buyers = await shop.buyers(3, { [variant]: 1 });
+  await buyers[0]?.send("{ eligiblePaymentMethods { isEligible } }");
+  assert.equal((await the.stock(variant)).held, 0);
+  const answers = await Promise.all(buyers.map((buyer) => buyer.createIntent().catch(String)));
+  const intents = answers.filter((answer) => !/insufficient stock of Mug/.test(answer));
+  assert.equal(intents.length, 1, String(answers));
+  assert.equal((await the.stock(variant)).held, 1);
+  await deliver(intents[0] ?? "");
+  await the.agree(variant, 1, 1);
+});
+
+repeated(
+  "a basket's ended hold is renewed, and a unit that is given up is free at once",
+  async () => {
+    const variant = await the.variant(1);
+    const { buyer } = await lateBuyer(variant);
+    await buyer.moveTo("ArrangingPayment");
+    assert.equal((await the.stock(variant)).held, 1);
+    await the.withoutSender(async () => {
+      await buyer.moveTo("AddingItems");
+      const next = await the.buyer({ [variant]: 1 });
+      await next.createIntent();
+      await next.must("mutation { removeAllOrderLines { __typename } }");
+      await the.buy({ [variant]: 1 });
+    });
+    await the.agree(variant, 1, 1);
+  },
+);
+
+repeated("copies of a webhook record one payment", async () => {
+  const variant = await the.variant(1);
+  const buyers = [await lateBuyer(variant), await lateBuyer(variant)] as const;
+  await the.withoutSender(async () => {
+    for (const { intent } of buyers) {
+      assert((await Promise.all([intent, intent, intent].map(deliver))).includes(200));
+      await deliver(intent);
+    }
+  });
+  await the.completes(buyers[0].order);
+  await the.refunds(buyers[1].order);
+  for (const { intent } of buyers) assert.equal(await deliver(intent), 200);
+  await the.agree(variant, 1, 1);
+});
+
+repeated("a refund that throws neither repeats nor stops the order's other refunds", async () => {
+  const variant = await the.variant(1);
+  const buyer = await the.enter({ [variant]: 1 });
+  for (const amount of [100, 200]) await buyer.pay({ amount });
+  const calls: number[] = [];
+  const count = (amount: number) => calls.filter((it) => it === amount).length;
+  shop.bank.onRefund = (amount) => calls.push(amount) !== 2;
+  const lose = () => the.endHolds(variant).then(() => the.buy({ [variant]: 1 }));
+  await Promise.all([the.duringCharge(lose), buyer.pay()]);
+  await until("the failed refund is repeated", () => count(calls[1] ?? 0) > 1);
+  await the.agree(variant, 1, 1);
+  assert.deepEqual(new Set(calls.slice(0, 3)), new Set([100, 200, PRICE - 300]));
+  assert.equal(calls.length, 4);
+  await the.refunds(buyer.order, 3);
+});
+
+repeated("a wait for a lock ends, and its payment is completed later", async () => {
+  const variant = await the.variant(2);
+  const [paying, waiting] = [await the.enter({ [variant]: 1 }), await the.buyer({ [variant]: 1 })];
+  const locks = `SELECT FROM stock_level WHERE "productVariantId" = ${variant} FOR UPDATE;
+    SELECT pg_advisory_xact_lock(hashtextextended('holdfast order ${waiting.order.id}', 0))`;
+  const [paid, moved] = await the.whileLocked(locks, () =>
+    Promise.all([paying.pay(), waiting.moveTo("ArrangingPayment")]),
+  );
+  assert.equal(paid.state, "ArrangingPayment");
+  assert.match(moved.transitionError ?? "", /try again/);
+  await the.completes(paying.order);
+  await the.agree(variant, 2, 1);
+});
