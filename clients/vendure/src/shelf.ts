@@ -18,6 +18,11 @@ export function noteCounted(ctx: RequestContext, { id }: HoldfastClaim, units: n
   counted.set(ctx, notes.set(id, (notes.get(id) ?? 0) + units));
 }
 
+/** Returns whether the request moves the units of a claim, which `correctShelf` will record. */
+export function isCounting(ctx: RequestContext): boolean {
+  return (counted.get(ctx)?.size ?? 0) > 0;
+}
+
 /** Makes the level show that `units` of the claim have come back, or have left if negative. */
 export async function correctShelf(
   ctx: RequestContext,

@@ -5,16 +5,19 @@
 
 import { Injectable } from "@nestjs/common";
 import {
-  StockLevel,
+  ID,
+  RequestContext,
   StockLevelService,
   StockLocationService,
   StockMovementService,
 } from "@vendure/core";
+import { EntityManager } from "typeorm";
 
-import { keyOf, shiftBaseline } from "./baseline";
+import { shiftBaseline } from "./baseline";
 import { Database, lockLevels } from "./database";
 import { deleteLocation } from "./location";
 import { enqueue, enqueueDelta } from "./outbox";
+import { isCounting } from "./shelf";
 
 @Injectable()
 export class StockWriters {
@@ -26,38 +29,41 @@ export class StockWriters {
   ) {}
 
   wrap(): void {
-    this.wrapAdjustment();
-    this.wrapUpdate("updateStockOnHandForLocation");
-    this.wrapUpdate("updateStockAllocatedForLocation");
-    const remove = this.locations.delete.bind(this.locations);
-    this.locations.delete = (ctx, input) =>
+    const { levels, locations, movements } = this;
+    const adjust = movements.adjustProductVariantStock.bind(movements);
+    movements.adjustProductVariantStock = (ctx, variantId, ...rest) =>
+      this.locked(ctx, variantId, (db, ctx) => adjust(ctx, variantId, ...rest));
+
+    const updateOnHand = levels.updateStockOnHandForLocation.bind(levels);
+    levels.updateStockOnHandForLocation = (ctx, variantId, locationId, change) =>
+      this.locked(ctx, variantId, async (db, own) => {
+        await updateOnHand(own, variantId, locationId, change);
+        if (change === 0 || isCounting(ctx)) return;
+        const key = { variantId: String(variantId), locationId: String(locationId) };
+        await enqueueDelta(db, key, change, "adjusted in Vendure");
+        await shiftBaseline(db, key, "stockOnHand", change);
+      });
+
+    const updateAllocated = levels.updateStockAllocatedForLocation.bind(levels);
+    levels.updateStockAllocatedForLocation = (ctx, variantId, ...rest) =>
+      this.locked(ctx, variantId, async (db, ctx) => {
+        await updateAllocated(ctx, variantId, ...rest);
+        await enqueue(db, { kind: "moved" }, [variantId]);
+      });
+
+    const remove = locations.delete.bind(locations);
+    locations.delete = (ctx, input) =>
       this.database.inside(ctx, (db, ctx) => deleteLocation(db, input, () => remove(ctx, input)));
   }
 
-  private wrapAdjustment(): void {
-    const adjust = this.movements.adjustProductVariantStock.bind(this.movements);
-    this.movements.adjustProductVariantStock = (ctx, variantId, ...rest) =>
-      this.database.inside(ctx, async (db, ctx) => {
-        const before = await lockLevels(db, [variantId]);
-        const adjustments = await adjust(ctx, variantId, ...rest);
-        for (const level of await db.findBy(StockLevel, { productVariantId: variantId })) {
-          const delta =
-            level.stockOnHand - (before.find(({ id }) => id === level.id) ?? level).stockOnHand;
-          if (delta === 0) continue;
-          await enqueueDelta(db, keyOf(level), delta, "adjusted in Vendure");
-          await shiftBaseline(db, keyOf(level), "stockOnHand", delta);
-        }
-        return adjustments;
-      });
-  }
-
-  private wrapUpdate(name: `updateStock${"OnHand" | "Allocated"}ForLocation`): void {
-    const update = this.levels[name].bind(this.levels);
-    this.levels[name] = (ctx, variantId, ...rest) =>
-      this.database.inside(ctx, async (db, ctx) => {
-        await lockLevels(db, [variantId]);
-        await update(ctx, variantId, ...rest);
-        await enqueue(db, { kind: "moved" }, [variantId]);
-      });
+  private locked<T>(
+    ctx: RequestContext,
+    variantId: ID,
+    task: (db: EntityManager, ctx: RequestContext) => Promise<T>,
+  ): Promise<T> {
+    return this.database.inside(ctx, async (db, ctx) => {
+      await lockLevels(db, [variantId]);
+      return task(db, ctx);
+    });
   }
 }

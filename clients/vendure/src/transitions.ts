@@ -6,7 +6,7 @@
  */
 
 import { Injectable } from "@nestjs/common";
-import { Order, Payment, RequestContext } from "@vendure/core";
+import { Order, Payment, ProductVariantService, RequestContext } from "@vendure/core";
 import { EntityManager, Not } from "typeorm";
 
 import { Checkout, explain, hasMoved, nameOf, PENDING } from "./checkout";
@@ -35,6 +35,7 @@ export class Transitions {
     private readonly database: Database,
     private readonly checkout: Checkout,
     private readonly outage: Outage,
+    private readonly variants: ProductVariantService,
   ) {}
 
   /** Holds the units of an order that enters `ArrangingPayment`, until `entered`. */
@@ -46,6 +47,9 @@ export class Transitions {
         if (await hasMoved(db, order, "ArrangingPayment")) {
           this.entries.set(order, "overtaken");
           refusal = BUSY;
+        } else if (isWebhook(ctx) && (await this.exceedsStock(ctx, order))) {
+          // A hold outlives a count that finds its units missing. The sale must ask anew.
+          await this.checkout.release(ctx, order.id);
         } else if (!this.defers(ctx)) {
           await this.checkout.hold(ctx, db, nameOf(order));
           this.entries.set(order, "held");
@@ -113,6 +117,14 @@ export class Transitions {
       if (isLate) await enqueuePaid(ctx, db, "complete", order.id);
       return undefined;
     });
+  }
+
+  /** Makes Vendure's own check, which the plugin lifts for a webhook. */
+  private async exceedsStock(ctx: RequestContext, order: Order): Promise<boolean> {
+    for (const { quantity, productVariant } of order.lines) {
+      if (quantity > (await this.variants.getSaleableStockLevel(ctx, productVariant))) return true;
+    }
+    return false;
   }
 
   /** A provider wants a quick answer, so during an outage a webhook leaves all to the outbox. */

@@ -39,6 +39,16 @@ repeated("a webhook for a sold unit is refunded, despite a checker and a refusal
   await the.agree(variant, 1, 1);
 });
 
+repeated("a webhook for a held unit that a count has found missing is refunded", async () => {
+  const variant = await the.variant(1);
+  const buyer = await the.buyer({ [variant]: 1 });
+  const intent = await buyer.createIntent();
+  await the.write("sql", variant, -1);
+  await deliver(intent);
+  await the.refunds(buyer.order);
+  await the.agree(variant, 0, 0);
+});
+
 repeated("mayPay holds or refuses in AddingItems", async () => {
   const variant = await the.variant(1);
   const buyers = await shop.buyers(3, { [variant]: 1 });
@@ -91,14 +101,16 @@ repeated("a refund that throws neither repeats nor stops the order's other refun
   for (const amount of [100, 200]) await buyer.pay({ amount });
   const calls: number[] = [];
   const count = (amount: number) => calls.filter((it) => it === amount).length;
-  shop.bank.onRefund = (amount) => calls.push(amount) !== 2;
+  shop.bank.onRefund = (amount) => {
+    calls.push(amount);
+    return amount !== 200 || (count(200) > 1 && new Set(calls).size === 3);
+  };
   const lose = () => the.endHolds(variant).then(() => the.buy({ [variant]: 1 }));
   await Promise.all([the.duringCharge(lose), buyer.pay()]);
-  await until("the failed refund is repeated", () => count(calls[1] ?? 0) > 1);
-  await the.agree(variant, 1, 1);
-  assert.deepEqual(new Set(calls.slice(0, 3)), new Set([100, 200, PRICE - 300]));
-  assert.equal(calls.length, 4);
+  await until("the failed refund is repeated", () => count(200) > 1);
   await the.refunds(buyer.order, 3);
+  await the.agree(variant, 1, 1);
+  assert.deepEqual([100, PRICE - 300].map(count), [1, 1]);
 });
 
 repeated("a wait for a lock ends, and its payment is completed later", async () => {
