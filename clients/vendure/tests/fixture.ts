@@ -18,7 +18,7 @@ export const PRICE = 1_071;
 export const RELEASED = join(__dirname, "../released");
 export const ROUNDS = Number(process.env.ROUNDS ?? 1);
 
-/** Its second server shares all locations among the channels, and waits long for Holdfast. */
+/** Until the outage tests, its second server shares all locations among the channels. */
 export let shop: Shop;
 export let the: Fixture;
 /** A second shop, which never gets the plugin. */

@@ -1,6 +1,7 @@
 /** Buyers and webhooks while all Holdfast nodes are down. */
 
 import assert from "node:assert/strict";
+import { after, before, describe } from "node:test";
 
 import { until } from "../example/processes";
 import { repeated, shop, the } from "./fixture";
@@ -31,12 +32,13 @@ repeated("webhooks during an outage are recorded, and completed after it", async
   await the.agree(variant, 12, 12);
 });
 
-for (const stock of ["known", "changed"]) {
-  repeated(
-    `the catalogue answers while 12 checkouts of ${stock} stock meet an outage`,
-    async () => {
+describe("with calls that outlast the outage, so that no timeout frees a connection", () => {
+  before(() => shop.startServer(1, { holdfast: { nodes: shop.cluster.urls, timeoutMs: 600_000 } }));
+  after(() => shop.startServer(1));
+
+  for (const stock of ["known", "changed"]) {
+    repeated(`the catalogue answers during 12 checkouts of ${stock} stock`, async () => {
       const variant = await the.variant(12);
-      // The calls of the second server outlast the test, so no timeout frees a connection.
       const fill = () => the.buyer({ [variant]: 1 }, 1);
       const [reader, buyers] = [await fill(), await Promise.all(Array.from({ length: 12 }, fill))];
       await the.stopHoldfast();
@@ -50,6 +52,6 @@ for (const stock of ["known", "changed"]) {
       const held = (await Promise.all(moves)).filter((moved) => !moved.errorCode).length;
       await until("the outbox is empty", async () => (await the.outbox()) === 0);
       assert.equal((await the.stock(variant)).held, held);
-    },
-  );
-}
+    });
+  }
+});

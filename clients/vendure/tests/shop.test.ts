@@ -160,6 +160,8 @@ test("without Holdfast nobody is charged, and a paid order is completed later", 
   assert(paying && holding && late);
   const crowd = [await the.buyer({ [variant]: 1 }), await the.buyer({ [variant]: 1 })];
   await Promise.all([paying, holding].map((buyer) => buyer.moveTo("ArrangingPayment")));
+  // Earlier outages have logged the same messages.
+  for (const server of shop.servers) server.output = "";
   const stopped = the.duringCharge(() => the.stopHoldfast());
   assert.equal((await paying.pay()).state, "ArrangingPayment");
   await stopped;

@@ -64,11 +64,7 @@ export async function upgrade(): Promise<void> {
   });
   await the.sql.query(track, ["INHERIT"]);
   await shop.cluster.recover();
-  const patient = { nodes: shop.cluster.urls, timeoutMs: 600_000 };
-  await Promise.all([
-    shop.startServer(0),
-    shop.startServer(1, { sharesLocations: true, holdfast: patient }),
-  ]);
+  await Promise.all([shop.startServer(0), shop.startServer(1, { sharesLocations: true })]);
   await shop.admin.attachChecker();
 }
 
