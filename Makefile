@@ -174,6 +174,7 @@ test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run those two briefly, the
 .PHONY: vendure lint-vendure package-vendure example-vendure test-vendure test-vendure-newest
 VENDURE = clients/vendure
 VENDURE_NODE = BINARY="$(abspath $(DEBUG_BINARY))" VENDURE_DISABLE_TELEMETRY=true node
+VENDURE_TEST = $(VENDURE_NODE) --test-reporter=spec $(if $(ONLY),--test-name-pattern='$(ONLY)')
 # The lock file has the oldest version that the plugin supports.
 VENDURE_NEWEST = 3.8.2
 
@@ -203,7 +204,7 @@ $(VENDURE)/dist/released/index.js: | released-source vendure
 
 test-vendure: lint-vendure $(VENDURE)/dist/released/index.js ## test the plugin in two Vendure servers, with kills; needs PostgreSQL
 	$(if $(BINARY),,$(CARGO) build)
-	$(VENDURE_NODE) --test-reporter=spec $(VENDURE)/dist/tests/all.js
+	$(VENDURE_TEST) $(VENDURE)/dist/tests/all.js
 
 test-vendure-newest: package-vendure $(VENDURE)/dist/released/index.js ## install the packed plugin beside the newest supported Vendure, and test it
 	$(if $(BINARY),,$(CARGO) build)
@@ -212,7 +213,7 @@ test-vendure-newest: package-vendure $(VENDURE)/dist/released/index.js ## instal
 		@vendure/core@$(VENDURE_NEWEST) @vendure/payments-plugin@3.5.6 stripe@13 pg@8 && \
 	for part in example released tests; do cp -r "$(CURDIR)/$(VENDURE)/dist/$$part" .; done && \
 	ln -s node_modules/holdfast-vendure/dist/src src && \
-	$(VENDURE_NODE) --test-reporter=spec tests/all.js
+	$(VENDURE_TEST) tests/all.js
 
 .PHONY: test-released
 RELEASED_TEST = $(CARGO) test --workspace --test cluster -- --ignored released::
