@@ -16,8 +16,7 @@ import { sum } from "../src/claims";
 import { alone, Fixture, PRICE, repeated, the } from "./fixture";
 
 const SEED = Number(process.env.SEED ?? 1);
-const SEQUENCES = 2;
-const STEPS = 60;
+const STEPS = 80;
 
 type Actions = Record<string, () => Promise<unknown>>;
 
@@ -230,17 +229,15 @@ async function stockUp(it: Fixture): Promise<Side> {
 }
 
 repeated(`no flow ends worse than without the plugin, from seed ${SEED} on`, async (round) => {
-  for (let n = 0; n < SEQUENCES; n++) {
-    const seed = SEED + round * SEQUENCES + n;
-    const sequence = new Sequence(seed, await Promise.all([stockUp(the), stockUp(alone)]));
-    try {
-      for (let step = 0; step < STEPS; step++) {
-        if (step === (seed * 17) % STEPS) await sequence.transfer();
-        await sequence.step();
-      }
-      await sequence.finish();
-    } catch (cause) {
-      throw new Error(`SEED=${seed}: ${sequence.log.join(", ")}`, { cause });
+  const seed = SEED + round;
+  const sequence = new Sequence(seed, await Promise.all([stockUp(the), stockUp(alone)]));
+  try {
+    for (let step = 0; step < STEPS; step++) {
+      if (step === (seed * 17) % STEPS) await sequence.transfer();
+      await sequence.step();
     }
+    await sequence.finish();
+  } catch (cause) {
+    throw new Error(`SEED=${seed}: ${sequence.log.join(", ")}`, { cause });
   }
 });

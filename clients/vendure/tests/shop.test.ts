@@ -262,7 +262,7 @@ for (const authorizeOnly of [false, true]) {
     const taken = the.duringCharge(() => expiry(variant).then(() => the.buy({ [variant]: 1 })));
     assert.equal((await buyer.pay({ authorizeOnly })).state, "ArrangingPayment");
     await taken;
-    await the.reaches(buyer.order, "Cancelled");
+    await the.refunds(buyer.order);
     assert.equal(shop.bank.refunded.filter((code) => code === buyer.order.code).length, 1);
     await the.agree(variant, 1, 1);
   });
