@@ -96,6 +96,7 @@ export class HoldfastPlugin implements OnModuleInit, OnApplicationBootstrap, OnM
     private readonly database: Database,
     private readonly handlers: Handlers,
     private readonly sender: Sender,
+    private readonly transitions: Transitions,
     private readonly watcher: Watcher,
     private readonly writers: StockWriters,
   ) {}
@@ -103,6 +104,7 @@ export class HoldfastPlugin implements OnModuleInit, OnApplicationBootstrap, OnM
   async onModuleInit(): Promise<void> {
     await this.database.open();
     this.handlers.register();
+    this.transitions.wrap();
     this.writers.wrap();
   }
 

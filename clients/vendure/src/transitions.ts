@@ -6,7 +6,15 @@
  */
 
 import { Injectable } from "@nestjs/common";
-import { Order, Payment, ProductVariantService, RequestContext } from "@vendure/core";
+import {
+  ID,
+  isGraphQlErrorResult,
+  Order,
+  OrderService,
+  Payment,
+  ProductVariantService,
+  RequestContext,
+} from "@vendure/core";
 import { EntityManager, Not } from "typeorm";
 
 import { Checkout, explain, hasMoved, nameOf, PENDING } from "./checkout";
@@ -34,9 +42,25 @@ export class Transitions {
   constructor(
     private readonly database: Database,
     private readonly checkout: Checkout,
+    private readonly orders: OrderService,
     private readonly outage: Outage,
     private readonly variants: ProductVariantService,
   ) {}
+
+  /**
+   * Makes a webhook lock its order before Vendure loads it. Vendure 3.8 saves the loaded order
+   * before `enter` runs, so a copy of the webhook would undo the first one's state and payment.
+   */
+  wrap(): void {
+    const transition = this.orders.transitionToState.bind(this.orders);
+    this.orders.transitionToState = (ctx, id, state) => {
+      if (state !== "ArrangingPayment" || !isWebhook(ctx)) return transition(ctx, id, state);
+      return this.database.inside(ctx, (db, ctx) => {
+        const move = async () => (await this.awaitTurn(ctx, db, id)) ?? transition(ctx, id, state);
+        return tentatively(db, move, (result) => !isGraphQlErrorResult(result));
+      });
+    };
+  }
 
   /** Holds the units of an order that enters `ArrangingPayment`, until `entered`. */
   enter(ctx: RequestContext, order: Order): Promise<Refusal> {
@@ -117,6 +141,16 @@ export class Transitions {
       if (isLate) await enqueuePaid(ctx, db, "complete", order.id);
       return undefined;
     });
+  }
+
+  /** Locks a webhook's order. Returns the order if it is in `ArrangingPayment` by then. */
+  private async awaitTurn(ctx: RequestContext, db: EntityManager, id: ID) {
+    const order = await db.findOneBy(Order, { id });
+    if (!order) return undefined;
+    await this.locks(db, order);
+    if (await hasMoved(db, order, "ArrangingPayment")) throw new Error(BUSY);
+    const hasEntered = await db.existsBy(Order, { id, state: "ArrangingPayment" });
+    return hasEntered ? this.orders.findOne(ctx, id) : undefined;
   }
 
   /** Makes Vendure's own check, which the plugin lifts for a webhook. */

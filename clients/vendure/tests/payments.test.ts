@@ -95,6 +95,17 @@ repeated("copies of a webhook record one payment", async () => {
   await the.agree(variant, 1, 1);
 });
 
+repeated("simultaneous copies of a webhook neither pay nor allocate twice", async () => {
+  // Vendure 3.8 saves the order before the plugin's step, which can undo the first copy's work.
+  const variant = await the.variant(3);
+  const { order, intent } = await lateBuyer(variant);
+  assert((await Promise.all([intent, intent, intent].map(deliver))).includes(200));
+  await the.completes(order);
+  const payments = await the.sql.query(`SELECT FROM payment WHERE "transactionId" = $1`, [intent]);
+  assert.equal(payments.rows.length, 1);
+  await the.agree(variant, 3, 1);
+});
+
 repeated("a refund that throws neither repeats nor stops the order's other refunds", async () => {
   const variant = await the.variant(1);
   const buyer = await the.enter({ [variant]: 1 });
