@@ -35,7 +35,8 @@ export async function startPostgres(): Promise<Postgres> {
   await new Child([join(bin, "initdb"), ...init], options, "SIGTERM").succeeds();
 
   const settings = [`--port=${port}`, `--listen_addresses=${host}`, "--unix_socket_directories="];
-  const server = new Child([join(bin, "postgres"), "-Ddb", ...settings], options, "SIGQUIT");
+  // The database is thrown away, so -F spares the waits for the disk.
+  const server = new Child([join(bin, "postgres"), "-FDdb", ...settings], options, "SIGQUIT");
   const probe = [join(bin, "pg_isready"), `--host=${host}`, `--port=${port}`];
   await server.ready("PostgreSQL", () => succeeds(run(probe)));
   return { host, port, user: "postgres", password, database: "postgres" };
