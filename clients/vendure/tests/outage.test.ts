@@ -32,7 +32,7 @@ repeated("webhooks during an outage are recorded, and completed after it", async
   await the.agree(variant, 12, 12);
 });
 
-describe("with calls that outlast the outage, so that no timeout frees a connection", () => {
+void describe("with calls that outlast the outage, so no timeout frees a connection", () => {
   before(() => shop.startServer(1, { holdfast: { nodes: shop.cluster.urls, timeoutMs: 600_000 } }));
   after(() => shop.startServer(1));
 
