@@ -83,7 +83,10 @@ async fn void_stops_a_tenants_first_order_and_no_route_reaches_the_book() {
 async fn refusal_names_its_line_and_invites_a_retry_only_if_that_can_succeed() {
     let shop = open().await;
     let order = post(&shop, "orders", "k", both()).await;
-    let from = |quantity: u64| json!({"buyer": "bob", "lines": [{"from": ["cap", "mug"], "quantity": quantity}]});
+    let from = |quantity: u64| {
+        let line = json!({"from": ["cap", "mug"], "item": null, "quantity": quantity});
+        json!({"buyer": "bob", "lines": [line]})
+    };
     for (quantity, retryable) in [(5, true), (6, false)] {
         let refused = post(&shop, "orders", "k", from(quantity)).await;
         has(
@@ -156,4 +159,11 @@ async fn order_that_is_only_in_its_own_way_is_not_retryable() {
     let lines = json!([{"item": "cap", "quantity": 3}, {"from": ["cap", "none"], "quantity": 1}]);
     let refused = post(&shop, "orders", "k", json!({"buyer": "ann", "lines": lines})).await;
     has(&refused, json!({"line": 1, "may_return": false, "retryable": false}));
+}
+
+#[tokio::test]
+async fn null_in_from_is_like_no_from() {
+    let lines = json!([{"item": "cap", "from": null, "quantity": 1}]);
+    let order = post(&open().await, "orders", "k", json!({"buyer": "ann", "lines": lines})).await;
+    has(&order, json!({"state": "held"}));
 }

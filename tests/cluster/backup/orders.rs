@@ -13,7 +13,8 @@ use crate::harness::{Fleet, Plan, SOON, wait_for};
 use crate::sales::{change, post};
 
 const ITEMS: [&str; 6] = ["mug", "cup", "set", "hall", "berlin", "lyon"];
-pub(super) const HEADER: &str = "item,buyer,key,quantity,seats,as_order,order_reference,replaces,returns,returns_item,shipped\n";
+pub(super) const HEADER: &str = "item,buyer,key,quantity,seats,as_order,order_reference,\
+                                 replaces,returns,returns_item,shipped\n";
 
 /// Sends an order of Ann to `/v1/orders` or `/v1/sales`.
 pub(super) async fn send(fleet: &Fleet, path: &str, key: &str, body: &Value, status: u16) -> Value {

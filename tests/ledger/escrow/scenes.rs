@@ -27,7 +27,6 @@ fn two() -> Scene {
         sends: 3,
         release: false,
         confirm: false,
-        alternatives: None,
         expire: false,
         raises: 0,
         lower: 0,

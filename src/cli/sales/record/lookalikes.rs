@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::hold_of_key;
-use crate::api::ID_BYTES_MAX;
+use crate::api::{ID_BYTES_MAX, Timestamp};
 use crate::cli::json::JsonFields;
 use crate::client::{CallError, Client, path_segment};
-use crate::server::ledger::{ItemName, KeyScope};
-use crate::server::offline::recover::{PaidSale, loose};
+use crate::server::clock::WallClock;
+use crate::server::ledger::{ItemName, KeyScope, UnixMs};
+use crate::server::offline::recover::{LineTraits, PaidSale, loose};
 
 /// The most owners of one buyer and item that a row is compared with. The last listed ones count.
 const OWNERS_MAX: usize = 16;
@@ -23,7 +24,7 @@ const DIGITS_MAX: usize = 15;
 #[derive(PartialEq)]
 enum KeyOwner {
     Hold { buyer: Option<String>, region: String },
-    Cart { id: String, is_line_sold: bool },
+    Cart { id: String, sold_line: Option<LineTraits> },
 }
 
 /// The holds that the rows of one tenant may mean.
@@ -46,6 +47,7 @@ impl<'a> KnownHolds<'a> {
             let buyers = owners.entry(scope.name.item.as_str()).or_default();
             buyers.insert(scope.buyer.as_deref().map(loose), Vec::new());
         }
+        let now = WallClock::system().now();
         for (item, buyers) in &mut owners {
             let first = format!("/v1/holds?item={}&limit=1000", path_segment(item));
             let mut next = Some(first.clone());
@@ -54,7 +56,7 @@ impl<'a> KnownHolds<'a> {
                 for hold in page.list("holds").iter().filter(|it| has_units(it) || is_late_line(it))
                 {
                     if let Some(own) = buyers.get_mut(&hold["buyer"].as_str().map(loose)) {
-                        KeyOwner::of(hold).add_to(own);
+                        KeyOwner::of(hold, now).add_to(own);
                     }
                 }
                 let cursor = page["next_cursor"].as_str();
@@ -99,9 +101,12 @@ impl<'a> KnownHolds<'a> {
 }
 
 impl KeyOwner {
-    fn of(hold: &Value) -> KeyOwner {
+    fn of(hold: &Value, now: UnixMs) -> KeyOwner {
         match hold["cart"].as_str() {
-            Some(id) => KeyOwner::Cart { id: id.to_owned(), is_line_sold: hold.count("sold") > 0 },
+            Some(id) => {
+                let sold_line = (hold.count("sold") > 0).then(|| traits_of(hold, now));
+                KeyOwner::Cart { id: id.to_owned(), sold_line }
+            }
             None => {
                 KeyOwner::Hold { buyer: buyer_of(hold), region: hold.text("region").to_owned() }
             }
@@ -130,9 +135,9 @@ impl KeyOwner {
             (KeyOwner::Hold { buyer, region }, None) => {
                 (sale.scope.name.item.as_str(), buyer.clone(), region.as_str())
             }
-            (KeyOwner::Cart { id, is_line_sold }, None) => {
+            (KeyOwner::Cart { id, sold_line }, None) => {
                 let why = format!("may be a sold line of {id}, a cart or order that is gone");
-                return Ok(is_line_sold.then_some(why));
+                return Ok(sold_line.as_ref().filter(|line| line.may_be(sale)).map(|_| why));
             }
         };
         let name = ItemName { item: item.to_owned(), ..sale.scope.name.clone() };
@@ -176,6 +181,15 @@ fn is_part_of(cart: &Value, sale: &PaidSale) -> bool {
     let lines = || cart.list("lines").iter().filter(|it| it.text("item") == sale.scope.name.item);
     lines().any(|line| line.has("included"))
         && lines().map(|line| line.count("quantity")).sum::<u64>() == sale.quantity
+}
+
+fn traits_of(line: &Value, now: UnixMs) -> LineTraits {
+    let placed_at = Timestamp::read(line.text("placed_at")).map_or(now.0, |time| time.0);
+    LineTraits {
+        seats: line.list("units").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
+        reference: line["reference"].as_str().map(str::to_owned),
+        age_ms: now.0.saturating_sub(placed_at),
+    }
 }
 
 fn has_units(hold: &Value) -> bool {

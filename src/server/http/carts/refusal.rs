@@ -103,7 +103,7 @@ async fn of_hold(
     (failure, outlook)
 }
 
-/// As [`HttpError::of_line`], also for a line that the request does not have, because a bundle added it.
+/// As [`HttpError::of_line`], also for a line that a bundle has added to the request.
 fn of_ordered(mut failure: HttpError, at: usize, line: &Place) -> HttpError {
     let item = &line.name.item;
     if !line.is_part() {

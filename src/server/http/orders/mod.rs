@@ -62,13 +62,14 @@ pub(crate) fn read(
 
 /// Reads a line's `item`, or the first and the other items of its `from`.
 fn read_items(line: &mut Fields<'_>) -> (String, Option<Box<[String]>>) {
-    if !line.has("from") {
+    let (has_from, list) = (line.has("from"), line.list("from"));
+    if !has_from {
         return (line.required().id("item").unwrap_or_default(), None);
     }
     if line.id("item").is_some() {
         line.reject("item", "must be left out beside `from`");
     }
-    let Some(list) = line.list("from") else { return Default::default() };
+    let Some(list) = list else { return Default::default() };
     let name = |text| NameRule::of("item").read(text).ok().map(String::from);
     let items: Option<Vec<_>> = list.into_iter().map(|json| name(json.into_text()?)).collect();
     let Some(mut items) = items.filter(|items| (1..=LOCATIONS_MAX).contains(&items.len())) else {
@@ -87,7 +88,7 @@ pub(super) async fn prepare(
     if let Some(ability) = order.sole_command_for() {
         let options = &order.cart.options;
         let instead = if options.replaces.is_some() {
-            "Here, release the old order and place a new one, or place the additions as a further order."
+            "Here, release the old order and place a new one, or add a further order."
         } else if options.returns.is_some() {
             "Here, place the new order first, then return the old units and confirm it."
         } else if order.lines.iter().any(|line| line.options.alternatives.is_some()) {

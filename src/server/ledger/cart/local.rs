@@ -92,7 +92,7 @@ impl Ledger {
             })
     }
 
-    /// Returns the terms of a whole cart's lines. A line with `from` has the site of its first item.
+    /// Returns the terms of a whole cart's lines. A line with `from` has its first item's site.
     pub(super) fn local_terms(&self, cart: PlaceRef<'_>, request: u64) -> Checked<CartTerms> {
         let lines = cart.whole_lines();
         let has_from = lines.iter().any(|line| line.has_from());

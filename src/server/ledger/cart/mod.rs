@@ -217,7 +217,7 @@ impl HoldView {
         sites.enumerate().map(line).collect()
     }
 
-    /// Returns the number of each of a cart's remaining `lines`. Those of one bucket go together.
+    /// Returns the number of each of a cart's remaining `lines`. A bucket's lines go together.
     pub(crate) fn numbers_of(&self, lines: &[HoldView]) -> Vec<usize> {
         let mut sites = self.cart().into_iter().flat_map(|cart| &cart.terms.sites).enumerate();
         let number = |&HoldView { id: HoldId { home, item, bucket, .. }, .. }| {

@@ -47,8 +47,8 @@ pub use self::plan::{
 pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
 pub use self::retirement::RetiredDirectory;
+pub(crate) use self::sales::{LineTraits, loose, repetitions};
 pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
-pub(crate) use self::sales::{loose, repetitions};
 use self::source::{SourceDirectory, recover_shard};
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
@@ -273,7 +273,7 @@ impl ClusterRecovery {
         wall: &WallClock,
         overrides: RecoverOverrides,
     ) -> Result<RecoveredCluster, RecoverError> {
-        Ok(self.write_with(to, wall, overrides, &[]).await?.0)
+        Ok(Box::pin(self.write_with(to, wall, overrides, &[])).await?.0)
     }
 
     /// As [`ClusterRecovery::write`], with files for the operator. Also returns their paths.

@@ -1,4 +1,4 @@
-//! The steps that an order adds to `sales.rs`, and the search for an order that a restore has split.
+//! The steps that an order adds to `sales.rs`, and the search for one that a restore has split.
 //!
 //! A file of sales need not say that its rows were an order. They then become *separate sales*,
 //! each with the order's buyer and key on its own item, and the book lacks that key. A retry would

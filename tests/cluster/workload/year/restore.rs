@@ -28,7 +28,7 @@ impl Year {
     pub(crate) async fn burn_down(&mut self, way: PaidSales) {
         self.work(&[Chore::Deliver]).await;
         let (first, calls) = (self.purchases.len(), self.old_calls.len());
-        // A file cannot tell a buyer's new sale from a line whose cart or order is forgotten.
+        // A row without a new reference may be a line whose cart or order is forgotten.
         let has_orphan = |it: &&Purchase| {
             let has_lines = self.sales[it.sales.clone()].iter().any(|it| it.hold.cart.is_some());
             way == PaidSales::File && has_lines && it.kept_until < self.hour

@@ -82,7 +82,8 @@ impl Twins {
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
         self.agree("spread items", |it| it.spread_from(ItemCursor::default(), 100));
-        self.agree("items", |it| it.roll());
+        self.agree("items", |it| (it.roll(), Vec::from_iter(it.stock_items())));
+        self.agree("origin", |it| (it.is_recovered(), it.is_sole_shard()));
         self.agree("figures", |it| Figures { expired: 0, pages_dirty: 0, ..it.figures() });
         self.agree("waiting holds", |it| it.waiting_figures().totals);
         self.agree("debts", |it| (it.cart_backlog().0, Vec::from_iter(it.owing_carts(None))));
@@ -101,6 +102,7 @@ impl Twins {
         self.compare_query(Query::Items { tenant: tenant.into(), after: None, limit: 100 });
         self.compare_query(Query::SoldOut { tenant: tenant.into(), after: None, limit: 100 });
         self.agree(tenant, |it| it.tenants_with_items().any(|name| name == tenant));
+        self.agree(tenant, |it| (it.has_book(tenant), it.find_orders((tenant, "o7"), None, 9)));
         let pass = NameRef { tenant, item: "Pass" };
         self.agree(tenant, |it| (it.bundles_at_home(tenant), it.includes_of(pass)));
         self.agree(tenant, |it| {

@@ -74,12 +74,15 @@ impl OrderFacts<'_, '_> {
 
     /// Refuses a row whose unsold units may be those of a hold that it does not stand for.
     fn check_unclaimed(&self, sale: &PaidSale, holds: &[&HoldView]) -> Result<(), String> {
-        let KeyScope { name, buyer, .. } = &sale.scope;
+        let name = &sale.scope.name;
         let included = includes_of(self.ledgers, name).iter().map(|part| &part.item);
         for item in std::iter::once(&name.item).chain(included) {
             let name = ItemName { tenant: name.tenant.clone(), item: item.clone() };
-            if let Some(line) = self.orphans.find(&name, buyer.as_deref()) {
-                return Err(format!("it may be {line}, a sold line whose cart is gone"));
+            if let Some(line) = self.orphans.find(&name, sale) {
+                return Err(format!(
+                    "it may be {line}, a sold line whose cart is gone. If it is a further sale, \
+                     add it with `holdfast sales record --further`"
+                ));
             }
         }
         let parts = self.carts.members.iter().filter(|(member, ..)| member.is_part);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::orders::members_of;
-use super::{PaidSale, is_sold, region_of};
+use super::{PaidSale, is_sold, region_of, seats_of};
 use crate::server::ledger::cart::orphaned_lines;
 use crate::server::ledger::{HoldId, HoldState, HoldView, ItemName, Ledger, unquoted};
 
@@ -135,23 +135,53 @@ pub(crate) fn repetitions(
     found
 }
 
+/// The facts of a sold line that can tell it from a row when no key leads to it.
+#[derive(PartialEq)]
+pub(crate) struct LineTraits {
+    pub(crate) seats: Vec<String>,
+    pub(crate) reference: Option<String>,
+    pub(crate) age_ms: u64,
+}
+
+impl LineTraits {
+    /// The age at which a line's order is forgotten rather than lost: 30 days.
+    const OLD_MS: u64 = 30 * 86_400_000;
+
+    /// Returns whether a row of the line's buyer and item may stand for the line. A line can have
+    /// a reference of its own, so another reference alone does not make a row a further sale.
+    pub(crate) fn may_be(&self, sale: &PaidSale) -> bool {
+        if !self.seats.is_empty() && !sale.seats.is_empty() {
+            return self.seats.iter().any(|seat| sale.seats.contains(seat));
+        }
+        let references = self.reference.as_deref().zip(sale.order_reference.as_deref());
+        self.age_ms < Self::OLD_MS || references.is_none_or(|(own, row)| loose(own) == loose(row))
+    }
+}
+
 /// The sold lines whose cart is gone, by item and loose buyer. No key leads to them.
-pub(super) struct OrphanedLines(BTreeMap<ItemName, BTreeMap<String, HoldId>>);
+pub(super) struct OrphanedLines(BTreeMap<ItemName, BTreeMap<String, Vec<(HoldId, LineTraits)>>>);
 
 impl OrphanedLines {
     pub(super) fn of(ledgers: &[Ledger]) -> OrphanedLines {
-        let mut lines: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        let now = ledgers.iter().map(|it| it.now().0).max().unwrap_or_default();
+        let mut lines: BTreeMap<_, BTreeMap<_, Vec<_>>> = BTreeMap::new();
         for line in orphaned_lines(ledgers) {
             let buyer = loose(line.buyer.as_deref().unwrap_or_default());
-            lines.entry(line.name).or_default().insert(buyer, line.id);
+            let (seats, age_ms) = (seats_of(&line).to_vec(), now.saturating_sub(line.placed_at.0));
+            let traits = LineTraits { seats, reference: line.reference, age_ms };
+            lines.entry(line.name).or_default().entry(buyer).or_default().push((line.id, traits));
         }
         OrphanedLines(lines)
     }
 
-    /// Returns a line on this item that may be this buyer's.
-    pub(super) fn find(&self, name: &ItemName, buyer: Option<&str>) -> Option<HoldId> {
+    /// Returns a line on this item that a row may stand for.
+    pub(super) fn find(&self, name: &ItemName, sale: &PaidSale) -> Option<HoldId> {
         let buyers = self.0.get(name)?;
-        buyer.map_or_else(|| buyers.values().next(), |buyer| buyers.get(&loose(buyer))).copied()
+        let found = match &sale.scope.buyer {
+            Some(buyer) => buyers.get(&loose(buyer))?.iter().find(|(_, line)| line.may_be(sale)),
+            None => buyers.values().flatten().next(),
+        };
+        found.map(|(id, _)| *id)
     }
 }
 

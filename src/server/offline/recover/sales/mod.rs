@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::comparison::{LineAddress, lacks_line};
 use self::lookalikes::ItemSpellings;
-pub(crate) use self::lookalikes::{loose, repetitions};
+pub(crate) use self::lookalikes::{LineTraits, loose, repetitions};
 use self::orders::{OrderCarts, without};
 use self::placing::SalePlacer;
 use self::report::RowResult;

@@ -16,6 +16,10 @@ fn shards() -> (u16, u16) {
     (book, 1 - book)
 }
 
+fn numbered(reference: &str) -> Place {
+    Place { reference: Some(reference.into()), ..place(shards().1, "ann", 2) }
+}
+
 /// Plays an order's life: the book, three steps, the confirm, the line's end, its shipment, and the
 /// return of the parcel. Returns each command with its shard.
 fn life() -> Vec<(u16, Command)> {
@@ -23,7 +27,7 @@ fn life() -> Vec<(u16, Command)> {
     let mut log = vec![(book, Command::SetOrderBook(SetOrderBook::open("t")))];
     shop.send(book, log[0].1.clone());
     let cart = Place { name: OrderBook::of("t").owned(), ..place(0, "ann", 1) };
-    let order = CartOrder { cart, lines: vec![place(other, "ann", 2)] };
+    let order = CartOrder { cart, lines: vec![numbered("o7")] };
     let (site, life_ms) = shop.0[usize::from(other)].site_of(&order.lines[0]).expect("an item");
     let (sites, doubtful) = (vec![site], Vec::new());
     let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by: UnixMs(0) };
@@ -77,6 +81,15 @@ fn paid_order_is_sold_once_wherever_its_shards_end_and_no_finding_names_the_book
             );
             assert!(!text.contains(OrderBook::of("t").item), "{text}");
         }
+    }
+}
+
+#[test]
+fn old_line_without_its_order_does_not_block_a_sale_with_another_reference() {
+    for (days, reference, placed) in [(0, "o8", 0), (40, "o7", 0), (40, "#O7", 0), (40, "o8", 1)] {
+        let mut shop = cut(1, 6);
+        shop.pass(days * DAY_MS);
+        assert_eq!(shop.recover(&[numbered(reference)]).sales.placed, placed, "{days} {reference}");
     }
 }
 

@@ -139,7 +139,8 @@ impl Shop {
                 Some(UnitChoice::Named(ids)) => ids.iter().map(str::to_owned).collect(),
                 Some(UnitChoice::Best(_)) | None => Vec::new(),
             };
-            PaidSale::new(row, scope(place), place.quantity, seats)
+            let order_reference = place.reference.clone();
+            PaidSale { order_reference, ..PaidSale::new(row, scope(place), place.quantity, seats) }
         };
         let sales = Some((paid.iter().enumerate().map(sale).collect(), WallClock::system()));
         reconcile_shards(&mut self.0, &RecoveryOptions { sales, closes: false }).expect("paused")
