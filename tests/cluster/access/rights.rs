@@ -6,7 +6,7 @@ use super::*;
 
 /// Returns the scope that the manual gives a route, independently of the server's table.
 fn expected_roles(method: &str, path: &str) -> Value {
-    let sells = path.contains("/holds") || path.contains("/receipts");
+    let sells = ["/holds", "/receipts", "/orders"].iter().any(|part| path.contains(part));
     let is_admin = (path.starts_with("/admin/") && path != "/admin/v1/join") || path == "/metrics";
     match (path.starts_with("/v1/"), method) {
         (true, "get") => json!(["read"]),
