@@ -147,6 +147,12 @@ pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError>
     Ok(client.get(&item_path(item, "/audit")).await?.body)
 }
 
+/// Fails if an item exists and its units do not add up.
+pub(super) async fn require_conserved(client: &Client, item: &str) -> Result<(), CliError> {
+    let audit = client.find(&item_path(item, "/audit")).await?;
+    verdict(&[(item.to_owned(), audit.as_ref().is_none_or(is_conserved))])
+}
+
 /// Returns whether the audit confirms every equation. A missing verdict counts as a failure.
 pub(super) fn is_conserved(audit: &Value) -> bool {
     audit["conserved"].as_bool() == Some(true)

@@ -1,16 +1,20 @@
 //! `holdfast backup`: copies a running cluster into files, and checks those files.
 
+mod bucket;
 mod job;
 mod nodes;
+mod place;
 mod verify;
 
 use std::io::IsTerminal;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
 use self::job::BackupRun;
+use self::place::BackupPlace;
+pub(super) use self::place::BackupSourceArgs;
 use self::verify::VerifyArgs;
 pub(super) use self::verify::replay;
 use super::{CliError, GlobalArgs, parse};
@@ -24,22 +28,29 @@ use crate::server::offline::backup::{BackupFileError, BackupJob, FileFault};
     subcommand_negates_reqs = true,
     after_help = "Examples:
   holdfast backup --to /backup --keep 7d
-  holdfast backup --to /backup --follow
+  holdfast backup --to s3://bucket/shop --follow --encrypt-to age1...
   (umask 077; holdfast backup --to - | gzip > holdfast.base.gz)
   holdfast backup verify /backup --max-age 26h
 
 Sales go on meanwhile. The first node of --url that can serve sends the whole cluster, so name a
 follower first. If tokens are required, pass one for all tenants with the scope `backup`.
-The files contain every buyer and the cluster's signing key: keep them private.
+The files contain every buyer and the cluster's signing key: encrypt them, or keep them private.
+
+A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; AWS_REGION; and
+AWS_ENDPOINT_URL for a service other than AWS. With a bucket or --encrypt-to, each file first waits
+in TMPDIR, by default /var/tmp.
 
 Exits 4 if the file is written, but the node could not reach the leader of every shard."
 )]
 pub(super) struct BackupArgs {
     #[command(subcommand)]
     verb: Option<BackupVerb>,
-    /// The directory for the files, which is created if necessary, or - for stdout.
-    #[arg(long, value_name = "DIR", required = true)]
-    to: Option<PathBuf>,
+    /// A directory, which is created if necessary, or s3://BUCKET/PREFIX, or - for stdout.
+    #[arg(long, value_name = "PLACE", required = true, value_parser = BackupPlace::parser())]
+    to: Option<BackupPlace>,
+    /// Encrypt the files to this public key from `age-keygen`. Up to 8, separated by commas.
+    #[arg(long, value_name = "KEY", value_delimiter = ',')]
+    encrypt_to: Vec<String>,
     /// Keep copying the log until interrupted, through failures of nodes. Continues the directory's
     /// newest file, or begins with a base.
     #[arg(long, short)]
@@ -67,7 +78,7 @@ fn period(text: &str) -> Result<Duration, &'static str> {
 
 impl From<BackupFileError> for CliError {
     fn from(error: BackupFileError) -> CliError {
-        if error.fault == FileFault::Locked {
+        if matches!(error.fault, FileFault::Locked | FileFault::Unreachable(_)) {
             return CliError::Unavailable(error.to_string());
         }
         if error.fault == FileFault::Full {
@@ -82,10 +93,17 @@ impl BackupArgs {
         if let Some(BackupVerb::Verify(verify)) = self.verb {
             return verify.run(global.console());
         }
-        let to = self.to.expect("the command line has a verb or --to");
-        if to != Path::new("-") {
-            let job = if self.follow { BackupJob::Follow(self.every) } else { BackupJob::Base };
-            return BackupRun::new(global, job, self.keep)?.write_directory(&to).await;
+        let keys = place::public_keys(&self.encrypt_to)?;
+        let job = if self.follow { BackupJob::Follow(self.every) } else { BackupJob::Base };
+        match self.to.expect("the command line has a verb or --to") {
+            BackupPlace::Bucket(url) => {
+                let run = BackupRun::new(global, job, self.keep)?;
+                return Box::pin(run.write_bucket(&url, keys)).await;
+            }
+            BackupPlace::Local(dir) if dir != Path::new("-") => {
+                return BackupRun::new(global, job, self.keep)?.write_directory(&dir, keys).await;
+            }
+            BackupPlace::Local(_) => {}
         }
         if self.follow || self.keep.is_some() || global.json {
             let cause =
@@ -96,7 +114,7 @@ impl BackupArgs {
             let cause = "a backup is binary: send stdout to a file or a pipe, or pass --to DIR";
             return Err(CliError::Usage(cause.to_owned()));
         }
-        BackupRun::new(global, BackupJob::Base, None)?.write_stdout().await
+        BackupRun::new(global, BackupJob::Base, None)?.write_stdout(&keys).await
     }
 }
 

@@ -14,7 +14,7 @@ mod lookalikes;
 mod mode;
 mod movements;
 mod moving;
-mod resume;
+pub(super) mod resume;
 pub(super) mod rules;
 pub(super) mod sections;
 pub(super) mod sheet;

@@ -30,6 +30,7 @@ mod parse;
 mod paths;
 mod ready;
 mod recover;
+mod reopen;
 mod request;
 mod restore;
 mod sales;
@@ -249,10 +250,12 @@ enum CliVerb {
     Doctor(doctor::Doctor),
     /// Build a new cluster, with every item paused, from the data of one that lost its quorum.
     Recover(recover::Recover),
-    /// Copy a running cluster into files, or check those files.
+    /// Copy a running cluster into a directory or a bucket, or check those files.
     Backup(backup::BackupArgs),
     /// Build a new cluster, with every item paused, from a backup.
     Restore(restore::RestoreArgs),
+    /// After a restore, add nodes and resume items, webhooks and tokens.
+    Reopen(reopen::ReopenArgs),
     /// Check that every unit is accounted for; exits 1 if one is not.
     Audit(audit::AuditVerb),
     /// Measure a cluster with a closed-loop load, then audit it.
@@ -328,6 +331,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Recover(recover) => block_on(recover.run(global)),
         CliVerb::Backup(backup) => block_on(backup.run(global)),
         CliVerb::Restore(restore) => block_on(restore.run(global)),
+        CliVerb::Reopen(reopen) => block_on(reopen.run(global)),
         CliVerb::Audit(audit) => block_on(with_wait_notice(console, audit.run(global))),
         CliVerb::Bench(bench) => block_on(bench.run(global)),
         CliVerb::Completions(completions) => completions.run(CommandLine::command(), console),

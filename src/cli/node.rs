@@ -213,6 +213,31 @@ impl NodeVerb {
     }
 }
 
+/// Makes the running nodes at these URLs voters. Skips a member, once its joining has ended.
+pub(super) async fn add_machines(global: &GlobalArgs, urls: &[String]) -> Result<(), CliError> {
+    let (client, wait_ms) = (global.client()?, 600_000);
+    let cluster = client.get("/admin/v1/cluster").await?.body;
+    for url in urls {
+        let view =
+            global.client_for(std::slice::from_ref(url))?.get("/admin/v1/cluster").await?.body;
+        let verb = if view["cluster_id"] == cluster["cluster_id"] && !view.has("stopped") {
+            let nodes = client.get("/admin/v1/nodes").await?.body;
+            let mut own = nodes.list("operations").iter().filter(|it| it["node"] == view["node"]);
+            let Some(open) = own.find(|it| matches!(it.text("state"), "queued" | "running")) else {
+                global.console().message(&format!("{url} is node {} already", view["node"]));
+                continue;
+            };
+            NodeVerb::Wait { operation: open.count("id"), wait_ms }
+        } else {
+            let options = ChangeOptions { wait_ms, ..ChangeOptions::default() };
+            let invite = InviteArgs { valid_ms: wait_ms, machine: Some(url.clone()), options };
+            NodeVerb::Add { learner: false, region: None, invite }
+        };
+        Box::pin(verb.run(global.clone())).await?;
+    }
+    Ok(())
+}
+
 async fn begin(
     client: &Client,
     change: ChangeRequest,

@@ -1,4 +1,4 @@
-//! Every path of the command line is local. A URL in its place would name a folder such as `s3:`,
+//! Only a backup can be in a bucket. In any other path, a URL would name a folder such as `s3:`,
 //! and the command would succeed although its files never left the machine.
 
 use std::any::TypeId;
@@ -34,7 +34,7 @@ pub(super) fn require_local(path: &Path) -> Result<(), &'static str> {
     // These forms are refused even if they exist: earlier builds made such folders by mistake.
     let is_address = is_storage || is_login || after.is_empty() && first != text;
     if is_address || !is_time(before, after) && !Path::new(first).exists() {
-        return Err("this is a URL or a remote address, and holdfast reads and writes only local \
+        return Err("this is a URL or a remote address, and this argument takes only local \
             files. Name a local path, and copy the files with a tool such as rclone. If you mean a \
             local path of this name, write ./ before it");
     }
@@ -96,6 +96,6 @@ mod tests {
             }
             open.extend(command.get_subcommands().cloned());
         }
-        assert!(paths >= 25, "only {paths} arguments were tried");
+        assert!(paths >= 24, "only {paths} arguments were tried");
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::backup::{coverage, replay};
+use super::backup::{BackupSourceArgs, coverage, replay};
 use super::output::format::counted;
 use super::output::{progress, prompt};
 use super::recover::survey::OldClusterSurvey;
@@ -14,7 +14,8 @@ use super::{CliError, GlobalArgs};
 use crate::api::Timestamp;
 use crate::server::ledger::UnixMs;
 use crate::server::offline::backup::{
-    BackupDirectory, BackupFileError, BackupState, ReplayOptions,
+    BackupDirectory, BackupFileError, BackupState, BackupStore, FileFault, ReplayOptions,
+    WantedLogs,
 };
 use crate::server::offline::recover::{
     ClusterRecovery, RecoverOverrides, RecoveryOptions, require_empty,
@@ -22,12 +23,12 @@ use crate::server::offline::recover::{
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  holdfast restore /backup
+  holdfast restore s3://bucket/shop --identity backup.key
   holdfast restore /backup --to /var/lib/holdfast-new --accept-loss --sales paid.csv
   holdfast restore /backup --to /tmp/copy --closed --until 2026-12-23T09:59:00+01:00
 
 Without --to, the command only reports what the backup has. With --to, it writes one node of a new
-cluster with every item paused, NEW_DIR.resume.csv for `holdfast item resume --from`, and the
+cluster with every item paused, NEW_DIR.resume.csv for `holdfast reopen --from`, and the
 opening balance NEW_DIR.books.csv. On a mount point, or if the parent is not writable, both files
 are inside the directory, as in NEW_DIR/resume.csv.
 If a data directory survives, even a learner's, `holdfast recover` loses less.
@@ -39,9 +40,8 @@ A copy made with --closed can never sell, so it may run beside the live cluster.
 
 Exits 4 without --to, and if an item needs a decision or a damaged file was passed over.")]
 pub(super) struct RestoreArgs {
-    /// A directory that `holdfast backup` has written, or one base.
-    #[arg(value_name = "BACKUP")]
-    path: PathBuf,
+    #[command(flatten)]
+    source: BackupSourceArgs,
     /// Data directory for the new cluster's node. It must be absent or empty, and keeps its owner
     /// and mode.
     #[arg(long, value_name = "NEW_DIR", requires = "purpose")]
@@ -73,7 +73,7 @@ impl RestoreArgs {
         let console = global.console();
         self.to.as_deref().map(require_empty).transpose()?;
         let options = RecoveryOptions { sales: self.sales.read(&global)?, closes: self.closed };
-        let state = self.read()?;
+        let state = self.read(&self.source.store(console)?)?;
         let (mut report, text) = describe(&state);
         let has_damage = !state.accepted.is_empty();
         let spinner = progress::spinner("reconciling the shards");
@@ -130,12 +130,20 @@ impl RestoreArgs {
         }
     }
 
-    fn read(&self) -> Result<BackupState, CliError> {
+    fn read(&self, store: &BackupStore) -> Result<BackupState, CliError> {
         let until = self.until.map(|time| UnixMs(time.0));
         let options = ReplayOptions { until, accepts_damage: self.damaged_log };
-        let state = BackupDirectory::read(&self.path).and_then(|files| replay(&files, options));
-        state.map_err(|error: BackupFileError| {
-            let advice = match error.fault.is_damage() && !self.damaged_log && self.path.is_dir() {
+        let goes_back = until.is_some() || self.damaged_log;
+        let wanted = if goes_back { WantedLogs::All } else { WantedLogs::Newest };
+        let spinner = progress::spinner("listing the files");
+        let files = BackupDirectory::list(store, wanted);
+        drop(spinner);
+        files.and_then(|files| replay(&files, options)).map_err(|error: BackupFileError| {
+            if let FileFault::Unreachable(_) = error.fault {
+                return CliError::Unavailable(format!("{error}. Nothing was written"));
+            }
+            let has_others = store.is_one_file() == Ok(false);
+            let advice = match error.fault.is_damage() && !self.damaged_log && has_others {
                 true => " Fetch the file again, or pass --damaged-log to restore what precedes it",
                 false => "",
             };

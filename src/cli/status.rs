@@ -7,6 +7,7 @@
 pub(super) mod discovery;
 mod memory;
 mod poll;
+mod restore;
 mod schema;
 mod shops;
 mod tables;
@@ -75,6 +76,7 @@ impl Status {
         if takes_part(&cluster) && unavailable_shards(&cluster).is_empty() {
             let mut findings = shops::findings(&global, &cluster, from_other_member).await;
             findings.extend(schema::note(&cluster));
+            findings.extend(restore::notes(&cluster, &views));
             alerts.extend(findings.iter().cloned());
             cluster["sale_findings"] = findings.into();
         }

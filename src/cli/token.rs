@@ -81,6 +81,21 @@ impl TokenVerb {
     }
 }
 
+/// Activates every suspended token that has not expired, or with `--tenant` those of that tenant.
+pub(super) async fn resume_all(global: &GlobalArgs) -> Result<(), CliError> {
+    let client = global.client()?;
+    let is_chosen = |it: &&Value| global.tenant.as_deref().is_none_or(|own| it["tenant"] == own);
+    for token in client.get(TOKENS).await?.body.list("tokens").iter().filter(is_chosen) {
+        if token["state"] == "suspended" {
+            let (id, name) = (token.text("id"), token.text("name"));
+            let path = format!("{TOKENS}/{}/resume", path_segment(id));
+            let change = send(&client, Method::POST, &path, None).await?;
+            report_change(global.console(), &change, &format!("token {id} {name:?} is active"));
+        }
+    }
+    Ok(())
+}
+
 async fn list(global: &GlobalArgs) -> Result<(), CliError> {
     let response = global.client()?.get(TOKENS).await?.body;
     let mut tokens = response.list("tokens").to_vec();

@@ -119,6 +119,18 @@ impl WebhookArgs {
     }
 }
 
+/// Lets a webhook go on with the oldest events that the cluster has, and keeps its secret.
+pub(super) async fn restart(global: &GlobalArgs, tenant: &str, name: &str) -> Result<(), CliError> {
+    let client = GlobalArgs { tenant: Some(tenant.to_owned()), ..global.clone() }.client()?;
+    let old = client.get(&path_of(name)).await?.body;
+    let body =
+        json!({"url": old["url"], "item": old["item"], "type": old["type"], "after": "oldest"});
+    send(&client, Method::PUT, &path_of(name), Some(&body)).await?;
+    let text = || format!("webhook {name:?} of tenant {tenant} is active");
+    global.console().report(&json!({"tenant": tenant, "webhook": name}), text);
+    Ok(())
+}
+
 async fn list(global: &GlobalArgs) -> Result<(), CliError> {
     let (console, response) = (global.console(), global.client()?.get(WEBHOOKS).await?.body);
     let hooks = response.list("webhooks");

@@ -2,12 +2,12 @@
 
 use std::process::Command;
 
-/// `backup --to s3://bucket/x` used to exit 0, with its file in a local folder named `s3:`.
+/// A command would exit 0, with its files in a local folder named `s3:`.
 #[test]
 fn url_in_place_of_a_path_is_refused_and_nothing_is_written() {
     let dir = tempfile::tempdir().expect("a directory");
     for (line, variable) in [
-        ("backup --to s3://bucket/x", None),
+        ("sales export --to s3://bucket/x", None),
         ("tls ca gs://bucket/ca", None),
         ("man nas:/pages", None),
         ("serve --set node.data_dir=s3://bucket/x", None),

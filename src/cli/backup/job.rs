@@ -1,5 +1,7 @@
 //! Runs one backup job: takes streams from the nodes until a base is stored, or for ever.
 
+mod uploads;
+
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +22,7 @@ use crate::server::backup::{BackupFrame, BackupMark};
 use crate::server::clock::WallClock;
 use crate::server::ledger::UnixMs;
 use crate::server::offline::backup::{
-    BackupFileError, BackupJob, BackupWriter, FileFault, StoredFile,
+    BackupFileError, BackupJob, BackupKeys, BackupStore, BackupWriter, FileFault, StoredFile,
 };
 use crate::server::routing::uuid_hex;
 use crate::server::runtime::{self, Instant, now, sleep};
@@ -33,6 +35,20 @@ const UNCONFIRMED_MARKS_MAX: u32 = 5;
 const DELETION_INTERVAL: Duration = Duration::from_secs(600);
 
 const CHAIN_LOST: &str = "a base or a log that a restore needs is gone or cut";
+const LOG_GONE: &str = "the nodes' logs no longer reach the last file; making a new base";
+
+/// Counts the marks in a row for which a stream's node has lacked a leader.
+#[derive(Default)]
+struct LeaderWatch(u32);
+
+impl LeaderWatch {
+    /// Returns the reason to leave this node, once there is one.
+    fn see(&mut self, frame: &BackupFrame) -> Option<String> {
+        let BackupFrame::Mark(mark) = frame else { return None };
+        self.0 = if mark.unconfirmed.is_empty() { 0 } else { self.0 + 1 };
+        (self.0 == UNCONFIRMED_MARKS_MAX).then(|| lack_of_leaders(mark))
+    }
+}
 
 /// The state of a job.
 pub(super) struct BackupRun {
@@ -63,11 +79,28 @@ impl BackupRun {
         Ok(BackupRun { nodes, console, job, keep_ms, deleted_at: None, bar: ProgressBar::hidden() })
     }
 
-    pub(super) async fn write_directory(mut self, dir: &Path) -> Result<(), CliError> {
-        let mut writer = BackupWriter::open(dir, self.job)?;
+    fn open_writer(&self, store: &BackupStore) -> Result<BackupWriter, CliError> {
+        let writer = BackupWriter::open_in(store, self.job)?;
+        if writer.has_new_keys() {
+            self.note(
+                "the earlier files are plain or have other keys, and stay so. Give every job the \
+                 same --encrypt-to, and try the new key with `holdfast backup verify`",
+            );
+        } else if store.bucket.is_some() && !store.keys.encrypts() {
+            self.note("without --encrypt-to, a reader of the bucket sees every buyer");
+        }
         if self.job != BackupJob::Base {
             self.nodes.learn_members();
         }
+        Ok(writer)
+    }
+
+    pub(super) async fn write_directory(
+        mut self,
+        dir: &Path,
+        keys: BackupKeys,
+    ) -> Result<(), CliError> {
+        let mut writer = self.open_writer(&BackupStore { keys, ..BackupStore::local(dir) })?;
         let done = tokio::select! {
             biased;
             Ok(_) = stop_signal() => None,
@@ -101,7 +134,7 @@ impl BackupRun {
             self.bar = progress::spinner("asking the nodes");
             let mut stream = match self.open(writer, follows).await {
                 Err(CliError::Refused(problem)) if problem.slug == "backup-gap" => {
-                    return Err(other_cluster(writer, dir));
+                    return Err(other_cluster(writer.cluster_id(), dir));
                 }
                 Err(CliError::Unavailable(cause)) if follows && streams > 0 => {
                     self.note(&format!("{cause}; still trying"));
@@ -152,7 +185,7 @@ impl BackupRun {
         let mut query = StreamQuery { cluster_id: writer.cluster_id(), after: None, follows };
         while let Some(after) = writer.resume_point().filter(|_| follows).map(<[_]>::to_vec) {
             if query.after.replace(after.clone()).is_some_and(|tried| tried == after) {
-                self.note("the nodes' logs no longer reach the last file; making a new base");
+                self.note(LOG_GONE);
                 break;
             }
             match self.nodes.open(&query).await {
@@ -182,7 +215,7 @@ impl BackupRun {
         stream: &mut FrameStream,
         writer: &mut BackupWriter,
     ) -> Result<StreamEnd, BackupFileError> {
-        let mut unconfirmed = 0;
+        let mut leaders = LeaderWatch::default();
         loop {
             let frame = match stream.next_frame().await {
                 Ok(frame) => frame,
@@ -200,34 +233,36 @@ impl BackupRun {
                     self.note(&failure.to_string());
                 }
             }
-            if let BackupFrame::Mark(mark) = &frame {
-                unconfirmed = if mark.unconfirmed.is_empty() { 0 } else { unconfirmed + 1 };
-                if unconfirmed == UNCONFIRMED_MARKS_MAX {
-                    return Ok(StreamEnd::Broken(lack_of_leaders(mark)));
-                }
+            if let Some(cause) = leaders.see(&frame) {
+                return Ok(StreamEnd::Broken(cause));
             }
         }
     }
 
-    pub(super) async fn write_stdout(mut self) -> Result<(), CliError> {
+    pub(super) async fn write_stdout(mut self, keys: &BackupKeys) -> Result<(), CliError> {
         self.bar = progress::spinner("asking the nodes");
         let mut stream = self.nodes.open(&StreamQuery::default()).await?;
         let incomplete =
             |cause| CliError::Unavailable(format!("the output is incomplete: {cause}"));
-        let mut cluster_id = [0; 16];
+        let unwritten = |error| CliError::file(Path::new("stdout"), error);
+        let encrypted = keys.encrypts().then(|| keys.encrypt_stream(std::io::stdout()));
+        let (mut encrypted, mut cluster_id) = (encrypted.transpose().map_err(unwritten)?, [0; 16]);
         let end = loop {
             let frame = stream.next_frame().await.map_err(incomplete)?;
             self.show(&frame, &stream);
             let bytes = frame.encode().map_err(|error| incomplete(error.to_string()))?;
-            let mut stdout = std::io::stdout().lock();
-            let written = stdout.write_all(&bytes).and_then(|()| stdout.flush());
-            written.map_err(|error| CliError::file(Path::new("stdout"), error))?;
+            let written = match &mut encrypted {
+                Some(encrypted) => encrypted.write_all(&bytes),
+                None => std::io::stdout().write_all(&bytes),
+            };
+            written.and_then(|()| std::io::stdout().flush()).map_err(unwritten)?;
             if let BackupFrame::Head(head) = &frame {
                 cluster_id = head.cluster_id;
             } else if let BackupFrame::End(end) = frame {
                 break end;
             }
         };
+        encrypted.map(|it| it.finish()?.flush()).transpose().map_err(unwritten)?;
         // Only a file can be synced. The reader of a pipe answers for the rest.
         if let Some(error) = fsync(std::io::stdout()).err().filter(|it| *it != Errno::INVAL) {
             return Err(CliError::file(Path::new("stdout"), error));
@@ -238,7 +273,9 @@ impl BackupRun {
             self.note("stdout keeps nothing, so the nodes do not count this as a backup");
             return Ok(());
         }
-        stdout::warn_if_public(self.console, "every buyer and the cluster's key");
+        if !keys.encrypts() {
+            stdout::warn_if_public(self.console, "every buyer and the cluster's key");
+        }
         self.report(cluster_id, &end).await
     }
 
@@ -268,28 +305,26 @@ impl BackupRun {
     ) -> Result<bool, BackupFileError> {
         let is_restorable = writer.check_chain()?;
         if is_restorable {
-            self.announce(writer, file);
+            self.announce(writer.cluster_id(), file);
         }
         Ok(is_restorable)
     }
 
     /// Prints a stored file. A following job also tells the nodes, without waiting for them.
-    fn announce(&self, writer: &BackupWriter, file: &StoredFile) {
+    fn announce(&self, cluster_id: Option<[u8; 16]>, file: &StoredFile) {
         let StoredFile { path, is_base, bytes, end } = file;
         let value = json!({
             "file": path.display().to_string(),
             "kind": if *is_base { "base" } else { "log" },
             "bytes": bytes,
-            "cluster_id": writer.cluster_id().as_ref().map(uuid_hex),
+            "cluster_id": cluster_id.as_ref().map(uuid_hex),
             "from": end.from.map(|from| Timestamp(from.0)),
             "to": Timestamp(end.to.0),
             "unconfirmed_shards": end.unconfirmed,
         });
         let text = || format!("{}: {} with {}", path.display(), size(*bytes), coverage(end));
         self.bar.suspend(|| self.console.report(&value, text));
-        if let (BackupJob::Follow(_), Some(id), Some(from)) =
-            (self.job, writer.cluster_id(), end.from)
-        {
+        if let (BackupJob::Follow(_), Some(id), Some(from)) = (self.job, cluster_id, end.from) {
             drop(runtime::spawn(self.nodes.report(id, from)));
         }
     }
@@ -300,7 +335,7 @@ impl BackupRun {
         file: &StoredFile,
     ) -> Result<(), CliError> {
         self.bar.finish_and_clear();
-        self.announce(writer, file);
+        self.announce(writer.cluster_id(), file);
         self.report(writer.cluster_id().unwrap_or_default(), &file.end).await?;
         self.delete_old(writer)
     }
@@ -326,10 +361,17 @@ impl BackupRun {
         let is_due = self.deleted_at.is_none_or(|at| now() >= at + DELETION_INTERVAL);
         let Some(since) = self.kept_since().filter(|_| is_due) else { return Ok(()) };
         self.deleted_at = Some(now());
-        let deleted =
-            writer.refresh().and_then(|files| files.delete_older(since)).map_err(|error| {
-                CliError::Attention(format!("the backup is written, but old files remain: {error}"))
-            })?;
+        self.report_deletion(writer.refresh().and_then(|files| files.delete_older(since)), since)
+    }
+
+    fn report_deletion(
+        &self,
+        deleted: Result<usize, BackupFileError>,
+        since: UnixMs,
+    ) -> Result<(), CliError> {
+        let deleted = deleted.map_err(|error| {
+            CliError::Attention(format!("the backup is written, but old files remain: {error}"))
+        })?;
         self.announce_deleted(deleted, since);
         Ok(())
     }
@@ -382,11 +424,11 @@ fn lack_of_leaders(mark: &BackupMark) -> String {
     format!("the node could not reach a leader of these shards: {}", listed(&mark.unconfirmed))
 }
 
-fn other_cluster(writer: &BackupWriter, dir: &Path) -> CliError {
-    let own = uuid_hex(&writer.cluster_id().unwrap_or_default());
+fn other_cluster(own: Option<[u8; 16]>, dir: &Path) -> CliError {
+    let own = uuid_hex(&own.unwrap_or_default());
     let cause = format!(
         "its files are of cluster {own}, and the node belongs to another. Nothing was written. \
-         Give each cluster a directory of its own; a restored cluster is a new one"
+         Give each cluster a directory or prefix of its own; a restored cluster is a new one"
     );
     CliError::file(dir, cause)
 }

@@ -33,6 +33,7 @@ pub(super) struct StreamQuery {
 }
 
 /// The nodes of `--url`, and the other members that a following job has learned.
+#[derive(Clone)]
 pub(super) struct BackupNodes {
     global: GlobalArgs,
     members: Arc<Mutex<Vec<String>>>,

@@ -1,11 +1,11 @@
 //! `holdfast backup verify`: reads every byte of a backup, and replays it as a restore would.
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use clap::Args;
 use serde_json::json;
 
-use super::coverage;
+use super::{BackupSourceArgs, coverage};
 use crate::api::Timestamp;
 use crate::cli::output::format::{counted, size, span};
 use crate::cli::output::{Console, progress};
@@ -13,7 +13,7 @@ use crate::cli::{CliError, parse};
 use crate::server::backup::BackupMark;
 use crate::server::clock::WallClock;
 use crate::server::offline::backup::{
-    BackupDirectory, BackupFileError, BackupState, ReplayOptions,
+    BackupDirectory, BackupFileError, BackupState, FileFault, ReplayOptions, WantedLogs,
 };
 use crate::server::routing::uuid_hex;
 
@@ -23,14 +23,18 @@ const FAULTS_SHOWN: usize = 20;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast backup verify /backup --max-age 26h
+  holdfast backup verify s3://bucket/shop --identity backup.key
   holdfast backup verify nightly.base
 
 Checks every file, and rebuilds the newest state in memory, which needs about as much as a node has.
 Contacts no node and writes nothing.")]
 pub(in crate::cli) struct VerifyArgs {
-    /// A directory that `holdfast backup` has written, or one base.
-    #[arg(value_name = "BACKUP")]
-    path: PathBuf,
+    #[command(flatten)]
+    source: BackupSourceArgs,
+    /// Of encrypted files, check only that none is missing or cut. This needs no private key, and
+    /// rebuilds no state.
+    #[arg(long, conflicts_with = "identity")]
+    no_decrypt: bool,
     /// Fail unless the backup has everything that was acknowledged this long ago, such as 5m.
     #[arg(long, value_name = "SPAN", value_parser = parse::span_ms)]
     max_age: Option<u64>,
@@ -48,17 +52,42 @@ pub(in crate::cli) fn replay(
     })
 }
 
+/// Fails the check, unless the bucket is only out of reach.
+fn failure(error: BackupFileError) -> CliError {
+    if let FileFault::Unreachable(_) = error.fault {
+        return error.into();
+    }
+    CliError::Broken(error.to_string())
+}
+
 impl VerifyArgs {
     pub(super) fn run(self, console: Console) -> Result<(), CliError> {
-        let broken = |error: BackupFileError| CliError::Broken(error.to_string());
+        let store = self.source.store(console)?;
         let spinner = progress::spinner("listing the files");
-        let files = BackupDirectory::read(&self.path).map_err(broken)?;
+        let files = BackupDirectory::list(&store, WantedLogs::All).map_err(failure)?;
         drop(spinner);
+        let state = match self.no_decrypt {
+            true if files.counts().0 == 0 => Err(files.no_base(None)),
+            true => Ok(None),
+            false => replay(&files, ReplayOptions::default()).map(Some),
+        };
+        let error = state.as_ref().err();
+        // The other files would only repeat these faults.
+        let is_general = |it: &&BackupFileError| {
+            matches!(
+                it.fault,
+                FileFault::NoKey(_) | FileFault::WrongKey(_) | FileFault::Unreachable(_)
+            )
+        };
+        if let Some(error) = error.filter(is_general) {
+            return Err(failure(error.clone()));
+        }
         let bar = progress::bytes(files.bytes(), "checking the files");
         let mut faults = files.check(&|bytes| bar.inc(bytes));
         drop(bar);
-        let state = replay(&files, ReplayOptions::default());
-        let error = state.as_ref().err();
+        if let [error @ BackupFileError { fault: FileFault::Unreachable(_), .. }] = &faults[..] {
+            return Err(failure(error.clone()));
+        }
         faults.extend(error.filter(|it| faults.iter().all(|fault| fault.path != it.path)).cloned());
         let mut faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
         let (bases, logs) = files.counts();
@@ -69,10 +98,10 @@ impl VerifyArgs {
             counted(logs, "log"),
             size(files.bytes())
         );
-        if let Ok(BackupState { head, mark, ledgers, .. }) = &state {
+        if let Ok(Some(BackupState { head, mark, ledgers, .. })) = &state {
             let now = WallClock::system().now();
             let age_ms = mark.from.map(|from| now.0.saturating_sub(from.0));
-            faults.extend(self.judge_age(mark, now.0));
+            faults.extend(self.judge_age(&store.path, mark, now.0));
             let held: u64 = ledgers.iter().map(|ledger| ledger.figures().units_held).sum();
             let sold: u64 = ledgers.iter().map(|ledger| ledger.figures().units_sold).sum();
             let (id, from) = (uuid_hex(&head.cluster_id), mark.from.map(|from| Timestamp(from.0)));
@@ -81,6 +110,9 @@ impl VerifyArgs {
             text += &format!(": {held} units held, {sold} sold");
             value["restores"] = json!({"cluster_id": id, "from": from, "to": Timestamp(mark.to.0),
                 "age_ms": age_ms, "held": held, "sold": sold});
+        } else if let Some(mark) = files.newest_mark().filter(|_| self.no_decrypt) {
+            faults.extend(self.judge_age(&store.path, mark, WallClock::system().now().0));
+            text += &format!("\nNothing was decrypted. The labels promise {}", coverage(mark));
         }
         (value["ok"], value["faults"]) = (json!(faults.is_empty()), json!(faults));
         console.report(&value, || text);
@@ -92,8 +124,8 @@ impl VerifyArgs {
         Err(CliError::Broken(last))
     }
 
-    fn judge_age(&self, mark: &BackupMark, now_ms: u64) -> Option<String> {
-        let (max_ms, path) = (self.max_age?, self.path.display());
+    fn judge_age(&self, path: &Path, mark: &BackupMark, now_ms: u64) -> Option<String> {
+        let (max_ms, path) = (self.max_age?, path.display());
         let limit = span(max_ms);
         match mark.from {
             None => Some(format!("{path}: the backup's age is unknown: no mark had every leader")),

@@ -24,7 +24,7 @@ use crate::cli::json::JsonFields;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, advice, escape_controls, progress};
 use crate::cli::request::{item_path, repeatable};
-use crate::cli::{CliError, GlobalArgs};
+use crate::cli::{CliError, GlobalArgs, audit};
 use crate::client::{CallError, Client, Problem};
 use crate::server::http::NameRule;
 use crate::server::runtime::{now, sleep};
@@ -104,7 +104,7 @@ impl ResumeArgs {
 
     pub(super) async fn run(self, client: &Client, global: &GlobalArgs) -> Result<(), CliError> {
         if let Some(file) = self.from {
-            return resume_file(&file, global).await;
+            return ResumeFile::read(&file, global)?.resume(global).await;
         }
         let item = self.item.expect("the command line has an item or a file");
         let resumed = mode::set(client, &item, "/resume").await?;
@@ -116,29 +116,56 @@ impl ResumeArgs {
     }
 }
 
-async fn resume_file(file: &Path, global: &GlobalArgs) -> Result<(), CliError> {
-    let (console, chosen) = (global.console(), global.tenant.as_deref());
-    let Sheet { rows: all, notes, .. } =
-        read_table(file, &FORMAT, console, |row| ResumeRow::read(row, chosen))?;
-    let mut seen = HashSet::new();
-    let distinct = all.iter().filter(|row| seen.insert((&row.tenant, &row.item)));
-    let (mut rows, skipped): (Vec<_>, Vec<_>) =
-        distinct.partition(|row| chosen.is_none() || row.tenant.as_deref() == chosen);
-    if let Some(tenant) = chosen.filter(|_| rows.is_empty() && !skipped.is_empty()) {
-        let cause = format!("no row has the tenant {tenant:?} of --tenant or HOLDFAST_TENANT");
-        return Err(CliError::file(file, cause));
+/// The distinct rows of a valid file, sorted by tenant.
+pub(in crate::cli) struct ResumeFile {
+    rows: Vec<ResumeRow>,
+    skipped: usize,
+    notes: Vec<String>,
+}
+
+impl ResumeFile {
+    pub(in crate::cli) fn read(file: &Path, global: &GlobalArgs) -> Result<ResumeFile, CliError> {
+        let chosen = global.tenant.as_deref();
+        let Sheet { mut rows, notes, .. } =
+            read_table(file, &FORMAT, global.console(), |row| ResumeRow::read(row, chosen))?;
+        let mut seen = HashSet::new();
+        rows.retain(|row| seen.insert((row.tenant.clone(), row.item.clone())));
+        rows.retain(|row| chosen.is_none() || row.tenant.as_deref() == chosen);
+        let skipped = seen.len() - rows.len();
+        if let Some(tenant) = chosen.filter(|_| rows.is_empty() && skipped > 0) {
+            let cause = format!("no row has the tenant {tenant:?} of --tenant or HOLDFAST_TENANT");
+            return Err(CliError::file(file, cause));
+        }
+        rows.sort_by(|a, b| a.tenant.cmp(&b.tenant));
+        Ok(ResumeFile { rows, skipped, notes })
     }
-    rows.sort_by(|a, b| a.tenant.cmp(&b.tenant));
-    let (remaining, skipped) = (rows.len(), skipped.len());
-    let mut report = ResumeReport { remaining, skipped, notes, ..ResumeReport::default() };
-    let sent = repeatable(resume_rows(&rows, global, &mut report)).await;
-    let result = sent.flatten().and_then(|()| report.verdict());
-    if let Err(failure) = &result {
-        (report.error, report.exit_code) = (Some(failure.to_string()), failure.exit_code());
+
+    /// Audits every item. Fails if the units of one do not add up.
+    pub(in crate::cli) async fn audit(&self, global: &GlobalArgs) -> Result<(), CliError> {
+        let bar = progress::bar(self.rows.len() as u64, "audits");
+        for rows in self.rows.chunk_by(|a, b| a.tenant == b.tenant) {
+            let TenantCaller { client, permits } = &TenantCaller::connect(global, &rows[0]).await?;
+            let audits =
+                stream::iter(rows).map(|row| Box::pin(audit::require_conserved(client, &row.item)));
+            let audits = audits.buffer_unordered(permits.available_permits());
+            audits.inspect(|_| bar.inc(1)).try_collect::<()>().await?;
+        }
+        Ok(())
     }
-    report.rows.sort_unstable_by_key(|failed| failed.place.row);
-    report.print(console);
-    result
+
+    pub(in crate::cli) async fn resume(self, global: &GlobalArgs) -> Result<(), CliError> {
+        let (ResumeFile { rows, skipped, notes }, console) = (self, global.console());
+        let (remaining, rows) = (rows.len(), Vec::from_iter(&rows));
+        let mut report = ResumeReport { remaining, skipped, notes, ..ResumeReport::default() };
+        let sent = repeatable(resume_rows(&rows, global, &mut report)).await;
+        let result = sent.flatten().and_then(|()| report.verdict());
+        if let Err(failure) = &result {
+            (report.error, report.exit_code) = (Some(failure.to_string()), failure.exit_code());
+        }
+        report.rows.sort_unstable_by_key(|failed| failed.place.row);
+        report.print(console);
+        result
+    }
 }
 
 /// Resumes rows that are sorted by tenant.

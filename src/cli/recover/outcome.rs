@@ -1,6 +1,5 @@
 //! The output that `recover` and `restore` share: findings, the resume file and the next steps.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -11,12 +10,11 @@ use crate::api::Timestamp;
 use crate::cli::item::sheet::cells::{needs_apostrophe, quoted};
 use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
-use crate::cli::output::format::{counted, listed};
+use crate::cli::output::format::counted;
 use crate::cli::output::{escape_controls, progress};
 use crate::cli::sales::opening;
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::clock::WallClock;
-use crate::server::collect::CollectTree;
 use crate::server::ledger::{ItemName, Ledger};
 use crate::server::offline::recover::{
     BOOKS_FILE, ClusterRecovery, ItemWarning, OperatorFile, RESUME_FILE, RecoverOverrides,
@@ -152,7 +150,7 @@ pub(in crate::cli) async fn write(
     let (made, paths) = Box::pin(recovery.write_with(to, &wall, overrides, files)).await?;
     drop(spinner);
     access_notes(&made.dir).iter().for_each(|note| global.console().message(note));
-    print_made(global, report, &made, &paths, resumable.as_deref());
+    print_made(global, report, &made, &paths);
     Ok(())
 }
 
@@ -175,31 +173,19 @@ fn access_notes(dir: &str) -> Vec<String> {
     notes
 }
 
-fn print_made(
-    global: &GlobalArgs,
-    mut report: Value,
-    made: &RecoveredCluster,
-    paths: &[PathBuf],
-    resumable: Option<&[ItemName]>,
-) {
+fn print_made(global: &GlobalArgs, mut report: Value, made: &RecoveredCluster, paths: &[PathBuf]) {
     let [file, books] = [0, 1].map(|at| paths.get(at).map(|path| path.display().to_string()));
     report["books_file"] = json!(books);
     (report["made"], report["resume_file"]) = (json!(made), json!(file));
     let RecoveredCluster { cluster_id, node, dir } = made;
     let start = format!(
         "cluster {cluster_id} with node {node} is in {dir}. Next:\n  \
-         1. holdfast serve --set node.data_dir={} (and the rest of your keys)\n  \
-         2. holdfast audit\n",
+         1. holdfast serve --set node.data_dir={} (and the rest of your keys)\n",
         shell_quote(dir)
     );
-    let tenants: BTreeSet<_> = resumable.into_iter().flatten().map(|it| &it.tenant).collect_tree();
-    let start = match tenants.iter().any(|tenant| *tenant != "default") {
-        true => format!("{} --tenant NAME, for each of: {}\n", start.trim_end(), listed(tenants)),
-        false => start,
-    };
     let tokens = format!(
-        "Any bearer tokens are suspended until `holdfast token resume ID`. Until then pass \
-         --token-file {}, or the file of access.operator_token_file.",
+        "Any bearer tokens are suspended. Until you resume them, pass --token-file {}, or the file \
+         of access.operator_token_file.",
         shell_quote(&format!("{dir}/operator-token"))
     );
     let rest = match &file {
@@ -208,9 +194,10 @@ fn print_made(
              with http.listen and peer.listen.\n{tokens}"
         ),
         Some(file) => format!(
-            "  3. holdfast item resume --from {} when the figures are right\n  \
-             4. add nodes: holdfast serve --join URL --token T on each\n  \
-             5. back up into a new directory: holdfast backup --to DIR\n\
+            "  2. start empty nodes on the other machines\n  \
+             3. holdfast reopen --machines URL,URL --from {} --webhooks --tokens\n  \
+             4. holdfast sales export --to DIR --accept-gap, if you keep books\n  \
+             5. holdfast backup --to NEW_PLACE --follow\n\
              The opening balance for the books is in {}.\n\
              {tokens}\n\
              Never start a node of the old cluster {} again.",

@@ -145,7 +145,7 @@ impl TenantSale {
                 let why = "a paused item grants no hold. A restore or a recovery pauses all items";
                 let act = format!(
                     "holdfast item resume ITEM {flag}; after a restore, first settle what it has \
-                     listed, then use --from DIR.resume.csv"
+                     listed, then: holdfast reopen --from DIR.resume.csv"
                 );
                 found.push(match self.has_nothing_on_sale() {
                     true => finding(&format!("nothing is on sale, with {what}"), why, &act),

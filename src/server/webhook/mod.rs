@@ -20,7 +20,7 @@ pub(crate) use signature::WebhookSecret;
 pub(crate) use state::{NO_AUTHORITIES, WebhookState};
 #[cfg(feature = "sim")]
 pub(crate) use transport::SimReceiver;
-pub(crate) use transport::{PostOutcome, WebhookTransport};
+pub(crate) use transport::{PostOutcome, WebhookTransport, retry_after};
 
 use std::sync::atomic::AtomicU64;
 

@@ -103,7 +103,7 @@ async fn post_to_model(model: &SimReceiver, request: Request<Bytes>, now: UnixMs
 
 /// Reads `Retry-After`, in seconds or as a date (RFC 9110 §10.2.3). A date counts from the
 /// response's `Date` if it has one, because the receiver's clock may differ from ours.
-pub(super) fn retry_after(headers: &HeaderMap, now: UnixMs) -> Option<Duration> {
+pub(crate) fn retry_after(headers: &HeaderMap, now: UnixMs) -> Option<Duration> {
     let text = |name| headers.get(name)?.to_str().ok();
     let date = |name| httpdate::parse_http_date(text(name)?).ok()?.duration_since(UNIX_EPOCH).ok();
     if let Ok(seconds) = text(RETRY_AFTER)?.parse::<f64>() {

@@ -35,6 +35,7 @@ async fn status_names_each_step_from_a_restore_to_the_first_sale() {
     }
     status(&fleet, operator, 0, &[CALM]);
     exits(&fleet, &format!("backup --to backup {operator}"), 0);
+    exits(&fleet, &format!("reopen --tokens {operator}"), 1);
     fleet.kill(1);
     exits(&fleet, "restore backup --to new --accept-loss", 0);
     serve(&mut fleet, 1, "new").await;
@@ -48,8 +49,11 @@ async fn status_names_each_step_from_a_restore_to_the_first_sale() {
     assert_eq!(findings[0]["what"], paused);
     exits(&fleet, "item resume ticket --token-file seller", 0);
     status(&fleet, operator, 0, &["tenant shop: 1 of 3 items paused: flyer"]);
-    exits(&fleet, "item resume flyer --token-file seller", 0);
-    status(&fleet, operator, 0, &[CALM]);
+    exits(&fleet, &format!("reopen --from new.resume.csv {operator}"), 0);
+    let open = ["reopen --machines", "--accept-gap", "has no backup"];
+    assert!(!status(&fleet, operator, 0, &open).contains("items paused"));
+    exits(&fleet, &format!("backup --to second {operator}"), 0);
+    assert!(!status(&fleet, operator, 0, &open[..1]).contains(open[2]));
 
     place(&seller, "ann", "k").gets(201, &fleet, 1).await;
     exits(&fleet, &format!("tenant set shop --holds 1 {operator}"), 0);

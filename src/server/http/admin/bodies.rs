@@ -4,6 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api;
+use crate::server::http::health::restore::RestoreHealth;
 use crate::server::http::health::tenants::TenantHealth;
 use crate::server::ledger::access::AccessMark;
 
@@ -75,6 +76,10 @@ pub(crate) struct ClusterBody {
     /// The first 32 tenants that have items, by name; absent if there is none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tenants: Vec<TenantHealth>,
+    /// Present if a restore or a recovery has made this cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub restore: Option<RestoreHealth>,
     /// The reason why the node has stopped serving.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -43,6 +43,8 @@ pub(super) fn own_view(state: &HttpState) -> ClusterBody {
         cluster.troubles.extend(health::tokens::alerts(&state.access));
         cluster.troubles.extend(alerts::stopped_webhooks(&state.gateway.webhook_progress()));
         cluster.tenants = health::tenants::survey(state);
+        cluster.restore =
+            status.cluster_id.as_ref().and_then(|id| health::restore::survey(state, id));
     }
     cluster
 }
@@ -93,6 +95,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         memory_resident_bytes: memory.map(|memory| memory.resident_bytes),
         memory_limit_bytes: memory.map(|memory| memory.limit_bytes),
         tenants: Vec::new(),
+        restore: None,
         stopped: status.stopped.clone(),
         open_on_public_address: state.access.is_open_on_public_address(),
     }

@@ -83,7 +83,8 @@ pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Ve
 pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<Trouble> {
     let count = hooks.iter().filter(|hook| WebhookState::of(hook) == WebhookState::Stopped).count();
     let why = "their receivers learn of no sale";
-    let act = "for each tenant: holdfast webhook list; docs/webhooks.md explains each reason";
+    let act = "after a restore: holdfast reopen --webhooks. Otherwise, for each tenant: holdfast \
+               webhook list; docs/webhooks.md explains each reason";
     (count > 0).then(|| warning(format!("webhooks have stopped: {count}"), why, act))
 }
 

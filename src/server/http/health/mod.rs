@@ -6,6 +6,7 @@ pub(super) mod alerts;
 pub(super) mod certificates;
 pub(super) mod lifecycle;
 pub(super) mod memory;
+pub(super) mod restore;
 pub(super) mod tenants;
 pub(super) mod tokens;
 

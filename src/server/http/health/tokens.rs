@@ -76,8 +76,8 @@ impl TokenHealth {
             Self::Suspended => [
                 "tokens are suspended since a restore or a recovery",
                 "every call with such a token gets 401, so its service cannot work",
-                "for each one in `holdfast token list`: holdfast token resume ID, or if it is not \
-                 wanted: holdfast token revoke ID",
+                "holdfast token revoke ID for each that is not wanted, then: holdfast reopen \
+                 --tokens. For a single one: holdfast token resume ID",
             ],
         })
     }

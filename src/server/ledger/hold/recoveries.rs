@@ -62,6 +62,11 @@ impl Ledger {
         !self.recoveries.get().is_empty()
     }
 
+    /// Returns the time of that recovery.
+    pub(crate) fn recovered_at(&self) -> Option<UnixMs> {
+        self.recoveries.get().last().copied()
+    }
+
     /// Iterates over the shard's items without the order books, which no operator could resume.
     pub(crate) fn stock_items(&self) -> impl Iterator<Item = ItemSummary> + use<> {
         self.roll().into_iter().filter(|entry| !OrderBook::is_named(&entry.name.item))

@@ -3,10 +3,12 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use super::BackupDirectory;
+use super::{BackupDirectory, BackupStore};
 
 /// The most logs that one check looks at: three hours of them, at one every ten seconds.
 const LOGS_AT_ONCE: usize = 1_024;
+/// The same in a bucket, where each costs a request.
+const OBJECTS_AT_ONCE: usize = 7;
 
 /// The newest base and the logs after it, each with its size in bytes.
 #[derive(Debug, Default)]
@@ -20,11 +22,7 @@ impl FileChain {
     pub(super) fn of(directory: &BackupDirectory) -> FileChain {
         let Some(base) = directory.bases.last() else { return FileChain::default() };
         let Ok(reached) = &base.end else { return FileChain::default() };
-        let logs = directory.logs.iter().filter(|log| {
-            log.end
-                .as_ref()
-                .is_ok_and(|end| end.to > reached.to || !reached.reaches(&end.indexes()))
-        });
+        let logs = directory.logs.iter().filter(|log| log.end.is_ok() && log.adds_to(reached));
         FileChain {
             base: Some((base.path.clone(), base.bytes)),
             logs: logs.map(|log| (log.path.clone(), log.bytes)).collect(),
@@ -42,13 +40,13 @@ impl FileChain {
     }
 
     /// Returns whether the base, and the logs whose turn it is, still have their sizes.
-    pub(super) fn seems_whole(&mut self) -> bool {
-        let is_there = |(path, bytes): &(PathBuf, u64)| {
-            std::fs::metadata(path).is_ok_and(|found| found.len() == *bytes)
-        };
-        let count = self.logs.len().min(LOGS_AT_ONCE);
-        let has_logs = self.logs.iter().take(count).all(is_there);
+    pub(super) fn seems_whole(&mut self, store: &BackupStore) -> bool {
+        let most = if store.bucket.is_some() { OBJECTS_AT_ONCE } else { LOGS_AT_ONCE };
+        let count = self.logs.len().min(most);
+        let files = Vec::from_iter(self.logs.iter().take(count).chain(&self.base));
+        let are_there =
+            store.each(&files, |it| store.size(&it.0)).all(|(it, size)| size == Ok(it.1));
         self.logs.rotate_left(count);
-        has_logs && self.base.as_ref().is_some_and(is_there)
+        are_there && self.base.is_some()
     }
 }

@@ -1,10 +1,9 @@
-//! Lists the files of a backup, checks that they fit together, and deletes those that are too old.
+//! Checks that the files of a backup fit together, and deletes those that are too old.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use super::file::{FileReader, FileSummary};
-use super::{BackupFileError, FileFault};
+use super::file::{FileReader, FileSummary, OpenedFile};
+use super::{BackupFileError, BackupStore, FileFault, WantedLogs, listing};
 use crate::api::Timestamp;
 use crate::server::backup::BackupMark;
 use crate::server::ledger::access::AccessMark;
@@ -12,84 +11,16 @@ use crate::server::ledger::{LogIndex, UnixMs};
 use crate::server::routing::uuid_hex;
 use crate::server::storage::identity::IDENTITY_FILE;
 
-/// The most files in one directory: 115 days of a log file every ten seconds.
-const FILES_MAX: usize = 1_000_000;
-/// The most listings of a directory whose files disappear meanwhile.
-const LISTINGS_MAX: u32 = 3;
-
 /// The bases and logs of one cluster, or a single base.
 #[derive(Debug)]
 pub struct BackupDirectory {
-    pub(super) path: PathBuf,
+    pub(super) store: BackupStore,
     /// From the least to the most advanced. Damaged ones come first.
     pub(super) bases: Vec<FileSummary>,
     /// In the order of their names, which is the order in which they were written.
     pub(super) logs: Vec<FileSummary>,
-    /// The name of a file that looks like a compressed base.
-    packed: Option<String>,
-}
-
-/// Returns the name of a file that ends at `time`. Names sort by time, and have no colon.
-pub(super) fn file_name(time: UnixMs, is_base: bool) -> String {
-    let time = Timestamp(time.0).to_string().replace(['-', ':'], "");
-    format!("{time}.{}", if is_base { "base" } else { "log" })
-}
-
-fn time_in_name(stem: &str) -> Option<UnixMs> {
-    let part = |range| stem.get(range).filter(|_| stem.len() == "20261223T020000.000Z".len());
-    let [year, month, day, minute, rest] = [0..4, 4..6, 6..11, 11..13, 13..20].map(part);
-    let text = format!("{}-{}-{}:{}:{}", year?, month?, day?, minute?, rest?);
-    Timestamp::read(&text).ok().map(|time| UnixMs(time.0))
-}
-
-/// Returns the names in a directory that are not hidden. Copying on macOS leaves `._NAME` files.
-fn names_in(dir: &Path) -> io::Result<Vec<String>> {
-    let entries = std::fs::read_dir(dir)?.take(FILES_MAX + 1);
-    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    let mut names = names.collect::<io::Result<Vec<_>>>()?;
-    if names.len() > FILES_MAX {
-        return Err(io::Error::other(format!("more than {FILES_MAX} files: move the oldest away")));
-    }
-    names.retain(|name| !name.starts_with('.'));
-    Ok(names)
-}
-
-/// Summarises the files of a directory, while other jobs may add and delete some. Also returns the
-/// name of a compressed base.
-fn summarise(dir: &Path) -> io::Result<(Vec<FileSummary>, Option<String>)> {
-    let log_time = |name: &String| time_in_name(name.strip_suffix(".log")?);
-    let mut attempts = LISTINGS_MAX;
-    loop {
-        // A listing may miss one new log and show the next. A second one has all before the
-        // first's.
-        let newest = names_in(dir)?.iter().filter_map(log_time).max();
-        let names = names_in(dir)?;
-        let summary = |name: &String| match (name.strip_suffix(".base"), log_time(name)) {
-            (Some(stem), _) => Some(FileSummary::read(dir.join(name), true, time_in_name(stem))),
-            (None, Some(time)) if Some(time) <= newest => {
-                Some(FileSummary::read(dir.join(name), false, Some(time)))
-            }
-            (None, _) => None,
-        };
-        let (mut whole, gone): (Vec<_>, Vec<_>) =
-            names.iter().filter_map(summary).partition(|file| file.end != Err(FileFault::Absent));
-        attempts -= 1;
-        // The base of a deleted log may have been read just before its own deletion.
-        if gone.is_empty() || attempts == 0 {
-            let newest = whole.iter().filter_map(|file| file.named_at).max();
-            whole.extend(names.iter().filter_map(|name| renamed(dir, name, newest)));
-            return Ok((whole, names.into_iter().find(|name| name.contains(".base."))));
-        }
-    }
-}
-
-/// Describes a file like `TIME.log.gz` that is newer than all usable ones. Ignoring it would
-/// restore an older state in silence.
-fn renamed(dir: &Path, name: &str, newest: Option<UnixMs>) -> Option<FileSummary> {
-    let (stem, _) = name.split_once(".log.").or_else(|| name.split_once(".base."))?;
-    let named_at = time_in_name(stem).filter(|time| Some(*time) > newest);
-    let (path, is_base, end) = (dir.join(name), name.contains(".base."), Err(FileFault::Renamed));
-    named_at.map(|_| FileSummary { path, is_base, bytes: 0, named_at, head: None, end })
+    /// Advice for a directory without a base.
+    hint: Option<String>,
 }
 
 /// Orders states. One that reaches another has at least its sum.
@@ -105,24 +36,31 @@ impl BackupDirectory {
     ///
     /// The path cannot be read, or has files of two clusters. A damaged file is not an error yet.
     pub fn read(path: &Path) -> Result<BackupDirectory, BackupFileError> {
-        let failed = |error: io::Error| FileFault::from(error).at(path);
-        let kind = std::fs::metadata(path).map_err(failed)?;
-        let (mut files, packed) = if kind.is_file() {
-            (vec![FileSummary::read(path.to_path_buf(), true, None)], None)
-        } else if kind.is_dir() {
-            summarise(path).map_err(failed)?
-        } else {
-            let cause = "a backup is read more than once, so save this stream in a file first";
-            return Err(FileFault::Io(cause.to_owned()).at(path));
-        };
-        files.sort_by(|a, b| a.path.cmp(&b.path));
-        let (mut bases, logs): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.is_base);
-        bases.sort_by_key(|base| base.end.as_ref().ok().map(progress));
-        let directory = BackupDirectory { path: path.to_path_buf(), bases, logs, packed };
+        BackupDirectory::list(&BackupStore::local(path), WantedLogs::All)
+    }
+
+    /// As [`BackupDirectory::read`], for any store.
+    pub(crate) fn list(store: &BackupStore, wanted: WantedLogs) -> Result<Self, BackupFileError> {
+        let directory = listing::list(store, wanted).map_err(|fault| fault.at(&store.path))?;
         if let Some((cluster_id, first)) = directory.cluster() {
             directory.require_cluster(cluster_id, &first.name())?;
         }
         Ok(directory)
+    }
+
+    pub(super) fn of(
+        store: &BackupStore,
+        mut files: Vec<FileSummary>,
+        hint: Option<String>,
+    ) -> Self {
+        files.sort_by(|a, b| a.path.cmp(&b.path));
+        let (mut bases, logs): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.is_base);
+        bases.sort_by_key(|base| base.end.as_ref().ok().map(progress));
+        BackupDirectory { store: store.clone(), bases, logs, hint }
+    }
+
+    pub(super) fn open(&self, file: &FileSummary) -> OpenedFile {
+        FileReader::open(&self.store, &file.path)
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = &FileSummary> {
@@ -165,28 +103,35 @@ impl BackupDirectory {
     }
 
     /// Explains that there is no base, or none that ends by `until`.
-    pub(super) fn no_base(&self, until: Option<UnixMs>) -> BackupFileError {
+    pub(crate) fn no_base(&self, until: Option<UnixMs>) -> BackupFileError {
         let oldest = self.bases.iter().filter_map(FileSummary::time).min();
-        let cause = match (until.zip(oldest), &self.packed) {
+        let cause = match (until.zip(oldest), &self.hint) {
             (Some((until, oldest)), _) => format!(
                 "no base ends by {}: the oldest ends at {}",
                 Timestamp(until.0),
                 Timestamp(oldest.0)
             ),
-            (None, Some(name)) => format!("there is no file *.base: unpack {name:?} first"),
-            (None, None) if self.path.join(IDENTITY_FILE).exists() => {
+            (None, Some(hint)) => format!("there is no file *.base: {hint}"),
+            (None, None) if self.store.path.join(IDENTITY_FILE).exists() => {
                 "this is a node's data directory, not a backup: use `holdfast recover`".to_owned()
             }
             (None, None) if self.logs.is_empty() => "there is no file *.base".to_owned(),
-            (None, None) if self.path.is_dir() => "there are logs, but no file *.base".to_owned(),
+            (None, None) if self.store.is_one_file() == Ok(false) => {
+                "there are logs, but no file *.base".to_owned()
+            }
             (None, None) => "a log file needs a base: name the directory that has both".to_owned(),
         };
-        FileFault::NoBase(cause).at(&self.path)
+        FileFault::NoBase(cause).at(&self.store.path)
     }
 
     /// Returns the end of the newest base and of the logs that continue it. Returns `None` without
     /// a base, and if a later file is missing or cut: only a new base makes the directory whole.
     pub fn resume_point(&self) -> Option<Vec<LogIndex>> {
+        self.newest_mark().map(BackupMark::indexes)
+    }
+
+    /// Returns the mark of [`BackupDirectory::resume_point`].
+    pub(crate) fn newest_mark(&self) -> Option<&BackupMark> {
         let base = self.bases.last()?;
         let mut end = base.end.as_ref().ok()?;
         let mut reached = end.indexes();
@@ -201,7 +146,7 @@ impl BackupDirectory {
             extend(&mut reached, next);
             end = if next.reaches(&end.indexes()) { next } else { end };
         }
-        Some(end.indexes())
+        Some(end)
     }
 
     fn whole_logs(&self) -> impl Iterator<Item = (&FileSummary, &[LogIndex], &BackupMark)> {
@@ -220,9 +165,11 @@ impl BackupDirectory {
     /// all faults. `progress` gets the number of bytes of each step.
     pub fn check(&self, progress: &dyn Fn(u64)) -> Vec<BackupFileError> {
         let mut faults = Vec::new();
-        for file in self.files() {
-            match check_file(file, progress) {
+        let files = Vec::from_iter(self.files());
+        for (file, opened) in self.store.each(&files, |file| self.open(file)) {
+            match check_file(file, opened, progress) {
                 Ok(()) | Err(FileFault::Absent) => {}
+                Err(fault @ FileFault::Unreachable(_)) => return vec![fault.at(&file.path)],
                 Err(fault) => faults.push(fault.at(&file.path)),
             }
         }
@@ -268,12 +215,19 @@ impl BackupDirectory {
 
     /// Checks every byte of every base, and returns the damage.
     pub fn damaged_bases(&self) -> Vec<BackupFileError> {
-        let fault = |base: &FileSummary| Some(check_file(base, &|_| ()).err()?.at(&base.path));
-        self.bases.iter().filter_map(fault).filter(|error| error.fault.is_damage()).collect()
+        let faults = self.bases.iter().filter_map(|base| self.check_base(base).err());
+        faults.filter(|error| error.fault.is_damage()).collect()
+    }
+
+    fn check_base(&self, base: &FileSummary) -> Result<(), BackupFileError> {
+        check_file(base, self.open(base), &|_| ()).map_err(|fault| fault.at(&base.path))
     }
 
     /// Returns the bases that end by `time` and had every leader, the newest first.
-    fn bases_until(&self, time: UnixMs) -> impl Iterator<Item = (&FileSummary, &BackupMark)> {
+    pub(super) fn bases_until(
+        &self,
+        time: UnixMs,
+    ) -> impl Iterator<Item = (&FileSummary, &BackupMark)> {
         let ends = self.bases.iter().rev().filter_map(|base| Some((base, base.end.as_ref().ok()?)));
         ends.filter(move |(_, end)| end.to <= time && end.unconfirmed.is_empty())
     }
@@ -297,9 +251,11 @@ impl BackupDirectory {
             return Ok(0);
         }
         // The older files are the only way around damage inside that base.
-        check_file(base, &|_| ()).map_err(|fault| fault.at(&base.path))?;
-        for file in &old {
-            match std::fs::remove_file(&file.path).map_err(FileFault::from) {
+        self.check_base(base)?;
+        let kinds = old.chunk_by(|a, b| a.is_base == b.is_base);
+        let delete = |file: &&FileSummary| self.store.delete(&file.path);
+        for (file, deleted) in kinds.flat_map(|files| self.store.each(files, delete)) {
+            match deleted {
                 Ok(()) | Err(FileFault::Absent) => {}
                 Err(fault) => return Err(fault.at(&file.path)),
             }
@@ -308,9 +264,17 @@ impl BackupDirectory {
     }
 }
 
-fn check_file(file: &FileSummary, progress: &dyn Fn(u64)) -> Result<(), FileFault> {
+fn check_file(
+    file: &FileSummary,
+    opened: OpenedFile,
+    progress: &dyn Fn(u64),
+) -> Result<(), FileFault> {
     file.end.as_ref().map_err(FileFault::clone)?;
-    FileReader::open(&file.path)?.0.read_to_end(progress).map(drop)
+    match opened {
+        // Without any private key, the label and the size are all that can be checked.
+        Err(FileFault::NoKey(_)) => Ok(()),
+        opened => opened?.0.read_to_end(progress).map(drop),
+    }
 }
 
 /// Returns whether `reached` includes every index of `after`.

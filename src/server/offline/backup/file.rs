@@ -1,18 +1,24 @@
 //! Reads one file of a backup, and names what is wrong with it.
 
-use std::fs::File;
+use std::cmp::Ordering;
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use serde::{Deserialize, Serialize};
+
+use super::BackupStore;
+use super::encryption::FileLabel;
+use super::store::RawFile;
 use crate::server::backup::{
     BackupFrame, BackupHead, BackupMark, FRAME_TRAILER_BYTES, FrameDecoder, FrameFault,
 };
-use crate::server::ledger::{SchemaVersion, UnixMs};
+use crate::server::ledger::{LogIndex, SchemaVersion, UnixMs};
 
 /// Bytes read in one step. A head or a mark usually fits the first, smaller read.
 const READ_BYTES: usize = 1 << 20;
 const FIRST_READ_BYTES: usize = 4 << 10;
+/// The first bytes of a file that have its label, with the most shards and keys.
+const LABEL_BYTES_MAX: u64 = 64 << 10;
 
 /// A file or directory that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,9 +33,21 @@ pub struct BackupFileError {
 /// The fault of a file or directory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileFault {
-    /// The file system failed.
+    /// The file system failed, or the bucket refused.
     #[error("{0}")]
     Io(String),
+    /// The bucket does not answer, or is overloaded.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The file is encrypted, to the keys that the text names.
+    #[error("the file is encrypted{0}: pass its private key with --identity FILE")]
+    NoKey(String),
+    /// No private key fits the keys that the text names.
+    #[error(
+        "the file is encrypted{0}, and --identity has another key. `age-keygen -y FILE` shows the \
+         public key of a private one"
+    )]
+    WrongKey(String),
     /// The disk has no room for the file.
     #[error("the disk is full")]
     Full,
@@ -103,25 +121,33 @@ impl FileFault {
 
 impl From<io::Error> for FileFault {
     fn from(error: io::Error) -> FileFault {
-        if error.kind() == io::ErrorKind::NotFound {
-            FileFault::Absent
-        } else {
-            FileFault::Io(error.to_string())
+        match error.downcast::<FileFault>() {
+            Ok(fault) => fault,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => FileFault::Absent,
+            Err(error) => FileFault::Io(error.to_string()),
         }
     }
 }
 
+pub(super) type OpenedFile = Result<(FileReader, BackupHead), FileFault>;
+
 /// Reads the frames of a file in order, and checks that they begin with a head and end with a mark.
 pub(super) struct FileReader {
-    file: File,
+    file: Box<dyn Read + Send>,
     decoder: FrameDecoder,
     buffer: Vec<u8>,
     read_bytes: u64,
 }
 
 impl FileReader {
-    pub(super) fn open(path: &Path) -> Result<(FileReader, BackupHead), FileFault> {
-        let (file, buffer) = (File::open(path)?, vec![0; FIRST_READ_BYTES]);
+    pub(super) fn open(store: &BackupStore, path: &Path) -> OpenedFile {
+        FileReader::begin(store, store.open(path, READ_BYTES as u64)?)
+    }
+
+    fn begin(store: &BackupStore, raw: RawFile) -> OpenedFile {
+        let file: Box<dyn Read + Send> =
+            if raw.is_encrypted()? { Box::new(store.keys.decrypt(raw)?) } else { Box::new(raw) };
+        let buffer = vec![0; FIRST_READ_BYTES];
         let mut reader =
             FileReader { file, decoder: FrameDecoder::default(), buffer, read_bytes: 0 };
         match reader.next_frame() {
@@ -159,11 +185,17 @@ impl FileReader {
     }
 
     /// Reads more bytes. Returns whether there were any.
-    fn fill(&mut self) -> io::Result<bool> {
+    fn fill(&mut self) -> Result<bool, FileFault> {
         if self.read_bytes >= FIRST_READ_BYTES as u64 {
             self.buffer.resize(READ_BYTES, 0);
         }
-        let count = self.file.read(&mut self.buffer)?;
+        let count = self.file.read(&mut self.buffer).map_err(|error| {
+            if !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) {
+                return error.into();
+            }
+            let at = self.read_bytes;
+            FileFault::Inconsistent(format!("its encrypted data is cut or changed after byte {at}"))
+        })?;
         self.decoder.push(&self.buffer[..count]);
         self.read_bytes += count as u64;
         Ok(count > 0)
@@ -179,20 +211,17 @@ impl FileReader {
             }
         }
     }
+}
 
-    /// Reads the last mark through its trailer. Returns `None` if the file does not end with one.
-    fn last_mark(&self, length: u64) -> Option<BackupMark> {
-        let mut trailer = [0; FRAME_TRAILER_BYTES];
-        let end = length.checked_sub(FRAME_TRAILER_BYTES as u64)?;
-        self.file.read_exact_at(&mut trailer, end).ok()?;
-        let size = u32::from_le_bytes(trailer).min(READ_BYTES as u32);
-        let mut bytes = vec![0; size as usize + FRAME_TRAILER_BYTES];
-        self.file.read_exact_at(&mut bytes, end.checked_sub(size.into())?).ok()?;
-        let mut decoder = FrameDecoder::default();
-        decoder.push(&bytes);
-        let Ok(Some(BackupFrame::End(mark))) = decoder.next_frame() else { return None };
-        decoder.is_empty().then_some(mark)
-    }
+/// Reads a plain file's last mark through its trailer, if the file ends with one.
+fn last_mark(raw: &RawFile) -> Result<Option<BackupMark>, FileFault> {
+    let end = raw.bytes.saturating_sub(FRAME_TRAILER_BYTES as u64);
+    let Ok(trailer) = raw.part(end..raw.bytes)?[..].try_into() else { return Ok(None) };
+    let size = u32::from_le_bytes(trailer).min(READ_BYTES as u32);
+    let mut decoder = FrameDecoder::default();
+    decoder.push(&raw.part(end.saturating_sub(size.into())..raw.bytes)?);
+    let Ok(Some(BackupFrame::End(mark))) = decoder.next_frame() else { return Ok(None) };
+    Ok(decoder.is_empty().then_some(mark))
 }
 
 /// Describes a file that begins with other bytes than a backup.
@@ -202,10 +231,19 @@ fn foreign(start: &[u8]) -> FileFault {
         | [0x28, 0xB5, 0x2F, 0xFD, ..]
         | [0xFD, b'7', b'z', ..]
         | [b'P', b'K', ..] => ": it is compressed, so unpack it first",
+        [b'-', b'-', b'-', ..] => ": it is encrypted as text, so decrypt it first",
         [b'{' | b'<', ..] => ": it is text, perhaps an error that was saved in its place",
         [0xFF, 0xFE, ..] => ": a shell has converted it to UTF-16. Write it with --to DIR",
         _ => ", or its first bytes are damaged",
     })
+}
+
+/// The part of a file's head that places it among the other files.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct FileStart {
+    pub(super) cluster_id: [u8; 16],
+    /// For a log, each shard's last index before it.
+    pub(super) after: Option<Vec<LogIndex>>,
 }
 
 /// The beginning and the end of a file.
@@ -216,30 +254,59 @@ pub(super) struct FileSummary {
     pub(super) bytes: u64,
     /// The time in the file's name, if it has one.
     pub(super) named_at: Option<UnixMs>,
-    pub(super) head: Option<BackupHead>,
+    pub(super) head: Option<FileStart>,
+    /// The keys in the label of an encrypted file.
+    pub(super) recipients: Vec<String>,
     /// The last mark, or the fault that keeps it or the head from being read.
     pub(super) end: Result<BackupMark, FileFault>,
 }
 
 impl FileSummary {
-    /// Reads a file's head and last mark, in a time that does not depend on an intact file's size.
-    pub(super) fn read(path: PathBuf, is_base: bool, named_at: Option<UnixMs>) -> FileSummary {
-        let (mut head, mut bytes) = (None, 0);
-        let end = FileReader::open(&path).and_then(|(mut reader, found)| {
-            bytes = reader.file.metadata()?.len();
-            let found = head.insert(found);
-            // Only the whole file shows why its end is missing.
-            let end = reader.last_mark(bytes).map_or_else(|| reader.read_to_end(&|_| ()), Ok)?;
-            let shards = usize::from(found.settings.shards);
-            if end.shards.len() != shards
-                || found.after.as_ref().is_some_and(|it| it.len() != shards)
-            {
-                return Err(FileFault::Inconsistent("its shards are not the cluster's".to_owned()));
-            }
-            Ok(end)
-        });
-        let is_base = head.as_ref().map_or(is_base, |head| head.after.is_none());
-        FileSummary { path, is_base, bytes, named_at, head, end }
+    /// Describes a file by its name alone, as one that cannot be used.
+    pub(super) fn named(path: PathBuf, is_base: bool, named_at: Option<UnixMs>) -> FileSummary {
+        let (recipients, end) = (Vec::new(), Err(FileFault::Renamed));
+        FileSummary { path, is_base, bytes: 0, named_at, head: None, recipients, end }
+    }
+
+    /// Reads a file's head and last mark. Only a damaged file is read to its end, or an encrypted
+    /// one without a label.
+    pub(super) fn read(mut self, store: &BackupStore) -> FileSummary {
+        self.end = self.read_end(store);
+        self.is_base = self.head.as_ref().map_or(self.is_base, |head| head.after.is_none());
+        self
+    }
+
+    fn read_end(&mut self, store: &BackupStore) -> Result<BackupMark, FileFault> {
+        let raw = store.open(&self.path, LABEL_BYTES_MAX)?;
+        self.bytes = raw.bytes;
+        let is_encrypted = raw.is_encrypted()?;
+        if is_encrypted
+            && let Some((label, bytes)) = FileLabel::read(&raw.part(0..LABEL_BYTES_MAX)?)?
+        {
+            (self.head, self.recipients) = (Some(label.start), label.recipients);
+            return match raw.bytes.cmp(&bytes) {
+                Ordering::Less => Err(FileFault::Cut(raw.bytes)),
+                Ordering::Equal => Ok(label.end),
+                Ordering::Greater => Err(FileFault::Inconsistent("it is too long".to_owned())),
+            };
+        }
+        let end = if is_encrypted { None } else { last_mark(&raw)? };
+        let (mut reader, BackupHead { cluster_id, after, settings, .. }) =
+            FileReader::begin(store, raw)?;
+        let head = self.head.insert(FileStart { cluster_id, after });
+        // Only the whole file shows why its end is missing.
+        let end = end.map_or_else(|| reader.read_to_end(&|_| ()), Ok)?;
+        let shards = usize::from(settings.shards);
+        if end.shards.len() != shards || head.after.as_ref().is_some_and(|it| it.len() != shards) {
+            return Err(FileFault::Inconsistent("its shards are not the cluster's".to_owned()));
+        }
+        Ok(end)
+    }
+
+    /// Returns whether a log may have an entry or a mark after the end of a base.
+    pub(super) fn adds_to(&self, base: &BackupMark) -> bool {
+        self.time() > Some(base.to)
+            || self.end.as_ref().is_ok_and(|end| !base.reaches(&end.indexes()))
     }
 
     /// Returns the file's name.

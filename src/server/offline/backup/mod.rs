@@ -6,14 +6,22 @@
 //! it gets its name, and never changes afterwards.
 
 mod chain;
+mod cutter;
 mod directory;
+mod encryption;
 mod file;
+mod listing;
 mod replay;
+mod store;
 #[cfg(test)]
 mod tests;
 mod writer;
 
+pub(crate) use cutter::{CutFile, FileCutter, spool_error, spool_file};
 pub use directory::BackupDirectory;
+pub(crate) use encryption::BackupKeys;
 pub use file::{BackupFileError, FileFault};
+pub(crate) use listing::WantedLogs;
 pub use replay::{BackupState, ReplayOptions};
+pub(crate) use store::{BackupStore, ObjectContent, RemoteFiles};
 pub use writer::{BackupJob, BackupWriter, StoredFile};

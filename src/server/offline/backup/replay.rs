@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 
 use super::directory::covers;
-use super::file::{FileReader, FileSummary};
+use super::file::{FileReader, FileSummary, OpenedFile};
 use super::{BackupDirectory, BackupFileError, FileFault};
 use crate::server::backup::{BackupFrame, BackupHead, BackupMark, ShardEnd};
 use crate::server::ledger::access::AccessMark;
@@ -82,14 +82,14 @@ impl BackupState {
             for base in candidates(directory, options.until) {
                 let logs = logs_after(directory, base);
                 let total = base.bytes + logs.iter().map(|log| log.bytes).sum::<u64>();
-                match load_base(base, &|offset| progress(offset, total)) {
+                match load_base(directory, base, &|offset| progress(offset, total)) {
                     Ok(state) => break 'found (state, logs, base.bytes, total),
                     Err(fault) => accept(fault.at(&base.path))?,
                 }
             }
             return Err(accepted.pop().unwrap_or_else(|| directory.no_base(options.until)));
         };
-        for log in logs {
+        for (log, opened) in directory.store.each(&logs, |log| directory.open(log)) {
             let after = log.head.as_ref().and_then(|head| head.after.as_deref());
             let has_gap = after.is_some_and(|after| !covers(&state.reached(), after));
             // The following job paused here, and went on from a base that ends after `until`.
@@ -99,7 +99,9 @@ impl BackupState {
             }
             let replayed = match has_gap {
                 true => Err(LogStop::Unreadable(FileFault::Gap)),
-                false => state.replay_log(log, options.until, &|at| progress(done + at, total)),
+                false => {
+                    state.replay_log(log, opened, options.until, &|at| progress(done + at, total))
+                }
             };
             match replayed {
                 Ok(()) => done += log.bytes,
@@ -125,13 +127,14 @@ impl BackupState {
     fn replay_log(
         &mut self,
         log: &FileSummary,
+        opened: OpenedFile,
         until: Option<UnixMs>,
         progress: &dyn Fn(u64),
     ) -> Result<(), LogStop> {
         if let (None, Err(fault)) = (&log.head, &log.end) {
             return Err(LogStop::Unreadable(fault.clone()));
         }
-        let (mut reader, head) = FileReader::open(&log.path).map_err(LogStop::Unreadable)?;
+        let (mut reader, head) = opened.map_err(LogStop::Unreadable)?;
         let mut is_counted = false;
         loop {
             let frame = reader.next_frame().map_err(LogStop::Unreadable)?;
@@ -203,16 +206,16 @@ fn candidates(directory: &BackupDirectory, until: Option<UnixMs>) -> Vec<&FileSu
 /// Returns the logs that may have an entry or a mark after the base's.
 fn logs_after<'a>(directory: &'a BackupDirectory, base: &FileSummary) -> Vec<&'a FileSummary> {
     let Ok(base) = &base.end else { return Vec::new() };
-    let adds = |log: &&FileSummary| {
-        log.time() > Some(base.to)
-            || log.end.as_ref().is_ok_and(|end| !base.reaches(&end.indexes()))
-    };
-    directory.logs.iter().filter(adds).collect()
+    directory.logs.iter().filter(|log| log.adds_to(base)).collect()
 }
 
-fn load_base(base: &FileSummary, progress: &dyn Fn(u64)) -> Result<BackupState, FileFault> {
+fn load_base(
+    directory: &BackupDirectory,
+    base: &FileSummary,
+    progress: &dyn Fn(u64),
+) -> Result<BackupState, FileFault> {
     require_schema(base.end.as_ref().map_err(Clone::clone)?)?;
-    let (mut reader, head) = FileReader::open(&base.path)?;
+    let (mut reader, head) = directory.open(base)?;
     let empty = |shard| Ledger::new(ShardId(shard), head.settings.clone());
     let mut ledgers: Vec<Ledger> = (0..head.settings.shards).map(empty).collect();
     let mut reached = vec![LogIndex(0); ledgers.len()];

@@ -1,5 +1,7 @@
 //! Files that are written, damaged, deleted and replayed.
 
+mod stores;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -2,25 +2,28 @@
 //!
 //! A file is written under a hidden name, synced and then renamed, so a kill or a full disk never
 //! harms a finished one. The next job of the same kind overwrites the hidden file.
+//!
+//! A bucket has no locks, and needs none: an object appears whole and never replaces another, and
+//! the logs of two jobs only overlap.
 
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Seek, SeekFrom, Write};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::chain::FileChain;
-use super::directory::{covers, file_name};
-use super::{BackupDirectory, BackupFileError, FileFault};
-use crate::server::backup::{BackupFrame, BackupHead, BackupMark};
+use super::cutter::{CutFile, FileCutter, spool_error, spool_file};
+use super::directory::covers;
+use super::file::FileSummary;
+use super::listing::file_name;
+use super::{BackupDirectory, BackupFileError, BackupStore, FileFault, WantedLogs};
+use crate::server::backup::{BackupFrame, BackupMark};
 use crate::server::ledger::{LogIndex, UnixMs};
 use crate::server::storage::identity::IDENTITY_FILE;
-use crate::server::storage::{
-    Disk, JobLock, RealDisk, create_dir_durably, ends_sync_step, is_full,
-};
+use crate::server::storage::{Disk, JobLock, RealDisk, create_dir_durably, is_full};
 
-/// Marks are a second apart, give or take this much, in ms.
-const MARK_JITTER_MS: u64 = 500;
+const NO_LOGS: WantedLogs = WantedLogs::ExpiredAt(UnixMs(0));
 
 /// The kinds of job. One of each may write to a directory at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,31 +54,17 @@ pub struct StoredFile {
     pub end: BackupMark,
 }
 
-/// The file that is being written.
-#[derive(Debug)]
-struct PartialFile {
-    file: File,
-    is_base: bool,
-    bytes: u64,
-    /// The time of the mark before the file's first, or else of its first.
-    began: Option<UnixMs>,
-    /// The last mark, and its offset.
-    mark: Option<(BackupMark, u64)>,
-}
-
 /// One job's access to a directory.
 #[derive(Debug)]
 pub struct BackupWriter {
     directory: BackupDirectory,
     job: BackupJob,
     partial_path: PathBuf,
-    /// The head of the next file, and the time of the last file's end.
-    next: Option<(BackupHead, Option<UnixMs>)>,
+    cutter: FileCutter,
     cluster_id: Option<[u8; 16]>,
     resume: Option<Vec<LogIndex>>,
     /// The files that a restore to `resume` reads.
     chain: FileChain,
-    partial: Option<PartialFile>,
     /// The time in the newest log's name. Names keep their order if a clock goes back.
     last_named: Option<UnixMs>,
     /// The file system that had the directory at the start.
@@ -90,29 +79,56 @@ impl BackupWriter {
     ///
     /// The directory cannot be written, is locked, or has files of two clusters.
     pub fn open(dir: &Path, job: BackupJob) -> Result<BackupWriter, BackupFileError> {
-        let failed = |error| write_fault(error).at(dir);
-        if dir.exists() && !dir.is_dir() {
-            return Err(FileFault::Io("this is a file: name a directory".to_owned()).at(dir));
+        BackupWriter::open_in(&BackupStore::local(dir), job)
+    }
+
+    /// As [`BackupWriter::open`], for any store. Refuses to add plain files to encrypted ones.
+    pub(crate) fn open_in(store: &BackupStore, job: BackupJob) -> Result<Self, BackupFileError> {
+        let dir = &store.path;
+        let refuse = |cause: &str| Err(FileFault::Io(cause.to_owned()).at(dir));
+        let (mut lock, mut device) = (None, 0);
+        if store.is_one_file() == Ok(true) {
+            return refuse("this is a file: name a directory");
+        } else if store.bucket.is_none() {
+            if dir.join(IDENTITY_FILE).exists() {
+                return refuse("this is a node's data directory: keep backups on another disk");
+            }
+            lock = Some(create_and_lock(dir, job)?);
+            device = device_of(dir).map_err(|error| write_fault(error).at(dir))?;
         }
-        if dir.join(IDENTITY_FILE).exists() {
-            let cause = "this is a node's data directory: keep backups on another disk";
-            return Err(FileFault::Io(cause.to_owned()).at(dir));
+        let wanted = if job == BackupJob::Base { NO_LOGS } else { WantedLogs::Newest };
+        let directory = BackupDirectory::list(store, wanted)?;
+        if !store.keys.encrypts() && directory.files().any(|file| !file.recipients.is_empty()) {
+            return refuse("its files are encrypted: pass --encrypt-to, or name another place");
         }
-        let lock = create_and_lock(dir, job)?;
-        let directory = BackupDirectory::read(dir)?;
-        Ok(BackupWriter {
+        let mut writer = BackupWriter {
             job,
             partial_path: job.hidden_file(dir, "partial"),
-            next: None,
+            cutter: FileCutter::default(),
             cluster_id: directory.cluster().map(|(id, _)| id),
-            resume: directory.resume_point(),
-            chain: FileChain::of(&directory),
-            partial: None,
+            resume: None,
+            chain: FileChain::default(),
             last_named: directory.logs.last().and_then(|log| log.named_at),
             directory,
-            device: device_of(dir).map_err(failed)?,
-            lock: Some(lock),
-        })
+            device,
+            lock,
+        };
+        writer.continue_listing();
+        Ok(writer)
+    }
+
+    /// Continues the listed files, unless a restore would then need an older key too.
+    fn continue_listing(&mut self) {
+        self.resume = self.directory.resume_point().filter(|_| !self.has_new_keys());
+        self.chain = FileChain::of(&self.directory);
+    }
+
+    /// Returns whether the newest base, or a log after it, has other keys than this job.
+    pub(crate) fn has_new_keys(&self) -> bool {
+        let BackupDirectory { store, bases, logs, .. } = &self.directory;
+        let Some(base @ FileSummary { end: Ok(end), .. }) = bases.last() else { return false };
+        let (own, logs) = (store.keys.recipients(), logs.iter().filter(|log| log.adds_to(end)));
+        logs.chain([base]).any(|file| file.end.is_ok() && file.recipients != own)
     }
 
     /// Returns the cluster of the directory's files, if it has any.
@@ -131,10 +147,9 @@ impl BackupWriter {
     ///
     /// As [`BackupDirectory::read`].
     pub fn refresh(&mut self) -> Result<&BackupDirectory, BackupFileError> {
-        self.directory = BackupDirectory::read(&self.directory.path)?;
-        if self.next.is_none() {
-            self.resume = self.directory.resume_point();
-            self.chain = FileChain::of(&self.directory);
+        self.directory = BackupDirectory::list(&self.directory.store, WantedLogs::Newest)?;
+        if !self.cutter.has_stream() {
+            self.continue_listing();
         }
         Ok(&self.directory)
     }
@@ -146,9 +161,9 @@ impl BackupWriter {
     ///
     /// As [`BackupDirectory::read`].
     pub fn check_chain(&mut self) -> Result<bool, BackupFileError> {
-        if !self.chain.seems_whole() {
+        if !self.chain.seems_whole(&self.directory.store) {
             // Another job may have deleted the files after it had stored a newer base.
-            self.directory = BackupDirectory::read(&self.directory.path)?;
+            self.directory = BackupDirectory::list(&self.directory.store, WantedLogs::Newest)?;
             self.chain = FileChain::of(&self.directory);
             let end = self.directory.resume_point();
             self.resume.take_if(|own| end.is_none_or(|end| !covers(&end, own)));
@@ -162,22 +177,11 @@ impl BackupWriter {
     ///
     /// The directory's volume is gone, it cannot be written, or another job has locked it.
     pub fn start_over(&mut self) -> Result<(), BackupFileError> {
-        let dir = self.directory.path.clone();
-        self.require_volume().map_err(|error| write_fault(error).at(&dir))?;
-        (self.partial, self.next, self.resume, self.lock) = (None, None, None, None);
+        let dir = self.directory.store.path.clone();
+        require_volume(&dir, self.device).map_err(|error| write_fault(error).at(&dir))?;
+        (self.cutter, self.resume, self.lock) = (FileCutter::default(), None, None);
         self.lock = Some(create_and_lock(&dir, self.job)?);
         Ok(())
-    }
-
-    /// Refuses to write below the mount point of a volume that was unmounted.
-    fn require_volume(&self) -> io::Result<()> {
-        if device_of(&self.directory.path)? == self.device {
-            return Ok(());
-        }
-        Err(io::Error::other(
-            "the directory is no longer on its volume, although `holdfast status` still counts its \
-             last file. Mount the volume, and start the job again",
-        ))
     }
 
     /// Takes the next frame of a stream. Returns the file that it completes, if any.
@@ -191,10 +195,13 @@ impl BackupWriter {
                 self.refresh()?.require_cluster(head.cluster_id, "the node")?;
             }
             self.cluster_id = Some(head.cluster_id);
-            (self.partial, self.next) = (None, Some((head.clone(), None)));
-            return Ok(None);
         }
-        self.write(frame).map_err(|error| self.abandon(error))
+        let store = &self.directory.store;
+        let cut = self.cutter.push(frame, self.job, || match store.keys.encrypts() {
+            true => spool_file(),
+            false => private_file(&self.partial_path, self.device),
+        });
+        self.store(cut)
     }
 
     /// Ends a stream that has broken off. Stores an unfinished log up to its last mark.
@@ -203,82 +210,68 @@ impl BackupWriter {
     ///
     /// The disk fails or is full.
     pub fn finish(&mut self) -> Result<Option<StoredFile>, BackupFileError> {
-        let stored = self.store().map_err(|error| self.abandon(error))?;
+        let cut = self.cutter.cut();
+        let stored = self.store(cut);
         self.discard();
-        Ok(stored)
+        stored
     }
 
-    fn write(&mut self, frame: &BackupFrame) -> io::Result<Option<StoredFile>> {
-        let (mark, mut is_due) = match frame {
-            BackupFrame::Head(_) | BackupFrame::Idle | BackupFrame::Failure(_) => return Ok(None),
-            BackupFrame::Checkpoint { .. }
-            | BackupFrame::Pages(_)
-            | BackupFrame::Entries { .. } => (None, false),
-            BackupFrame::Mark(mark) => (Some(mark), false),
-            BackupFrame::End(mark) => (Some(mark), true),
+    /// Adds the cutter's file. After an error, frees the space of the unfinished one.
+    fn store(
+        &mut self,
+        cut: io::Result<Option<CutFile>>,
+    ) -> Result<Option<StoredFile>, BackupFileError> {
+        let stored = match cut {
+            Ok(cut) => cut.map(|cut| self.add(&cut)).transpose(),
+            Err(error) if self.directory.store.keys.encrypts() => Err(spool_error(error)),
+            Err(error) => Err(write_fault(error).at(&self.directory.store.path)),
         };
-        let job = self.job;
-        let partial = self.partial()?;
-        if let Some(mark) = mark {
-            let age_ms = mark.to.0.abs_diff(partial.began.get_or_insert(mark.to).0);
-            let age = Duration::from_millis(age_ms + MARK_JITTER_MS);
-            is_due |= matches!(job, BackupJob::Follow(every) if age >= every);
-            partial.mark = Some((mark.clone(), partial.bytes));
-        }
-        if is_due { self.store() } else { partial.append(frame).map(|()| None) }
+        stored.inspect_err(|_| self.discard())
     }
 
-    /// Returns the file that is being written, and begins one if there is none.
-    fn partial(&mut self) -> io::Result<&mut PartialFile> {
-        let partial = match (self.partial.take(), &self.next) {
-            (Some(partial), _) => partial,
-            (None, Some((head, began))) => {
-                self.require_volume()?;
-                let (file, is_base) = (private_file(&self.partial_path)?, head.after.is_none());
-                let mut partial =
-                    PartialFile { file, is_base, bytes: 0, began: *began, mark: None };
-                partial.append(&BackupFrame::Head(head.clone()))?;
-                partial
-            }
-            (None, None) => return Err(io::Error::other("the stream does not begin with a head")),
-        };
-        Ok(self.partial.insert(partial))
-    }
-
-    /// Ends the file at its last mark, and gives it its name. Does nothing without a mark.
-    fn store(&mut self) -> io::Result<Option<StoredFile>> {
-        let Some(mut partial) = self.partial.take() else { return Ok(None) };
-        let Some((end, offset)) = partial.mark.take() else { return Ok(None) };
-        partial.file.set_len(offset)?;
-        partial.bytes = partial.file.seek(SeekFrom::Start(offset))?;
-        partial.append(&BackupFrame::End(end.clone()))?;
-        partial.file.sync_all()?;
-        let PartialFile { is_base, bytes, .. } = partial;
+    /// Stores a file under the first free name from its time on.
+    pub(crate) fn add(&mut self, cut: &CutFile) -> Result<StoredFile, BackupFileError> {
+        let (store, is_base, end) = (&self.directory.store, cut.is_base(), cut.end.clone());
         let floor = self.last_named.filter(|_| !is_base).map_or(0, |last| last.0 + 1);
-        let dir = &self.directory.path;
-        let names =
-            (end.to.0.max(floor)..).map(|ms| (ms, dir.join(file_name(UnixMs(ms), is_base))));
-        let (named, path) =
-            names.into_iter().find(|(_, it)| !it.exists()).expect("names are endless");
-        std::fs::rename(&self.partial_path, &path)?;
-        RealDisk.sync_dir(dir)?;
-        self.last_named = if is_base { self.last_named } else { Some(UnixMs(named)) };
-        self.resume = Some(end.indexes());
-        self.chain.push(&path, is_base, bytes);
-        if let Some((head, began)) = &mut self.next {
-            (head.after, head.page_bytes, *began) = (Some(end.indexes()), 0, Some(end.to));
+        let mut named = UnixMs(end.to.0.max(floor));
+        let (path, bytes) = loop {
+            let path = store.path.join(file_name(named, is_base, store.keys.encrypts()));
+            let created = match &store.bucket {
+                Some(bucket) => {
+                    bucket.create(&path, cut.bytes, &|out| cut.copy_to(&store.keys, out))
+                }
+                None if path.exists() => Ok(None),
+                None => self.publish(cut, &path).map(Some).map_err(write_fault),
+            };
+            match created.map_err(|fault| fault.at(&store.path))? {
+                Some(bytes) => break (path, bytes),
+                None => named.0 += 1,
+            }
+        };
+        if is_base && store.bucket.is_some() {
+            yield_to_other_cluster(store, &path)?;
         }
-        Ok(Some(StoredFile { path, is_base, bytes, end }))
+        self.last_named = if is_base { self.last_named } else { Some(named) };
+        (self.cluster_id, self.resume) = (Some(cut.start.cluster_id), Some(end.indexes()));
+        self.chain.push(&path, is_base, bytes);
+        Ok(StoredFile { path, is_base, bytes, end })
     }
 
-    /// Frees the space of the unfinished file, and describes the error.
-    fn abandon(&mut self, error: io::Error) -> BackupFileError {
-        self.discard();
-        write_fault(error).at(&self.directory.path)
+    /// Gives a local file its name, and returns its size. A plain one is the hidden file already.
+    fn publish(&self, cut: &CutFile, path: &Path) -> io::Result<u64> {
+        let (store, mut file) = (&self.directory.store, cut.file.try_clone()?);
+        if store.keys.encrypts() {
+            file = private_file(&self.partial_path, self.device)?;
+            cut.copy_to(&store.keys, &mut file)?;
+        }
+        file.sync_all()?;
+        std::fs::rename(&self.partial_path, path)?;
+        RealDisk.sync_dir(&store.path)?;
+        Ok(file.metadata()?.len())
     }
 
     fn discard(&mut self) {
-        (self.partial, self.next) = (None, None);
+        self.cutter = FileCutter::default();
         // There may be none, and the next job overwrites one that remains.
         if self.lock.is_some() {
             let _ = std::fs::remove_file(&self.partial_path);
@@ -286,14 +279,25 @@ impl BackupWriter {
     }
 }
 
-impl PartialFile {
-    fn append(&mut self, frame: &BackupFrame) -> io::Result<()> {
-        let bytes = frame.encode().map_err(io::Error::other)?;
-        self.file.write_all(&bytes)?;
-        let written = self.bytes..self.bytes + bytes.len() as u64;
-        self.bytes = written.end;
-        if ends_sync_step(written) { self.file.sync_data() } else { Ok(()) }
+/// Deletes a new base again if another cluster has begun at the same prefix meanwhile. Of two such
+/// jobs, at least one sees the other's base.
+fn yield_to_other_cluster(store: &BackupStore, base: &Path) -> Result<(), BackupFileError> {
+    let Err(error) = BackupDirectory::list(store, NO_LOGS) else { return Ok(()) };
+    if matches!(error.fault, FileFault::OtherCluster { .. }) {
+        store.delete(base).map_err(|fault| fault.at(base))?;
     }
+    Err(error)
+}
+
+/// Refuses to write below the mount point of a volume that was unmounted.
+fn require_volume(path: &Path, device: u64) -> io::Result<()> {
+    if device_of(path)? == device {
+        return Ok(());
+    }
+    Err(io::Error::other(
+        "the directory is no longer on its volume, although `holdfast status` still counts its \
+         last file. Mount the volume, and start the job again",
+    ))
 }
 
 fn create_and_lock(dir: &Path, job: BackupJob) -> Result<JobLock, BackupFileError> {
@@ -316,7 +320,8 @@ fn device_of(dir: &Path) -> io::Result<u64> {
 }
 
 /// Creates or empties a file that only its owner can read: a backup has the cluster's key.
-fn private_file(path: &Path) -> io::Result<File> {
+fn private_file(path: &Path, device: u64) -> io::Result<File> {
+    require_volume(path.parent().unwrap_or(path), device)?;
     OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 

@@ -71,6 +71,13 @@ impl Gateway {
         self.read_local(ROSTER_SHARD, read).unwrap_or_default()
     }
 
+    /// Returns the time of the restore or recovery that made this cluster, and all webhooks.
+    pub(crate) fn restore_with_webhooks(&self) -> Option<(UnixMs, Vec<WebhookRecord>)> {
+        self.read_local(ROSTER_SHARD, |it| {
+            Some((it.recovered_at()?, it.webhooks().cloned().collect()))
+        })?
+    }
+
     pub(crate) fn capacity(&self, shard: ShardId) -> Option<ShardCapacity> {
         self.read_local(shard, Ledger::capacity)
     }

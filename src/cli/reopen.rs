@@ -1,0 +1,89 @@
+//! `holdfast reopen`: takes a restored or recovered cluster back into service.
+//!
+//! The nodes come first, so that no sale rests on one disk. Each step skips what is done, so a
+//! second run completes an interrupted one.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::item::resume::ResumeFile;
+use super::json::JsonFields;
+use super::{CliError, GlobalArgs, node, token, webhook};
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+#[command(after_help = "Example:
+  holdfast reopen --machines n2:7101,n3:7101 --from new.resume.csv --webhooks --tokens
+
+The steps run in this order, and the command is safe to repeat. If the cluster requires tokens,
+give all nodes one operator token, and pass it with --token-file. With --tenant, only that tenant's
+items, webhooks and tokens are resumed. With --json, each change prints one line.")]
+pub(super) struct ReopenArgs {
+    /// Add the running, empty nodes at these URLs as voters.
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    machines: Vec<String>,
+    /// Audit and resume the items in the resume file that the restore has written.
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// Let the webhooks go on with this cluster's first events. Their receivers learn nothing of
+    /// what the restore has lost or added.
+    #[arg(long)]
+    webhooks: bool,
+    /// Activate all suspended tokens. First revoke any that you have revoked since the backup.
+    #[arg(long)]
+    tokens: bool,
+}
+
+impl ReopenArgs {
+    pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
+        let (global, console) = (&global, global.console());
+        let items = self.from.map(|file| ResumeFile::read(&file, global)).transpose()?;
+        let client = global.client()?;
+        // Only the leader answers this, so the node has loaded its data afterwards.
+        client.get("/admin/v1/nodes").await?;
+        let cluster = client.get("/admin/v1/cluster").await?.body;
+        if !cluster.has("restore") {
+            let cause = "no restore or recovery has made this cluster, or its nodes are older than \
+                         this command. Give --url the restored node; nothing was changed";
+            return Err(CliError::Broken(cause.to_owned()));
+        }
+        if let Some(items) = &items {
+            Box::pin(items.audit(global)).await?;
+        }
+        Box::pin(node::add_machines(global, &self.machines)).await.inspect_err(|_| {
+            console.message("nothing was resumed. Mend the node, or leave it out of --machines");
+        })?;
+        // One item or receiver must not keep the whole shop closed.
+        let mut failures = Vec::new();
+        if let Some(items) = items {
+            match Box::pin(items.resume(global)).await {
+                Err(refusals @ CliError::Broken(_)) => failures.push(refusals),
+                done => done?,
+            }
+        }
+        let mut hooks = Vec::from_iter(cluster["restore"].list("webhooks"));
+        hooks.retain(|it| {
+            self.webhooks && global.tenant.as_deref().is_none_or(|own| it["tenant"] == own)
+        });
+        for hook in &hooks {
+            let (tenant, name) = (hook.text("tenant"), hook.text("name"));
+            match webhook::restart(global, tenant, name).await {
+                Err(refusal @ CliError::Refused(_)) => failures.push(CliError::Broken(format!(
+                    "webhook {name:?} of tenant {tenant} stays stopped: {refusal}"
+                ))),
+                done => done?,
+            }
+        }
+        if !hooks.is_empty() {
+            console.message("note: a receiver that keeps a copy of the stock needs a new snapshot");
+        }
+        if self.tokens {
+            failures.extend(token::resume_all(global).await.err());
+        }
+        let last = failures.pop();
+        failures.iter().for_each(|failure| console.message(&failure.to_string()));
+        console.message("`holdfast status` lists what is still open");
+        last.map_or(Ok(()), Err)
+    }
+}
