@@ -221,7 +221,6 @@ class Purchase(TypedDict, total=False):
     reference: str | None
     ttl_ms: int | None
     replaces: str | None
-    returns: Json | None
     item: str
     quantity: int
     region: str
@@ -1293,6 +1292,11 @@ class _BaseClient(ABC):
         if it can be. `first_try` promises that the key is new: a refusal then ends the checkout.
         """
         terms = _dict("purchase", purchase)
+        if "returns" in terms:
+            raise TypeError(
+                "a checkout takes no `returns`, because a declined payment would lose the old "
+                "units: take any surcharge first, then exchange with `confirm`"
+            )
         for member in terms.keys() - Purchase.__annotations__.keys():
             raise TypeError(f"purchase has no member {member!r}")
         self._check_callback("charge", charge)
@@ -2075,10 +2079,15 @@ class _Checkout:
             return NotSold(cause.reason, cause.detail, cause.problem)
         return await self._refund(cause)
 
-    async def _sold(self, hold: Json) -> Sold:
+    async def _sold(self, hold: Json) -> Sold | NotSold:
         # A problem omits the hold's units and lines.
         deadline = time.monotonic() + self.client._timeout
-        return Sold(_hold(await self.client._read_hold(hold, deadline) or hold))
+        whole = await self.client._read_hold(hold, deadline) or hold
+        lines = whole.get("lines", [])
+        back = [it for it in lines if it["state"] == "returned" and "replaced_by" not in it]
+        if whole.get("order") and len(back) == whole.get("line_count"):
+            return NotSold("returned", "every line of the order was returned", {})
+        return Sold(_hold(whole))
 
     async def _refund(self, cause: Refused) -> NotSold:
         await _awaited(self.refund(self.key))

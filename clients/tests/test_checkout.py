@@ -76,6 +76,17 @@ def test_checkout_resumes_from_every_state(one_shard, language, purchase):
 
 
 @each_implementation
+def test_checkout_gives_no_paid_unit_back_and_sees_returned_lines(one_shard, language):
+    shop = Shop(one_shard, 2)
+    [line] = place(shop.client, "o", ORDER, "confirm").lines
+    exchange = ORDER | {"returns": {"hold": line.id, "quantity": 1}}
+    assert "surcharge" in str(run(shop, language, checkout("swap", exchange, charge=False)))
+    assert shop.figures() == {"held": 0, "sold": 1}
+    shop.client.return_units(line.id, key="back")
+    check(shop, language, [(checkout("o", ORDER), "not-sold returned")])
+
+
+@each_implementation
 def test_refusal_is_refunded_only_after_a_void(one_shard, language):
     shop = Shop(one_shard, 0)
     shop.client.put_item("list", {"total": 0, "limit_per_buyer": 1, "waiting": {}})

@@ -399,8 +399,8 @@ export type OrderBook = Pick<ItemDefinition, "hold" | "sold_retention_ms">;
 
 /** The arguments of `placeOrder`, or with `item`, those of `place` or `placeOrWait`. */
 export type Purchase =
-  | ({ lines: readonly OrderLine[] } & Omit<OrderOptions, keyof Keyed | "confirm">)
-  | ({ item: string; wait_ms?: number } & Omit<PlaceOptions, keyof Keyed | "confirm">);
+  | ({ lines: readonly OrderLine[] } & Omit<OrderOptions, keyof Keyed | "confirm" | "returns">)
+  | ({ item: string; wait_ms?: number } & Omit<PlaceOptions, keyof Keyed | "confirm" | "returns">);
 
 export interface CheckoutOptions {
   /** The key of the placement and of its payment. */
@@ -2031,7 +2031,12 @@ class Checkout {
     const absent = ["charge", "refund"].find((name) => typeof given[name] !== "function");
     if (absent) throw new TypeError(wrong(absent, "a function", given[absent]));
     for (const name of ["paid", "firstTry"]) checkFlag(name, given[name] ?? false);
-    rejectUnknown("purchase", purchase, [...SALE, "item"]);
+    if (rejectUnknown("purchase", purchase, [...SALE, "item"]).returns) {
+      throw new TypeError(
+        "a checkout takes no `returns`, because a declined payment would lose the old units: " +
+          "take any surcharge first, then exchange with `confirm`",
+      );
+    }
     this.#client = client;
     this.#purchase = structuredClone(purchase);
     this.#options = { ...options };
@@ -2107,9 +2112,14 @@ class Checkout {
     return hold.state === "returned" ? ending : this.#refund(ending);
   }
 
-  async #sold(hold: Hold): Promise<Sold> {
+  async #sold(hold: Hold): Promise<Sold | NotSold> {
     // A problem omits the hold's units and lines.
     const whole = await this.#client.getHold(hold.id).catch(() => undefined);
+    const back = whole?.lines?.filter((line) => line.state === "returned" && !line.replaced_by);
+    if (whole?.order && back?.length === whole.line_count) {
+      const detail = "every line of the order was returned";
+      return notSold({ reason: "returned", detail, problem: {} });
+    }
     return { outcome: "sold", hold: whole ?? hold };
   }
 

@@ -277,6 +277,13 @@ impl HoldArgs {
         if !replayed && !moved_deadline(&step, hold.expires_in_ms) {
             console.message("(deadline unchanged: the hold already lasts longer)");
         }
+        if let Step::Confirm { reference: Some(own), .. } = &step
+            && let Some(first) =
+                body["confirm_reference"].as_str().filter(|it| replayed && it != own)
+        {
+            console
+                .message(&format!("note: it was sold as {first:?}. The buyer may have paid twice"));
+        }
         if is_confirm && body["state"] == "returned" {
             console.message(&why_paid(&body));
         }

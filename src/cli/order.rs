@@ -11,7 +11,7 @@ use super::hold::{self, HoldArgs};
 use super::parse::whole_ms;
 use super::request::KeyArg;
 use super::{CliError, GlobalArgs};
-use crate::client::{Client, ReturnOrder, Step, path_segment};
+use crate::client::{ReturnOrder, Step, path_segment};
 use lookup::{OrderArg, OrderStage};
 
 #[derive(Debug, Subcommand)]
@@ -118,24 +118,19 @@ pub(super) struct KeyedOrderArgs {
     key: KeyArg,
 }
 
-impl KeyedOrderArgs {
-    async fn resolve(self, client: &Client, stage: OrderStage) -> Result<HoldArgs, CliError> {
-        Ok(HoldArgs { id: self.named.id(client, stage).await?, key: self.key })
-    }
-}
-
 impl OrderVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (&global.client()?, global.console());
         let change = async |order: KeyedOrderArgs, step| {
-            order.resolve(client, OrderStage::Any).await?.change(client, console, step, None).await
+            let id = order.named.one(client, OrderStage::Any).await?.id;
+            HoldArgs { id, key: order.key }.change(client, console, step, None).await
         };
         match self {
             OrderVerb::Place(place) => Box::pin(place.run(client, console)).await,
             OrderVerb::Edit(edit) => Box::pin(edit.run(client, console)).await,
             OrderVerb::Exchange(exchange) => Box::pin(exchange.run(client, console)).await,
             OrderVerb::Show(order) => {
-                let id = order.id(client, OrderStage::Any).await?;
+                let id = order.one(client, OrderStage::Any).await?.id;
                 let path = format!("/v1/holds/{}", path_segment(&id));
                 view::print_hold(console, &client.get(&path).await?.body);
                 Ok(())
@@ -150,14 +145,25 @@ impl OrderVerb {
             }
             OrderVerb::Release { reason, order } => change(order, Step::Release { reason }).await,
             OrderVerb::Ship(order) => {
-                let id = order.id(client, OrderStage::Paid).await?;
-                hold::ship(client, console, &id, None, true).await
+                let order = order.one(client, OrderStage::Paid).await?;
+                if lookup::is_emptied(&order) && order.shipped == 0 {
+                    let cause = "there is nothing to ship: every line was returned or exchanged";
+                    return Err(CliError::Broken(cause.to_owned()));
+                }
+                hold::ship(client, console, &order.id, None, true).await
             }
             OrderVerb::Return { after_shipment, no_restock, order } => {
                 let mut all = ReturnOrder::all();
                 (all.after_shipment, all.restock) = (after_shipment, !no_restock);
-                let order = order.resolve(client, OrderStage::Paid).await?;
+                let before = order.named.one(client, OrderStage::Paid).await?;
+                let order = HoldArgs { id: before.id.clone(), key: order.key };
                 let warning = order.return_units(client, console, &all).await?;
+                if let Ok(Some(after)) = client.reservation(&before.id).await
+                    && !after.returning
+                {
+                    let units = view::returned_between(&before, &after);
+                    console.message(&format!("came back just now: {units}"));
+                }
                 warning.map(CliError::Attention).map_or(Ok(()), Err)
             }
             OrderVerb::Rules(rules) => Box::pin(rules.run(client, console)).await,

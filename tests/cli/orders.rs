@@ -79,7 +79,7 @@ fn order_is_edited_exchanged_and_returned_by_its_number_and_the_books_follow() {
     shop.says("order return o7", 1, &[order, new]);
     shop.says("order exchange o7 --return M=1 --line L=1", 1, &["several lines", line]);
     // The buyer keeps what the exchanged unit has paid for.
-    shop.says(&format!("order return {order} --after-shipment"), 4, &["refund only"]);
+    shop.says(&format!("order return {order} --after-shipment"), 4, &["now: M=1, cap=3"]);
 
     let old = |change| format!("{change}|{order}|o7|pay|{first}");
     let mut rows = Vec::from(["M|2", "cap|3", "M|-1", "M|-1", "cap|-3"].map(old));
@@ -87,6 +87,25 @@ fn order_is_edited_exchanged_and_returned_by_its_number_and_the_books_follow() {
     rows.sort();
     assert_eq!(shop.books("daily", 100), rows);
     assert_eq!(shop.books("row-by-row", 1), rows);
+}
+
+#[test]
+fn number_passes_over_an_order_whose_units_were_all_exchanged() {
+    let shop = ShirtShop::open("1");
+    let old = shop.order("place --buyer ann --reference 7 --line M=2 --region eu");
+    shop.order("confirm 7 --reference pay");
+    shop.says("order confirm 7 --reference again", 0, &["paid twice"]);
+    let new = shop.order("exchange 7 --return M=2 --line L=2");
+    shop.says(&format!("order ship {}", id(&old)), 1, &["nothing to ship"]);
+    assert_eq!(id(&shop.order("ship 7")), id(&new));
+}
+
+#[test]
+fn dry_run_of_a_delivery_fails_where_the_delivery_would() {
+    let shop = ShirtShop::open("2");
+    let note = shop.dir.path().join("note.csv");
+    std::fs::write(&note, "item,quantity\ncap,1\n").expect("written");
+    shop.says(&format!("item receive {} --number 1 --dry-run", note.display()), 1, &["--shards 1"]);
 }
 
 #[test]

@@ -28,6 +28,8 @@ use crate::server::ledger::JOINT_ITEMS_MAX;
 const NUMBER_BYTES_MAX: usize = 128;
 /// The adjustments of an item that outlive their keys.
 const HISTORY_MAX: usize = 1_000;
+/// The advice for a cluster of several shards.
+const INSTEAD: &str = "add each row with `holdfast item adjust --delta`";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ReceiveArgs {
@@ -88,7 +90,7 @@ impl ReceiveArgs {
         };
         let outcome = match earlier {
             Some(_) => DeliveryOutcome::AlreadyReceived,
-            None if self.dry_run => DeliveryOutcome::DryRun,
+            None if self.dry_run => rehearse(client).await?,
             None => receive(client, &note.rows, reason).await?,
         };
         report(&note, outcome, earlier, console);
@@ -152,7 +154,7 @@ async fn trace_of(client: &Client, item: &str, reason: &str) -> Result<DeliveryT
             next => next?,
         };
         match next {
-            Some(earlier) if earlier.reason == reason => {
+            Some(earlier) if earlier.reason.eq_ignore_ascii_case(reason) => {
                 return Ok(DeliveryTrace::Received(earlier));
             }
             Some(_) => {}
@@ -160,6 +162,16 @@ async fn trace_of(client: &Client, item: &str, reason: &str) -> Result<DeliveryT
         }
     }
     Ok(DeliveryTrace::OutOfReach)
+}
+
+/// Sends a note for an item that cannot exist, which meets any refusal of the cluster or the token.
+async fn rehearse(client: &Client) -> Result<DeliveryOutcome, CliError> {
+    let key = client.fresh_key();
+    let note = JointAdjustment::new([ItemDelta::new(&key, 1)], "dry run");
+    match client.adjust_together(&note, &key, client.deadline()).await {
+        Err(CallError::Refused(problem)) if problem.status == 404 => Ok(DeliveryOutcome::DryRun),
+        sent => sent.map(|_| DeliveryOutcome::DryRun).map_err(|it| joint_failure(it, INSTEAD)),
+    }
 }
 
 async fn receive(
@@ -179,7 +191,7 @@ async fn receive(
         Err(CallError::Refused(problem)) => CallError::Refused(with_row(problem, rows)),
         Err(error) => error,
     };
-    Err(joint_failure(error, "add each row with `holdfast item adjust --delta`"))
+    Err(joint_failure(error, INSTEAD))
 }
 
 /// Adds the place in the file to the refusal of one change.

@@ -35,7 +35,7 @@ impl OrderStage {
         use ReservationState::{Released, Returned, Sold};
         match self {
             OrderStage::Any => order.state != Released,
-            OrderStage::Paid => matches!(order.state, Sold | Returned),
+            OrderStage::Paid => matches!(order.state, Sold | Returned) && !is_exchanged(order),
         }
     }
 
@@ -43,7 +43,8 @@ impl OrderStage {
     /// remain, so that the cluster explains their state.
     fn candidates(self, found: &[Reservation]) -> Vec<&Reservation> {
         let latest = preferred(found.iter().collect(), |order| order.replaced_by.is_none());
-        preferred(latest, |order| self.has(order))
+        let staged = preferred(latest, |order| self.has(order));
+        preferred(staged, |order| order.state != ReservationState::Released)
     }
 }
 
@@ -87,8 +88,12 @@ impl OrderArg {
         }))
     }
 
-    pub(super) async fn id(&self, client: &Client, stage: OrderStage) -> Result<String, CliError> {
-        Ok(self.choose(&self.orders(client).await?, stage)?.id.clone())
+    pub(super) async fn one(
+        &self,
+        client: &Client,
+        stage: OrderStage,
+    ) -> Result<Reservation, CliError> {
+        self.choose(&self.orders(client).await?, stage).cloned()
     }
 
     pub(super) fn choose<'a>(
@@ -147,6 +152,18 @@ pub(super) async fn earlier_choice<'a>(
         }
     }
     Ok(None)
+}
+
+/// Returns whether an order still reads as sold, although exchanges have taken all its units.
+pub(super) fn is_exchanged(order: &Reservation) -> bool {
+    let mut requested = order.lines.iter().filter(|line| !line.included);
+    is_emptied(order) && requested.all(|line| line.replaced_by.is_some())
+}
+
+/// Returns whether an order still reads as sold, although each of its lines is returned.
+pub(super) fn is_emptied(order: &Reservation) -> bool {
+    let returned = order.lines.iter().filter(|line| line.state == ReservationState::Returned);
+    order.state == ReservationState::Sold && returned.count() == order.line_count
 }
 
 pub(super) fn with_lines(hold: &Reservation) -> impl Iterator<Item = &Reservation> + Clone {

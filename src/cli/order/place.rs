@@ -11,7 +11,7 @@ use crate::cli::hold::place::{line, sold_units_of, units_of};
 use crate::cli::hold::{placed, why_paid};
 use crate::cli::output::Console;
 use crate::cli::parse::whole_ms;
-use crate::cli::request::{KeyArg, with_key};
+use crate::cli::request::{KeyArg, item_path, with_key};
 use crate::client::{
     Client, OrderLine, PlaceCall, Purchase, PurchaseLine, Reservation, ReservationState,
 };
@@ -41,7 +41,7 @@ pub(in crate::cli) struct PlaceOrderArgs {
     buyer: String,
     #[command(flatten)]
     new: NewOrderArgs,
-    /// The buyer's region on every line.
+    /// The buyer's region, for each line whose item has several.
     #[arg(long)]
     region: Option<String>,
     /// Lifetime of the order, in ms. Default: see `order rules`.
@@ -93,7 +93,12 @@ impl PlaceOrderArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut order = self.new.order_of(&self.buyer);
         order.ttl_ms = self.ttl_ms;
-        order.lines.iter_mut().for_each(|line| line.region.clone_from(&self.region));
+        for line in order.lines.iter_mut().filter(|_| self.region.is_some()) {
+            let Some(item) = &line.item else { continue };
+            let item = client.find(&item_path(item, "")).await?.unwrap_or_default();
+            let has_regions = item["regions"].as_object().is_some_and(|all| all.len() > 1);
+            line.region = self.region.clone().filter(|_| has_regions);
+        }
         self.new.send(client, console, &order).await
     }
 }

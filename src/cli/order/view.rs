@@ -57,7 +57,11 @@ pub(super) fn print_list(console: Console, orders: &[Reservation]) {
 /// Tabulates orders with enough of each to tell them apart.
 pub(super) fn order_table<'a>(orders: impl IntoIterator<Item = &'a Reservation>) -> Table {
     let row = |order: &Reservation| {
-        let state = order.replaced_by.as_ref().map_or(json!(order.state), |_| "replaced".into());
+        let state = match order.replaced_by {
+            Some(_) => "replaced".into(),
+            None if super::lookup::is_exchanged(order) => "exchanged".into(),
+            None => json!(order.state),
+        };
         json!({"id": order.id, "state": state, "buyer": order.buyer, "placed_at": order.placed_at,
             "lines": contents(order)})
     };
@@ -94,6 +98,16 @@ fn summary(order: &Reservation) -> Value {
         "extends_left": is_held.then_some(order.extends_left),
         "gathering": order.gathering.then_some(true), "returning": order.returning.then_some(true),
     }))
+}
+
+/// Names the units that an order has given back between two reads.
+pub(super) fn returned_between(before: &Reservation, after: &Reservation) -> String {
+    let change = |old: &Reservation| {
+        let new = after.lines.iter().find(|line| line.id == old.id && line.sold < old.sold)?;
+        Some(format!("{}={}", old.item, old.sold - new.sold))
+    };
+    let units = listed(before.lines.iter().filter(|line| !line.included).filter_map(change));
+    if units.is_empty() { "nothing".to_owned() } else { units }
 }
 
 fn contents(order: &Reservation) -> String {

@@ -126,7 +126,8 @@ fn resolve_keys(sales: &mut [PaidSale]) -> Result<(), CliError> {
             others => {
                 return Err(CliError::Usage(format!(
                     "row {row}: `replaces` must name one row of its item, but {} have the key \
-                     {:?}. An exchange between items needs `returns_item`; nothing was written",
+                     {:?}. Give that sale a row too, or name its id. If another item came back, \
+                     name it in `returns_item`; nothing was written",
                     others.len(),
                     named.key
                 )));

@@ -133,6 +133,26 @@ async fn doubtful_rows_of_an_order_sell_nothing() {
     is_refused(&fleet, "sales record --from paid.csv", 2, &["differs", "has a buyer", "128 bytes"]);
 }
 
+/// The first key of an edited order sold both versions, and the number as key sold an order twice.
+#[tokio::test]
+async fn rows_under_a_wrong_key_of_their_order_sell_nothing() {
+    let mut fleet = open_shop(Plan::new(1, 1)).await;
+    for key in ["fewer", "added", "dropped"] {
+        send(&fleet, "orders", key, &order(&[("mug", 2), ("cup", 1)]), 201).await;
+    }
+    let numbered = with(order(&[("lyon", 2)]), json!({"reference": "o7"}));
+    change(&fleet, &send(&fleet, "orders", "k", &numbered, 201).await, "confirm", json!({})).await;
+    exits(&fleet, "backup --to backup", 0);
+    let before = figures(&fleet).await;
+    let rows = "mug,ann,fewer,1,,yes cup,ann,fewer,1,,yes mug,ann,added,2,,yes cup,ann,added,1,,yes \
+                lyon,ann,added,1,,yes mug,ann,dropped,2,,yes lyon,ann,o7,2,,yes,o7";
+    write(&fleet, &Vec::from_iter(rows.split(' ')));
+    let report = restore(&mut fleet, "new", "--sales paid.csv", 4).await;
+    assert_eq!(report["sales"]["unfit"].as_array().map(Vec::len), Some(7), "{report}");
+    let report = report_of(&fleet, "sales record --from paid.csv", 1);
+    assert_eq!(figures(&fleet).await, before, "{report}");
+}
+
 #[tokio::test]
 async fn paid_order_needs_a_pause_and_its_choices_but_no_stock() {
     let fleet = open_shop(Plan::new(3, 1).calm()).await;

@@ -79,6 +79,9 @@ pub enum CheckoutCause {
     /// The hold has no units yet.
     #[error("the hold is in the waiting list")]
     Waiting,
+    /// The shop has taken the order back line by line, and has decided on the refunds then.
+    #[error("every line of the order was returned")]
+    Returned,
     /// A call to the cluster failed.
     #[error(transparent)]
     Failed(#[from] CallError),
@@ -91,6 +94,7 @@ impl CheckoutCause {
             CheckoutCause::Declined => "declined",
             CheckoutCause::PaymentOpen => "payment",
             CheckoutCause::Waiting => "waiting",
+            CheckoutCause::Returned => "returned",
             CheckoutCause::Failed(CallError::Refused(problem)) => &problem.slug,
             CheckoutCause::Failed(CallError::Unavailable(_)) => "unavailable",
             CheckoutCause::Failed(CallError::Unknown { .. }) => "outcome-unknown",
@@ -118,7 +122,8 @@ impl Client {
     /// # Errors
     ///
     /// The error of `charge` or `refund`, or [`CallError::Invalid`]. A purchase that is
-    /// [`Purchase::confirmed`] is invalid, because it would be sold before its payment.
+    /// [`Purchase::confirmed`] is invalid, because it would be sold before its payment. So is an
+    /// exchange, because a declined payment would lose its old units.
     pub async fn checkout<C, R>(
         &self,
         checkout: Checkout,
@@ -131,6 +136,10 @@ impl Client {
     {
         if checkout.purchase.confirm {
             let rule = "a checkout confirms after the payment: leave out `confirmed`";
+            return Err(CallError::Invalid(rule.into()).into());
+        } else if checkout.purchase.returns.is_some() {
+            let rule = "a checkout takes no `returns`, because a declined payment would lose the old \
+                        units: take any surcharge first, then exchange with `confirmed`";
             return Err(CallError::Invalid(rule.into()).into());
         }
         let mut step = Box::pin(self.begin_checkout(&checkout)).await?;
@@ -258,8 +267,13 @@ impl Client {
 
     /// Ends with the sale in a problem, which omits its units and lines.
     async fn sold_earlier(&self, hold: Reservation) -> CheckoutStep {
-        let whole = self.reservation(&hold.id).await.ok().flatten();
-        sold(Reservation { replayed: true, ..whole.unwrap_or(hold) })
+        let whole = self.reservation(&hold.id).await.ok().flatten().unwrap_or(hold);
+        let is_back =
+            |it: &&Reservation| it.state == ReservationState::Returned && it.replaced_by.is_none();
+        if whole.order && whole.line_count.max(1) == whole.lines.iter().filter(is_back).count() {
+            return CheckoutStep::End(CheckoutOutcome::NotSold(CheckoutCause::Returned));
+        }
+        sold(Reservation { replayed: true, ..whole })
     }
 }
 

@@ -172,8 +172,28 @@ impl KeyOwner {
                 ))
             });
         }
+        if let Some(known) =
+            cart.filter(|cart| is_order && has_reference_and_line(cart, sale, order))
+            && hold_of_key(client, &sale.scope.in_book()).await?.is_none()
+        {
+            let id = known.text("id");
+            return Ok(Some(format!("has the reference and units of order {id}, but another key")));
+        }
         Ok(None)
     }
+}
+
+/// Returns whether a sold order has the rows' reference, and a line with the units of one row.
+fn has_reference_and_line(known: &Value, sale: &PaidSale, rows: &[&PaidSale]) -> bool {
+    let is_row =
+        |it: &Value| it["item"] == *sale.scope.name.item && it["quantity"] == sale.quantity;
+    known["state"] == "sold"
+        && known.list("lines").iter().any(is_row)
+        && rows.iter().all(|row| row.predecessor.is_none())
+        && rows
+            .iter()
+            .filter_map(|it| it.order_reference.as_deref())
+            .any(|it| known["reference"] == it)
 }
 
 /// Returns whether a row has exactly a cart's units of its item, and some of these are parts.

@@ -90,6 +90,7 @@ function holdSentence(hold) {
   // An order stays sold when its lines come back one by one.
   const state = hold.state === "sold" ? "returned" : hold.state;
   if (withItsLines(hold).some((part) => part.replaced_by)) {
+    if (hold.order && state === "returned") return "Returned or exchanged: see each line.";
     const verb = state === "returned" ? "Exchanged" : "Replaced";
     return `${verb}: another ${noun} has taken its place.`;
   }

@@ -285,6 +285,7 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
              to see them. `\"lines\": true` returns their unshipped units."
                 .to_owned()
         }
+        HoldState::Returned if hold.is_order() => "The order was returned already.".to_owned(),
         HoldState::Released | HoldState::Returned => {
             "The hold's units were given back. Place a new hold with a fresh key.".to_owned()
         }

@@ -114,7 +114,8 @@ impl Ledger {
         handover: &mut OrderHandover,
     ) -> Checked<Succession> {
         let (record, now) = (&old.record, self.now().0);
-        let rule = "must be the `id` of an order, not of a line, a cart or a single hold";
+        let rule = "must be the `id` of an order, not of a line, a cart or a single hold. An \
+                    exchange needs `returns`";
         require(old.bucket.is_book, "replaces", rule)?;
         require(order.buyer == record.buyer, "buyer", "must be that of the order in `replaces`")?;
         if record.is_gathering(now) {

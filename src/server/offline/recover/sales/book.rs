@@ -69,6 +69,10 @@ pub(super) fn confirm_order(
     };
     let (cart, tenant) = (order.id, order.name.tenant.clone());
     match (order.state, order.replaced_by()) {
+        (state, _) if state != HoldState::Released && carts.is_other_version(rows) => Err(format!(
+            "order {cart} has its key, but other items or units. Give the order a row for each \
+             item that it has got, with the key of its last edit"
+        )),
         (HoldState::Held, _) => {
             let gathered = Command::Gathered(Gathered { cart, tenant, has_all: true });
             decide(ledgers, *shard, gathered).map_err(describe)?;
@@ -82,6 +86,27 @@ pub(super) fn confirm_order(
             Ok(())
         }
     }
+}
+
+/// Finds a sold order without rows that has the buyer, the reference and one line of these rows.
+pub(super) fn sold_under_other_key(
+    ledgers: &[Ledger],
+    rows: &[&PaidSale],
+    paid: &BTreeSet<HoldId>,
+) -> Option<HoldId> {
+    // An exchange inherits its reference.
+    let reference =
+        reference_of(rows).filter(|_| rows.iter().all(|it| it.predecessor.is_none()))?;
+    let KeyScope { name, buyer, .. } = &rows[0].scope;
+    let has_row = |line: HoldView| {
+        rows.iter().any(|it| it.scope.name == line.name && it.quantity == line.quantity)
+    };
+    let found =
+        ledgers.iter().flat_map(|it| it.find_orders((&name.tenant, reference), None, 100).orders);
+    let mut sold = found
+        .filter(|it| it.state == HoldState::Sold && it.buyer == *buyer && !paid.contains(&it.id));
+    sold.find(|it| members_of(ledgers, it).into_iter().filter_map(|it| it.hold).any(has_row))
+        .map(|it| it.id)
 }
 
 /// Returns whether the lost units of these rows are sold as one order.

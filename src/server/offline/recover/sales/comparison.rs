@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::book::needs_new_order;
+use super::book::{needs_new_order, sold_under_other_key};
 use super::bundles::includes_of;
 use super::lookalikes::{Lookalike, OrphanedLines, lookalikes, repetitions};
 use super::orders::{CartMember, OrderCarts, unsold_part};
@@ -250,12 +250,24 @@ impl<'a> SalesWork<'a> {
         let repeated = repetitions(ledgers, self.sales.iter().collect(), &lost_rows);
         let orders = sales.iter().filter_map(|it| Some((it.purchase(), found.get(&it.row)?)));
         let orders: BTreeMap<_, _> = orders.collect_tree();
+        let mut purchases: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        sales.iter().for_each(|sale| purchases.entry(sale.purchase()).or_default().push(*sale));
+        let twin = |(key, rows): (_, Vec<_>)| {
+            Some((key, sold_under_other_key(ledgers, &rows, paid_carts)?))
+        };
+        let twins: BTreeMap<_, _> = purchases.into_iter().filter_map(twin).collect_tree();
         self.lost = lines;
         for lost in rows {
             let (sale, row) = (&lost.sale, lost.sale.row);
             if let Some(like) = found.get(&row).or_else(|| orders.get(&sale.purchase()).copied()) {
                 self.refuse(ledgers, sale, looks_like(like));
                 self.withhold_cart(ledgers, row, &like.hold);
+            } else if let Some(order) = twins.get(&sale.purchase()) {
+                let why = format!(
+                    "order {order} has its buyer, reference and units, but another key. Correct the \
+                     key, or for a further sale, give that order its rows too"
+                );
+                self.refuse(ledgers, sale, why);
             } else if let Some(other) = repeated.get(&row) {
                 let why = format!(
                     "it repeats row {other} in another spelling. Delete it, or give a further \

@@ -142,6 +142,23 @@ impl<'a> OrderCarts<'a> {
         lines.any(|(line, _, row)| row.is_none() && self.is_of_order(line))
     }
 
+    /// Returns whether rows that call themselves an order are another version of this one. The rows
+    /// of a sold order may have less, because units can have come back.
+    pub(super) fn is_other_version(&self, rows: &[&PaidSale]) -> bool {
+        let Some((_, order)) = &self.order else { return false };
+        let is_whole = self.members.iter().all(|(member, ..)| member.hold.is_some());
+        let differs = |sale: &&PaidSale| {
+            let lines = || self.of_row(sale.row).filter_map(|line| line.hold.as_ref());
+            let units: u64 = lines().map(|line| line.quantity).sum();
+            let has_seat = |seat| lines().any(|line| seats_of(line).contains(seat));
+            sale.quantity > units
+                || !is_sold(order) && (sale.quantity < units || !sale.seats.iter().all(has_seat))
+        };
+        is_whole
+            && rows.iter().any(|sale| sale.as_order)
+            && (rows.iter().any(differs) || !is_sold(order) && self.has_line_without_row())
+    }
+
     /// Takes the lines of other regions from a row that has units of its own region, and too few
     /// for all. Their row may be missing or misspelt.
     fn give_up_other_regions(&mut self, ledgers: &[Ledger], sale: &PaidSale) {
