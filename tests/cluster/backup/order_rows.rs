@@ -144,8 +144,9 @@ async fn rows_under_a_wrong_key_of_their_order_sell_nothing() {
     change(&fleet, &send(&fleet, "orders", "k", &numbered, 201).await, "confirm", json!({})).await;
     exits(&fleet, "backup --to backup", 0);
     let before = figures(&fleet).await;
-    let rows = "mug,ann,fewer,1,,yes cup,ann,fewer,1,,yes mug,ann,added,2,,yes cup,ann,added,1,,yes \
-                lyon,ann,added,1,,yes mug,ann,dropped,2,,yes lyon,ann,o7,2,,yes,o7";
+    let rows = "mug,ann,fewer,1,,yes cup,ann,fewer,1,,yes mug,ann,added,2,,yes \
+                cup,ann,added,1,,yes lyon,ann,added,1,,yes \
+                mug,ann,dropped,2,,yes lyon,ann,o7,2,,yes,o7";
     write(&fleet, &Vec::from_iter(rows.split(' ')));
     let report = restore(&mut fleet, "new", "--sales paid.csv", 4).await;
     assert_eq!(report["sales"]["unfit"].as_array().map(Vec::len), Some(7), "{report}");

@@ -138,8 +138,8 @@ impl Client {
             let rule = "a checkout confirms after the payment: leave out `confirmed`";
             return Err(CallError::Invalid(rule.into()).into());
         } else if checkout.purchase.returns.is_some() {
-            let rule = "a checkout takes no `returns`, because a declined payment would lose the old \
-                        units: take any surcharge first, then exchange with `confirmed`";
+            let rule = "a checkout takes no `returns`, because a declined payment would lose the \
+                        old units: take any surcharge first, then exchange with `confirmed`";
             return Err(CallError::Invalid(rule.into()).into());
         }
         let mut step = Box::pin(self.begin_checkout(&checkout)).await?;

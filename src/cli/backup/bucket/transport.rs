@@ -229,9 +229,9 @@ impl S3Transport {
     }
 }
 
-type ExchangeError = Box<dyn Error + Send + Sync>;
+type AttemptError = Box<dyn Error + Send + Sync>;
 
-async fn exchange(pool: Pool, request: Request<Bytes>) -> Result<S3Response, ExchangeError> {
+async fn exchange(pool: Pool, request: Request<Bytes>) -> Result<S3Response, AttemptError> {
     let sending = Duration::from_secs((request.body().len() / BYTES_PER_SECOND_MIN) as u64);
     let silent = |_| "no response in time";
     let sent = timeout(SILENCE_MAX + sending, pool.request(request.map(Full::new))).await;

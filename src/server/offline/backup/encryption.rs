@@ -30,7 +30,7 @@ const KEY_CHARS_SHOWN: usize = 16;
 const CHUNK_BYTES: u64 = 64 << 10;
 const TAG_BYTES: u64 = 16;
 
-/// The facts about an encrypted file that need no key.
+/// The facts about an encrypted file that need no key. The order of the fields is stored data.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct FileLabel {
     pub(super) start: FileStart,
@@ -137,7 +137,7 @@ impl BackupKeys {
         label: Option<&FileLabel>,
         out: W,
     ) -> io::Result<age::stream::StreamWriter<W>> {
-        let mut label = label.map(rmp_serde::to_vec_named).transpose().map_err(io::Error::other)?;
+        let mut label = label.map(bincode::serialize).transpose().map_err(io::Error::other)?;
         let keys = Vec::from_iter(self.recipients.iter().map(|it| LabelledKey(it, label.take())));
         let encryptor = Encryptor::with_recipients(keys.iter().map(|key| key as _));
         encryptor.map_err(io::Error::other)?.wrap_output(out)
@@ -194,7 +194,7 @@ struct LabelFinder(RefCell<Option<Option<FileLabel>>>);
 impl age::Identity for LabelFinder {
     fn unwrap_stanza(&self, stanza: &Stanza) -> Option<Result<FileKey, DecryptError>> {
         if stanza.tag == LABEL_TAG {
-            let label = rmp_serde::from_slice(&stanza.body).ok();
+            let label = bincode::deserialize(&stanza.body).ok();
             self.0.replace(Some(label.filter(|_| stanza.args == checksum(&stanza.body))));
         }
         None

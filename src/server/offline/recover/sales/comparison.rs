@@ -264,8 +264,8 @@ impl<'a> SalesWork<'a> {
                 self.withhold_cart(ledgers, row, &like.hold);
             } else if let Some(order) = twins.get(&sale.purchase()) {
                 let why = format!(
-                    "order {order} has its buyer, reference and units, but another key. Correct the \
-                     key, or for a further sale, give that order its rows too"
+                    "order {order} has its buyer, reference and units, but another key. Correct \
+                     the key, or for a further sale, give that order its rows too"
                 );
                 self.refuse(ledgers, sale, why);
             } else if let Some(other) = repeated.get(&row) {
