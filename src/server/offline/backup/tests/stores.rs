@@ -144,5 +144,6 @@ fn two_jobs_share_a_prefix_unless_their_clusters_differ() {
     let mut foreign = base(5, state_at(5));
     foreign[0] = BackupFrame::Head(BackupHead { cluster_id: [0xEE; 16], ..head(None) });
     stranger.add(&cut(foreign)[0]).expect_err("another cluster");
-    assert_eq!((bucket.objects.lock().len(), second_of(newest(&store))), (7, 9));
+    assert_eq!(bucket.objects.lock().len(), 7);
+    assert_eq!(second_of(newest(&store)), 9);
 }
