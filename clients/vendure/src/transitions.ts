@@ -14,9 +14,11 @@ import {
   Payment,
   ProductVariantService,
   RequestContext,
+  totalCoveredByPayments,
 } from "@vendure/core";
 import { EntityManager, Not } from "typeorm";
 
+import { allowances } from "./catalog";
 import { Checkout, explain, hasMoved, nameOf, PENDING } from "./checkout";
 import { haveLevels } from "./claims";
 import { isUnattended, isWebhook } from "./context";
@@ -74,7 +76,7 @@ export class Transitions {
         } else if (isWebhook(ctx) && (await this.exceedsStock(ctx, order))) {
           // A hold outlives a count that finds its units missing. The sale must ask anew.
           await this.checkout.release(ctx, order.id);
-        } else if (!this.defers(ctx)) {
+        } else if (!(await this.defers(ctx, db, order))) {
           await this.checkout.hold(ctx, db, nameOf(order));
           this.entries.set(order, "held");
         }
@@ -106,7 +108,7 @@ export class Transitions {
     return this.database.inside(ctx, async (db, ctx) => {
       try {
         await this.checkout.lock(db, order.id);
-        if (!this.defers(ctx) && !(await hasMoved(db, order))) {
+        if (!(await this.defers(ctx, db, order)) && !(await hasMoved(db, order))) {
           await lockClaimed(db, await this.checkout.sell(ctx, db, nameOf(order)));
           // A refund that has not begun is no longer due.
           return void (await db.delete(HoldfastOutbox, paidRows(order.id)));
@@ -135,12 +137,30 @@ export class Transitions {
       if (isUnattended(ctx) && transactionId) {
         const isPaid = isLate || (await db.existsBy(HoldfastOutbox, paidRows(order.id)));
         const where = { order: { id: order.id }, id: Not(id), method, transactionId };
-        const earlier = isPaid ? await db.findBy(Payment, where) : [];
-        if (earlier.some((it) => it.state === state)) return REPEATED;
+        const earlier = await db.findBy(Payment, where);
+        const isCopy = (it: Payment) => isPaid || (isWebhook(ctx) && it.amount === payment.amount);
+        if (earlier.some((it) => it.state === state && isCopy(it))) return REPEATED;
       }
       if (isLate) await enqueuePaid(ctx, db, "complete", order.id);
+      else if (isWebhook(ctx) && (await isPartial(db, order, payment))) {
+        await this.holdOrRefund(ctx, db, order);
+      }
       return undefined;
     });
+  }
+
+  /** No sale follows a partial payment, so nothing else would notice that its units are gone. */
+  private async holdOrRefund(ctx: RequestContext, db: EntityManager, order: Order): Promise<void> {
+    if (await this.defers(ctx, db, order)) return;
+    try {
+      await tentatively(db, async () => {
+        await this.checkout.hold(ctx, db, nameOf(order));
+        await this.checkout.keep(ctx, order.id, "held");
+      });
+    } catch (error) {
+      if (error instanceof OutOfStock) await enqueuePaid(ctx, db, "refund", order.id);
+      else report(`hold the units of partly paid order ${order.code}`, error);
+    }
   }
 
   /** Locks a webhook's order. Returns the order if it is in `ArrangingPayment` by then. */
@@ -162,8 +182,10 @@ export class Transitions {
   }
 
   /** A provider wants a quick answer, so during an outage a webhook leaves all to the outbox. */
-  private defers(ctx: RequestContext): boolean {
-    return isWebhook(ctx) && this.outage.isSuspected;
+  private async defers(ctx: RequestContext, db: EntityManager, order: Order): Promise<boolean> {
+    if (!isWebhook(ctx) || !this.outage.isSuspected) return false;
+    const variantIds = order.lines.map((line) => line.productVariantId);
+    return (await allowances(db, variantIds)).size > 0;
   }
 
   private async locks(db: EntityManager, order: Order): Promise<boolean> {
@@ -189,6 +211,13 @@ export class Transitions {
       ),
     );
   }
+}
+
+/** Returns whether a new payment leaves a part of the order's total open. */
+async function isPartial(db: EntityManager, order: Order, payment: Payment): Promise<boolean> {
+  const where = { order: { id: order.id }, id: Not(payment.id) };
+  const payments = await db.find(Payment, { where, relations: { refunds: true } });
+  return totalCoveredByPayments(new Order({ payments })) + payment.amount < order.totalWithTax;
 }
 
 /** Locks the levels of some claims while a failure can still be repeated from the outbox. */

@@ -55,7 +55,7 @@ repeated("mayPay holds or refuses in AddingItems", async () => {
   await buyers[0]?.send("{ eligiblePaymentMethods { isEligible } }");
   assert.equal((await the.stock(variant)).held, 0);
   const answers = await Promise.all(buyers.map((buyer) => buyer.createIntent().catch(String)));
-  const intents = answers.filter((answer) => !/insufficient stock of Mug/.test(answer));
+  const intents = answers.filter((answer) => !/Mug is no longer available/.test(answer));
   assert.equal(intents.length, 1, String(answers));
   assert.equal((await the.stock(variant)).held, 1);
   await deliver(intents[0] ?? "");
@@ -136,4 +136,74 @@ repeated("a wait for a lock ends, and its payment is completed later", async () 
   assert.match(moved.transitionError ?? "", /try again/);
   await the.completes(paying.order);
   await the.agree(variant, 2, 1);
+});
+
+repeated("mayPay refuses in plain words, which a shop can translate", async () => {
+  const name = "Mum's {big} mug & lid: 0.5 l";
+  const variant = await shop.admin.createVariant(1, {
+    translations: [{ languageCode: "en", name }],
+  });
+  const buyer = await the.buyer({ [variant]: 1 });
+  await the.buy({ [variant]: 1 });
+  const message = `Sorry, ${name} is no longer available in the quantity you chose.`;
+  await assert.rejects(buyer.createIntent(), { message });
+  buyer.url += "?languageCode=de";
+  await assert.rejects(buyer.createIntent(), { message: `${name} ist vergriffen.` });
+});
+
+/** Returns a buyer with two units in the basket, and a payment intent for one. */
+async function grownBasket(variant: string) {
+  const late = await lateBuyer(variant);
+  await late.buyer.fill({ [variant]: 1 });
+  return late;
+}
+
+repeated("a copy of a partial payment's webhook does not pay the rest", async () => {
+  const variant = await the.variant(2);
+  const { buyer, order, intent } = await grownBasket(variant);
+  assert.equal(await deliver(intent), 200);
+  await deliver(intent);
+  const { state, payments } = await shop.admin.order(order.id);
+  assert.deepEqual([state, payments.length], ["ArrangingPayment", 1]);
+  assert.equal((await buyer.pay()).state, "PaymentSettled");
+  assert.equal(shop.balance(order), 2 * PRICE);
+  await the.agree(variant, 2, 2);
+});
+
+repeated("a partial payment's webhook is refunded if the units are gone", async () => {
+  const variant = await the.variant(2);
+  const { order, intent } = await grownBasket(variant);
+  await the.buy({ [variant]: 2 });
+  assert.equal(await deliver(intent), 200);
+  await the.refunds(order);
+  await the.agree(variant, 2, 2);
+});
+
+repeated("refunds that hang delay neither another refund nor the stock", async () => {
+  const variant = await the.variant(1);
+  const late = [];
+  while (late.length < 3) late.push(await lateBuyer(variant));
+  await the.buy({ [variant]: 1 });
+  const waiting: (() => void)[] = [];
+  shop.stripe.onRefund = () => new Promise<void>((answer) => waiting.push(answer));
+  try {
+    for (const [n, { intent }] of late.entries()) {
+      await deliver(intent);
+      // Stripe's client gives up after 80 s, which would hide a blocked outbox.
+      await until("the refund begins", () => waiting.length > n, 60_000);
+    }
+    await the.client.adjust(`vendure/${variant}/1`, 5, {
+      key: `delivery-${variant}`,
+      reason: "delivery",
+    });
+    await until(
+      "the delivery shows",
+      async () => (await shop.admin.level(variant)).stockOnHand === 6,
+    );
+  } finally {
+    shop.stripe.onRefund = () => undefined;
+    for (const answer of waiting) answer();
+  }
+  for (const { order } of late) await the.refunds(order);
+  await the.agree(variant, 6, 1);
 });
