@@ -145,7 +145,7 @@ deb: $(if $(BINARY),,dist) ## build a Debian package in target/deb; BINARY=FILE 
 	rm -f target/deb/holdfast_*.deb
 	packaging/deb/build "$(PACKED)" target/deb
 
-test-packages: $(if $(BINARY),,build) $(PYTHON_BIN)/pytest ## try the package and the Kubernetes example; needs root, bubblewrap and systemd-analyze
+test-packages: $(if $(BINARY),,build) $(PYTHON_BIN)/pytest ## try the package and the Kubernetes example; needs root, bubblewrap, systemd-analyze, weed and age
 	packaging/tests/deb "$(PACKED)"
 	BINARY="$(PACKED)" $(PYTHON_BIN)/pytest --quiet packaging/tests
 
@@ -170,6 +170,14 @@ example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; 
 test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run those two briefly, the basket, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
 	$(if $(BINARY),,$(CARGO) build)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
+
+# The drill mostly waits, so the other tests run beside it.
+.PHONY: test-offsite
+test-offsite: $(PYTHON_BIN)/pytest ## back up into a real S3 server through faults, and sell again after a fire; needs weed, age, curl and jq
+	$(if $(BINARY),,$(CARGO) build)
+	$(PYTHON_BIN)/pytest --quiet tests/offsite/test_fire.py & drill=$$!; \
+		$(PYTHON_BIN)/pytest --quiet --ignore tests/offsite/test_fire.py tests/offsite; code=$$?; \
+		wait $$drill && exit $$code
 
 .PHONY: vendure lint-vendure package-vendure example-vendure test-vendure test-vendure-newest
 VENDURE = clients/vendure
