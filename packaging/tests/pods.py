@@ -22,7 +22,8 @@ import yaml
 
 PACKAGING = Path(__file__).parent.parent
 MANIFEST = PACKAGING / "kubernetes.yaml"
-OBJECTS = list(yaml.safe_load_all(MANIFEST.read_text()))
+MANIFESTS = [MANIFEST, *PACKAGING.glob("kubernetes-*.yaml")]
+OBJECTS = [one for file in MANIFESTS for one in yaml.safe_load_all(file.read_text())]
 STATEFUL_SET = next(one for one in OBJECTS if one["kind"] == "StatefulSet")["spec"]
 POD = STATEFUL_SET["template"]["spec"]
 CONTAINER = POD["containers"][0]
@@ -38,13 +39,17 @@ def url(pod: int) -> str:
     return f"https://holdfast-{pod}.{DOMAIN}:7101"
 
 
+def expand(text: str, variables: dict[str, str]) -> str:
+    return re.sub(r"\$\((\w+)\)", lambda used: variables[used[1]], text)
+
+
 def environment(name: str, container: Any) -> dict[str, str]:
     fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
     image = (PACKAGING.parent / "Containerfile").read_text()
     variables: dict[str, str] = dict(re.findall(r"(HOLDFAST_\w+)=(\S+)", image))
     for entry in container.get("env", []):
         value = entry.get("value") or fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
-        variables[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda used: variables[used[1]], value)
+        variables[entry["name"]] = expand(value, variables)
     return variables
 
 
@@ -82,7 +87,7 @@ class Pods:
         (folder / "..next").replace(folder / "..data")
 
     def claim(self, pod: int) -> Path:
-        return self.root / f"data-holdfast-{pod}"
+        return self.root / f"claim-data-holdfast-{pod}"
 
     def sandbox(self, pod: int) -> list[str]:
         volumes = {one["name"]: self.root / one["name"] for one in POD["volumes"]}
@@ -167,8 +172,21 @@ class Pods:
                 break
         return codes
 
+    def bucket_command(self, name: str, secret: dict[str, str]) -> list[str]:
+        """Returns the command of a workload that takes variables from the bucket's Secret."""
+        [spec] = (one["spec"] for one in OBJECTS if one["metadata"]["name"] == name)
+        spec = (spec["jobTemplate"]["spec"] if "jobTemplate" in spec else spec)["template"]["spec"]
+        [container] = spec["containers"]
+        assert container["envFrom"] == [{"secretRef": {"name": "holdfast-bucket"}}]
+        env = [{"name": key, "value": value} for key, value in secret.items()] + container["env"]
+        volumes = {one["name"]: self.job_volume(one) for one in spec["volumes"]}
+        sandbox = self.confine(name, spec, container | {"env": env}, volumes)
+        return [*sandbox, "/holdfast", *(expand(word, secret) for word in container["args"])]
+
     def job_volume(self, volume: Any) -> Path:
-        """Returns a claim of the manifest, or a copy of the chosen keys of a Secret."""
+        """Returns an empty folder, a claim, or a copy of the chosen keys of a Secret."""
+        if "emptyDir" in volume:
+            return Path(tempfile.mkdtemp(dir=self.root))
         if claim := volume.get("persistentVolumeClaim", {}).get("claimName"):
             declared = [one for one in OBJECTS if one["kind"] == "PersistentVolumeClaim"]
             assert claim in [one["metadata"]["name"] for one in declared]

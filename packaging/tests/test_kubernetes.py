@@ -12,7 +12,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from pods import BINARY, DOMAIN, JOB_TEMPLATE, MANIFEST, STATEFUL_SET, Pods, url
+from pods import BINARY, DOMAIN, JOB_TEMPLATE, MANIFESTS, PACKAGING, STATEFUL_SET, Pods, url
+from seaweed import seaweed
+from servers import Process, run
 
 
 def wait_until(condition: Callable[[], bool]) -> None:
@@ -59,7 +61,7 @@ def listed_voters(pods: Pods) -> tuple[int, ...]:
 
 def test_manifest_matches_the_kubernetes_schema() -> None:
     validator = Path(sys.executable).with_name("kubernetes-validate")
-    subprocess.run([validator, "--strict", MANIFEST], check=True)
+    subprocess.run([validator, "--strict", *MANIFESTS], check=True)
 
 
 def test_stateful_set_keeps_every_hold_through_each_event(pods: Pods) -> None:
@@ -164,3 +166,42 @@ def test_cron_job_backs_up_beside_a_dead_pod_and_fails_without_a_backup(pods: Po
     pods.exec(0, "hold place ticket")
     assert pods.run_job() == {"backup": 0, "verify": 0}
     assert [base.stat().st_mode & 0o777 for base in backups.glob("*.base")] == [0o600, 0o600]
+
+
+@pytest.mark.skipif(not (shutil.which("weed") and shutil.which("age")), reason="no weed or age")
+def test_job_restores_the_first_pod_from_the_bucket(pods: Pods, tmp_path: Path) -> None:
+    for pod in range(3):
+        start_unready(pods, pod, "no cluster yet")
+    pods.exec(0, f"cluster init --shards 1 --nodes {url(0)},{url(1)},{url(2)}")
+    pods.exec(0, "item create ticket --total 10")
+    token = pods.exec(0, "token create --all-tenants --scope backup --name backup")["token"]
+    key, paid = run("age-keygen"), "item,buyer,key,quantity\nticket,ann,order-1,2\n"
+    pods.project("backup", {"token": token})
+    pods.project("restore", {"backup.key": key, "paid.csv": paid})
+    with seaweed(tmp_path) as s3:
+        secret = {
+            "BACKUP_URL": "s3://shop-backups/first",
+            "PUBLIC_KEY": run("age-keygen", "-y", input=key),
+            "AWS_ENDPOINT_URL": s3.url,
+            "AWS_ACCESS_KEY_ID": s3.key_id,
+            "AWS_SECRET_ACCESS_KEY": s3.secret,
+        }
+        run(*pods.bucket_command("holdfast-bucket", secret), timeout=120)
+        for pod in range(3):
+            pods.stop(pod, signal.SIGKILL)
+            shutil.rmtree(pods.claim(pod))
+
+        run(*pods.bucket_command("holdfast-restore", secret), input="", timeout=120)
+        for pod in range(3):
+            pods.start(pod)
+        page = (PACKAGING.parent / "docs/deploy/kubernetes.md").read_text().replace("\\\n", "")
+        flags = page.split("-- holdfast reopen")[1].splitlines()[0].replace("$NODES", DOMAIN)
+        run(*pods.sandbox(0), "/holdfast", "reopen", *flags.replace('"', "").split(), timeout=120)
+        wait_until(lambda: len(listed_voters(pods)) == 3)
+        pods.exec(2, "hold place ticket")
+        assert pods.exec(1, "item audit ticket")["sold"] == 2
+        assert (pods.claim(0) / "books.csv").exists()
+
+        secret["BACKUP_URL"] = "s3://shop-backups/second"
+        with Process(*pods.bucket_command("holdfast-follow", secret)):
+            wait_until(lambda: any(name.endswith(".base.age") for name in s3.list_keys("second")))
