@@ -124,12 +124,15 @@ def small_node(binary: Path, one_shard: list[str]) -> str:
 def large_node(binary: Path) -> Iterator[str]:
     """Another cluster, whose base needs two parts."""
     command = [str(binary), "serve", "--dev", "--shards=1"]
-    rows = (f'i{n},1,"{{""text"":""{secrets.token_hex(2000)}""}}"\n' for n in range(2200))
+    rows = [f'i{n},1,"{{""text"":""{secrets.token_hex(2000)}""}}"\n' for n in range(2200)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
         try:
             assert node.stdout
-            url, items = node.stdout.readline().strip(), "item,total,metadata\n" + "".join(rows)
-            run(binary, "item", "import", "-", "--url", url, "--timeout-ms=120000", input=items)
+            url = node.stdout.readline().strip()
+            # On a busy machine, one import of all rows misses its deadline.
+            for first in range(0, len(rows), 50):
+                items = "item,total,metadata\n" + "".join(rows[first : first + 50])
+                run(binary, "item", "import", "-", "--url", url, "--timeout-ms=60000", input=items)
             yield url
         finally:
             node.terminate()
