@@ -61,7 +61,7 @@ export class Checkout {
         return true;
       };
       const answer = tentatively<true | string>(db, check, (it) => it === true);
-      return answer.catch((error) => explain(ctx, db, order, error));
+      return answer.catch((error) => explain(ctx, db, order, error, soldOut));
     });
   }
 
@@ -218,12 +218,26 @@ function endedAtOnce(): Error {
   return new Error("a new hold ended before its use");
 }
 
+/** The message of `mayPay`. A shop can translate or replace it. */
+function soldOut(ctx: RequestContext, name: string): string {
+  const key = "message.holdfast-sold-out";
+  const text = ctx.translate(key, { name });
+  return text === key ? `Sorry, ${name} is no longer available in the quantity you chose.` : text;
+}
+
+/** The message of Vendure's own check, which a storefront may expect from a transition. */
+function insufficientStock(ctx: RequestContext, productVariantNames: string): string {
+  const key = "message.cannot-transition-to-payment-due-to-insufficient-stock";
+  return ctx.translate(key, { productVariantNames });
+}
+
 /** Returns the words for the buyer, and logs what only the operator can mend. */
 export async function explain(
   ctx: RequestContext,
   db: EntityManager,
   order: Order,
   error: unknown,
+  shortageMessage = insufficientStock,
 ): Promise<string> {
   if (!(error instanceof OutOfStock)) {
     report(`hold the units of order ${order.code}`, error);
@@ -231,7 +245,5 @@ export async function explain(
   }
   const names = await db.findBy(ProductVariantTranslation, { base: { id: error.variantId } });
   const best = names.find(({ languageCode }) => languageCode === ctx.languageCode) ?? names[0];
-  const productVariantNames = best?.name ?? error.variantId;
-  const key = "message.cannot-transition-to-payment-due-to-insufficient-stock";
-  return ctx.translate(key, { productVariantNames });
+  return shortageMessage(ctx, best?.name ?? error.variantId);
 }

@@ -55,7 +55,7 @@ repeated("mayPay holds or refuses in AddingItems", async () => {
   await buyers[0]?.send("{ eligiblePaymentMethods { isEligible } }");
   assert.equal((await the.stock(variant)).held, 0);
   const answers = await Promise.all(buyers.map((buyer) => buyer.createIntent().catch(String)));
-  const intents = answers.filter((answer) => !/insufficient stock of Mug/.test(answer));
+  const intents = answers.filter((answer) => !/Mug is no longer available/.test(answer));
   assert.equal(intents.length, 1, String(answers));
   assert.equal((await the.stock(variant)).held, 1);
   await deliver(intents[0] ?? "");
@@ -136,4 +136,17 @@ repeated("a wait for a lock ends, and its payment is completed later", async () 
   assert.match(moved.transitionError ?? "", /try again/);
   await the.completes(paying.order);
   await the.agree(variant, 2, 1);
+});
+
+repeated("mayPay refuses in plain words, which a shop can translate", async () => {
+  const name = "Mum's {big} mug & lid: 0.5 l";
+  const variant = await shop.admin.createVariant(1, {
+    translations: [{ languageCode: "en", name }],
+  });
+  const buyer = await the.buyer({ [variant]: 1 });
+  await the.buy({ [variant]: 1 });
+  const message = `Sorry, ${name} is no longer available in the quantity you chose.`;
+  await assert.rejects(buyer.createIntent(), { message });
+  buyer.url += "?languageCode=de";
+  await assert.rejects(buyer.createIntent(), { message: `${name} ist vergriffen.` });
 });

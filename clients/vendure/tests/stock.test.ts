@@ -30,7 +30,7 @@ for (const way of ["service", "adjustment", "sql"] as const) {
       await the.write(way, variant, 4);
       await the.buy({ [variant]: 3 });
       await the.write(way, variant, -1);
-      await assert.rejects(buyer.createIntent(), /insufficient stock/);
+      await assert.rejects(buyer.createIntent(), /no longer available/);
     });
     await the.agree(variant, 4, 3);
   });
@@ -54,7 +54,7 @@ repeated("units that another plugin allocates stay off sale", async () => {
   await the.write("reservation", variant, 2);
   await the.buy({ [variant]: 1 });
   await the.agree(variant, 3, 3, { reserved: 2 });
-  await assert.rejects(buyer.createIntent(), /insufficient stock/);
+  await assert.rejects(buyer.createIntent(), /no longer available/);
   await the.write("reservation", variant, -3);
   await the.agree(variant, 3, 1);
   assert.equal((await the.stock(variant)).available, 2);
@@ -70,7 +70,7 @@ repeated("open orders move with the stock of a deleted location", async () => {
   await admin.deleteLocation(location, "1");
   assert.equal((await paying.pay()).state, "PaymentSettled");
   await the.agree(variant, 5, 4);
-  await assert.rejects(rival.createIntent(), /insufficient stock/);
+  await assert.rejects(rival.createIntent(), /no longer available/);
   await admin.fulfil(order, 2);
   await the.agree(variant, 3, 2);
   await admin.cancel(order);
@@ -115,6 +115,6 @@ repeated("a channel without a location sells if the shop's strategy says so", as
   other.url = at(1);
   await other.fill({ [variant]: 1 });
   other.url = at(0);
-  await assert.rejects(other.createIntent(), /insufficient stock/);
+  await assert.rejects(other.createIntent(), /no longer available/);
   await the.agree(variant, 2, 1);
 });

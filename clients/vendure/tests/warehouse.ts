@@ -1,8 +1,9 @@
-/** Another plugin, which writes stock through Vendure's services and knows nothing of Holdfast. */
+/** Another plugin, which writes stock through Vendure's services and adds a translation. */
 
 import { Body, Controller, Post } from "@nestjs/common";
 import {
   EventBus,
+  I18nService,
   PluginCommonModule,
   RequestContextService,
   StockAdjustment,
@@ -45,4 +46,10 @@ class WarehouseController {
   imports: [PluginCommonModule],
   controllers: [WarehouseController],
 })
-export default class WarehousePlugin {}
+export default class WarehousePlugin {
+  constructor(private readonly i18n: I18nService) {}
+
+  onApplicationBootstrap(): void {
+    this.i18n.addTranslation("de", { message: { "holdfast-sold-out": "{name} ist vergriffen." } });
+  }
+}
