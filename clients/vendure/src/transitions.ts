@@ -14,6 +14,7 @@ import {
   Payment,
   ProductVariantService,
   RequestContext,
+  totalCoveredByPayments,
 } from "@vendure/core";
 import { EntityManager, Not } from "typeorm";
 
@@ -135,12 +136,30 @@ export class Transitions {
       if (isUnattended(ctx) && transactionId) {
         const isPaid = isLate || (await db.existsBy(HoldfastOutbox, paidRows(order.id)));
         const where = { order: { id: order.id }, id: Not(id), method, transactionId };
-        const earlier = isPaid ? await db.findBy(Payment, where) : [];
-        if (earlier.some((it) => it.state === state)) return REPEATED;
+        const earlier = await db.findBy(Payment, where);
+        const isCopy = (it: Payment) => isPaid || (isWebhook(ctx) && it.amount === payment.amount);
+        if (earlier.some((it) => it.state === state && isCopy(it))) return REPEATED;
       }
       if (isLate) await enqueuePaid(ctx, db, "complete", order.id);
+      else if (isWebhook(ctx) && (await isPartial(db, order, payment))) {
+        await this.holdOrRefund(ctx, db, order);
+      }
       return undefined;
     });
+  }
+
+  /** No sale follows a partial payment, so nothing else would notice that its units are gone. */
+  private async holdOrRefund(ctx: RequestContext, db: EntityManager, order: Order): Promise<void> {
+    if (this.defers(ctx)) return;
+    try {
+      await tentatively(db, async () => {
+        await this.checkout.hold(ctx, db, nameOf(order));
+        await this.checkout.keep(ctx, order.id, "held");
+      });
+    } catch (error) {
+      if (error instanceof OutOfStock) await enqueuePaid(ctx, db, "refund", order.id);
+      else report(`hold the units of partly paid order ${order.code}`, error);
+    }
   }
 
   /** Locks a webhook's order. Returns the order if it is in `ArrangingPayment` by then. */
@@ -189,6 +208,13 @@ export class Transitions {
       ),
     );
   }
+}
+
+/** Returns whether a new payment leaves a part of the order's total open. */
+async function isPartial(db: EntityManager, order: Order, payment: Payment): Promise<boolean> {
+  const where = { order: { id: order.id }, id: Not(payment.id) };
+  const payments = await db.find(Payment, { where, relations: { refunds: true } });
+  return totalCoveredByPayments(new Order({ payments })) + payment.amount < order.totalWithTax;
 }
 
 /** Locks the levels of some claims while a failure can still be repeated from the outbox. */

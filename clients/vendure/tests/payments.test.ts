@@ -150,3 +150,31 @@ repeated("mayPay refuses in plain words, which a shop can translate", async () =
   buyer.url += "?languageCode=de";
   await assert.rejects(buyer.createIntent(), { message: `${name} ist vergriffen.` });
 });
+
+/** Returns a buyer with two units in the basket, and a payment intent for one. */
+async function grownBasket(variant: string) {
+  const late = await lateBuyer(variant);
+  await late.buyer.fill({ [variant]: 1 });
+  return late;
+}
+
+repeated("a copy of a partial payment's webhook does not pay the rest", async () => {
+  const variant = await the.variant(2);
+  const { buyer, order, intent } = await grownBasket(variant);
+  assert.equal(await deliver(intent), 200);
+  await deliver(intent);
+  const { state, payments } = await shop.admin.order(order.id);
+  assert.deepEqual([state, payments.length], ["ArrangingPayment", 1]);
+  assert.equal((await buyer.pay()).state, "PaymentSettled");
+  assert.equal(shop.balance(order), 2 * PRICE);
+  await the.agree(variant, 2, 2);
+});
+
+repeated("a partial payment's webhook is refunded if the units are gone", async () => {
+  const variant = await the.variant(2);
+  const { order, intent } = await grownBasket(variant);
+  await the.buy({ [variant]: 2 });
+  assert.equal(await deliver(intent), 200);
+  await the.refunds(order);
+  await the.agree(variant, 2, 2);
+});
