@@ -18,10 +18,13 @@ interface Intent {
 export class StripeStandIn {
   /** So many of the next refunds are refused. */
   refusals = 0;
+  /** Runs before a refund is booked and answered. */
+  onRefund: () => unknown = () => undefined;
   private readonly intents = new Map<string, Intent>();
 
   private readonly server = createServer((request, response) => {
-    void text(request).then((body) => {
+    void text(request).then(async (body) => {
+      if (request.url === "/v1/refunds") await this.onRefund();
       const form = new URLSearchParams(body);
       const answer = request.url === "/v1/refunds" ? this.refund(form) : this.createIntent(form);
       const error = { type: "invalid_request_error", message: "refused" };

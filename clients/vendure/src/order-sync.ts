@@ -43,8 +43,8 @@ export class OrderSync {
     private readonly payments: PaymentService,
   ) {}
 
-  /** Does nothing while a request or another process has the order's lock. */
-  async run(orderId: string): Promise<void> {
+  /** Completes or refunds a paid order, unless a request or another process has its lock. */
+  async finish(orderId: string): Promise<void> {
     const { outside } = this.database;
     const row = await outside.findOneBy(HoldfastOutbox, { ...paidRows(orderId), dueAt: DUE });
     if (row && "channelId" in row.work) {
@@ -53,6 +53,10 @@ export class OrderSync {
       const lost = await this.step(ctx, orderId, (step) => this.decide(step));
       if (lost) await this.refund(ctx, lost);
     }
+  }
+
+  /** Undoes the order's attempts, unless a request or another process has its lock. */
+  async undo(orderId: string): Promise<void> {
     await this.database.aside(async (db) => {
       if (await tryLock(db, "order", orderId)) await this.attempts.undo(db, orderId);
     });

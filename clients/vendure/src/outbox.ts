@@ -13,6 +13,8 @@ const BATCH_MAX = 1_000;
 export const DUE = Raw((column) => `${column} <= now()`);
 /** The kinds of rows that change an item's figures. */
 export const CHANGES = In(["delta", "hold"]);
+/** The kinds of rows that finish a paid order. */
+export const PAID = In(["complete", "refund"]);
 
 export function batches<T>(things: T[]): T[][] {
   const length = Math.ceil(things.length / BATCH_MAX);
@@ -21,7 +23,7 @@ export function batches<T>(things: T[]): T[][] {
 
 /** Selects the rows that finish a paid order. */
 export function paidRows(orderId: ID): FindOptionsWhere<HoldfastOutbox> {
-  return { orderId: String(orderId), kind: In(["complete", "refund"]) };
+  return { orderId: String(orderId), kind: PAID };
 }
 
 export async function enqueuePaid(

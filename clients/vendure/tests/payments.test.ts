@@ -178,3 +178,32 @@ repeated("a partial payment's webhook is refunded if the units are gone", async 
   await the.refunds(order);
   await the.agree(variant, 2, 2);
 });
+
+repeated("refunds that hang delay neither another refund nor the stock", async () => {
+  const variant = await the.variant(1);
+  const late = [];
+  while (late.length < 3) late.push(await lateBuyer(variant));
+  await the.buy({ [variant]: 1 });
+  const waiting: (() => void)[] = [];
+  shop.stripe.onRefund = () => new Promise<void>((answer) => waiting.push(answer));
+  try {
+    for (const [n, { intent }] of late.entries()) {
+      await deliver(intent);
+      // Stripe's client gives up after 80 s, which would hide a blocked outbox.
+      await until("the refund begins", () => waiting.length > n, 60_000);
+    }
+    await the.client.adjust(`vendure/${variant}/1`, 5, {
+      key: `delivery-${variant}`,
+      reason: "delivery",
+    });
+    await until(
+      "the delivery shows",
+      async () => (await shop.admin.level(variant)).stockOnHand === 6,
+    );
+  } finally {
+    shop.stripe.onRefund = () => undefined;
+    for (const answer of waiting) answer();
+  }
+  for (const { order } of late) await the.refunds(order);
+  await the.agree(variant, 6, 1);
+});
