@@ -66,6 +66,10 @@ export class Child {
     throw new Error(`${this.process.spawnfile} failed: ${this.output}`);
   }
 
+  signal(signal: NodeJS.Signals): void {
+    this.process.kill(signal);
+  }
+
   async kill(signal = this.stopSignal): Promise<void> {
     this.process.kill(signal);
     await this.ended;

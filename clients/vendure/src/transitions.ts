@@ -18,6 +18,7 @@ import {
 } from "@vendure/core";
 import { EntityManager, Not } from "typeorm";
 
+import { allowances } from "./catalog";
 import { Checkout, explain, hasMoved, nameOf, PENDING } from "./checkout";
 import { haveLevels } from "./claims";
 import { isUnattended, isWebhook } from "./context";
@@ -75,7 +76,7 @@ export class Transitions {
         } else if (isWebhook(ctx) && (await this.exceedsStock(ctx, order))) {
           // A hold outlives a count that finds its units missing. The sale must ask anew.
           await this.checkout.release(ctx, order.id);
-        } else if (!this.defers(ctx)) {
+        } else if (!(await this.defers(ctx, db, order))) {
           await this.checkout.hold(ctx, db, nameOf(order));
           this.entries.set(order, "held");
         }
@@ -107,7 +108,7 @@ export class Transitions {
     return this.database.inside(ctx, async (db, ctx) => {
       try {
         await this.checkout.lock(db, order.id);
-        if (!this.defers(ctx) && !(await hasMoved(db, order))) {
+        if (!(await this.defers(ctx, db, order)) && !(await hasMoved(db, order))) {
           await lockClaimed(db, await this.checkout.sell(ctx, db, nameOf(order)));
           // A refund that has not begun is no longer due.
           return void (await db.delete(HoldfastOutbox, paidRows(order.id)));
@@ -150,7 +151,7 @@ export class Transitions {
 
   /** No sale follows a partial payment, so nothing else would notice that its units are gone. */
   private async holdOrRefund(ctx: RequestContext, db: EntityManager, order: Order): Promise<void> {
-    if (this.defers(ctx)) return;
+    if (await this.defers(ctx, db, order)) return;
     try {
       await tentatively(db, async () => {
         await this.checkout.hold(ctx, db, nameOf(order));
@@ -181,8 +182,10 @@ export class Transitions {
   }
 
   /** A provider wants a quick answer, so during an outage a webhook leaves all to the outbox. */
-  private defers(ctx: RequestContext): boolean {
-    return isWebhook(ctx) && this.outage.isSuspected;
+  private async defers(ctx: RequestContext, db: EntityManager, order: Order): Promise<boolean> {
+    if (!isWebhook(ctx) || !this.outage.isSuspected) return false;
+    const variantIds = order.lines.map((line) => line.productVariantId);
+    return (await allowances(db, variantIds)).size > 0;
   }
 
   private async locks(db: EntityManager, order: Order): Promise<boolean> {

@@ -32,6 +32,24 @@ repeated("webhooks during an outage are recorded, and completed after it", async
   await the.agree(variant, 12, 12);
 });
 
+repeated("while Holdfast is frozen, only orders with tracked variants wait", async () => {
+  const variant = await the.variant(1);
+  const untracked = await shop.admin.createVariant(0, { trackInventory: "FALSE" });
+  const [waiting, other] = [await the.buyer({ [variant]: 1 }), await the.buyer({ [untracked]: 1 })];
+  const intents = [await waiting.createIntent(), await other.createIntent()];
+  await the.withoutSender(async () => {
+    for (const node of shop.cluster.nodes) node.signal("SIGSTOP");
+    try {
+      for (const id of intents) assert.equal(await shop.stripe.succeed(id, shop.url(0)), 200);
+      assert.equal((await shop.admin.order(other.order.id)).state, "PaymentSettled");
+    } finally {
+      for (const node of shop.cluster.nodes) node.signal("SIGCONT");
+    }
+  });
+  await the.completes(waiting.order);
+  await the.agree(variant, 1, 1);
+});
+
 void describe("with calls that outlast the outage, so no timeout frees a connection", () => {
   before(() => shop.startServer(1, { holdfast: { nodes: shop.cluster.urls, timeoutMs: 600_000 } }));
   after(() => shop.startServer(1));
