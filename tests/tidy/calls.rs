@@ -21,7 +21,7 @@ const IMPURE: &str = "std::time std::fs std::io std::net std::env std::thread st
     tracing println eprintln f32 f64 RandomState HashMap::new HashSet::new HashMap::with_capacity";
 
 /// Where a test may wait by the clock, each with its reason.
-const SLEEPS: [(&str, &str); 4] = [
+const SLEEPS: [(&str, &str); 5] = [
     ("tests/simulation", "time is virtual there"),
     (
         "tests/storage/wal_driver.rs",
@@ -29,6 +29,7 @@ const SLEEPS: [(&str, &str); 4] = [
     ),
     ("tests/cluster/harness/", "between two looks at a real process, never instead of looking"),
     ("tests/node/node_parts/", "between two looks at whole nodes, never instead of looking"),
+    ("tests/tools/ladder/", "is no test, and polls for the exit of a suite"),
 ];
 
 /// The only file that may ignore a test. `make test-released` builds its input and runs it.

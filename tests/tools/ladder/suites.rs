@@ -205,12 +205,12 @@ fn end(child: &Child) {
 /// Extracts a failed test's seed and violation, or its panic message.
 fn why_of(output: &str, test: &str) -> String {
     let head = format!("---- {test} stdout ----");
-    let said = output.split_once(&head).map_or(output, |(_, rest)| rest);
-    let said = said.split_once("\n---- ").map_or(said, |(own, _)| own);
-    let said = said.split_once("\nfailures:\n").map_or(said, |(own, _)| own);
-    let message = last_panic(said).unwrap_or_else(|| said.trim().lines().take(2).collect());
-    let seed = said.lines().find(|line| line.contains("seed ") && line.contains("breaks"));
-    let breaks = said.split_once("breaks:\n").map(|(_, rest)| rest.lines().next());
+    let printed = output.split_once(&head).map_or(output, |(_, rest)| rest);
+    let printed = printed.split_once("\n---- ").map_or(printed, |(own, _)| own);
+    let printed = printed.split_once("\nfailures:\n").map_or(printed, |(own, _)| own);
+    let message = last_panic(printed).unwrap_or_else(|| printed.trim().lines().take(2).collect());
+    let seed = printed.lines().find(|line| line.contains("seed ") && line.contains("breaks"));
+    let breaks = printed.split_once("breaks:\n").map(|(_, rest)| rest.lines().next());
     match (seed, breaks) {
         (Some(seed), Some(Some(law))) => format!("{} {}", seed.trim(), law.trim()),
         (_, _) => message,
