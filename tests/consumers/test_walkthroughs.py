@@ -1,7 +1,8 @@
-"""Runs the examples of the selling pages in order on one demo cluster, as a reader would.
+"""Runs the examples of the selling pages in order on one node, as a reader would.
 
-Each page gets a shell of its own. In a `sh` block, a comment on a line of its own is the end of the
-previous command's output, and `# refused: SLUG` means that the command must fail with that problem.
+Each page gets a shell of its own, and its Python blocks form one program. A comment on a line of
+its own is the end of the previous command's output, and `# refused: SLUG` means that the command
+must fail with that problem.
 """
 
 import os
@@ -17,11 +18,13 @@ from servers import free_ports
 
 ROOT = Path(__file__).parent.parent.parent
 TOPICS = (
-    "tour checkout holds changes items stock returns import seats carts bundles waiting crowds "
-    "spread events movements books"
+    "tour checkout modelling orders retries holds changes items stock returns import deliveries "
+    "seats carts bundles waiting crowds spread events movements books requests"
 )
 PAGES = ["README.md", *(f"docs/{topic}.md" for topic in TOPICS.split())]
-ONE_SHARD_PAGES = ["docs/orders.md", "docs/deliveries.md"]
+# The topics that need the other number of shards: the tour's node has one, and the demo four.
+LEFT_OUT = {"dev": {"spread"}, "demo": {"tour", "checkout", "modelling", "orders", "deliveries"}}
+SERVE = "serve --dev --shards 1 --set http.listen=127.0.0.1:7101"
 CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]
 # A block with one of these texts is not run.
 NOT_RUN = {
@@ -31,7 +34,7 @@ NOT_RUN = {
     "api.drand.sh": "needs the internet and a later date",
     "holdfast item export --count": "needs a stock-take between its commands",
     "examples/draw/verify.py": "needs a finished draw; tests/operations/test_draw.py has one",
-    "def checkout(client": "is an excerpt of clients/python/checkout.py",
+    SERVE: "starts the node, as the fixture `dev` does",
 }
 OUTPUT_ENDS = "<<output ends>>"
 
@@ -46,10 +49,24 @@ def port_for_demo() -> int:
 
 
 @pytest.fixture
-def address(binary: Path, tmp_path: Path, shards: str) -> Iterator[str]:
+def dev(binary: Path, tmp_path: Path) -> Iterator[str]:
+    """The node that the tour starts."""
+    [port] = free_ports(1)
+    command = [str(binary), *SERVE.replace("7101", str(port)).split()]
+    env = {"TMPDIR": str(tmp_path)}
+    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as node:
+        try:
+            assert node.stdout and node.stdout.readline() == f"http://127.0.0.1:{port}\n"
+            yield f"127.0.0.1:{port}"
+        finally:
+            node.terminate()
+
+
+@pytest.fixture
+def demo(binary: Path, tmp_path: Path) -> Iterator[str]:
     """A demo after its sale. It has one node, so that no local read lags behind a change."""
     port = port_for_demo()
-    flags = f"--nodes 1 --buyers 10 --units 2 --data data --http-port {port} {shards}"
+    flags = f"--nodes 1 --buyers 10 --units 2 --data data --http-port {port}"
     command = [str(binary), "demo", *flags.split()]
     with subprocess.Popen(command, cwd=tmp_path, env={}, stderr=subprocess.PIPE, text=True) as demo:
         try:
@@ -61,20 +78,20 @@ def address(binary: Path, tmp_path: Path, shards: str) -> Iterator[str]:
 
 def script_of(page: str) -> tuple[str, list[str]]:
     """Returns a page's examples as one script, and the outputs that the page shows."""
-    script, outputs = "", []
-    blocks = re.findall(r"(?ms)^```(sh|python)\n(.*?)^```", (ROOT / page).read_text())
-    for language, code in blocks:
-        if any(text in code for text in NOT_RUN):
-            continue
-        if language == "python":
-            script += f"python3 - <<'END'\n{code}END\n"
-            continue
-        outputs += re.findall(r"(?m)^# (.*)$", code)
-        code = re.sub(r"(?m)^(.*)(?=\n# refused: )", r"\1 && exit 1", code)
-        # Exit code 4 is a warning about this machine, such as a slow disk.
-        code = code.replace("holdfast status\n", "holdfast status || [ $? = 4 ]\n")
-        script += re.sub(r"(?m)^# .*$", f"echo '{OUTPUT_ENDS}'", code)
-    return script, outputs
+    code = {"sh": "", "python": ""}
+    for language, block in re.findall(
+        r"(?ms)^```(sh|python)\n(.*?)^```", (ROOT / page).read_text()
+    ):
+        if not any(text in block for text in NOT_RUN):
+            code[language] += block
+    output = re.compile(r"(?m)^# (.*)$")
+    script = re.sub(r"(?m)^(.*)(?=\n# refused: )", r"\1 && exit 1", code["sh"])
+    # Exit code 4 is a warning about this machine, such as a slow disk.
+    script = script.replace("holdfast status\n", "holdfast status || [ $? = 4 ]\n")
+    script = output.sub(f"echo '{OUTPUT_ENDS}'", script)
+    if program := output.sub(f"print('{OUTPUT_ENDS}')", code["python"]):
+        script += f"PYTHONPATH=clients/python python3 - <<'END'\n{program}END\n"
+    return script, output.findall(code["sh"] + code["python"])
 
 
 def check_output(page: str, printed: str, outputs: list[str]) -> None:
@@ -90,10 +107,12 @@ def check_output(page: str, printed: str, outputs: list[str]) -> None:
     assert "/problems/" not in rest, page
 
 
-@pytest.mark.parametrize(("shards", "pages"), [("", PAGES), ("--shards 1", ONE_SHARD_PAGES)])
-def test_selling_pages_run_in_order_on_one_demo(
-    binary: Path, address: str, tmp_path: Path, pages: list[str]
+@pytest.mark.parametrize("node", LEFT_OUT)
+def test_selling_pages_run_in_order_on_one_node(
+    binary: Path, node: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
+    address: str = request.getfixturevalue(node)
+    pages = [page for page in PAGES if Path(page).stem not in LEFT_OUT[node]]
     for name, target in [("holdfast", binary), *((n, ROOT / n) for n in ("clients", "examples"))]:
         (tmp_path / name).symlink_to(target)
     path = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])
@@ -114,9 +133,3 @@ def test_selling_pages_run_in_order_on_one_demo(
     for page in CLIENTS:
         [create] = re.findall(r"item create [^`\n]*", (ROOT / page).read_text())
         run(page, f"holdfast {create}")
-
-
-def test_checkout_page_shows_the_clients_example() -> None:
-    page = (ROOT / "docs/checkout.md").read_text()
-    excerpt = re.findall(r"(?s)```python\n(.*?)```", page)[0]
-    assert excerpt in (ROOT / "clients/python/checkout.py").read_text()

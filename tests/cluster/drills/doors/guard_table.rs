@@ -120,7 +120,7 @@ pub(super) fn names() -> Vec<Guard> {
             .on("usual")
             .rule(Step::Void { key: "gone", buyer: "ann" })
             .forbids(json!({"key": "\"gone\"", "buyer": "ann"}))
-            .except(REACQUIRES, Absent, "requests.md: a void concerns placing keys only")
+            .except(REACQUIRES, Absent, "retries.md: a void concerns placing keys only")
             .except(&[Way::Line], Absent, "a cart's key belongs to the item in its path"),
     ]
 }
