@@ -17,7 +17,7 @@ pub(super) const CART_CANNOT_WAIT: &str = "waiting.md: carts cannot wait";
 pub(super) const DRAW_COMES_FIRST: &str = "crowds.md: an item that has had holds gets no draw";
 pub(super) const SAME_SEATS: &str = "seats.md: a reacquire takes the same units again";
 pub(super) const NO_SUCH_FIELD: &str = "a confirm has none of the fields of its placement";
-const MALFORMED: &str = "architecture.md: a wrong path or header is 400, a wrong value 422";
+const MALFORMED: &str = "design/api.md: a wrong path or header is 400, a wrong value 422";
 
 pub(super) async fn tokens(shop: &mut Shop) -> Vec<Guard> {
     shop.open_tenant("other").await;
@@ -259,13 +259,13 @@ pub(super) async fn draws(shop: &mut Shop) -> Vec<Guard> {
 pub(super) fn schema_version_3() -> Vec<Guard> {
     let refusal = || because(409, "cluster-refused", "schema-version");
     let row = |name, forbidden| {
-        let why = "upgrade.md: carts and waits need version 5";
+        let why = "schemas.md: carts and waits need version 5";
         Guard::new(name, refusal())
             .on(SPARE)
             .forbids(forbidden)
             .except(CARTS, Allowed(refusal()), why)
             .except(WAITS, Allowed(refusal()), why)
-            .except(&[Way::LateOrder], Absent, "upgrade.md: orders need version 7")
+            .except(&[Way::LateOrder], Absent, "schemas.md: orders need version 7")
     };
     let placing = |name, forbidden| row(name, forbidden).except(REACQUIRES, Absent, NO_SUCH_FIELD);
     vec![
