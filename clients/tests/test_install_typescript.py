@@ -36,6 +36,31 @@ await assert.rejects(client.pauseItem("missing"), holdfast.HoldfastError);
 assert.deepEqual(Object.keys(holdfast), names);
 """,
 }
+TYPED_EVENTS = """
+import assert from "node:assert/strict";
+import { Client, type HoldfastEvent, isEvent } from "holdfast-client";
+
+// Code that treats `type` and `data` as open must keep compiling.
+interface Stored extends HoldfastEvent { row?: number }
+const open = (event: Stored): Stored => ({ ...event, type: "own", data: { a: event.data.a } });
+
+const seen: Record<string, number> = {};
+const item = process.argv[3];
+for await (const event of new Client(process.argv[2]).events({ item })) {
+  assert(!isEvent(open(event), "item.changed"));
+  // @ts-expect-error There is no such type.
+  assert(!isEvent(event, "hold.sold"));
+  if (isEvent(event, "item.changed")) seen.total = event.data.definition.total;
+  else if (isEvent(event, "hold.confirmed", "stock.changed")) {
+    // @ts-expect-error Neither type has this member.
+    assert.equal(event.data.parcel, undefined);
+    if (event.type === "hold.confirmed") seen.quantity = event.data.quantity;
+    else seen.available = event.data.available;
+  } else assert.equal(event.type, "hold.placed");
+  if (seen.quantity && seen.available === 0) break;
+}
+assert.deepEqual(seen, { total: 2, quantity: 1, available: 0 });
+"""
 
 
 def run(folder, *command, **options):
@@ -73,7 +98,7 @@ def test_checkout_sells_in_a_new_project_of_either_kind(nodes, tmp_path, source)
         shutil.copy(CLIENT / "holdfast.ts", modules)
         files = dict.fromkeys(files, CHECKOUT.replace('"holdfast-client"', '"./holdfast.js"'))
     else:
-        files |= BOTH_KINDS
+        files |= BOTH_KINDS | {"events.mts": TYPED_EVENTS}
     for name, text in files.items():
         (project / name).write_text(text)
     options = ["--strict", "--module", "node16", "--target", "es2022", "--lib", "es2022"]
@@ -88,6 +113,7 @@ def test_checkout_sells_in_a_new_project_of_either_kind(nodes, tmp_path, source)
     assert shop.figures() == {"held": 0, "sold": 2}
     if source != "copy":
         run(project, "node", "imported.mjs", urls)
+        run(project, "node", "events.mjs", urls, shop.item, timeout=60)
 
 
 def test_package_has_the_version_of_the_node():

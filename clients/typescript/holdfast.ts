@@ -244,6 +244,7 @@ export interface HoldfastEvent {
   /** The item, or the id of an order. */
   subject: string;
   time: string;
+  /** The state after the change. `isEvent` gives it its type. */
   data: Json;
   revision: number;
   step: number;
@@ -257,6 +258,51 @@ export interface HoldfastEvent {
   parcel?: number;
   /** In `stock.changed`: the changes other than by holds. */
   adjustments?: StockCause[];
+}
+
+/** The `data` of `hold.*`: the hold after the change. */
+export type HoldEventData = Pick<Hold, keyof Hold> & Pick<HoldfastEvent, "step">;
+
+/** The `data` of `stock.changed`: a bucket's figures. Only a tracked item has `shipped`. */
+export type StockEventData = Pick<Item, "item" | "number"> &
+  Pick<Movement, "bucket" | "region" | "shipped"> &
+  Pick<Stock, "available" | "held" | "sold" | "on_hand" | "allowance" | "short"> &
+  Pick<HoldfastEvent, "revision" | "step" | "adjustments">;
+
+/** The `data` of `item.*`. A deleted item has its last `definition`. */
+export type ItemEventData = Pick<Item, "item" | "number"> &
+  Pick<HoldfastEvent, "revision" | "step"> & { definition: Item };
+
+/** The `data` of each type of event that this client knows. */
+export interface EventData {
+  "hold.waiting": HoldEventData;
+  "hold.gathering": HoldEventData;
+  "hold.placed": HoldEventData;
+  "hold.extended": HoldEventData;
+  "hold.confirmed": HoldEventData;
+  "hold.released": HoldEventData;
+  "hold.expired": HoldEventData;
+  "hold.returned": HoldEventData & Pick<HoldfastEvent, "returned" | "after_shipment" | "restock">;
+  "hold.shipped": HoldEventData & Pick<HoldfastEvent, "parcel">;
+  "stock.changed": StockEventData;
+  "item.changed": ItemEventData;
+  "item.deleted": ItemEventData;
+}
+
+/** An event of one of these types. A check of its `type` narrows its `data` further. */
+export type EventOf<Type extends keyof EventData> = {
+  [Each in Type]: Omit<HoldfastEvent, "type" | "data"> & { type: Each; data: EventData[Each] };
+}[Type];
+
+/**
+ * Returns whether an event has one of these types, and narrows its `data`.
+ * A comparison of `type` cannot do that, because a newer node may send any other type.
+ */
+export function isEvent<Type extends keyof EventData>(
+  event: HoldfastEvent,
+  ...types: [Type, ...Type[]]
+): event is EventOf<Type> {
+  return types.some((type) => type === event.type);
 }
 
 /** Handle `events`, then store `next`, even if there were none. */
