@@ -1,11 +1,12 @@
-//! The route table, which drives routing, dispatch, metrics and the OpenAPI document.
+//! The route table, which drives routing, dispatch, permissions, metrics and the OpenAPI document.
 //!
-//! `openapi/routes.rs` describes each route under its operation id, and `access/policy.rs` assigns
-//! its scope.
+//! A row has the route's variant, method, path, operation id and permission. After the arrow it
+//! names the handler and the OpenAPI description, which stand together in one module.
 
 use axum::routing::MethodFilter;
 use futures_util::future::BoxFuture;
 
+use super::access::policy::Permission;
 use super::access::{self, tenants, tokens};
 use super::admin::{self, backup, bootstrap, nodes};
 use super::holds::{self, HoldAction, receipts};
@@ -17,11 +18,14 @@ use super::response::HandlerResult;
 use super::seats::{map, sections};
 use super::state::HttpState;
 use super::{batch, catalog, dashboard, events, health, metrics, openapi, orders, webhooks};
-use crate::server::ledger::access::TokenState;
+use crate::server::ledger::access::{Scopes, TokenState};
 use crate::server::ledger::{Mode, OperationKind};
 
 macro_rules! routes {
-    ($($name:ident $method:ident $path:literal $word:ident => $handler:path $(, $arg:expr)?;)*) => {
+    ($(
+        $name:ident $method:ident $path:literal $word:ident $permission:ident $(($scope:ident))?
+            => $($module:ident ::)+ { $handler:ident $(($arg:expr))?, $doc:ident };
+    )*) => {
         /// A route of the API.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Route {
@@ -51,8 +55,12 @@ macro_rules! routes {
                 match self { $(Route::$name => stringify!($word),)* }
             }
 
+            pub(crate) fn permission(self) -> Permission {
+                match self { $(Route::$name => Permission::$permission $((Scopes::$scope))?,)* }
+            }
+
             pub(super) fn doc(self) -> RouteDoc {
-                match self { $(Route::$name => openapi::routes::$word(),)* }
+                match self { $(Route::$name => $($module::)+ $doc(),)* }
             }
 
             /// Starts the handler. The future is boxed, so that a request does not carry the state
@@ -62,121 +70,168 @@ macro_rules! routes {
                 state: &'a HttpState,
                 call: &'a HttpCall,
             ) -> BoxFuture<'a, HandlerResult> {
-                match self { $(Route::$name => Box::pin($handler(state, call $(, $arg)?)),)* }
+                match self {
+                    $(Route::$name => Box::pin($($module::)+ $handler(state, call $(, $arg)?)),)*
+                }
             }
         }
     };
 }
 
 routes! {
-    PutItem PUT "/v1/items/{item}" put_item => items::put;
-    ListItems GET "/v1/items" list_items => items::list;
-    ReadItem GET "/v1/items/{item}" read_item => items::read;
-    DeleteItem DELETE "/v1/items/{item}" delete_item => items::delete;
-    AdjustItem POST "/v1/items/{item}/adjustments" adjust_item => adjustments::adjust;
-    PauseItem POST "/v1/items/{item}/pause" pause_item => items::set_mode, Mode::Paused;
-    ResumeItem POST "/v1/items/{item}/resume" resume_item => items::set_mode, Mode::Open;
-    CloseItem POST "/v1/items/{item}/close" close_item => items::set_mode, Mode::Closed;
-    Availability GET "/v1/items/{item}/availability" read_availability => stock::availability;
-    Audit GET "/v1/items/{item}/audit" audit_item => audit::read;
-    ReadLayout GET "/v1/items/{item}/layout" read_layout => layout::read;
-    PutLayout PUT "/v1/items/{item}/layout" put_layout => layout::put;
-    ReadItemOperation GET "/v1/items/{item}/operations/{operation}" read_item_operation
-        => operation::read;
-    ListTransfers GET "/v1/items/{item}/transfers" list_transfers => transfers::list;
-    MoveStock POST "/v1/items/{item}/transfers" move_stock => transfers::create;
-    SoldOut GET "/v1/sold-out" list_sold_out => stock::sold_out;
-    PlaceHold POST "/v1/items/{item}/holds" place_hold => holds::place;
-    ListHolds GET "/v1/holds" list_holds => holds::list;
-    ReadHold GET "/v1/holds/{id}" read_hold => holds::read;
-    ExtendHold POST "/v1/holds/{id}/extend" extend_hold => holds::transition, HoldAction::Extend;
-    ConfirmHold POST "/v1/holds/{id}/confirm" confirm_hold
-        => holds::transition, HoldAction::Confirm;
-    ReleaseHold POST "/v1/holds/{id}/release" release_hold
-        => holds::transition, HoldAction::Release;
-    ReturnHold POST "/v1/holds/{id}/return" return_hold => holds::transition, HoldAction::Return;
-    BatchHolds POST "/v1/holds:batch" batch_holds => batch::run;
-    ReadReceipt GET "/v1/receipts/{key}" read_receipt => receipts::read;
-    VoidKey POST "/v1/receipts/{key}/void" void_key => receipts::void;
-    Cluster GET "/admin/v1/cluster" read_cluster => admin::cluster;
-    Digest GET "/admin/v1/digest" read_digest => admin::digest;
-    Adopt POST "/admin/v1/adopt" adopt_node => bootstrap::adopt;
-    Begin POST "/admin/v1/begin" begin_cluster => bootstrap::begin;
-    ListNodes GET "/admin/v1/nodes" list_nodes => nodes::list;
-    AddNode POST "/admin/v1/nodes" add_node => nodes::add;
-    RemoveNode DELETE "/admin/v1/nodes/{id}" remove_node => nodes::change, OperationKind::Remove;
-    PromoteNode POST "/admin/v1/nodes/{id}/promote" promote_node
-        => nodes::change, OperationKind::Promote;
-    DemoteNode POST "/admin/v1/nodes/{id}/demote" demote_node
-        => nodes::change, OperationKind::Demote;
-    DrainNode POST "/admin/v1/nodes/{id}/drain" drain_node => nodes::change, OperationKind::Drain;
-    UndrainNode POST "/admin/v1/nodes/{id}/undrain" undrain_node
-        => nodes::change, OperationKind::Undrain;
-    ReplaceNode POST "/admin/v1/nodes/{id}/replace" replace_node => nodes::replace;
-    Join POST "/admin/v1/join" join_cluster => bootstrap::join;
-    Upgrade POST "/admin/v1/cluster/upgrade" upgrade_cluster => nodes::upgrade;
-    ListShards GET "/admin/v1/shards" list_shards => nodes::shards;
-    MoveLeader POST "/admin/v1/shards/{shard}/leader" move_leader => nodes::move_leader;
-    CheckpointShard POST "/admin/v1/shards/{shard}/checkpoint" checkpoint_shard
-        => nodes::checkpoint;
-    ListOperations GET "/admin/v1/operations" list_operations => nodes::operations;
-    ReadOperation GET "/admin/v1/operations/{id}" read_operation => nodes::operation;
-    CancelOperation POST "/admin/v1/operations/{id}/cancel" cancel_operation => nodes::cancel;
-    Livez GET "/livez" livez => health::livez;
-    Readyz GET "/readyz" readyz => health::readyz;
-    Metrics GET "/metrics" metrics => metrics::read;
-    Index GET "/" index => dashboard::root;
-    ProblemIndex GET "/problems/" list_problems => pages::index;
-    ProblemPage GET "/problems/{slug}" read_problem => pages::read;
-    OpenApi GET "/openapi.json" openapi => openapi::read;
-    ListAdjustments GET "/v1/items/{item}/adjustments" list_adjustments => adjustments::list;
-    ListStock GET "/v1/stock" list_stock => overview::list;
-    AcceptInvitation POST "/admin/v1/invitation" accept_invitation => bootstrap::invitation;
-    AcceptAdmission POST "/admin/v1/admission" accept_admission => bootstrap::admission;
-    ReadSelf GET "/v1/self" read_self => tokens::caller;
-    CreateToken POST "/admin/v1/tokens" create_token => tokens::create;
-    ListTokens GET "/admin/v1/tokens" list_tokens => tokens::list;
-    RevokeToken DELETE "/admin/v1/tokens/{token}" revoke_token
-        => tokens::set_state, TokenState::Revoked;
-    ResumeToken POST "/admin/v1/tokens/{token}/resume" resume_token
-        => tokens::set_state, TokenState::Active;
-    ListTenants GET "/admin/v1/tenants" list_tenants => tenants::list;
-    ReadTenant GET "/admin/v1/tenants/{tenant}" read_tenant => tenants::read;
-    PutTenant PUT "/admin/v1/tenants/{tenant}" put_tenant => tenants::put;
-    ReadAccess GET "/admin/v1/access" read_access => access::mode::read;
-    PutAccess PUT "/admin/v1/access" put_access => access::mode::put;
-    ListActions GET "/admin/v1/actions" list_actions => access::audit::list;
-    ListEvents GET "/v1/events" list_events => events::read;
-    PutSection PUT "/v1/items/{item}/sections/{section}" put_section => sections::put;
-    ReadSection GET "/v1/items/{item}/sections/{section}" read_section => sections::read;
-    ListSections GET "/v1/items/{item}/sections" list_sections => sections::list;
-    ReadUnits GET "/v1/items/{item}/units" read_units => map::read;
-    ReadDraw GET "/v1/items/{item}/draw" read_draw => items::draw::read;
-    SetDrawValue POST "/v1/items/{item}/draw" set_draw_value => items::draw::set_value;
-    RevealDrawKey POST "/v1/items/{item}/draw/key" reveal_draw_key => items::draw::reveal_key;
-    PutWebhook PUT "/v1/webhooks/{name}" put_webhook => webhooks::put;
-    ListWebhooks GET "/v1/webhooks" list_webhooks => webhooks::list;
-    ReadWebhook GET "/v1/webhooks/{name}" read_webhook => webhooks::read;
-    RemoveWebhook DELETE "/v1/webhooks/{name}" remove_webhook => webhooks::remove;
-    ReadBackup GET "/admin/v1/backup" read_backup => backup::read;
-    NoteBackup POST "/admin/v1/backup/stored" note_backup => backup::note_stored;
-    ShipHold POST "/v1/holds/{id}/ship" ship_hold => holds::transition, HoldAction::Ship;
-    ReadLimits GET "/admin/v1/limits" read_limits => admin::limits::read;
-    PutLimits PUT "/admin/v1/limits" put_limits => admin::limits::put;
-    ListLinks GET "/v1/items/{item}/links" list_links => items::links::list;
-    PutLink PUT "/v1/items/{item}/links/{peer}" put_link => items::links::put;
-    ReadCatalog GET "/v1/catalog" read_catalog => catalog::read;
-    ReadSalesHistory GET "/v1/sales-history" read_sales_history => catalog::history::read;
-    ListMovements GET "/v1/items/{item}/movements" list_movements => events::movements::list;
-    ListClusterViews GET "/admin/v1/cluster/views" list_cluster_views => admin::views;
-    BatchAdjustments POST "/v1/adjustments:batch" batch_adjustments => items::adjustment_batch::run;
-    RecordSale POST "/v1/items/{item}/sales" record_sale => holds::sales::record;
-    RecordOrder POST "/v1/sales" record_order => holds::sales::record_order;
-    PlaceOrder POST "/v1/orders" place_order => orders::place;
-    ListOrders GET "/v1/orders" list_orders => orders::search::list;
-    ReadOrderBook GET "/v1/order-book" read_order_book => orders::book::read;
-    PutOrderBook PUT "/v1/order-book" put_order_book => orders::book::put;
-    AdjustItems POST "/v1/adjustments" adjust_items => items::joint_adjustment::run;
+    PutItem PUT "/v1/items/{item}" put_item Tenant(CONFIGURE) => items::{put, put_doc};
+    ListItems GET "/v1/items" list_items Tenant(READ) => items::{list, list_doc};
+    ReadItem GET "/v1/items/{item}" read_item Tenant(READ) => items::{read, read_doc};
+    DeleteItem DELETE "/v1/items/{item}" delete_item Tenant(CONFIGURE)
+        => items::{delete, delete_doc};
+    AdjustItem POST "/v1/items/{item}/adjustments" adjust_item Tenant(CONFIGURE)
+        => adjustments::{adjust, adjust_doc};
+    PauseItem POST "/v1/items/{item}/pause" pause_item Tenant(CONFIGURE)
+        => items::{set_mode(Mode::Paused), pause_doc};
+    ResumeItem POST "/v1/items/{item}/resume" resume_item Tenant(CONFIGURE)
+        => items::{set_mode(Mode::Open), resume_doc};
+    CloseItem POST "/v1/items/{item}/close" close_item Tenant(CONFIGURE)
+        => items::{set_mode(Mode::Closed), close_doc};
+    Availability GET "/v1/items/{item}/availability" read_availability Tenant(READ)
+        => stock::{availability, availability_doc};
+    Audit GET "/v1/items/{item}/audit" audit_item Tenant(READ) => audit::{read, read_doc};
+    ReadLayout GET "/v1/items/{item}/layout" read_layout Tenant(READ) => layout::{read, read_doc};
+    PutLayout PUT "/v1/items/{item}/layout" put_layout Tenant(CONFIGURE) => layout::{put, put_doc};
+    ReadItemOperation GET "/v1/items/{item}/operations/{operation}" read_item_operation Tenant(READ)
+        => operation::{read, read_doc};
+    ListTransfers GET "/v1/items/{item}/transfers" list_transfers Tenant(READ)
+        => transfers::{list, list_doc};
+    MoveStock POST "/v1/items/{item}/transfers" move_stock Tenant(CONFIGURE)
+        => transfers::{create, create_doc};
+    SoldOut GET "/v1/sold-out" list_sold_out Tenant(READ) => stock::{sold_out, sold_out_doc};
+    PlaceHold POST "/v1/items/{item}/holds" place_hold Tenant(SELL) => holds::{place, place_doc};
+    ListHolds GET "/v1/holds" list_holds Tenant(READ) => holds::{list, list_doc};
+    ReadHold GET "/v1/holds/{id}" read_hold Tenant(READ) => holds::{read, read_doc};
+    ExtendHold POST "/v1/holds/{id}/extend" extend_hold Tenant(SELL)
+        => holds::{transition(HoldAction::Extend), extend_doc};
+    ConfirmHold POST "/v1/holds/{id}/confirm" confirm_hold Tenant(SELL)
+        => holds::{transition(HoldAction::Confirm), confirm_doc};
+    ReleaseHold POST "/v1/holds/{id}/release" release_hold Tenant(SELL)
+        => holds::{transition(HoldAction::Release), release_doc};
+    ReturnHold POST "/v1/holds/{id}/return" return_hold Tenant(SELL)
+        => holds::{transition(HoldAction::Return), return_doc};
+    BatchHolds POST "/v1/holds:batch" batch_holds Tenant(SELL) => batch::{run, run_doc};
+    ReadReceipt GET "/v1/receipts/{key}" read_receipt Tenant(READ) => receipts::{read, read_doc};
+    VoidKey POST "/v1/receipts/{key}/void" void_key Tenant(SELL) => receipts::{void, void_doc};
+    Cluster GET "/admin/v1/cluster" read_cluster Cluster(READ) => admin::{cluster, cluster_doc};
+    Digest GET "/admin/v1/digest" read_digest Cluster(READ) => admin::{digest, digest_doc};
+    Adopt POST "/admin/v1/adopt" adopt_node Cluster(OPERATE) => bootstrap::{adopt, adopt_doc};
+    Begin POST "/admin/v1/begin" begin_cluster Cluster(OPERATE) => bootstrap::{begin, begin_doc};
+    ListNodes GET "/admin/v1/nodes" list_nodes Cluster(READ) => nodes::{list, list_doc};
+    AddNode POST "/admin/v1/nodes" add_node Cluster(OPERATE) => nodes::{add, add_doc};
+    RemoveNode DELETE "/admin/v1/nodes/{id}" remove_node Cluster(OPERATE)
+        => nodes::{change(OperationKind::Remove), remove_doc};
+    PromoteNode POST "/admin/v1/nodes/{id}/promote" promote_node Cluster(OPERATE)
+        => nodes::{change(OperationKind::Promote), promote_doc};
+    DemoteNode POST "/admin/v1/nodes/{id}/demote" demote_node Cluster(OPERATE)
+        => nodes::{change(OperationKind::Demote), demote_doc};
+    DrainNode POST "/admin/v1/nodes/{id}/drain" drain_node Cluster(OPERATE)
+        => nodes::{change(OperationKind::Drain), drain_doc};
+    UndrainNode POST "/admin/v1/nodes/{id}/undrain" undrain_node Cluster(OPERATE)
+        => nodes::{change(OperationKind::Undrain), undrain_doc};
+    ReplaceNode POST "/admin/v1/nodes/{id}/replace" replace_node Cluster(OPERATE)
+        => nodes::{replace, replace_doc};
+    // A join carries its own token in the body.
+    Join POST "/admin/v1/join" join_cluster Public => bootstrap::{join, join_doc};
+    Upgrade POST "/admin/v1/cluster/upgrade" upgrade_cluster Cluster(OPERATE)
+        => nodes::{upgrade, upgrade_doc};
+    ListShards GET "/admin/v1/shards" list_shards Cluster(READ) => nodes::{shards, shards_doc};
+    MoveLeader POST "/admin/v1/shards/{shard}/leader" move_leader Cluster(OPERATE)
+        => nodes::{move_leader, move_leader_doc};
+    CheckpointShard POST "/admin/v1/shards/{shard}/checkpoint" checkpoint_shard Cluster(OPERATE)
+        => nodes::{checkpoint, checkpoint_doc};
+    ListOperations GET "/admin/v1/operations" list_operations Cluster(READ)
+        => nodes::{operations, operations_doc};
+    ReadOperation GET "/admin/v1/operations/{id}" read_operation Cluster(READ)
+        => nodes::{operation, operation_doc};
+    CancelOperation POST "/admin/v1/operations/{id}/cancel" cancel_operation Cluster(OPERATE)
+        => nodes::{cancel, cancel_doc};
+    Livez GET "/livez" livez Public => health::{livez, livez_doc};
+    Readyz GET "/readyz" readyz Public => health::{readyz, readyz_doc};
+    Metrics GET "/metrics" metrics Cluster(READ) => metrics::{read, read_doc};
+    Index GET "/" index Public => dashboard::{root, root_doc};
+    ProblemIndex GET "/problems/" list_problems Public => pages::{index, index_doc};
+    ProblemPage GET "/problems/{slug}" read_problem Public => pages::{read, read_doc};
+    OpenApi GET "/openapi.json" openapi Public => openapi::{read, read_doc};
+    ListAdjustments GET "/v1/items/{item}/adjustments" list_adjustments Tenant(READ)
+        => adjustments::{list, list_doc};
+    ListStock GET "/v1/stock" list_stock Tenant(READ) => overview::{list, list_doc};
+    AcceptInvitation POST "/admin/v1/invitation" accept_invitation Cluster(OPERATE)
+        => bootstrap::{invitation, invitation_doc};
+    AcceptAdmission POST "/admin/v1/admission" accept_admission Cluster(OPERATE)
+        => bootstrap::{admission, admission_doc};
+    ReadSelf GET "/v1/self" read_self Tenant(READ) => tokens::{caller, caller_doc};
+    CreateToken POST "/admin/v1/tokens" create_token Cluster(OPERATE)
+        => tokens::{create, create_doc};
+    ListTokens GET "/admin/v1/tokens" list_tokens Cluster(READ) => tokens::{list, list_doc};
+    RevokeToken DELETE "/admin/v1/tokens/{token}" revoke_token Cluster(OPERATE)
+        => tokens::{set_state(TokenState::Revoked), revoke_doc};
+    ResumeToken POST "/admin/v1/tokens/{token}/resume" resume_token Cluster(OPERATE)
+        => tokens::{set_state(TokenState::Active), resume_doc};
+    ListTenants GET "/admin/v1/tenants" list_tenants Cluster(READ) => tenants::{list, list_doc};
+    ReadTenant GET "/admin/v1/tenants/{tenant}" read_tenant Cluster(READ)
+        => tenants::{read, read_doc};
+    PutTenant PUT "/admin/v1/tenants/{tenant}" put_tenant Cluster(OPERATE)
+        => tenants::{put, put_doc};
+    ReadAccess GET "/admin/v1/access" read_access Cluster(READ) => access::mode::{read, read_doc};
+    PutAccess PUT "/admin/v1/access" put_access Cluster(OPERATE) => access::mode::{put, put_doc};
+    ListActions GET "/admin/v1/actions" list_actions Cluster(READ)
+        => access::audit::{list, list_doc};
+    ListEvents GET "/v1/events" list_events Tenant(READ) => events::{read, read_doc};
+    PutSection PUT "/v1/items/{item}/sections/{section}" put_section Tenant(CONFIGURE)
+        => sections::{put, put_doc};
+    ReadSection GET "/v1/items/{item}/sections/{section}" read_section Tenant(READ)
+        => sections::{read, read_doc};
+    ListSections GET "/v1/items/{item}/sections" list_sections Tenant(READ)
+        => sections::{list, list_doc};
+    ReadUnits GET "/v1/items/{item}/units" read_units Tenant(READ) => map::{read, read_doc};
+    ReadDraw GET "/v1/items/{item}/draw" read_draw Tenant(READ) => items::draw::{read, read_doc};
+    SetDrawValue POST "/v1/items/{item}/draw" set_draw_value Tenant(CONFIGURE)
+        => items::draw::{set_value, set_value_doc};
+    RevealDrawKey POST "/v1/items/{item}/draw/key" reveal_draw_key Tenant(CONFIGURE)
+        => items::draw::{reveal_key, reveal_key_doc};
+    PutWebhook PUT "/v1/webhooks/{name}" put_webhook Tenant(CONFIGURE) => webhooks::{put, put_doc};
+    ListWebhooks GET "/v1/webhooks" list_webhooks Tenant(READ) => webhooks::{list, list_doc};
+    ReadWebhook GET "/v1/webhooks/{name}" read_webhook Tenant(READ) => webhooks::{read, read_doc};
+    RemoveWebhook DELETE "/v1/webhooks/{name}" remove_webhook Tenant(CONFIGURE)
+        => webhooks::{remove, remove_doc};
+    ReadBackup GET "/admin/v1/backup" read_backup Cluster(BACKUP) => backup::{read, read_doc};
+    NoteBackup POST "/admin/v1/backup/stored" note_backup Cluster(BACKUP)
+        => backup::{note_stored, note_stored_doc};
+    ShipHold POST "/v1/holds/{id}/ship" ship_hold Tenant(SELL)
+        => holds::{transition(HoldAction::Ship), ship_doc};
+    ReadLimits GET "/admin/v1/limits" read_limits Cluster(READ) => admin::limits::{read, read_doc};
+    PutLimits PUT "/admin/v1/limits" put_limits Cluster(OPERATE) => admin::limits::{put, put_doc};
+    ListLinks GET "/v1/items/{item}/links" list_links Tenant(READ)
+        => items::links::{list, list_doc};
+    PutLink PUT "/v1/items/{item}/links/{peer}" put_link Tenant(CONFIGURE)
+        => items::links::{put, put_doc};
+    ReadCatalog GET "/v1/catalog" read_catalog Tenant(READ) => catalog::{read, read_doc};
+    ReadSalesHistory GET "/v1/sales-history" read_sales_history Tenant(READ)
+        => catalog::history::{read, read_doc};
+    ListMovements GET "/v1/items/{item}/movements" list_movements Tenant(READ)
+        => events::movements::{list, list_doc};
+    ListClusterViews GET "/admin/v1/cluster/views" list_cluster_views Cluster(READ)
+        => admin::{views, views_doc};
+    BatchAdjustments POST "/v1/adjustments:batch" batch_adjustments Tenant(CONFIGURE)
+        => items::adjustment_batch::{run, run_doc};
+    RecordSale POST "/v1/items/{item}/sales" record_sale Tenant(CONFIGURE)
+        => holds::sales::{record, record_doc};
+    RecordOrder POST "/v1/sales" record_order Tenant(CONFIGURE)
+        => holds::sales::{record_order, record_order_doc};
+    PlaceOrder POST "/v1/orders" place_order Tenant(SELL) => orders::{place, place_doc};
+    ListOrders GET "/v1/orders" list_orders Tenant(READ) => orders::search::{list, list_doc};
+    ReadOrderBook GET "/v1/order-book" read_order_book Tenant(READ)
+        => orders::book::{read, read_doc};
+    PutOrderBook PUT "/v1/order-book" put_order_book Tenant(CONFIGURE)
+        => orders::book::{put, put_doc};
+    AdjustItems POST "/v1/adjustments" adjust_items Tenant(CONFIGURE)
+        => items::joint_adjustment::{run, run_doc};
 }
 
 impl Route {

@@ -2,9 +2,12 @@
 
 use axum::response::Response;
 
+use super::access_read_doc;
 use super::bodies::{ActionBody, ActionList};
 use super::policy::Permission;
 use crate::server::access::AccessControl;
+use crate::server::http::openapi::parameter::{cursor, limit};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::request::{HttpCall, digits};
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::route::Route;
@@ -67,4 +70,10 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut actions: Vec<_> = page.map(|(number, it)| ActionBody::new(Some(number), &it)).collect();
     let last = response::truncate_page(&mut actions, limit).and_then(|last| last.number);
     response::ok(&ActionList { actions, next_cursor: last.map(|number| number.to_string()) })
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    access_read_doc::<ActionList>("Lists the last 4,096 administrative calls")
+        .with(limit())
+        .with(cursor())
 }

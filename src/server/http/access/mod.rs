@@ -12,3 +12,18 @@ pub(super) mod problems;
 mod propagation;
 pub(super) mod tenants;
 pub(super) mod tokens;
+
+use utoipa::ToSchema;
+
+use self::bodies::AccessChange;
+use super::openapi::route_doc::RouteDoc;
+
+fn access_read_doc<T: ToSchema>(summary: &'static str) -> RouteDoc {
+    RouteDoc::new("access", summary).returns::<T>(200, "The state as this node knows it.")
+}
+
+fn access_change_doc(summary: &'static str) -> RouteDoc {
+    RouteDoc::change("access", summary)
+        .returns::<AccessChange>(200, "Every node enforces the change.")
+        .returns::<AccessChange>(202, "A majority enforces the change.")
+}

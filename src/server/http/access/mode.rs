@@ -1,7 +1,11 @@
 //! `/admin/v1/access`: the cluster's access mode, and each node's state.
 
+use utoipa::openapi::Required;
+
 use super::bodies::{AccessStatus, AnonymousBody, ModeBody, ModeName, NodeAccess};
 use super::problems::{MISSING, UNAUTHENTICATED};
+use super::{access_change_doc, access_read_doc};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
@@ -42,6 +46,12 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&status)
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    access_read_doc::<AccessStatus>(
+        "Shows the access mode, each node's state and callers without a token",
+    )
+}
+
 /// `PUT /admin/v1/access`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -58,4 +68,9 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
     let detail = serde_json::to_string(&ModeBody { mode }).unwrap_or_default();
     state.set_access(call, SetAccess::Mode { required }, detail).await
+}
+
+pub(crate) fn put_doc() -> RouteDoc {
+    access_change_doc("Sets the access mode; `required` needs a token even on an open cluster")
+        .body::<ModeBody>(Required::True)
 }

@@ -1,4 +1,4 @@
-//! The permission that each route needs. A new route does not compile until it is listed here.
+//! Checks a route's permission, and classifies routes for the audit log and for limits.
 
 use crate::server::access::{Principal, Priority};
 use crate::server::http::route::Route;
@@ -32,37 +32,6 @@ impl Permission {
 }
 
 impl Route {
-    pub(crate) fn permission(self) -> Permission {
-        use Route::*;
-        match self {
-            // A join carries its own token in the body.
-            Livez | Readyz | Index | ProblemIndex | ProblemPage | OpenApi | Join => {
-                Permission::Public
-            }
-            ListItems | ReadItem | Availability | Audit | ReadLayout | ReadItemOperation
-            | ListTransfers | SoldOut | ListHolds | ReadHold | ReadReceipt | ListAdjustments
-            | ListStock | ListEvents | ListMovements | ReadSelf | ReadSection | ListSections
-            | ReadUnits | ReadDraw | ListWebhooks | ReadWebhook | ListLinks | ReadCatalog
-            | ReadSalesHistory | ListOrders | ReadOrderBook => Permission::Tenant(Scopes::READ),
-            PlaceHold | ExtendHold | ConfirmHold | ReleaseHold | ReturnHold | BatchHolds
-            | VoidKey | ShipHold | PlaceOrder => Permission::Tenant(Scopes::SELL),
-            PutItem | DeleteItem | AdjustItem | PauseItem | ResumeItem | CloseItem | PutLayout
-            | MoveStock | PutSection | SetDrawValue | RevealDrawKey | PutWebhook
-            | RemoveWebhook | PutLink | RecordSale | RecordOrder | BatchAdjustments
-            | PutOrderBook | AdjustItems => Permission::Tenant(Scopes::CONFIGURE),
-            Metrics | Cluster | Digest | ListNodes | ListShards | ListOperations
-            | ReadOperation | ListTokens | ListTenants | ReadTenant | ReadAccess | ListActions
-            | ReadLimits | ListClusterViews => Permission::Cluster(Scopes::READ),
-            Adopt | Begin | AcceptInvitation | AcceptAdmission | AddNode | RemoveNode
-            | PromoteNode | DemoteNode | DrainNode | UndrainNode | ReplaceNode | Upgrade
-            | MoveLeader | CheckpointShard | CancelOperation | CreateToken | RevokeToken
-            | ResumeToken | PutTenant | PutAccess | PutLimits => {
-                Permission::Cluster(Scopes::OPERATE)
-            }
-            ReadBackup | NoteBackup => Permission::Cluster(Scopes::BACKUP),
-        }
-    }
-
     pub(crate) fn is_change(self) -> bool {
         self.method() != "GET"
     }

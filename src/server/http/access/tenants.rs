@@ -2,7 +2,12 @@
 
 use std::num::NonZero;
 
+use serde_json::json;
+use utoipa::openapi::Required;
+
 use super::bodies::{LimitsBody, TenantBody, TenantList};
+use super::{access_change_doc, access_read_doc};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
@@ -20,6 +25,10 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&TenantList { tenants: tenants.collect() })
 }
 
+pub(crate) fn list_doc() -> RouteDoc {
+    access_read_doc::<TenantList>("Lists the tenants that have limits or a token")
+}
+
 /// `GET /admin/v1/tenants/{tenant}`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -27,6 +36,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut known = state.gateway.tenant_limits().ok_or_else(|| state.not_serving())?;
     let limits = known.remove(&tenant).unwrap_or_default().into();
     response::ok(&TenantBody { tenant, limits })
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    access_read_doc::<TenantBody>("Reads a tenant's limits")
 }
 
 /// `PUT /admin/v1/tenants/{tenant}`
@@ -43,4 +56,10 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     fields.finish()?;
     let detail = serde_json::to_string(&LimitsBody::from(limits)).unwrap_or_default();
     state.set_access(call, SetAccess::Tenant(TenantRecord { name, limits }), detail).await
+}
+
+pub(crate) fn put_doc() -> RouteDoc {
+    access_change_doc("Replaces a tenant's limits; `{}` removes them")
+        .body::<LimitsBody>(Required::True)
+        .example(json!({"calls_per_second": 5_000, "buyer_attempts_per_minute": 30}))
 }

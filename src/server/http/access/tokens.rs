@@ -1,10 +1,14 @@
 //! Token routes: create, list, revoke, resume, and a caller's view of itself.
 
 use axum::http::StatusCode;
+use serde_json::json;
+use utoipa::openapi::Required;
 
 use super::audit::AuditDetail;
 use super::bodies::{CallerBody, CreatedToken, TokenBody, TokenList, TokenRequest};
+use super::{access_change_doc, access_read_doc};
 use crate::server::access::secret;
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
@@ -51,6 +55,13 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     Ok(response)
 }
 
+pub(crate) fn create_doc() -> RouteDoc {
+    RouteDoc::change("access", "Creates a token; each call creates another")
+        .body::<TokenRequest>(Required::True)
+        .example(json!({"name": "checkout", "tenant": "shop", "scopes": ["sell"]}))
+        .returns::<CreatedToken>(201, "Created.")
+}
+
 fn read_request(call: &HttpCall) -> Result<TokenRequest, HttpError> {
     let mut fields = call.fields()?;
     let scopes = fields.required().list("scopes").unwrap_or_default().into_iter();
@@ -72,6 +83,10 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&TokenList { tokens: tokens.iter().map(show).collect() })
 }
 
+pub(crate) fn list_doc() -> RouteDoc {
+    access_read_doc::<TokenList>("Lists the tokens")
+}
+
 /// `DELETE /admin/v1/tokens/{token}` and `POST /admin/v1/tokens/{token}/resume`
 pub(crate) async fn set_state(
     state: &HttpState,
@@ -81,6 +96,14 @@ pub(crate) async fn set_state(
     call.query(&[])?;
     let id = call.id_in_path(3, "token")?;
     state.set_access(call, SetAccess::TokenState { id, state: wanted }, String::new()).await
+}
+
+pub(crate) fn revoke_doc() -> RouteDoc {
+    access_change_doc("Revokes a token permanently")
+}
+
+pub(crate) fn resume_doc() -> RouteDoc {
+    access_change_doc("Activates a token that a recovery suspended")
 }
 
 /// `GET /v1/self`
@@ -98,4 +121,8 @@ pub(crate) async fn caller(state: &HttpState, call: &HttpCall) -> HandlerResult 
         expires_at: token.and_then(|token| token.expires_at).map(response::time),
         limits: state.access.limits_of(tenant).into(),
     })
+}
+
+pub(crate) fn caller_doc() -> RouteDoc {
+    access_read_doc::<CallerBody>("Shows the caller's tenant, scopes and limits")
 }

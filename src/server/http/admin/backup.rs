@@ -8,12 +8,16 @@ use axum::body::Body;
 use axum::http::header::{self, HeaderValue};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
 use crate::api::{ProblemKind, Timestamp};
 use crate::server::backup::{
     BackupError, BackupFrame, BackupRequest, BackupStream, READER_PAUSE_MAX,
 };
+use crate::server::http::openapi::parameter::{one_of, query, text};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::problem::catalog::ProblemType;
 use crate::server::http::request::{HttpCall, digits};
@@ -106,6 +110,23 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    let after = "Each shard's last index in the reader's files, separated by commas. The stream \
+                 then has only the log after those indexes.";
+    let cluster_id = "The cluster of the reader's files. Any other cluster refuses.";
+    let current = "Refuses unless this node reaches the leader of every shard.";
+    let frames = "Checksummed frames. Without `after` and `follow` they are a base file. A stream \
+                  that fails later still has this status, so run `holdfast backup verify`.";
+    RouteDoc::new("backup", "Streams a backup of the whole cluster; `holdfast backup` reads it")
+        .with(query("after", text(), after))
+        .with(query("cluster_id", text(), cluster_id))
+        .with(query("follow", one_of(&["true", "false"]), "Goes on with the log, without an end."))
+        .with(query("current", one_of(&["true", "false"]), current))
+        .returns_bytes(BACKUP_TYPE, frames)
+        .or(&[BACKUP_GAP])
+        .or(&[ProblemKind::Overloaded, ProblemKind::NotServing])
+}
+
 fn request_of(call: &HttpCall) -> Result<BackupRequest, HttpError> {
     let parameters = call.query(&["after", "cluster_id", "follow", "current"])?;
     let after = parameters.text("after").map(|text| {
@@ -165,4 +186,15 @@ pub(crate) async fn note_stored(state: &HttpState, call: &HttpCall) -> HandlerRe
     })?;
     let age_ms = source.age().unwrap_or_default().as_millis();
     response::ok(&BackupAge { age_ms: u64::try_from(age_ms).unwrap_or(u64::MAX) })
+}
+
+pub(crate) fn note_stored_doc() -> RouteDoc {
+    let example =
+        json!({"cluster_id": "5f0c9e41b7a2d8365f0c9e41b7a2d836", "from": "2026-12-23T02:00:00Z"});
+    RouteDoc::new("backup", "Tells this node that a backup is stored, for its metric")
+        .body::<StoredBackup>(Required::True)
+        .example(example)
+        .returns::<BackupAge>(200, "Noted. An earlier time than the known one changes nothing.")
+        .or(&[BACKUP_GAP])
+        .or(&[ProblemKind::BodyTimeout, ProblemKind::TooLarge, ProblemKind::NotServing])
 }

@@ -2,8 +2,12 @@
 
 use std::borrow::Cow;
 
+use utoipa::ToSchema;
+use utoipa::openapi::Required;
+
 use super::bodies::JoinedBody;
 use crate::api::{self, ProblemKind};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
@@ -26,6 +30,12 @@ pub(crate) async fn adopt(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let offer = call.fields()?.parse(read_offer)?;
     response::ok(&state.node.adopt(offer).await.map_err(refused)?)
+}
+
+pub(crate) fn adopt_doc() -> RouteDoc {
+    init_step_doc::<api::Adopt, api::Adopted>(
+        "Step 1 of cluster init: gives an empty node an identity",
+    )
 }
 
 fn read_offer(fields: &mut Fields<'_>) -> Option<Adopt> {
@@ -63,6 +73,10 @@ pub(crate) async fn begin(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let begun = api::Begun { members: members.len() as u64 };
     state.node.begin(members).await.map_err(refused)?;
     response::ok(&begun)
+}
+
+pub(crate) fn begin_doc() -> RouteDoc {
+    init_step_doc::<api::Begin, api::Begun>("Step 2 of cluster init: starts the shards")
 }
 
 fn read_members<'a>(fields: &mut Fields<'a>, listed: Vec<Json<'a>>) -> Vec<MemberSpec> {
@@ -130,6 +144,12 @@ pub(crate) async fn join(state: &HttpState, call: &HttpCall) -> HandlerResult {
     })
 }
 
+pub(crate) fn join_doc() -> RouteDoc {
+    RouteDoc::change("nodes", "Admits a new machine that presents a join token")
+        .body::<api::Join>(Required::True)
+        .returns::<JoinedBody>(200, "Admitted.")
+}
+
 fn read_claim(fields: &mut Fields<'_>) -> Option<JoinClaim> {
     let log_uuid = fields.required().hex16("log_uuid");
     let token = fields.required().text("token", TEXT_BYTES_MAX);
@@ -155,6 +175,12 @@ pub(crate) async fn invitation(state: &HttpState, call: &HttpCall) -> HandlerRes
     response::ok(&state.node.accept_invitation(token.into_owned()).await.map_err(refused)?)
 }
 
+pub(crate) fn invitation_doc() -> RouteDoc {
+    init_step_doc::<api::JoinInvitation, api::Join>(
+        "Returns an empty node's body for /admin/v1/join",
+    )
+}
+
 /// `POST /admin/v1/admission`
 pub(crate) async fn admission(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -168,4 +194,19 @@ pub(crate) async fn admission(state: &HttpState, call: &HttpCall) -> HandlerResu
     let body = serde_json::from_slice(&call.body).map_err(|error| refused(error.to_string()))?;
     state.node.accept_admission(body).await.map_err(refused)?;
     response::ok(&api::Begun { members: members.len() as u64 })
+}
+
+pub(crate) fn admission_doc() -> RouteDoc {
+    init_step_doc::<JoinedBody, api::Begun>(
+        "Starts an empty node with the response of /admin/v1/join",
+    )
+}
+
+fn init_step_doc<B: ToSchema, T: ToSchema>(summary: &'static str) -> RouteDoc {
+    let doc = RouteDoc::new("cluster", summary).body::<B>(Required::True);
+    doc.returns::<T>(200, "Done.").or(&[
+        ProblemKind::BodyTimeout,
+        ProblemKind::TooLarge,
+        ProblemKind::ClusterRefused,
+    ])
 }

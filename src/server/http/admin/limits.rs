@@ -2,9 +2,14 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
+use crate::api::ProblemKind;
 use crate::server::http::access::audit::AuditDetail;
+use crate::server::http::openapi::parameter::dry_run;
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, Origin, map_answer};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
@@ -63,6 +68,15 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&ClusterLimits::of(&capacities(state)?, LimitChange::default(), &[]))
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::new(
+        "admin",
+        "Reads each shard's limits on items and sales, from this node's replicas",
+    )
+    .returns::<ClusterLimits>(200, "The limits and their use.")
+    .or(&[ProblemKind::NotServing])
+}
+
 /// `PUT /admin/v1/limits`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let is_dry_run = call.query(&["dry_run"])?.flag("dry_run")?;
@@ -95,6 +109,15 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         response.extensions_mut().insert(AuditDetail(detail));
     }
     Ok(response)
+}
+
+pub(crate) fn put_doc() -> RouteDoc {
+    RouteDoc::change("cluster", "Changes the limits of every shard; the call is safe to repeat")
+        .with(dry_run())
+        .body::<PutLimits>(Required::True)
+        .example(json!({"items_per_shard": 1_000_000}))
+        .returns::<ClusterLimits>(200, "Every shard has the limits, or would have after a dry run.")
+        .returns::<ClusterLimits>(202, "The `missing` shards may lack them. Repeat the request.")
 }
 
 /// Proposes the change on every shard, and returns those that did not confirm it. Fails if none

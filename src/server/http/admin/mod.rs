@@ -9,6 +9,7 @@ pub(super) mod nodes;
 use self::bodies::{ClusterBody, ClusterViews};
 use super::health::memory::MemoryUse;
 use super::health::{self, alerts};
+use super::openapi::route_doc::RouteDoc;
 use super::problem::HttpError;
 use super::reports::ReportRequest;
 use super::request::HttpCall;
@@ -26,12 +27,22 @@ pub(crate) async fn cluster(state: &HttpState, call: &HttpCall) -> HandlerResult
     response::ok(&own_view(state))
 }
 
+pub(crate) fn cluster_doc() -> RouteDoc {
+    RouteDoc::new("cluster", "Reads this node's view of the cluster")
+        .returns::<ClusterBody>(200, "The cluster.")
+}
+
 /// `GET /admin/v1/cluster/views`
 pub(crate) async fn views(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let mut views = state.collect_reports(&ReportRequest::Cluster, call.deadline()?).await;
     views.insert(0, serde_json::to_value(own_view(state)).expect("a view serialises"));
     response::ok(&ClusterViews { views })
+}
+
+pub(crate) fn views_doc() -> RouteDoc {
+    RouteDoc::new("cluster", "Reads each member's own view of the cluster, through this node")
+        .returns::<ClusterViews>(200, "The views of the members that answered.")
 }
 
 pub(super) fn own_view(state: &HttpState) -> ClusterBody {
@@ -190,4 +201,10 @@ pub(crate) async fn digest(state: &HttpState, call: &HttpCall) -> HandlerResult 
         ledger_now: response::time(shard.ledger_now),
     });
     response::ok(&api::Digests { node: status.node.0, shards: shards.collect() })
+}
+
+pub(crate) fn digest_doc() -> RouteDoc {
+    RouteDoc::new("cluster", "Reads the digests of this node's replicas")
+        .returns::<api::Digests>(200, "The digests.")
+        .or(&[ProblemKind::NotServing])
 }

@@ -5,9 +5,15 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use serde_json::json;
+use utoipa::ToSchema;
+use utoipa::openapi::Required;
+use utoipa::openapi::path::Parameter;
 
 use crate::api::{self, ProblemKind as K};
 use crate::server::http::admin;
+use crate::server::http::openapi::parameter::{dry_run, one_of, query};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, Origin, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
@@ -60,11 +66,19 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&list)
 }
 
+pub(crate) fn list_doc() -> RouteDoc {
+    membership_read_doc::<api::NodeList>("Lists the nodes and their operations")
+}
+
 /// `GET /admin/v1/operations`
 pub(crate) async fn operations(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let cluster = state.node.sight(call.deadline()?).await?;
     response::ok(&api::OperationList { operations: operations_of(&cluster) })
+}
+
+pub(crate) fn operations_doc() -> RouteDoc {
+    membership_read_doc::<api::OperationList>("Lists the membership operations")
 }
 
 /// `GET /admin/v1/operations/{id}`
@@ -74,6 +88,10 @@ pub(crate) async fn operation(state: &HttpState, call: &HttpCall) -> HandlerResu
     let cluster = state.node.sight(call.deadline()?).await?;
     let operation = cluster.roster.operations.get(&id).ok_or_else(|| not_found("operation"))?;
     response::ok(&operation_of(id, operation, &cluster))
+}
+
+pub(crate) fn operation_doc() -> RouteDoc {
+    membership_read_doc::<api::NodeOperation>("Reads an operation and its progress")
 }
 
 /// `GET /admin/v1/shards`
@@ -88,6 +106,10 @@ pub(crate) async fn shards(state: &HttpState, call: &HttpCall) -> HandlerResult 
     response::ok(&api::ShardList { shards: shards.collect() })
 }
 
+pub(crate) fn shards_doc() -> RouteDoc {
+    membership_read_doc::<api::ShardList>("Lists the shards and their members")
+}
+
 /// `POST /admin/v1/nodes`
 pub(crate) async fn add(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
@@ -99,12 +121,24 @@ pub(crate) async fn add(state: &HttpState, call: &HttpCall) -> HandlerResult {
     submit(state, call, order, parameters.flag("dry_run")?).await
 }
 
+pub(crate) fn add_doc() -> RouteDoc {
+    membership_change_doc("Issues a join token for one new machine")
+        .body::<api::AddNode>(Required::False)
+        .example(json!({"learner": false, "valid_ms": 3_600_000}))
+}
+
 /// `POST /admin/v1/nodes/{id}/replace`
 pub(crate) async fn replace(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
     let node = NodeId(number(call, "node")?);
     let valid = call.optional_fields()?.parse(|fields| Some(token_lifetime(fields)))?;
     submit(state, call, Order::Replace { node, valid }, parameters.flag("dry_run")?).await
+}
+
+pub(crate) fn replace_doc() -> RouteDoc {
+    membership_change_doc("Issues a join token for a machine that replaces a node")
+        .body::<api::ReplaceNode>(Required::False)
+        .example(json!({"valid_ms": 3_600_000}))
 }
 
 /// `POST /admin/v1/nodes/{id}/promote`, `/demote`, `/drain`, `/undrain`, `DELETE …/{id}`
@@ -131,11 +165,59 @@ pub(crate) async fn change(
     submit(state, call, order, parameters.flag("dry_run")?).await
 }
 
+pub(crate) fn remove_doc() -> RouteDoc {
+    membership_change_doc("Removes a node permanently from every shard").with(allow_fewer())
+}
+
+pub(crate) fn promote_doc() -> RouteDoc {
+    membership_change_doc("Makes a learner a voter in every shard")
+}
+
+pub(crate) fn demote_doc() -> RouteDoc {
+    membership_change_doc("Makes a voter a learner in every shard").with(allow_fewer())
+}
+
+pub(crate) fn drain_doc() -> RouteDoc {
+    membership_change_doc("Moves all leaderships off a node and keeps them off")
+}
+
+pub(crate) fn undrain_doc() -> RouteDoc {
+    membership_change_doc("Lets a drained node lead again")
+}
+
+fn allow_fewer() -> Parameter {
+    let description = "Proceeds even if fewer than three voters remain, which tolerate no failure.";
+    query("allow_fewer", one_of(&["true", "false"]), description)
+}
+
 /// `POST /admin/v1/operations/{id}/cancel`
 pub(crate) async fn cancel(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let operation = number(call, "operation")?;
     submit(state, call, Order::Cancel { operation }, false).await
+}
+
+pub(crate) fn cancel_doc() -> RouteDoc {
+    RouteDoc::change("nodes", "Cancels an operation whose machine has not joined")
+        .returns::<api::NodeDone>(200, "Cancelled.")
+}
+
+fn membership_read_doc<T: ToSchema>(summary: &'static str) -> RouteDoc {
+    RouteDoc::read("nodes", summary).returns::<T>(200, "The current state.")
+}
+
+fn membership_change_doc(summary: &'static str) -> RouteDoc {
+    RouteDoc::change("nodes", summary)
+        .with(dry_run())
+        .returns::<api::NodePlan>(200, "The plan of a dry run.")
+        .returns::<api::NodeChange>(202, "Started; `Location` names the operation.")
+        .or(&[K::NotFound])
+}
+
+fn immediate_change_doc(summary: &'static str) -> RouteDoc {
+    RouteDoc::change("nodes", summary)
+        .returns_or_plans::<api::NodeDone, api::NodePlan>()
+        .or(&[K::NotFound])
 }
 
 /// `POST /admin/v1/shards/{shard}/leader`
@@ -146,6 +228,12 @@ pub(crate) async fn move_leader(state: &HttpState, call: &HttpCall) -> HandlerRe
     submit(state, call, Order::Transfer { shard, to }, parameters.flag("dry_run")?).await
 }
 
+pub(crate) fn move_leader_doc() -> RouteDoc {
+    immediate_change_doc("Transfers a shard's leadership to an up-to-date voter")
+        .body::<api::MoveLeader>(Required::False)
+        .example(json!({"node": 2}))
+}
+
 /// `POST /admin/v1/shards/{shard}/checkpoint`
 pub(crate) async fn checkpoint(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
@@ -153,10 +241,18 @@ pub(crate) async fn checkpoint(state: &HttpState, call: &HttpCall) -> HandlerRes
     submit(state, call, order, parameters.flag("dry_run")?).await
 }
 
+pub(crate) fn checkpoint_doc() -> RouteDoc {
+    immediate_change_doc("Writes a checkpoint on a shard's leader")
+}
+
 /// `POST /admin/v1/cluster/upgrade`
 pub(crate) async fn upgrade(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
     submit(state, call, Order::Upgrade, parameters.flag("dry_run")?).await
+}
+
+pub(crate) fn upgrade_doc() -> RouteDoc {
+    immediate_change_doc("Upgrades the cluster to the next schema version")
 }
 
 async fn submit(state: &HttpState, call: &HttpCall, order: Order, dry_run: bool) -> HandlerResult {

@@ -12,16 +12,20 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use futures_util::future::join_all;
+use serde_json::json;
+use utoipa::openapi::Required;
 
-use self::bodies::ResultBody;
+use self::bodies::{BatchBody, ResultBody};
 use self::grant_writer::GrantWriter;
 use super::carts::order;
+use super::holds::requests::BatchRequest;
 use super::holds::shortage;
 use super::holds::transitions::{Conclusion, Subject};
 use super::holds::{
     HoldAction, HoldResult, PlaceFields, classify, keys, receipts, sales, transition_command,
     transitions,
 };
+use super::openapi::route_doc::RouteDoc;
 use super::orders;
 use super::problem::{HttpError, Origin, advice, map_answer, not_found};
 use super::request::fields::Fields;
@@ -46,6 +50,17 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parsed = parse(call);
     let _in_flight = charge(state, call, parsed.as_ref().ok())?;
     execute(state, call, parsed?).await
+}
+
+pub(crate) fn run_doc() -> RouteDoc {
+    let place =
+        json!({"op": "place", "key": "order-81", "item": "ticket", "quantity": 2, "buyer": "ann"});
+    let confirm = json!({"op": "confirm", "key": "pay-80", "hold": "hld_..."});
+    RouteDoc::new("holds", "Runs up to 1,000 independent operations")
+        .body::<BatchRequest>(Required::True)
+        .example(json!({"operations": [place, confirm]}))
+        .returns::<BatchBody>(200, "One result for each operation, in order.")
+        .or(&[ProblemKind::BodyTimeout, ProblemKind::TooLarge, ProblemKind::Internal])
 }
 
 /// Counts a batch against its tenant's limits: one call for each operation, or one call if it has

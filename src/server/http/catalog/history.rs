@@ -11,7 +11,9 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::Timestamp;
+use crate::api::{ProblemKind, Timestamp};
+use crate::server::http::openapi::parameter::{query, unicode_name};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, not_found};
 use crate::server::http::reports::ReportRequest;
 use crate::server::http::request::HttpCall;
@@ -81,6 +83,13 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let complete_from = (complete_from > start).then(|| response::time(complete_from));
     let until = response::time(until);
     response::ok(&HistoryBody { until, minutes, seconds, complete_from, counted_twice })
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::read("items", "Reads the units sold in the last hour, by minute and by second")
+        .with(query("item", unicode_name(), "Only this item; all items by default."))
+        .returns::<HistoryBody>(200, "The history.")
+        .or(&[ProblemKind::NotFound])
 }
 
 async fn borrow(state: &HttpState, request: ReportRequest, deadline: Instant) -> HistoryReports {

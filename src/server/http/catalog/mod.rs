@@ -12,6 +12,8 @@ use utoipa::ToSchema;
 use self::census::CensusScope;
 use super::items::bodies::StockBody;
 use super::items::bundles::LocalParts;
+use super::openapi::parameter::{integer, limit, one_of, query, unicode_name};
+use super::openapi::route_doc::RouteDoc;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
@@ -219,4 +221,20 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         matches: chosen.totals.items,
         items: items.collect(),
     })
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    let filters = one_of(&["all", "sold-out", "low", "short", "deficit", "paused"]);
+    let order = "`name` by default. `rate` ranks by the units sold in the last minute, then in the \
+                 last hour, then by held and by sold units.";
+    let low = "The most available units of an item that is low; 5 by default.";
+    let offset = "The items to skip. A list ends after 1,000 items: narrow it with `prefix`.";
+    RouteDoc::read("items", "Sums all items and lists some of them, from this node's replicas")
+        .with(query("filter", filters, "The items to list; `all` by default."))
+        .with(query("order", one_of(&["name", "rate"]), order))
+        .with(query("prefix", unicode_name(), "Filters by the beginning of the name."))
+        .with(query("low", integer(1, UNITS_MAX), low))
+        .with(limit())
+        .with(query("offset", integer(0, LISTED_MAX as u64 - 1), offset))
+        .returns::<CatalogBody>(200, "The totals and a page.")
 }

@@ -11,10 +11,12 @@ use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::digest::{SHA256, digest};
 
+use super::openapi::route_doc::RouteDoc;
 use super::problem::pages;
 use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::state::HttpState;
+use crate::api;
 
 /// The modules of the script, each after those it imports. They are joined into one scope without
 /// their `import` lines, so an import must fit on one line and top-level names must be unique.
@@ -68,6 +70,11 @@ pub(crate) async fn root(state: &HttpState, call: &HttpCall) -> HandlerResult {
         if wants_html(&call.parts.headers) { page() } else { pages::root(state, call).await? };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
     Ok(response)
+}
+
+pub(crate) fn root_doc() -> RouteDoc {
+    RouteDoc::new("node", "Lists the entry points; a browser gets the dashboard instead")
+        .returns::<api::Index>(200, "Their paths.")
 }
 
 /// Returns whether `Accept` begins with HTML and does not ask for JSON. The default header of

@@ -9,8 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderName, StatusCode};
+use utoipa::openapi::path::ParameterIn;
 
+use self::bodies::EventList;
 use super::access::problems::FORBIDDEN;
+use super::openapi::parameter::{integer, parameter, query, text, unicode_name};
+use super::openapi::route_doc::RouteDoc;
 use super::problem::catalog::ProblemType;
 use super::problem::{HttpError, Origin};
 use super::request::{HttpCall, Parameters, explain};
@@ -92,6 +96,28 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut response = response::json_bytes(StatusCode::OK, body, &Origin::default());
     response::set_caching(&mut response, "no-store");
     Ok(response)
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    let after = "The `next` of the previous page, or `now` for a cursor without events. When \
+                 absent, reading begins with the oldest event kept.";
+    let limit = "The most events; 500 by default. A page also ends at 1 MiB.";
+    let wait = "How long to wait for the first event, in ms; 0 by default.";
+    let resume = "The last `id:` line of a stream. It takes the place of `after`.";
+    let page = "A page. With `Accept: text/event-stream`, an endless stream of server-sent events \
+                instead: `data:` is an event, and `id:` the cursor after it. Messages named \
+                `position` carry only the cursor. One named `problem` ends the stream, and takes \
+                the place of a 429 or 503.";
+    RouteDoc::new("events", "Lists the changes of holds, stock and items after a cursor")
+        .with(query("after", text(), after))
+        .with(query("item", unicode_name(), "Filters by item."))
+        .with(query("type", text(), &format!("Filters by {}.", EventKinds::RULE)))
+        .with(query("limit", integer(1, LIMIT_MAX.into()), limit))
+        .with(query("wait_ms", integer(0, WAIT_MS_MAX), wait))
+        .with(parameter("Last-Event-ID", ParameterIn::Header, false, text(), resume))
+        .returns::<EventList>(200, page)
+        .or(&[CURSOR_EXPIRED])
+        .or(&[ProblemKind::Overloaded, ProblemKind::NotServing])
 }
 
 fn admit_reader(

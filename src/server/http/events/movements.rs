@@ -7,6 +7,7 @@ use super::bodies::{CauseBody, ShelfMembers};
 use super::{admit_reader, refuse_hidden_positions};
 use crate::api::Timestamp;
 use crate::server::feed::{MovementQuery, MovementsEnd};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
@@ -135,4 +136,10 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut response = response::ok(&MovementsBody { movements, next_cursor, since, complete })?;
     response::set_caching(&mut response, "no-store");
     Ok(response)
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::read("items", "Lists the changes of an item's stock, from this node's events")
+        .paged()
+        .returns::<MovementsBody>(200, "A page, the newest movement first.")
 }

@@ -15,6 +15,8 @@ use std::fmt::Write;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 
 use super::admin::role_name;
+use super::openapi::parameter::{one_of, query, text};
+use super::openapi::route_doc::RouteDoc;
 use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
@@ -57,6 +59,10 @@ pub(super) const BEHIND_ENTRIES_MAX: u64 = 10_000;
 pub(crate) async fn livez(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     Ok(response::text(StatusCode::OK, "alive\n".to_owned()))
+}
+
+pub(crate) fn livez_doc() -> RouteDoc {
+    RouteDoc::new("node", "Checks that the node responds").returns_text(200, "Alive.")
 }
 
 /// `GET /readyz`
@@ -109,6 +115,17 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
         response.headers_mut().insert(HEADER_PLANTED, HeaderValue::from_static(fault));
     }
     Ok(response)
+}
+
+pub(crate) fn readyz_doc() -> RouteDoc {
+    let verbose = "Adds a table of the shards. Needs the same token as /metrics.";
+    let shards = "With `any`, one ready shard is enough; the response still lists the others. Use \
+                  `any` for load balancers, and the default, `all`, between rolling restarts.";
+    RouteDoc::new("node", "Checks that every shard has a leader, is not paused, and runs here")
+        .with(query("shards", one_of(&["all", "any"]), shards))
+        .with(query("verbose", text(), verbose))
+        .returns_text(200, "Ready.")
+        .returns_text(503, "Not ready, with the reasons.")
 }
 
 /// Returns the reasons why a node is not ready; empty if it is ready.

@@ -13,19 +13,30 @@ pub(super) mod transitions;
 use std::borrow::Cow;
 
 use axum::http::StatusCode;
+use serde_json::json;
+use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
 use self::bodies::{HoldBody, HoldPage};
+use self::replacements::NOT_REPLACEABLE;
+use self::requests::{ConfirmRequest, PlaceRequest, ReturnRequest, ShipRequest};
 use self::transitions::{Conclusion, Subject};
 use super::carts;
 use super::items::spread;
+use super::openapi::parameter::{one_of, query, unicode_name};
+use super::openapi::route_doc::RouteDoc;
+use super::problem::draws::NOT_ADMITTED;
+use super::problem::holds::{ENDED, HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, PART_OF_CART};
 use super::problem::refusals::require_held;
+use super::problem::waiting::{HOLD_WAITING, WAITING_LIST_FULL};
 use super::problem::{HttpError, Origin, map_answer};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, explain};
 use super::response::{self, HandlerResult};
+use super::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 use super::seats::{self, choice};
 use super::state::HttpState;
-use crate::api::UNITS_MAX;
+use crate::api::{self, ProblemKind, UNITS_MAX};
 use crate::server::http::access::positions::Positions;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{
@@ -257,6 +268,21 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     respond(call, HoldAction::Place, answer.expanded(place), None, &origin)
 }
 
+pub(crate) fn place_doc() -> RouteDoc {
+    RouteDoc::change("holds", "Places a hold")
+        .keyed()
+        .body::<PlaceRequest>(Required::True)
+        .example(json!({"quantity": 2, "buyer": "ann", "reference": "cart-81"}))
+        .returns::<HoldBody>(201, "Placed.")
+        .returns::<HoldBody>(200, "A replay: the hold that this key placed.")
+        .returns::<HoldBody>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
+        .or(&[ProblemKind::KeyVoided, ProblemKind::SaleNotOpen])
+        .or(&[UNITS_TAKEN, NOT_ADJACENT, UNITS_ARE_NAMED, NOT_ADMITTED, WAITING_LIST_FULL])
+        .or(&[NOT_REPLACEABLE, HOLD_SHIPPED])
+        .or(&NO_STOCK)
+        .or(&ENDED)
+}
+
 /// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`, `/ship`
 pub(crate) async fn transition(
     state: &HttpState,
@@ -286,6 +312,54 @@ pub(crate) async fn transition(
     let mut done = classify(action, answer).map_err(|failure| failure.with_origin(origin))?;
     done.leaves_lines = subject.is_some_and(|it| it.leaves_lines(&done));
     write(call, done, lines, &origin)
+}
+
+pub(crate) fn extend_doc() -> RouteDoc {
+    transition_doc::<api::ExtendHold>("Extends a hold within its budget")
+        .example(json!({"ttl_ms": 300_000}))
+        .or(&ENDED)
+        .or(&[ProblemKind::ExtendBudgetSpent])
+        .or(&[HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
+}
+
+pub(crate) fn confirm_doc() -> RouteDoc {
+    transition_doc::<ConfirmRequest>("Sells a hold's units")
+        .example(json!({"reference": "payment-81"}))
+        .or(&[UNITS_TAKEN, NOT_ADMITTED, HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
+        .or(&ENDED)
+        .or(&NO_STOCK)
+}
+
+pub(crate) fn release_doc() -> RouteDoc {
+    transition_doc::<api::ReleaseHold>("Releases a hold's units")
+        .example(json!({"reason": "cart emptied"}))
+        .or(&[PART_OF_CART])
+        .or(&[ProblemKind::HoldConfirmed, ProblemKind::HoldReleased])
+}
+
+pub(crate) fn return_doc() -> RouteDoc {
+    transition_doc::<ReturnRequest>("Returns sold units to stock")
+        .example(json!({"quantity": 1}))
+        .or(&ENDED)
+        .or(&[ProblemKind::HoldNotSold])
+        .or(&[HOLD_WAITING, HOLD_SHIPPED, PART_OF_CART])
+}
+
+pub(crate) fn ship_doc() -> RouteDoc {
+    RouteDoc::change("holds", "Records that sold units have left")
+        .body::<ShipRequest>(Required::False)
+        .example(json!({"shipped": 1}))
+        .returns::<HoldBody>(200, "The hold's current state.")
+        .or(&ENDED)
+        .or(&[ProblemKind::HoldNotSold])
+        .or(&[HOLD_WAITING])
+}
+
+fn transition_doc<B: ToSchema>(summary: &'static str) -> RouteDoc {
+    RouteDoc::change("holds", summary)
+        .keyed()
+        .body::<B>(Required::False)
+        .returns::<HoldBody>(200, "The hold's current state.")
 }
 
 pub(super) fn respond(
@@ -333,6 +407,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::lookup::<HoldBody>("holds", "Reads a hold, even after it has ended")
+}
+
 /// The query parameters of `GET /v1/holds`.
 const LIST_PARAMETERS: [&str; 8] =
     ["item", "buyer", "state", "unit", "unshipped", "limit", "cursor", "consistency"];
@@ -359,6 +437,24 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         }
     };
     Ok(response::json(StatusCode::OK, &page, &origin))
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    let states = one_of(&["waiting", "held", "sold", "released", "expired", "returned"]);
+    let buyer = "Filters by buyer. Without `item`, lists the buyer's holds of all items: follow \
+                 `next_cursor` until it is absent, also after an empty page.";
+    let unshipped = "Lists only the sales with units to send, of `item` or of all items. Follow \
+                     `next_cursor` until it is absent, also after an empty page.";
+    let item = "The item. Required without `buyer` or `unshipped`, and with `unit`.";
+    RouteDoc::read("holds", "Lists an item's holds, a buyer's, or the unshipped sales")
+        .with(query("item", unicode_name(), item))
+        .with(query("buyer", unicode_name(), buyer))
+        .with(query("state", states, "Filters by state."))
+        .with(query("unshipped", one_of(&["true", "false"]), unshipped))
+        .with(query("unit", unicode_name(), "Finds the hold that has this named unit now."))
+        .paged()
+        .returns::<HoldPage>(200, "A page.")
+        .or(&[ProblemKind::NotFound, ProblemKind::Validation])
 }
 
 async fn page(

@@ -2,11 +2,16 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use serde_json::json;
+use utoipa::openapi::Required;
 
 use super::bodies::{HoldBody, ReceiptBody};
 use super::keys::{self, KeyStatus};
+use super::requests::VoidRequest;
 use super::{HoldAction, classify};
-use crate::api::{self, ReceiptState};
+use crate::api::{self, ProblemKind, ReceiptState};
+use crate::server::http::openapi::parameter::{id, one_of, query, unicode_name};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::{HttpCall, Parameters};
@@ -99,6 +104,15 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(respond(call, state, hold, &origin))
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::read("holds", "Reads the outcome of a placement by its key")
+        .with(query("item", unicode_name(), "The item. Required without `order`."))
+        .with(query("order", one_of(&["true", "false"]), "True for the key of an order."))
+        .with(query("buyer", unicode_name(), "The buyer that the placement named."))
+        .with(query("region", id(), "The region that the placement named."))
+        .returns::<ReceiptBody>(200, "The receipt.")
+}
+
 /// Reads the fields that identify a key's scope. The caller finishes `fields`.
 pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<KeyScope> {
     if fields.flag("order") {
@@ -130,4 +144,12 @@ pub(crate) async fn void(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut response = respond(call, state, done.hold, &origin);
     response::mark_replayed(&mut response, done.replayed);
     Ok(response)
+}
+
+pub(crate) fn void_doc() -> RouteDoc {
+    RouteDoc::change("holds", "Voids a placing key permanently")
+        .body::<VoidRequest>(Required::True)
+        .example(json!({"item": "ticket", "buyer": "ann"}))
+        .returns::<ReceiptBody>(200, "Voided, or the hold that the key had already made.")
+        .or(&[ProblemKind::KeyReused])
 }

@@ -7,7 +7,8 @@ use utoipa::openapi::schema::{ArrayBuilder, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
 use crate::api;
-use crate::server::http::openapi::{nullable, unicode_name};
+use crate::server::http::openapi::nullable;
+use crate::server::http::openapi::parameter::unicode_name;
 use crate::server::ledger::cart::LINES_MAX;
 use crate::server::ledger::seats::HOLD_UNITS_MAX;
 

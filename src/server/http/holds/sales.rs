@@ -1,13 +1,23 @@
 //! Records a paid sale that the cluster has lost. `service/carts/sales.rs` does the work.
 
+use serde_json::json;
+use utoipa::openapi::Required;
+
+use super::bodies::HoldBody;
+use super::replacements::NOT_REPLACEABLE;
+use super::requests::{OrderRequest, PlaceRequest};
 use super::transitions::Conclusion;
 use super::{HoldAction, PlaceFields, respond};
+use crate::api::ProblemKind;
 use crate::server::http::carts::{self, order};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::orders;
 use crate::server::http::problem::HttpError;
+use crate::server::http::problem::holds::{HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, PART_OF_CART};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::HandlerResult;
+use crate::server::http::seats::problems::UNITS_TAKEN;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{Command, NameRef, SchemaVersion, Scope, Void};
@@ -23,6 +33,19 @@ pub(crate) async fn record(state: &HttpState, call: &HttpCall) -> HandlerResult 
     answer(state, call, order::checked(fields.finish_with(order)?)?).await
 }
 
+pub(crate) fn record_doc() -> RouteDoc {
+    let summary = "Records a paid sale on paused items, from the key and body of its placement";
+    RouteDoc::change("holds", summary)
+        .keyed()
+        .body::<PlaceRequest>(Required::True)
+        .example(json!({"quantity": 2, "buyer": "ann", "reference": "cart-81"}))
+        .returns::<HoldBody>(201, "Sold. A counted item of one bucket shows a deficit as `short`.")
+        .returns::<HoldBody>(200, "A replay: the sale that this key has made.")
+        .or(&[ProblemKind::KeyVoided, ProblemKind::HoldReleased, ProblemKind::HoldExpired])
+        .or(&[UNITS_TAKEN, NOT_REPLACEABLE, HOLD_SHIPPED])
+        .or(&NO_STOCK)
+}
+
 /// `POST /v1/sales`
 pub(crate) async fn record_order(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -30,6 +53,24 @@ pub(crate) async fn record_order(state: &HttpState, call: &HttpCall) -> HandlerR
     let mut fields = call.fields()?;
     let order = orders::read(&mut fields, tenant, &key)?.map(paid);
     answer(state, call, order::checked(fields.finish_with(order)?)?).await
+}
+
+pub(crate) fn record_order_doc() -> RouteDoc {
+    let lines = json!([{"item": "ticket", "quantity": 2}]);
+    RouteDoc::change("holds", "Records a paid order on paused items, from its key and body")
+        .keyed()
+        .body::<OrderRequest>(Required::True)
+        .example(json!({"buyer": "ann", "reference": "order-81", "lines": lines}))
+        .returns::<HoldBody>(201, "Sold. A counted item of one bucket shows a deficit as `short`.")
+        .returns::<HoldBody>(200, "A replay: the order of this key, or one of its separate sales.")
+        .or(&[
+            ProblemKind::NotFound,
+            ProblemKind::KeyVoided,
+            ProblemKind::HoldReleased,
+            ProblemKind::HoldExpired,
+        ])
+        .or(&[UNITS_TAKEN, NOT_REPLACEABLE, HOLD_SHIPPED, HOLD_GATHERING, PART_OF_CART])
+        .or(&NO_STOCK)
 }
 
 async fn answer(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {

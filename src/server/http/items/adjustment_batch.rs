@@ -5,8 +5,9 @@
 
 use futures_util::future::join_all;
 use serde::Serialize;
-use utoipa::openapi::RefOr;
+use serde_json::json;
 use utoipa::openapi::schema::{ArrayBuilder, Schema};
+use utoipa::openapi::{RefOr, Required};
 use utoipa::{PartialSchema, ToSchema};
 
 use super::ITEMS_AT_ONCE;
@@ -16,6 +17,7 @@ use super::multi_step::Adjusted;
 use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind, UNITS_MAX};
 use crate::server::access::Priority;
 use crate::server::http::access::audit::AuditDetail;
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::request::HttpCall;
@@ -117,6 +119,16 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
         }
     });
     respond(call, join_all(completions).await)
+}
+
+pub(crate) fn run_doc() -> RouteDoc {
+    let delivery = json!({"item": "ticket", "key": "note-47", "delta": 5, "reason": "delivery"});
+    let count = json!({"item": "mug", "key": "may", "on_hand": 12, "shipped": 2, "revision": 3});
+    RouteDoc::new("items", "Runs up to 1,000 independent adjustments")
+        .body::<AdjustmentBatchRequest>(Required::True)
+        .example(json!({"adjustments": [delivery, count]}))
+        .returns::<AdjustmentBatchBody>(200, "One result for each adjustment, in order.")
+        .or(&[ProblemKind::BodyTimeout, ProblemKind::TooLarge, ProblemKind::Internal])
 }
 
 fn parse(call: &HttpCall) -> Result<Vec<Result<ParsedAdjustment, HttpError>>, HttpError> {

@@ -2,16 +2,21 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
+use super::bodies::ItemBody;
 use super::conditions::{self, IfMatch};
 use super::multi_step::{self, Adjusted};
 use super::{item_response, spread};
 use crate::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, map_answer, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, ItemName, SchemaVersion,
@@ -42,6 +47,12 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
     list.adjustments = views.into_iter().map(adjustment).collect();
     Ok(response::json(StatusCode::OK, &list, &origin))
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::read("items", "Lists the changes of an item's total, newest first")
+        .paged()
+        .returns::<AdjustmentList>(200, "A page.")
 }
 
 fn adjustment(view: AdjustmentView) -> ItemAdjustment {
@@ -107,6 +118,21 @@ pub(crate) async fn adjust(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let mut response = item_response(StatusCode::OK, *item, &origin);
     response::mark_replayed(&mut response, replayed);
     Ok(response)
+}
+
+pub(crate) fn adjust_doc() -> RouteDoc {
+    RouteDoc::change("items", "Changes an item's total, counts it or sets its allowance")
+        .keyed()
+        .conditional()
+        .or(&[UNITS_ARE_NAMED])
+        .body::<AdjustRequest>(Required::True)
+        .example(json!({"delta": 50, "reason": "second batch"}))
+        .returns::<ItemBody>(200, "Changed.")
+        .or(&[
+            ProblemKind::StockCommitted,
+            ProblemKind::PreconditionRequired,
+            ProblemKind::NotImplemented,
+        ])
 }
 
 /// The details of the problems with a request's revision.

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 use super::spread::find_shards;
 use crate::api::{self, ProblemKind};
 use crate::server::http::access::positions::{Position, Positions};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, Origin, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
@@ -78,6 +79,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         return sum_audit(name.item, &shards, read, &mismatches, call.positions());
     }
     Err(HttpError::new(ProblemKind::Overloaded, "The layout kept changing during the audit."))
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::lookup::<AuditBody>("items", "Checks that every unit of an item is accounted for")
 }
 
 /// Recounts an item's holds on one shard, a few thousand at a time so that sales do not stall. A

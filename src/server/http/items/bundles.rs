@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::bodies::StockBody;
 use super::{overview, spread, stock};
 use crate::api::{ProblemKind, SaleState, SoldOutItem};
-use crate::server::http::openapi::unicode_name;
+use crate::server::http::openapi::parameter::unicode_name;
 use crate::server::http::problem::{BrokenRule, HttpError};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;

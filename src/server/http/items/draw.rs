@@ -2,10 +2,14 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
 use super::spread;
 use crate::api::ProblemKind;
+use crate::server::http::openapi::parameter::{consistency, query, unicode_name};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::draws::ALREADY_DRAWN;
 use crate::server::http::problem::{BrokenRule, HttpError, Origin};
 use crate::server::http::request::HttpCall;
@@ -143,6 +147,13 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::read("draw", "Reads an item's draw, from the local replica by default")
+        .with(query("buyer", unicode_name(), "Adds this buyer's number. Write a plus as `%2B`."))
+        .with(consistency())
+        .returns::<Draw>(200, "The draw. A local read without `buyer` may be cached for a second.")
+}
+
 /// `POST /v1/items/{item}/draw`
 pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -167,6 +178,14 @@ pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResu
     Err(failure.with_origin(origin))
 }
 
+pub(crate) fn set_value_doc() -> RouteDoc {
+    RouteDoc::change("draw", "Sets the public random value, once; nothing is sold without it")
+        .body::<SetDrawValue>(Required::True)
+        .example(json!({"value": "5f0c9e41b7a2d836"}))
+        .returns::<Draw>(200, "The draw has this value. The call is safe to repeat.")
+        .or(&[ALREADY_DRAWN])
+}
+
 /// `POST /v1/items/{item}/draw/key`: a POST, so that the audit log records each disclosure.
 pub(crate) async fn reveal_key(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -174,6 +193,12 @@ pub(crate) async fn reveal_key(state: &HttpState, call: &HttpCall) -> HandlerRes
     let name = call.item()?;
     let (_, origin) = state.find_item(call, &name, Consistency::Leader).await?;
     show(state, call, &name, origin, DrawDetail { buyer: None, key: true }).await
+}
+
+pub(crate) fn reveal_key_doc() -> RouteDoc {
+    RouteDoc::read("draw", "Returns the draw with its secret key, for a CDN worker")
+        .returns::<Draw>(200, "The draw and its key. Nothing is changed or made public.")
+        .or(&[ProblemKind::Validation, ProblemKind::BodyTimeout, ProblemKind::TooLarge])
 }
 
 /// Responds with the draw from the local replicas, once the home shard has reached `origin`.

@@ -2,15 +2,20 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
 use super::adjustments::{ONLY_FREE_RULE, REASON_BYTES_MAX};
+use crate::api::ProblemKind;
 use crate::server::http::access::audit::AuditDetail;
-use crate::server::http::openapi::unicode_name;
+use crate::server::http::openapi::parameter::unicode_name;
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, Origin, map_answer};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     AdjustMany, AdjustedFigures, Answer, Command, ItemDelta, JOINT_ITEMS_MAX, Refusal,
@@ -96,6 +101,17 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::mark_replayed(&mut response, replayed);
     response.extensions_mut().insert(detail);
     Ok(response)
+}
+
+pub(crate) fn run_doc() -> RouteDoc {
+    let changes = json!([{"item": "mug/berlin", "delta": -5}, {"item": "mug/lyon", "delta": 5}]);
+    RouteDoc::change("items", "Changes the stock of up to 250 items, all or none; needs one shard")
+        .keyed()
+        .body::<JointAdjustmentRequest>(Required::True)
+        .example(json!({"reason": "van 12", "changes": changes}))
+        .returns::<JointAdjustmentBody>(200, "Changed.")
+        .or(&[ProblemKind::NotFound, ProblemKind::StockCommitted])
+        .or(&[UNITS_ARE_NAMED])
 }
 
 fn read(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<AdjustMany> {

@@ -4,15 +4,19 @@ use std::collections::BTreeMap;
 
 use axum::http::{StatusCode, header};
 use axum::response::Response;
+use serde_json::json;
+use utoipa::openapi::Required;
 
 use super::spread::{self, choose_shards, shard_locations};
 use super::{conditions, operation, region_change};
 use crate::api::{self, ProblemKind};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::refusals::refusal;
 use crate::server::http::problem::{BrokenRule, HttpError, Origin, Violations};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::seats;
+use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Answer, BucketId, Command, Found, ItemName, ItemRef, ItemView, Level, Levels, Query, Refusal,
@@ -179,6 +183,13 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(layout_response(StatusCode::OK, &current))
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::lookup::<api::ItemLayout>(
+        "layout",
+        "Reads the shard and the stock of each bucket of an item",
+    )
+}
+
 fn layout_response(status: StatusCode, current: &ItemLevels) -> Response {
     let mut response = response::json(status, &current.layout(), &Origin::default());
     response.headers_mut().insert(header::ETAG, response::etag(current.item.revision));
@@ -231,6 +242,18 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         response::set_location(&mut response, location);
     }
     Ok(response)
+}
+
+pub(crate) fn put_doc() -> RouteDoc {
+    let regions = json!({"eu": {"quota": 60, "floor": 10, "buckets": 2}, "us": {"quota": 40}});
+    RouteDoc::change("layout", "Changes quotas and floors, opens and closes regions")
+        .conditional()
+        .or(&[UNITS_ARE_NAMED])
+        .body::<api::PutLayout>(Required::True)
+        .example(json!({"regions": regions}))
+        .returns_or_plans::<api::ItemLayout, api::LayoutPlan>()
+        .returns::<api::ItemLayout>(202, "Still propagating; `Location` names the operation.")
+        .or(&[ProblemKind::PreconditionRequired, ProblemKind::StockCommitted])
 }
 
 /// Chooses shards for the regions that the item does not have.

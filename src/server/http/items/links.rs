@@ -2,12 +2,18 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
+use crate::api::ProblemKind;
+use crate::server::http::openapi::parameter::consistency;
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::catalog::ProblemType;
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
 use crate::server::ledger::{Answer, Command, Found, QUANTITY_MAX, Query, SchemaVersion, SetLink};
@@ -81,6 +87,14 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     respond(*links, &origin)
 }
 
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::read("items", "Reads an item's stock and its running totals with other clusters")
+        .with(consistency())
+        .returns::<LinksBody>(200, "The links. An item that cannot be linked is refused.")
+        .or(&[ProblemKind::Validation, ProblemKind::ClusterRefused])
+        .or(&[UNITS_ARE_NAMED])
+}
+
 /// `PUT /v1/items/{item}/links/{peer}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -100,6 +114,15 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         return Err(HttpError::unexpected(&answer).with_origin(origin));
     };
     respond(*links, &origin)
+}
+
+pub(crate) fn put_doc() -> RouteDoc {
+    RouteDoc::change("items", "Sends units to another cluster or accepts its units; needs no key")
+        .body::<LinkRequest>(Required::True)
+        .example(json!({"stock_id": "5f0c9e41b7a2d836", "sent": 350}))
+        .returns::<LinksBody>(200, "The running total has at least this value.")
+        .or(&[ProblemKind::StockCommitted, ProblemKind::ItemClosed])
+        .or(&[OTHER_STOCK, UNITS_ARE_NAMED])
 }
 
 fn respond(links: ItemLinks, origin: &Origin) -> HandlerResult {

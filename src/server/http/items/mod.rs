@@ -21,12 +21,16 @@ pub(super) mod transfers;
 
 use axum::http::{StatusCode, header};
 use axum::response::Response;
+use serde_json::json;
+use utoipa::openapi::Required;
 
-use self::bodies::{ItemBody, ItemPage};
+use self::bodies::{ItemBody, ItemPage, ItemRequest};
+use super::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
 use super::response::{self, HandlerResult};
+use super::seats::problems::UNITS_ARE_NAMED;
 use super::state::HttpState;
 use crate::api::{self, ProblemKind, UNITS_MAX};
 use crate::server::ledger::{
@@ -43,6 +47,7 @@ pub(crate) const METADATA_BYTES_MAX: usize = 4_096;
 const ITEMS_AT_ONCE: usize = 200;
 /// How many extensions a definition may allow.
 pub(crate) const EXTENDS_MAX: u32 = 10_000;
+const PROPAGATING: &str = "Applied on the home shard; still propagating to the other shards.";
 
 /// `PUT /v1/items/{item}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -125,6 +130,21 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
+pub(crate) fn put_doc() -> RouteDoc {
+    let summary = "Creates an item or replaces its definition; omitted rules get their defaults, \
+                   and the total is kept";
+    RouteDoc::change("items", summary)
+        .conditional()
+        .or(&[UNITS_ARE_NAMED])
+        .body::<ItemRequest>(Required::False)
+        .example(json!({"total": 100, "limit_per_buyer": 2, "buyer_required": true,
+            "hold": {"ttl_ms": 600_000}}))
+        .returns::<ItemBody>(200, "Updated or unchanged.")
+        .returns::<ItemBody>(201, "Created.")
+        .returns::<ItemBody>(202, PROPAGATING)
+        .or(&[ProblemKind::UseAdjustments, ProblemKind::NotImplemented])
+}
+
 fn read_region(region: &mut Fields<'_>) -> RegionPlan {
     RegionPlan {
         quota: region.required().integer("quota", 0, UNITS_MAX).unwrap_or(0),
@@ -198,6 +218,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::lookup::<ItemBody>("items", "Reads an item").returns_text(304, NOT_MODIFIED)
+}
+
 /// Reads a cursor that is an item's name. A raw `+` in it is a plus if such an item exists. A
 /// space sorts first, so the other reading can repeat items but never skips one.
 pub(super) async fn cursor(
@@ -246,6 +270,10 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&page)
 }
 
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::read("items", "Lists items by name").paged().returns::<ItemPage>(200, "A page.")
+}
+
 /// `POST /v1/items/{item}/pause`, `/resume`, `/close`
 pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> HandlerResult {
     call.query(&[])?;
@@ -255,6 +283,25 @@ pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> 
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let (item, status) = spread::await_propagation(state, call, item).await?;
     Ok(item_response(status, *item, &origin))
+}
+
+pub(crate) fn pause_doc() -> RouteDoc {
+    set_mode_doc("Pauses an item, so that it grants nothing")
+}
+
+pub(crate) fn resume_doc() -> RouteDoc {
+    set_mode_doc("Resumes a paused item")
+}
+
+pub(crate) fn close_doc() -> RouteDoc {
+    set_mode_doc("Closes an item permanently to new holds")
+}
+
+fn set_mode_doc(summary: &'static str) -> RouteDoc {
+    RouteDoc::change("items", summary)
+        .returns::<ItemBody>(200, "The updated item.")
+        .returns::<ItemBody>(202, PROPAGATING)
+        .or(&[ProblemKind::ItemClosed, ProblemKind::Validation])
 }
 
 /// `DELETE /v1/items/{item}`
@@ -268,4 +315,11 @@ pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let (number, origin) = multi_step::delete(state, call, name, if_revision).await?;
     let gone = api::DeletedItem { item, number: number.0 };
     Ok(response::json(StatusCode::OK, &gone, &origin))
+}
+
+pub(crate) fn delete_doc() -> RouteDoc {
+    RouteDoc::change("items", "Deletes an item that has no open holds")
+        .conditional()
+        .returns::<api::DeletedItem>(200, "Deleted.")
+        .or(&[ProblemKind::StockCommitted, ProblemKind::Validation])
 }

@@ -6,6 +6,7 @@
 
 use super::spread;
 use crate::api;
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, not_found};
 use crate::server::http::request::{HttpCall, percent_encode};
 use crate::server::http::response::{self, HandlerResult};
@@ -36,6 +37,11 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         return Err(unknown());
     }
     response::ok(&progress(&item, operation, version))
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::read("layout", "Tracks the propagation of a change to an item's shards")
+        .returns::<api::ItemOperation>(200, "The progress. Operations survive node failures.")
 }
 
 fn progress(item: &ItemView, id: String, version: u64) -> api::ItemOperation {

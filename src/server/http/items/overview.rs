@@ -5,10 +5,13 @@
 
 use serde::Serialize;
 use utoipa::ToSchema;
+use utoipa::openapi::schema::ArrayBuilder;
 
 use super::bodies::StockBody;
 use super::bundles::LocalParts;
 use super::stock::sum_stock;
+use crate::server::http::openapi::parameter::{cursor, limit, one_of, query, unicode_name};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::readings::NameReadings;
 use crate::server::http::request::{HttpCall, Parameters};
@@ -76,6 +79,23 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut parts = LocalParts::new(state, tenant, &shards);
     let items = names.iter().filter_map(|item| Some(parts.stock_of(item)?.0));
     response::ok(&StockList { items: items.collect(), next_cursor })
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    let order = "`name` by default. `busy` lists the items whose holds changed most recently, on \
+                 one page and without `cursor` or `prefix`.";
+    let names = ArrayBuilder::new().items(unicode_name()).max_items(Some(NAMED_ITEMS_MAX));
+    let named = "Only these items, each once, in this order. Unknown items are omitted. Takes no \
+                 other parameter.";
+    let includes = "Only the bundles that have this item as a part. Not with `order=busy`.";
+    RouteDoc::read("items", "Lists items with their stock, from this node's replicas")
+        .with(query("item", names.into(), named))
+        .with(limit())
+        .with(cursor())
+        .with(query("prefix", unicode_name(), "Filters by the beginning of the name."))
+        .with(query("includes", unicode_name(), includes))
+        .with(query("order", one_of(&["name", "busy"]), order))
+        .returns::<StockList>(200, "A page.")
 }
 
 /// Refuses too many names, and names beside the parameters of a page.

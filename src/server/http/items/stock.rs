@@ -8,6 +8,8 @@ use super::bodies::StockBody;
 use super::bundles::{self, LocalParts};
 use crate::api::{self, ProblemKind, SaleState};
 use crate::server::http::items;
+use crate::server::http::openapi::parameter::{cursor, integer, one_of, query};
+use crate::server::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
@@ -35,6 +37,14 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
         origin.commit = None;
     }
     Ok(response::json(StatusCode::OK, &stock, &origin))
+}
+
+pub(crate) fn availability_doc() -> RouteDoc {
+    RouteDoc::lookup::<StockBody>(
+        "items",
+        "Reads an item's stock, from the local replica by default",
+    )
+    .with(query("detail", one_of(&["buckets"]), "Adds the stock of each region and bucket."))
 }
 
 /// Reads an item's own stock, and its parts if it is a bundle.
@@ -213,4 +223,12 @@ pub(crate) async fn sold_out(state: &HttpState, call: &HttpCall) -> HandlerResul
     let mut response = response::tagged(call, &tag, || body);
     response::cache_for_a_second(&mut response, call);
     Ok(response)
+}
+
+pub(crate) fn sold_out_doc() -> RouteDoc {
+    RouteDoc::read("items", "Lists the items that cannot be reserved, from this node's replicas")
+        .with(query("limit", integer(1, api::SOLD_OUT_LIMIT_MAX.into()), "The page size."))
+        .with(cursor())
+        .returns::<api::SoldOut>(200, "A page.")
+        .returns_text(304, NOT_MODIFIED)
 }

@@ -1,13 +1,17 @@
 //! Transfers between an item's buckets: their running totals, and manual moves.
 
 use axum::http::StatusCode;
+use serde_json::json;
+use utoipa::openapi::Required;
 
 use super::layout::ItemLevels;
-use crate::api;
+use crate::api::{self, ProblemKind};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::seats;
+use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, SendStock, SettleStock,
@@ -25,6 +29,13 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         transfers: current.pairs().into_iter().map(transfer).collect(),
     };
     response::ok(&body)
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::lookup::<api::Transfers>(
+        "layout",
+        "Lists the running transfer totals of each pair of buckets",
+    )
 }
 
 /// `POST /v1/items/{item}/transfers`
@@ -100,6 +111,17 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let mut response = response::json(status, &moved, &origin);
     response::mark_replayed(&mut response, replayed);
     Ok(response)
+}
+
+pub(crate) fn create_doc() -> RouteDoc {
+    RouteDoc::change("layout", "Moves stock between two buckets, once per key")
+        .keyed()
+        .or(&[UNITS_ARE_NAMED])
+        .body::<api::MoveStock>(Required::True)
+        .example(json!({"from": 0, "to": 1, "quantity": 5}))
+        .returns::<api::MovedStock>(200, "Moved.")
+        .returns::<api::MovedStock>(202, "Sent; the transfer completes automatically.")
+        .or(&[ProblemKind::StockCommitted])
 }
 
 /// Returns the most units that a bucket may have in transit, by this node's configuration.

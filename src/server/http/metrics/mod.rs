@@ -17,6 +17,7 @@ use self::counters::{DURATION_BOUNDS_MICROS, HttpCounters, STATUSES};
 use self::families::Scrape;
 use super::admin::failures_tolerated;
 use super::health::{self, memory::MemoryUse, tokens::TokenHealth};
+use super::openapi::route_doc::RouteDoc;
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
@@ -79,6 +80,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let kind = HeaderValue::from_static(prometheus_text::CONTENT_TYPE);
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     Ok(response)
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::new("node", "Reads the node's metrics").returns_text(200, "Prometheus text.")
 }
 
 fn http_metrics(m: &mut Scrape, http: &HttpCounters) {

@@ -1,14 +1,9 @@
-//! The descriptions of the access routes, and the security requirements of all routes.
+//! The security requirements of the routes, and the problems of access control.
 
-use serde_json::json;
-use utoipa::ToSchema;
-use utoipa::openapi::Required;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 
-use super::parameter::{cursor, limit};
 use super::route_doc::RouteDoc;
 use crate::api::ProblemKind as K;
-use crate::server::http::access::bodies::*;
 use crate::server::http::access::policy::Permission;
 use crate::server::http::access::problems::{
     FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST,
@@ -46,64 +41,4 @@ pub(super) fn guarded(route: Route) -> RouteDoc {
         Permission::Tenant(_) => doc.or(&[UNAUTHENTICATED, TOO_MANY_REQUESTS]).or(&[K::NotServing]),
         Permission::Cluster(_) => doc.or(&[UNAUTHENTICATED]).or(&[K::NotServing]),
     }
-}
-
-pub(crate) fn read_self() -> RouteDoc {
-    read::<CallerBody>("Shows the caller's tenant, scopes and limits")
-}
-
-pub(crate) fn create_token() -> RouteDoc {
-    RouteDoc::change("access", "Creates a token; each call creates another")
-        .body::<TokenRequest>(Required::True)
-        .example(json!({"name": "checkout", "tenant": "shop", "scopes": ["sell"]}))
-        .returns::<CreatedToken>(201, "Created.")
-}
-
-pub(crate) fn list_tokens() -> RouteDoc {
-    read::<TokenList>("Lists the tokens")
-}
-
-pub(crate) fn revoke_token() -> RouteDoc {
-    change("Revokes a token permanently")
-}
-
-pub(crate) fn resume_token() -> RouteDoc {
-    change("Activates a token that a recovery suspended")
-}
-
-pub(crate) fn list_tenants() -> RouteDoc {
-    read::<TenantList>("Lists the tenants that have limits or a token")
-}
-
-pub(crate) fn read_tenant() -> RouteDoc {
-    read::<TenantBody>("Reads a tenant's limits")
-}
-
-pub(crate) fn put_tenant() -> RouteDoc {
-    change("Replaces a tenant's limits; `{}` removes them")
-        .body::<LimitsBody>(Required::True)
-        .example(json!({"calls_per_second": 5_000, "buyer_attempts_per_minute": 30}))
-}
-
-pub(crate) fn read_access() -> RouteDoc {
-    read::<AccessStatus>("Shows the access mode, each node's state and callers without a token")
-}
-
-pub(crate) fn put_access() -> RouteDoc {
-    change("Sets the access mode; `required` needs a token even on an open cluster")
-        .body::<ModeBody>(Required::True)
-}
-
-pub(crate) fn list_actions() -> RouteDoc {
-    read::<ActionList>("Lists the last 4,096 administrative calls").with(limit()).with(cursor())
-}
-
-fn read<T: ToSchema>(summary: &'static str) -> RouteDoc {
-    RouteDoc::new("access", summary).returns::<T>(200, "The state as this node knows it.")
-}
-
-fn change(summary: &'static str) -> RouteDoc {
-    RouteDoc::change("access", summary)
-        .returns::<AccessChange>(200, "Every node enforces the change.")
-        .returns::<AccessChange>(202, "A majority enforces the change.")
 }

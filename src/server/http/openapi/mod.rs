@@ -1,22 +1,12 @@
 //! `/openapi.json`, generated from the route table and the types of the bodies.
 //!
-//! A [`Route`] without a description in `routes.rs` does not compile. A test keeps
+//! The description of each [`Route`] stands beside its handler. A test keeps
 //! `docs/openapi.json` equal to the generated document.
 
 mod access;
-mod backup;
-mod catalog;
-mod draws;
-mod events;
-mod growth;
-mod orders;
-mod parameter;
+pub(super) mod parameter;
 pub(super) mod route_doc;
-pub(super) mod routes;
-mod sales;
 mod schemas;
-mod seats;
-mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,14 +14,14 @@ use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use utoipa::openapi::path::{Operation, OperationBuilder, Parameter, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
-use utoipa::openapi::schema::{AnyOfBuilder, Schema};
+use utoipa::openapi::schema::{AnyOfBuilder, Object, Schema, Type};
 use utoipa::openapi::{
     ComponentsBuilder, Content, ContentBuilder, HttpMethod, InfoBuilder, LicenseBuilder, OpenApi,
     OpenApiBuilder, Ref, RefOr, ResponseBuilder, Server, ServerBuilder, ServerVariableBuilder,
 };
 
-pub(super) use self::parameter::unicode_name;
-use self::parameter::{id, integer, key, parameter, text};
+use self::parameter::{id, integer, key, parameter, text, unicode_name};
+use self::route_doc::RouteDoc;
 pub(super) use self::schemas::nullable;
 use super::problem::advice;
 use super::request::HttpCall;
@@ -52,6 +42,12 @@ pub(crate) async fn read(_: &HttpState, call: &HttpCall) -> HandlerResult {
     let kind = HeaderValue::from_static("application/json");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     Ok(response)
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    let mut doc = RouteDoc::new("node", "Reads the API description");
+    doc.successes.push((200, "This document.", Some(Object::with_type(Type::Object).into())));
+    doc
 }
 
 /// Returns the document as JSON, as it is served and checked in: indented, with a line end.

@@ -7,7 +7,7 @@ use utoipa::openapi::{RefOr, Required};
 
 use crate::api;
 
-pub(super) fn parameter(
+pub(crate) fn parameter(
     name: &str,
     place: ParameterIn,
     required: bool,
@@ -23,15 +23,15 @@ pub(super) fn parameter(
         .build()
 }
 
-pub(super) fn text() -> RefOr<Schema> {
+pub(crate) fn text() -> RefOr<Schema> {
     String::schema()
 }
 
-pub(super) fn id() -> RefOr<Schema> {
+pub(crate) fn id() -> RefOr<Schema> {
     name("^[!-.0-~]([ -.0-~]*[!-.0-~])?$")
 }
 
-pub(super) fn key() -> RefOr<Schema> {
+pub(crate) fn key() -> RefOr<Schema> {
     name("^[!-~]([ -~]*[!-~])?$")
 }
 
@@ -49,33 +49,33 @@ fn name(pattern: &str) -> RefOr<Schema> {
         .into()
 }
 
-pub(super) fn integer(min: u64, max: u64) -> RefOr<Schema> {
+pub(crate) fn integer(min: u64, max: u64) -> RefOr<Schema> {
     let bound = |n: u64| Some(i64::try_from(n).unwrap_or(i64::MAX));
     ObjectBuilder::new().schema_type(Type::Integer).minimum(bound(min)).maximum(bound(max)).into()
 }
 
-pub(super) fn one_of(values: &[&str]) -> RefOr<Schema> {
+pub(crate) fn one_of(values: &[&str]) -> RefOr<Schema> {
     ObjectBuilder::new().schema_type(Type::String).enum_values(Some(values.iter().copied())).into()
 }
 
 /// An optional query parameter.
-pub(super) fn query(name: &str, schema: RefOr<Schema>, description: &str) -> Parameter {
+pub(crate) fn query(name: &str, schema: RefOr<Schema>, description: &str) -> Parameter {
     parameter(name, ParameterIn::Query, false, schema, description)
 }
 
-pub(super) fn limit() -> Parameter {
+pub(crate) fn limit() -> Parameter {
     query("limit", integer(1, api::LIST_LIMIT_MAX.into()), "The page size; 100 by default.")
 }
 
-pub(super) fn cursor() -> Parameter {
+pub(crate) fn cursor() -> Parameter {
     query("cursor", text(), "The `next_cursor` of the previous page.")
 }
 
-pub(super) fn consistency() -> Parameter {
+pub(crate) fn consistency() -> Parameter {
     let description = "Reads from this node's replica, from the leader, or through a read index.";
     query("consistency", one_of(&["local", "leader", "linearizable"]), description)
 }
 
-pub(super) fn dry_run() -> Parameter {
+pub(crate) fn dry_run() -> Parameter {
     query("dry_run", one_of(&["true", "false"]), "Returns the plan and changes nothing.")
 }

@@ -12,6 +12,8 @@ use crate::api::ProblemKind as K;
 use crate::server::http::problem::body::ProblemBody;
 use crate::server::http::problem::catalog::ProblemType;
 
+pub(crate) const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
+
 /// The description of a route.
 #[derive(Default)]
 pub(crate) struct RouteDoc {
@@ -31,81 +33,86 @@ pub(crate) struct RouteDoc {
 }
 
 impl RouteDoc {
-    pub(super) fn new(tag: &'static str, summary: &'static str) -> Self {
+    pub(crate) fn new(tag: &'static str, summary: &'static str) -> Self {
         let mut doc = RouteDoc { tag, summary, ..RouteDoc::default() };
         doc.reference::<ProblemBody>();
         doc.or(&[K::Malformed])
     }
 
     /// Describes a route that can fail like any read of a shard.
-    pub(super) fn read(tag: &'static str, summary: &'static str) -> Self {
+    pub(crate) fn read(tag: &'static str, summary: &'static str) -> Self {
         let kinds = [K::Internal, K::ItemPaused, K::Overloaded, K::DeadlinePassed, K::NotServing];
         RouteDoc::new(tag, summary).or(&kinds)
     }
 
+    /// Describes the read of one `T` with a choice of consistency.
+    pub(crate) fn lookup<T: ToSchema>(tag: &'static str, summary: &'static str) -> Self {
+        RouteDoc::read(tag, summary).with(consistency()).returns::<T>(200, "Found.")
+    }
+
     /// Describes a route that can fail like any change.
-    pub(super) fn change(tag: &'static str, summary: &'static str) -> Self {
+    pub(crate) fn change(tag: &'static str, summary: &'static str) -> Self {
         let kinds = [K::BodyTimeout, K::TooLarge, K::OutcomeUnknown, K::ClusterRefused];
         RouteDoc::read(tag, summary).or(&kinds)
     }
 
-    pub(super) fn with(mut self, parameter: Parameter) -> Self {
+    pub(crate) fn with(mut self, parameter: Parameter) -> Self {
         self.parameters.push(parameter);
         self
     }
 
     /// Adds the parameters of a paginated list.
-    pub(super) fn paged(self) -> Self {
+    pub(crate) fn paged(self) -> Self {
         self.with(limit()).with(cursor()).with(consistency())
     }
 
     /// Requires an idempotency key.
-    pub(super) fn keyed(self) -> Self {
+    pub(crate) fn keyed(self) -> Self {
         let description = "Unique for each decision of a buyer, and the same on every retry.";
         self.with(parameter("Idempotency-Key", ParameterIn::Header, true, key(), description))
             .or(&[K::KeyMissing, K::KeyReused])
     }
 
     /// Accepts `If-Match`.
-    pub(super) fn conditional(self) -> Self {
+    pub(crate) fn conditional(self) -> Self {
         RouteDoc { takes_if_match: true, ..self }.or(&[K::RevisionMismatch])
     }
 
-    pub(super) fn body<T: ToSchema>(mut self, required: Required) -> Self {
+    pub(crate) fn body<T: ToSchema>(mut self, required: Required) -> Self {
         self.body = Some((self.reference::<T>(), required));
         self.or(&[K::Validation])
     }
 
-    pub(super) fn example(self, body: Value) -> Self {
+    pub(crate) fn example(self, body: Value) -> Self {
         RouteDoc { example: Some(body), ..self }
     }
 
-    pub(super) fn returns<T: ToSchema>(mut self, status: u16, description: &'static str) -> Self {
+    pub(crate) fn returns<T: ToSchema>(mut self, status: u16, description: &'static str) -> Self {
         let schema = self.reference::<T>();
         self.successes.push((status, description, Some(schema)));
         self
     }
 
     /// Adds a 200 whose body is a `T`, or a `P` for a dry run.
-    pub(super) fn returns_or_plans<T: ToSchema, P: ToSchema>(mut self) -> Self {
+    pub(crate) fn returns_or_plans<T: ToSchema, P: ToSchema>(mut self) -> Self {
         let schema = either(self.reference::<T>(), self.reference::<P>());
         self.successes.push((200, "The completed change, or the plan of a dry run.", Some(schema)));
         self.with(dry_run())
     }
 
     /// Adds a response with a plain-text body, or with none for 304.
-    pub(super) fn returns_text(mut self, status: u16, description: &'static str) -> Self {
+    pub(crate) fn returns_text(mut self, status: u16, description: &'static str) -> Self {
         self.successes.push((status, description, None));
         self
     }
 
     /// Adds a 200 with a binary body.
-    pub(super) fn returns_bytes(self, media_type: &'static str, description: &'static str) -> Self {
+    pub(crate) fn returns_bytes(self, media_type: &'static str, description: &'static str) -> Self {
         RouteDoc { media_type: Some(media_type), ..self }.returns_text(200, description)
     }
 
     /// Adds problems that the route can return.
-    pub(super) fn or(mut self, problems: &[impl Into<ProblemType> + Copy]) -> Self {
+    pub(crate) fn or(mut self, problems: &[impl Into<ProblemType> + Copy]) -> Self {
         self.problems.extend(problems.iter().map(|kind| Into::<ProblemType>::into(*kind)));
         self
     }

@@ -2,11 +2,15 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
 use crate::api::HoldRules;
 use crate::server::http::items::bodies::rules_body;
 use crate::server::http::items::read_rules;
+use crate::server::http::openapi::parameter::consistency;
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
@@ -57,6 +61,12 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response::json(StatusCode::OK, &OrderBookBody::from(definition), &origin))
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::read("holds", "Reads the rules of the tenant's orders")
+        .with(consistency())
+        .returns::<OrderBookBody>(200, "The rules.")
+}
+
 /// `PUT /v1/order-book`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -68,4 +78,11 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (answer, origin) = state.change(call, Command::SetOrderBook(set)).await?;
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     Ok(response::json(StatusCode::OK, &OrderBookBody::from(item.definition), &origin))
+}
+
+pub(crate) fn put_doc() -> RouteDoc {
+    RouteDoc::change("holds", "Changes the rules of the tenant's orders")
+        .body::<OrderBookRequest>(Required::True)
+        .example(json!({"hold": {"ttl_ms": 900_000}}))
+        .returns::<OrderBookBody>(200, "The rules.")
 }

@@ -3,14 +3,25 @@
 pub(super) mod book;
 pub(super) mod search;
 
+use serde_json::json;
+use utoipa::openapi::Required;
+
 use super::carts::{self, order};
+use super::holds::bodies::HoldBody;
+use super::holds::replacements::NOT_REPLACEABLE;
+use super::holds::requests::OrderRequest;
 use super::holds::{NOTE_BYTES_MAX, replacements};
+use super::openapi::route_doc::RouteDoc;
 use super::problem::HttpError;
+use super::problem::draws::NOT_ADMITTED;
+use super::problem::holds::{ENDED, HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, PART_OF_CART};
 use super::request::HttpCall;
 use super::request::fields::Fields;
 use super::request::names::NameRule;
 use super::response::HandlerResult;
+use super::seats::problems::{NOT_ADJACENT, UNITS_TAKEN};
 use super::state::HttpState;
+use crate::api::ProblemKind;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::order::{LOCATIONS_MAX, ORDER_LINES_MAX};
 use crate::server::ledger::{NameRef, OrderBook, Place, SchemaVersion};
@@ -23,6 +34,21 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut fields = call.fields()?;
     let order = read(&mut fields, tenant, &key)?;
     Box::pin(carts::place(state, call, order::checked(fields.finish_with(order)?)?)).await
+}
+
+pub(crate) fn place_doc() -> RouteDoc {
+    let lines = json!([{"item": "ticket", "quantity": 2}]);
+    RouteDoc::change("holds", "Places, edits or exchanges an order")
+        .keyed()
+        .body::<OrderRequest>(Required::True)
+        .example(json!({"buyer": "ann", "reference": "order-81", "lines": lines}))
+        .returns::<HoldBody>(201, "Placed. The routes of holds confirm, ship and end the order.")
+        .returns::<HoldBody>(200, "A replay: the order that this key placed for this buyer.")
+        .or(&[ProblemKind::NotFound, ProblemKind::KeyVoided, ProblemKind::SaleNotOpen])
+        .or(&[UNITS_TAKEN, NOT_ADJACENT, NOT_ADMITTED])
+        .or(&[NOT_REPLACEABLE, HOLD_SHIPPED, HOLD_GATHERING, PART_OF_CART])
+        .or(&NO_STOCK)
+        .or(&ENDED)
 }
 
 /// Reads an order. The caller finishes `fields`, and passes the order to [`order::checked`].

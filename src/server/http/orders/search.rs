@@ -3,9 +3,14 @@
 use axum::http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
+use utoipa::openapi::path::ParameterIn;
 
 use crate::server::http::holds::NOTE_BYTES_MAX;
 use crate::server::http::holds::bodies::HoldBody;
+use crate::server::http::openapi::parameter::{
+    consistency, cursor, integer, parameter, query, text,
+};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::is_text;
@@ -58,6 +63,16 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let orders = found.orders.into_iter().zip(lines).map(body).collect();
     let next_cursor = found.next.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence));
     Ok(response::json(StatusCode::OK, &OrderPage { orders, next_cursor }, &origin))
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    let reference = "The exact `reference` of the order, or of its confirm.";
+    RouteDoc::read("holds", "Finds orders by their reference, newest first")
+        .with(parameter("reference", ParameterIn::Query, true, text(), reference))
+        .with(query("limit", integer(1, PAGE_ORDERS_MAX.into()), "The page size; 100 by default."))
+        .with(cursor())
+        .with(consistency())
+        .returns::<OrderPage>(200, "A page.")
 }
 
 fn position_of(cursor: &str) -> Option<OrderPosition> {

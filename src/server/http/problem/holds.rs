@@ -6,6 +6,18 @@ use super::catalog::ProblemType;
 use crate::api::ProblemKind;
 use crate::server::ledger::{HoldId, HoldView};
 
+/// The problems of a hold that has ended.
+pub(crate) const ENDED: [ProblemKind; 3] =
+    [ProblemKind::HoldConfirmed, ProblemKind::HoldReleased, ProblemKind::HoldExpired];
+/// The problems of taking stock, by a placement or by `reacquire`.
+pub(crate) const NO_STOCK: [ProblemKind; 5] = [
+    ProblemKind::SoldOut,
+    ProblemKind::InsufficientStock,
+    ProblemKind::BuyerLimit,
+    ProblemKind::ItemClosed,
+    ProblemKind::RegionClosed,
+];
+
 pub(crate) const HOLD_GATHERING: ProblemType = ProblemType {
     uri: "/problems/hold-gathering",
     status: 409,

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use super::catalog::ProblemType;
 use super::not_found;
 use crate::api::{self, ProblemKind};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
@@ -37,12 +38,20 @@ pub(crate) async fn index(_: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response::text(StatusCode::OK, text))
 }
 
+pub(crate) fn index_doc() -> RouteDoc {
+    RouteDoc::new("node", "Lists the problem types").returns_text(200, "The list.")
+}
+
 /// `GET /problems/{slug}`
 pub(crate) async fn read(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let slug = call.id_in_path(1, "slug")?;
     let kind = ProblemType::all().into_iter().find(|kind| kind.slug() == slug);
     Ok(response::text(StatusCode::OK, render(kind.ok_or_else(|| not_found("problem"))?)))
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::new("node", "Explains a problem type").returns_text(200, "The page.")
 }
 
 /// Returns the plain-text page that explains a problem kind.

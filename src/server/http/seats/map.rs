@@ -2,7 +2,10 @@
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 
+use super::bodies::MapBody;
 use super::read_at_home;
+use crate::server::http::openapi::parameter::{query, text};
+use crate::server::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult, tagged};
 use crate::server::http::state::HttpState;
@@ -30,6 +33,15 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         response::set_caching(&mut response, "no-cache");
     }
     Ok(response)
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::lookup::<MapBody>(
+        "seats",
+        "Reads the state of every unit, by default from this node's replica",
+    )
+    .with(query("since", text(), "The `revision` of the caller's map."))
+    .returns_text(304, NOT_MODIFIED)
 }
 
 /// Writes a `MapBody`, with the sections in order of creation. Base64 needs no escaping.

@@ -3,12 +3,15 @@
 use std::borrow::Cow;
 
 use axum::http::{StatusCode, header};
+use serde_json::json;
+use utoipa::openapi::Required;
 
 use super::bodies::{SectionBody, SectionList};
 use super::choice::{lines, name};
 use super::read_at_home;
 use crate::api::ProblemKind;
 use crate::server::http::items::conditions::IfMatch;
+use crate::server::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
 use crate::server::http::problem::{BrokenRule, HttpError, not_found};
 use crate::server::http::request::fields::{Fields, whole_number};
 use crate::server::http::request::json::Json;
@@ -66,6 +69,16 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
+pub(crate) fn put_doc() -> RouteDoc {
+    RouteDoc::change("seats", "Adds a section of named units to an item, or changes one")
+        .conditional()
+        .body::<SectionBody>(Required::True)
+        .example(json!({"category": "gold", "rows": [{"row": "A", "numbers": [1, 40]}]}))
+        .returns::<SectionBody>(201, "Created.")
+        .returns::<SectionBody>(200, "Changed, or already as requested.")
+        .or(&[ProblemKind::PreconditionRequired])
+}
+
 /// Rewords a `revision-mismatch`, whose usual subject is the item.
 fn about_the_section(mut failure: HttpError) -> HttpError {
     failure.problem.detail = match failure.problem.revision {
@@ -85,6 +98,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(tagged(call, &record.revision.to_string(), || to_json(&SectionBody::from(record))))
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::lookup::<SectionBody>("seats", "Reads a section").returns_text(304, NOT_MODIFIED)
+}
+
 /// `GET /v1/items/{item}/sections`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let name = call.item()?;
@@ -92,6 +109,11 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (tag, records) = read_at_home(state, call, &name, call.consistency()?, read).await?;
     let sections = records.into_iter().map(SectionBody::from);
     Ok(tagged(call, &tag, || to_json(&SectionList { sections: sections.collect() })))
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::lookup::<SectionList>("seats", "Lists an item's sections")
+        .returns_text(304, NOT_MODIFIED)
 }
 
 /// The body of a `PUT`.

@@ -5,10 +5,13 @@ pub(super) mod bodies;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use serde_json::json;
+use utoipa::openapi::Required;
 
 use self::bodies::{RemovedWebhook, WebhookBody, WebhookList, WebhookRequest, WebhookWithSecret};
 use super::access::audit::AuditDetail;
-use super::events::refuse_hidden_positions;
+use super::events::{CURSOR_EXPIRED, refuse_hidden_positions};
+use super::openapi::route_doc::RouteDoc;
 use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
@@ -55,6 +58,15 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
+pub(crate) fn put_doc() -> RouteDoc {
+    RouteDoc::change("webhooks", "Creates or changes a webhook, and returns its secret")
+        .body::<WebhookRequest>(Required::True)
+        .example(json!({"url": "https://shop.example.com/holdfast", "type": "hold.confirmed"}))
+        .returns::<WebhookWithSecret>(200, "Changed. A failed delivery is retried at once.")
+        .returns::<WebhookWithSecret>(201, "Created.")
+        .or(&[CURSOR_EXPIRED])
+}
+
 fn read_request(call: &HttpCall) -> Result<WebhookRequest, HttpError> {
     let mut fields = call.fields()?;
     let request = WebhookRequest {
@@ -95,10 +107,19 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&WebhookList { webhooks: hooks.into_iter().map(show).collect() })
 }
 
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::read("webhooks", "Lists the tenant's webhooks").returns::<WebhookList>(200, "All.")
+}
+
 /// `GET /v1/webhooks/{name}`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     refuse_hidden_positions(call)?;
     response::ok(&WebhookBody::new(named(state, call).await?, state))
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::read("webhooks", "Reads a webhook's settings, lag and last status")
+        .returns::<WebhookBody>(200, "The webhook, without its secret.")
 }
 
 /// `DELETE /v1/webhooks/{name}`
@@ -106,6 +127,11 @@ pub(crate) async fn remove(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let hook = named(state, call).await?;
     state.change(&call.without_redirect(), Command::RemoveWebhook(RemoveWebhook(hook.id))).await?;
     response::ok(&RemovedWebhook { name: hook.spec.name })
+}
+
+pub(crate) fn remove_doc() -> RouteDoc {
+    RouteDoc::change("webhooks", "Removes a webhook")
+        .returns::<RemovedWebhook>(200, "Removed. A delivery under way may still arrive.")
 }
 
 async fn named(state: &HttpState, call: &HttpCall) -> Result<WebhookRecord, HttpError> {
