@@ -13,6 +13,7 @@ use crate::server::ledger::{
 };
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::Instant;
+use crate::server::service::ItemSteps;
 use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
 
 impl HttpState {
@@ -44,6 +45,27 @@ impl HttpState {
     ) -> Result<Reply, HttpError> {
         command.check_size()?;
         self.propose(call, Statement::from(command)).await
+    }
+
+    /// Runs the checks of [`HttpState::submit`] for a command that the service will propose.
+    pub(crate) async fn prepared(
+        &self,
+        call: &HttpCall,
+        command: Command,
+    ) -> Result<Statement, HttpError> {
+        command.check_size()?;
+        let mut statement = Statement::from(command);
+        if let Statement::Command(command) = &mut statement
+            && !self.is_prepared(command)
+        {
+            Box::pin(self.prepare(command, call.deadline()?)).await?;
+        }
+        Ok(statement)
+    }
+
+    /// Returns the protocols of items, with the request's deadline and redirect preference.
+    pub(crate) fn item_steps(&self, call: &HttpCall) -> Result<ItemSteps<'_>, HttpError> {
+        Ok(self.gateway.item_steps(call.deadline()?, call.hop()))
     }
 
     /// Proposes a packed command, after preparing it.

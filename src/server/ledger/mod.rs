@@ -83,6 +83,7 @@ pub(crate) use hold::substitutes::{paid_key, paid_line_key};
 pub use hold::view::{HoldState, HoldView};
 pub use ids::*;
 pub(crate) use item::adjustments::AdjustmentView;
+pub(crate) use item::definition::DEFAULT_REGION;
 pub use item::definition::{Definition, HoldRules, Mode, RegionPlan};
 pub use item::listing::{ItemCursor, ItemSummary};
 pub use item::settings::ItemSettings;

@@ -1,7 +1,7 @@
 //! The operations of a node that take more than one request, or that read its replicas.
 //!
 //! They use only [`NodeApi`], so they also work behind a program's own node. This file has the
-//! steps that they share; `carts` and `reads` have the operations. None knows of HTTP.
+//! steps that they share; `carts`, `items` and `reads` have most operations. None knows of HTTP.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,14 @@
 //! The entrance of a node, for HTTP requests and for requests from other nodes.
 //!
 //! [`Service`] answers single requests on a running node. The HTTP handlers reach it through
-//! [`NodeApi`]. For the cart protocol and for reads of local replicas they call `Gateway`.
+//! [`NodeApi`]. For protocols of several steps and for reads of local replicas they call `Gateway`.
 
 mod access;
 mod carts;
+mod enforcement;
 mod entrance;
 mod gateway;
+mod items;
 mod lobby;
 mod node_api;
 mod orders;
@@ -25,6 +27,8 @@ pub(crate) use carts::shipping::ShipReach;
 pub(crate) use carts::{CartDecision, CartError, RefusedLine};
 pub use entrance::Service;
 pub(crate) use gateway::{FailedReply, Gateway, Origin, home_among};
+pub(crate) use items::lowering::Adjusted;
+pub(crate) use items::{ItemError, ItemSteps};
 pub use lobby::Lobby;
 pub use node_api::{Adopt, Adopted, JoinGrant, NodeApi};
 pub(crate) use node_api::{CANNOT_JOIN, NO_NODES};

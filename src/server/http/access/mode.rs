@@ -15,7 +15,7 @@ use crate::server::ledger::SetAccess;
 /// `GET /admin/v1/access`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let survey = state.survey(true, call.deadline()?).await;
+    let survey = state.gateway.survey_access(true, call.deadline()?).await;
     let mark = state.access.mark();
     let mut status = AccessStatus {
         mode: mark.into(),

@@ -1,31 +1,18 @@
-//! Changes the access state, and waits until the nodes enforce a change.
-
-use std::time::Duration;
+//! Changes the access state, and reports which nodes enforce the change.
 
 use axum::http::StatusCode;
 
 use super::audit::AuditDetail;
 use super::bodies::AccessChange;
 use crate::api::ProblemKind;
-use crate::server::access::AccessSurvey;
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::access::{TENANTS_MAX, TOKENS_MAX};
 use crate::server::ledger::{AccessReply, Answer, Command, SetAccess};
-use crate::server::runtime::{self, Instant};
-use crate::server::service::SURVEY_TIMEOUT;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(15);
-/// The wait for all nodes, after which a quorum is enough.
-const WAIT_FOR_ALL: Duration = Duration::from_secs(1);
 
 impl HttpState {
-    pub(super) async fn survey(&self, with_anonymous: bool, deadline: Instant) -> AccessSurvey {
-        self.node.survey_access(with_anonymous, deadline.min(runtime::now() + SURVEY_TIMEOUT)).await
-    }
-
     /// Commits a change and waits for the nodes. The flag is whether a quorum has confirmed it.
     pub(super) async fn propagate(
         &self,
@@ -34,22 +21,11 @@ impl HttpState {
     ) -> Result<(AccessChange, bool), HttpError> {
         let (answer, _) = self.change(&call.without_redirect(), Command::SetAccess(change)).await?;
         let Answer::Access(reply) = answer else { return Err(HttpError::unexpected(&answer)) };
-        let (revision, deadline, begun) = (revision_of(reply)?, call.deadline()?, runtime::now());
-        loop {
-            let survey = self.survey(false, deadline).await;
-            let is_everywhere =
-                survey.lacking(|node| node.enforces(revision) && node.is_current).is_empty();
-            let (is_confirmed, now) = (survey.confirms(revision), runtime::now());
-            if (is_confirmed && (is_everywhere || now >= begun + WAIT_FOR_ALL))
-                || now + 4 * POLL_INTERVAL >= deadline
-                || survey.reports.is_empty()
-            {
-                let pending = survey.lacking(|node| node.enforces(revision));
-                let pending_nodes = pending.iter().map(|node| node.0).collect();
-                return Ok((AccessChange { revision, pending_nodes }, is_confirmed));
-            }
-            runtime::sleep(POLL_INTERVAL).await;
-        }
+        let revision = revision_of(reply)?;
+        let survey = self.gateway.await_enforcement(revision, call.deadline()?).await;
+        let pending = survey.lacking(|node| node.enforces(revision));
+        let pending_nodes = pending.iter().map(|node| node.0).collect();
+        Ok((AccessChange { revision, pending_nodes }, survey.confirms(revision)))
     }
 
     /// Commits a change. Responds with 200 if every node enforces it, or 202 if a quorum does.

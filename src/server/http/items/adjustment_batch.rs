@@ -13,7 +13,6 @@ use utoipa::{PartialSchema, ToSchema};
 use super::ITEMS_AT_ONCE;
 use super::adjustments::{AdjustRequest, ParsedAdjustment, RevisionAdvice, complete};
 use super::bodies::ItemBody;
-use super::multi_step::Adjusted;
 use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind, UNITS_MAX};
 use crate::server::access::Priority;
 use crate::server::http::access::audit::AuditDetail;
@@ -28,6 +27,7 @@ use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{Command, ItemName};
 use crate::server::runtime::Instant;
+use crate::server::service::Adjusted;
 use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
 
 const IN_BODY: RevisionAdvice = RevisionAdvice {

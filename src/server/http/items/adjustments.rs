@@ -8,7 +8,6 @@ use utoipa::openapi::Required;
 
 use super::bodies::ItemBody;
 use super::conditions::{self, IfMatch};
-use super::multi_step::{self, Adjusted};
 use super::{item_response, spread};
 use crate::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
 use crate::server::http::openapi::route_doc::RouteDoc;
@@ -22,6 +21,7 @@ use crate::server::ledger::{
     Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, ItemName, SchemaVersion,
     ShelfReport,
 };
+use crate::server::service::Adjusted;
 use crate::server::shard::{Consistency, Reply, Statement};
 
 /// `GET /v1/items/{item}/adjustments`
@@ -252,7 +252,7 @@ pub(super) async fn complete(
     reply: Reply,
 ) -> Result<Adjusted, HttpError> {
     if let Command::Adjust(adjust) = command {
-        return Box::pin(multi_step::adjust(state, call, adjust, reply)).await;
+        return Ok(Box::pin(state.item_steps(call)?.complete_adjustment(adjust, reply)).await?);
     }
     match map_answer(reply)? {
         (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),

@@ -7,8 +7,7 @@ use axum::response::Response;
 use serde_json::json;
 use utoipa::openapi::Required;
 
-use super::spread::{self, choose_shards, shard_locations};
-use super::{conditions, operation, region_change};
+use super::{conditions, operation, region_change, spread};
 use crate::api::{self, ProblemKind};
 use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::refusals::refusal;
@@ -268,9 +267,7 @@ fn new_shards(
         return Ok(BTreeMap::new());
     }
     state.all_shards()?;
-    let places = shard_locations(&state.node.status());
-    let used: Vec<ShardId> = item.buckets.iter().map(|place| place.shard).collect();
-    Ok(choose_shards(item.home, &places, &new, &used, true))
+    Ok(state.gateway.shards_for_regions(item, &new))
 }
 
 /// Describes the effects of a layout change. The ledger validates the real change again.

@@ -10,7 +10,6 @@ pub(super) mod draw;
 pub(super) mod joint_adjustment;
 pub(super) mod layout;
 pub(super) mod links;
-mod multi_step;
 pub(super) mod operation;
 pub(super) mod overview;
 mod region_change;
@@ -34,8 +33,8 @@ use super::seats::problems::UNITS_ARE_NAMED;
 use super::state::HttpState;
 use crate::api::{self, ProblemKind, UNITS_MAX};
 use crate::server::ledger::{
-    Answer, Command, Define, Definition, Found, HoldRules, ItemName, ItemView, Mode, Query,
-    RegionPlan, SchemaVersion, SetMode,
+    Answer, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
+    Mode, Query, RegionPlan, SchemaVersion, SetMode,
 };
 use crate::server::planted::{Fault, planted};
 use crate::server::shard::Consistency;
@@ -81,7 +80,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
             fields.reject("total", "is required with `buckets`");
         }
         let plan = RegionPlan { quota: total.unwrap_or(0), floor: 0, buckets };
-        regions.insert(spread::DEFAULT_REGION.to_owned(), plan);
+        regions.insert(DEFAULT_REGION.to_owned(), plan);
     }
     let definition = read_definition(&mut fields);
     fields.finish()?;
@@ -107,19 +106,9 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         (bare.definition.limit_per_buyer, bare.definition.buyer_required) = (None, false);
         state.change(call, spread::define(state, bare)?).await?;
     }
-    let (item, created, origin) = loop {
-        // A definition applied during a deletion would vanish. Wait, then create the item again.
-        let deleted = match state.change(call, spread::define(state, define.clone())?).await {
-            Ok((Answer::Item { item, .. }, _)) if item.deleting => item,
-            Ok((Answer::Item { item, created, .. }, origin)) => break (item, created, origin),
-            Ok((other, _)) => return Err(HttpError::unexpected(&other)),
-            Err(refused) => match spread::read(state, call, &define.name).await {
-                Ok(Some(item)) if item.deleting => item,
-                Ok(_) | Err(_) => return Err(refused),
-            },
-        };
-        multi_step::await_deletion(state, call, &deleted).await?;
-    };
+    let name = define.name.clone();
+    let definition = state.prepared(call, spread::define(state, define)?).await?;
+    let (item, created, origin) = state.item_steps(call)?.define(&name, definition).await?;
     let (item, status) = spread::await_propagation(state, call, item).await?;
     let status = if created && status == StatusCode::OK { StatusCode::CREATED } else { status };
     let location = format!("/v1/items/{}", percent_encode(&item.name.item));
@@ -312,7 +301,14 @@ pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let item = name.item.clone();
     state.gateway.wait_before_deletion(name.borrowed(), call.deadline()?).await;
     let if_revision = conditions::revision(state, call).await?;
-    let (number, origin) = multi_step::delete(state, call, name, if_revision).await?;
+    let steps = state.item_steps(call)?;
+    let (number, origin) = if let Some(revision) = if_revision
+        && state.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await?
+    {
+        steps.delete_at_revision(name, revision).await?
+    } else {
+        steps.delete(name, if_revision).await?
+    };
     let gone = api::DeletedItem { item, number: number.0 };
     Ok(response::json(StatusCode::OK, &gone, &origin))
 }

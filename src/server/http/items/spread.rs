@@ -1,101 +1,13 @@
-//! Items with several buckets: choosing their shards, and waiting for changes to propagate.
-
-use std::collections::BTreeMap;
-use std::time::Duration;
+//! The handlers' calls for items that may have several buckets. `service/items` runs the steps.
 
 use axum::http::StatusCode;
 
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::state::HttpState;
-use crate::server::ledger::{
-    Command, Define, DefineSpread, Found, ItemName, ItemView, Query, RegionPlan, ShardId,
-};
-use crate::server::runtime;
-use crate::server::service::{NodeStatus, home_among};
+use crate::server::ledger::{Command, Define, ItemName, ItemView, ShardId};
+use crate::server::service::home_among;
 use crate::server::shard::Consistency;
-
-/// The region of an item that was created without regions.
-pub(crate) const DEFAULT_REGION: &str = "default";
-/// Polling stops this long before the caller's deadline, to leave time for the response.
-pub(super) const RESPONSE_MARGIN: Duration = Duration::from_millis(200);
-/// The interval at which the home shard is polled.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// A candidate shard for a new bucket.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ShardLocation {
-    pub(crate) shard: ShardId,
-    /// The region of the shard's leader, if known.
-    pub(crate) region: Option<String>,
-}
-
-/// The shards of a cluster with the regions of their leaders.
-pub(crate) fn shard_locations(status: &NodeStatus) -> Vec<ShardLocation> {
-    let region_of = |node| {
-        let member = status.members.iter().find(|member| member.node == node);
-        member.map(|member| member.region.clone())
-    };
-    let place = |shard: &crate::server::shard::ShardStatus| ShardLocation {
-        shard: shard.shard,
-        region: shard.leader.and_then(|leader| region_of(leader.node)),
-    };
-    status.shards.iter().map(place).collect()
-}
-
-/// Chooses distinct shards for each region's buckets. Prefers shards led from that region, then
-/// shards with the fewest of the item's buckets, then round-robin order from the home shard. The
-/// default region starts on the home shard.
-///
-/// Returns fewer shards than requested if the cluster has too few; the ledger refuses that.
-pub(crate) fn choose_shards(
-    home: ShardId,
-    places: &[ShardLocation],
-    regions: &BTreeMap<String, RegionPlan>,
-    used: &[ShardId],
-    has_home: bool,
-) -> BTreeMap<String, Vec<ShardId>> {
-    let mut load: BTreeMap<ShardId, usize> = BTreeMap::new();
-    for shard in used {
-        *load.entry(*shard).or_default() += 1;
-    }
-    let default = default_region(regions);
-    let count = places.len().max(1);
-    let turn =
-        |shard: ShardId| (usize::from(shard.0) + count - usize::from(home.0) % count) % count;
-    let mut chosen = BTreeMap::new();
-    let first = regions.keys().filter(|name| Some(name.as_str()) == default);
-    let others = regions.keys().filter(|name| Some(name.as_str()) != default);
-    for name in first.chain(others) {
-        let mut own: Vec<ShardId> = Vec::new();
-        if !has_home && Some(name.as_str()) == default {
-            own.push(home);
-        }
-        let mut rest: Vec<&ShardLocation> =
-            places.iter().filter(|place| !own.contains(&place.shard)).collect();
-        rest.sort_by_key(|place| {
-            let elsewhere = place.region.as_ref() != Some(name);
-            let load = load.get(&place.shard).copied().unwrap_or(0);
-            (elsewhere, load, turn(place.shard))
-        });
-        let wanted = regions.get(name).map_or(0, |plan| usize::from(plan.buckets));
-        own.extend(rest.iter().map(|place| place.shard));
-        own.truncate(wanted);
-        for shard in &own {
-            *load.entry(*shard).or_default() += 1;
-        }
-        chosen.insert(name.clone(), own);
-    }
-    chosen
-}
-
-/// Returns the region for requests that name none.
-fn default_region(regions: &BTreeMap<String, RegionPlan>) -> Option<&str> {
-    match regions.contains_key(DEFAULT_REGION) {
-        true => Some(DEFAULT_REGION),
-        false => regions.keys().next().map(String::as_str),
-    }
-}
 
 /// Builds the command that creates or configures an item. A single bucket needs no layout.
 pub(crate) fn define(state: &HttpState, define: Define) -> Result<Command, HttpError> {
@@ -104,9 +16,7 @@ pub(crate) fn define(state: &HttpState, define: Define) -> Result<Command, HttpE
         return Ok(Command::Define(define));
     }
     let home = home_among(define.name.borrowed(), &state.all_shards()?);
-    let places = shard_locations(&state.node.status());
-    let shards = choose_shards(home, &places, &define.regions, &[], false);
-    Ok(Command::DefineSpread(DefineSpread { define, shards }))
+    Ok(Command::DefineSpread(state.gateway.spread_definition(define, home)))
 }
 
 /// Waits for an item's last change to reach all its shards. Returns the item with 200, or with 202
@@ -114,26 +24,10 @@ pub(crate) fn define(state: &HttpState, define: Define) -> Result<Command, HttpE
 pub(crate) async fn await_propagation(
     state: &HttpState,
     call: &HttpCall,
-    mut item: Box<ItemView>,
+    item: Box<ItemView>,
 ) -> Result<(Box<ItemView>, StatusCode), HttpError> {
-    let wanted = item.config;
-    let until = call.deadline()?;
-    loop {
-        if item.copies.iter().all(|copy| copy.revision >= wanted) {
-            return Ok((item, StatusCode::OK));
-        }
-        if runtime::now() + RESPONSE_MARGIN >= until {
-            return Ok((item, StatusCode::ACCEPTED));
-        }
-        runtime::sleep(POLL_INTERVAL).await;
-        match read(state, call, &item.name).await {
-            // An item recreated under the same name has a different number.
-            Ok(Some(now)) if now.number == item.number => item = now,
-            Ok(Some(_) | None) => return Ok((item, StatusCode::ACCEPTED)),
-            // The change is committed, so a failed read must not be reported as a refusal.
-            Err(_) => {}
-        }
-    }
+    let (item, is_everywhere) = state.item_steps(call)?.await_propagation(item).await;
+    Ok((item, if is_everywhere { StatusCode::OK } else { StatusCode::ACCEPTED }))
 }
 
 /// Reads an item from the leader of its home shard.
@@ -142,11 +36,7 @@ pub(crate) async fn read(
     call: &HttpCall,
     name: &ItemName,
 ) -> Result<Option<Box<ItemView>>, HttpError> {
-    match state.find(call, Query::Item(name.clone()), Consistency::Leader).await? {
-        (Found::Item(item), _) => Ok(Some(item)),
-        (Found::NotFound, _) => Ok(None),
-        (other, _) => Err(HttpError::unexpected(&other)),
-    }
+    Ok(state.item_steps(call)?.read(name).await?)
 }
 
 /// Reads an item and returns its shards in the order of its buckets, the home shard first.
@@ -164,56 +54,4 @@ pub(crate) async fn find_shards(
         }
     }
     Ok(shards)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn places(regions: &[&str]) -> Vec<ShardLocation> {
-        let place = |(shard, region): (u16, &&str)| ShardLocation {
-            shard: ShardId(shard),
-            region: (!region.is_empty()).then(|| (*region).to_owned()),
-        };
-        (0..).zip(regions).map(place).collect()
-    }
-
-    fn plan(buckets: u16) -> RegionPlan {
-        RegionPlan { quota: 10, floor: 0, buckets }
-    }
-
-    fn numbers(chosen: &BTreeMap<String, Vec<ShardId>>, region: &str) -> Vec<u16> {
-        chosen[region].iter().map(|shard| shard.0).collect()
-    }
-
-    #[test]
-    fn buckets_of_one_region_go_round_the_shards_from_the_home_on() {
-        let regions = BTreeMap::from([("default".to_owned(), plan(3))]);
-        let chosen = choose_shards(ShardId(2), &places(&["", "", "", ""]), &regions, &[], false);
-        assert_eq!(numbers(&chosen, "default"), [2, 3, 0]);
-    }
-
-    #[test]
-    fn region_prefers_shards_that_its_own_nodes_lead() {
-        let regions = BTreeMap::from([("eu".to_owned(), plan(2)), ("us".to_owned(), plan(2))]);
-        let places = places(&["eu", "us", "us", "eu"]);
-        let chosen = choose_shards(ShardId(1), &places, &regions, &[], false);
-        assert_eq!(numbers(&chosen, "eu"), [1, 3], "the default region begins at home");
-        assert_eq!(numbers(&chosen, "us"), [2, 1]);
-    }
-
-    #[test]
-    fn new_region_goes_where_the_item_has_the_fewest_buckets() {
-        let regions = BTreeMap::from([("asia".to_owned(), plan(2))]);
-        let used = [ShardId(0), ShardId(1), ShardId(1)];
-        let chosen = choose_shards(ShardId(0), &places(&["", "", ""]), &regions, &used, true);
-        assert_eq!(numbers(&chosen, "asia"), [2, 0]);
-    }
-
-    #[test]
-    fn more_buckets_than_shards_are_left_to_the_ledger_to_refuse() {
-        let regions = BTreeMap::from([("default".to_owned(), plan(5))]);
-        let chosen = choose_shards(ShardId(0), &places(&["", ""]), &regions, &[], false);
-        assert_eq!(numbers(&chosen, "default"), [0, 1]);
-    }
 }

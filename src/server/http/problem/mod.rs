@@ -30,8 +30,8 @@ use super::response::memo::Memo;
 use crate::api::{self, ProblemKind};
 use crate::server::access::Throttled;
 use crate::server::ledger::{Answer, CommitPoint, Found, Obstacle, Refusal};
-use crate::server::service::FailedReply;
 pub(crate) use crate::server::service::Origin;
+use crate::server::service::{FailedReply, ItemError};
 use crate::server::shard::{Outcome, Reply};
 
 pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
@@ -230,6 +230,19 @@ impl From<FailedReply> for HttpError {
         match map_reply(*reply) {
             Ok((success, _)) => HttpError::unexpected(&success),
             Err(failure) => failure,
+        }
+    }
+}
+
+impl From<ItemError> for HttpError {
+    fn from(error: ItemError) -> HttpError {
+        match error {
+            ItemError::Refused(why, origin) => HttpError::from(*why).with_origin(origin),
+            ItemError::NotFound(origin) => origin.not_found("item"),
+            ItemError::Unknown => HttpError::unknown(),
+            ItemError::Command(reply) => reply.into(),
+            ItemError::Read(reply) => HttpError::from(reply).for_read(),
+            ItemError::Unexpected(reply) => HttpError::unexpected(&reply),
         }
     }
 }

@@ -1,0 +1,90 @@
+//! Deletes an item. A spread item is first paused on all its shards.
+
+use super::{ItemError, ItemSteps};
+use crate::server::ledger::{
+    Answer, Command, Delete, DeleteAtRevision, ItemName, ItemNumber, ItemRef, ItemView, Query,
+    Refusal, Retire,
+};
+use crate::server::service::gateway::Origin;
+
+impl ItemSteps<'_> {
+    /// Deletes an item if it has `revision`. Needs `SchemaVersion::DELETE_AT_REVISION`.
+    pub(crate) async fn delete_at_revision(
+        &self,
+        name: ItemName,
+        revision: u64,
+    ) -> Result<(ItemNumber, Origin), ItemError> {
+        self.run_deletion(Command::DeleteAtRevision(DeleteAtRevision { name, revision })).await
+    }
+
+    /// Deletes an item under any schema version. An older one cannot carry `if_revision` in the
+    /// entry, so the condition is checked just before.
+    pub(crate) async fn delete(
+        &self,
+        name: ItemName,
+        if_revision: Option<u64>,
+    ) -> Result<(ItemNumber, Origin), ItemError> {
+        if let Some(revision) = if_revision {
+            let item = self.read_existing(&name).await?;
+            if item.revision != revision {
+                let mismatch = Refusal::RevisionMismatch { revision: item.revision };
+                return Err(ItemError::Refused(Box::new(mismatch), Origin::default()));
+            }
+        }
+        match self.propose(Command::Retire(Retire { name: name.clone() })).await? {
+            (Answer::Retired { item }, origin) => return Ok((item, origin)),
+            // An item of several buckets is deleted in steps.
+            (Answer::Refused(Refusal::Invalid { field, .. }), _) if field == "item" => {}
+            other => return Err(ItemError::of_answer(other)),
+        }
+        let item = self.read_existing(&name).await?;
+        self.run_deletion(Command::DeleteBegin(Delete { name, item: item.number })).await
+    }
+
+    /// Begins a deletion and waits for its end.
+    async fn run_deletion(&self, delete: Command) -> Result<(ItemNumber, Origin), ItemError> {
+        let (item, origin) = match self.propose(delete).await? {
+            (Answer::Retired { item }, origin) => return Ok((item, origin)),
+            (Answer::Item { item, .. }, origin) => (item, origin),
+            other => return Err(ItemError::of_answer(other)),
+        };
+        match self.await_deletion(&item).await? {
+            None => Ok((item.number, origin)),
+            Some(now) => {
+                let held = now.copies.iter().fold(0_u64, |sum, copy| sum.saturating_add(copy.held));
+                Err(ItemError::Refused(Box::new(Refusal::OpenHolds { held: held.max(1) }), origin))
+            }
+        }
+    }
+
+    /// Waits for a deletion to end. Returns the item if the deletion was aborted.
+    ///
+    /// # Errors
+    ///
+    /// [`ItemError::Unknown`] if the deadline comes first.
+    pub(super) async fn await_deletion(
+        &self,
+        item: &ItemView,
+    ) -> Result<Option<Box<ItemView>>, ItemError> {
+        loop {
+            match self.read(&item.name).await {
+                Ok(Some(now)) if now.number == item.number => {
+                    if !now.deleting {
+                        return Ok(Some(now));
+                    }
+                }
+                Ok(_) if self.is_erased_everywhere(item).await => return Ok(None),
+                // A failed read does not mean that the deletion failed.
+                Ok(_) | Err(_) => {}
+            }
+            self.pause().await?;
+        }
+    }
+
+    /// Returns whether every shard has erased a deleted item. Until then a node with the old
+    /// layout routes the keys of a new item of that name to the old item's receipts.
+    async fn is_erased_everywhere(&self, item: &ItemView) -> bool {
+        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
+        self.read_shards(item, query).await.is_ok_and(|all| all.is_empty())
+    }
+}
