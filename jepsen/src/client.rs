@@ -9,6 +9,8 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use httparse::{EMPTY_HEADER, Status};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
@@ -18,6 +20,8 @@ use crate::security::Security;
 
 /// The size limit of a response body.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// The most header lines of a response.
+const HEADERS_MAX: usize = 100;
 
 /// A TCP connection, with or without TLS.
 type Connection = Box<dyn ByteStream>;
@@ -211,22 +215,22 @@ async fn exchange(stream: &mut Connection, request: &[u8]) -> Result<(Response, 
     stream.write_all(request).await.map_err(|e| format!("sending: {e}"))?;
     stream.flush().await.map_err(|e| format!("sending: {e}"))?;
     let mut read = Vec::with_capacity(1024);
-    let head_end = loop {
-        if let Some(at) = read.windows(4).position(|window| window == b"\r\n\r\n") {
-            break at + 4;
-        }
+    while httparse::Response::new(&mut [EMPTY_HEADER; HEADERS_MAX]).parse(&read)
+        == Ok(Status::Partial)
+    {
         more(stream, &mut read).await?;
+    }
+    let mut headers = vec![EMPTY_HEADER; HEADERS_MAX];
+    let mut head = httparse::Response::new(&mut headers);
+    let parsed = head.parse(&read).map_err(|e| e.to_string())?;
+    let (Status::Complete(head_end), Some(status)) = (parsed, head.code) else {
+        return Err("no status line".to_owned());
     };
-    let head = std::str::from_utf8(&read[..head_end]).map_err(|e| e.to_string())?.to_owned();
-    let mut lines = head.split("\r\n");
-    let status = lines.next().and_then(|line| line.split(' ').nth(1));
-    let status = status.and_then(|status| status.parse().ok()).ok_or("no status line")?;
     let mut response = Response { status, ..Response::default() };
     let (mut length, mut keep) = (None, true);
-    for line in lines {
-        let Some((name, value)) = line.split_once(':') else { continue };
-        let value = value.trim();
-        match name.to_ascii_lowercase().as_str() {
+    for header in head.headers.iter() {
+        let value = std::str::from_utf8(header.value).map_err(|e| e.to_string())?;
+        match header.name.to_ascii_lowercase().as_str() {
             "content-length" => length = value.parse::<usize>().ok(),
             "connection" => keep = !value.eq_ignore_ascii_case("close"),
             "holdfast-commit" => response.commit = Some(value.to_owned()),
@@ -258,14 +262,7 @@ async fn more(stream: &mut Connection, read: &mut Vec<u8>) -> Result<(), String>
 
 /// Percent-encodes a part of a path or a query.
 pub(crate) fn encode(text: &str) -> String {
-    use std::fmt::Write;
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            let _ = write!(out, "%{byte:02X}");
-        }
-    }
-    out
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }

@@ -109,13 +109,14 @@ impl Client {
     fn read(&mut self) -> String {
         let mut bytes = Vec::new();
         loop {
-            if let Some(end) = bytes.windows(4).position(|w| w == b"\r\n\r\n") {
-                let head = String::from_utf8_lossy(&bytes[..end]).to_ascii_lowercase();
-                let length = head
-                    .lines()
-                    .find_map(|line| line.strip_prefix("content-length: "))
-                    .map_or(0, |n| n.parse::<usize>().expect("a length"));
-                if bytes.len() >= end + 4 + length {
+            let mut headers = [httparse::EMPTY_HEADER; 100];
+            let mut head = httparse::Response::new(&mut headers);
+            if let httparse::Status::Complete(end) = head.parse(&bytes).expect("a valid head") {
+                let length =
+                    head.headers.iter().find(|it| it.name.eq_ignore_ascii_case("content-length"));
+                let length =
+                    length.map_or(Ok(0), |it| String::from_utf8_lossy(it.value).parse::<usize>());
+                if bytes.len() >= end + length.expect("a length") {
                     return String::from_utf8_lossy(&bytes).into_owned();
                 }
             }

@@ -3,6 +3,7 @@
 //! The load generator may share its cores with the cluster under test, so it builds no header map,
 //! allocates nothing per request, and parses only the status and the headers that it needs.
 
+use std::mem::MaybeUninit;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,6 +16,8 @@ use crate::server::tls::stream::MaybeTls;
 
 /// The size limit of a response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// The most header lines of a response, as in hyper.
+const HEADERS_MAX: usize = 100;
 
 /// Why a request has no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,14 +127,16 @@ fn end_of_head(bytes: &[u8], from: usize) -> Option<usize> {
 
 /// Parses a response head and its body length. Returns `None` if it is malformed or chunked.
 fn read_head(bytes: &[u8]) -> Option<(ResponseHead, usize)> {
-    let digits = bytes.strip_prefix(b"HTTP/1.1 ")?.get(..3)?;
-    let status = str::from_utf8(digits).ok()?.parse().ok().filter(|status| *status >= 100)?;
+    let mut headers = [MaybeUninit::uninit(); HEADERS_MAX];
+    let mut response = httparse::Response::new(&mut []);
+    let parser = httparse::ParserConfig::default();
+    parser.parse_response_with_uninit_headers(&mut response, bytes, &mut headers).ok()?;
+    let status = response.code.filter(|status| *status >= 100 && response.version == Some(1))?;
     let mut head = ResponseHead { status, body: 0..0, location: None, leader: None, close: false };
     let mut length = matches!(status, 204 | 304).then_some(0);
-    for line in bytes.split(|byte| *byte == b'\n') {
-        let Some(colon) = line.iter().position(|byte| *byte == b':') else { continue };
-        let name = &line[..colon];
-        let value = || str::from_utf8(line[colon + 1..].trim_ascii()).unwrap_or_default();
+    for header in response.headers.iter() {
+        let name = header.name.as_bytes();
+        let value = || str::from_utf8(header.value).unwrap_or_default();
         if name.eq_ignore_ascii_case(b"content-length") {
             length = Some(value().parse().ok()?);
         } else if name.eq_ignore_ascii_case(b"transfer-encoding") {

@@ -17,6 +17,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::header::{self, HeaderName};
 use axum::http::request::Parts;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use self::fields::Fields;
 use self::json::{Json, JsonError};
@@ -32,6 +33,24 @@ const TENANT: HeaderName = HeaderName::from_static(api::HEADER_TENANT);
 const KEY: HeaderName = HeaderName::from_static(api::HEADER_KEY);
 const DEADLINE: HeaderName = HeaderName::from_static(api::HEADER_DEADLINE);
 const PREFER: HeaderName = HeaderName::from_static("prefer");
+/// The ASCII characters that are no `pchar` of RFC 3986.
+static ESCAPED_IN_SEGMENT: AsciiSet = CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'#')
+    .add(b'%')
+    .add(b'/')
+    .add(b'<')
+    .add(b'>')
+    .add(b'?')
+    .add(b'[')
+    .add(b'\\')
+    .add(b']')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
 
 /// A request with its complete body.
 #[derive(Clone)]
@@ -318,15 +337,10 @@ pub(super) fn digits(text: &[u8]) -> Option<u64> {
 
 /// Decodes `%XX` exactly once; `None` when a `%` is not followed by two hexadecimal digits.
 fn percent_decode(raw: &str) -> Option<Cow<'_, [u8]>> {
-    let Some((plain, escapes)) = raw.split_once('%') else { return Some(raw.as_bytes().into()) };
-    let mut decoded = plain.as_bytes().to_vec();
-    for part in escapes.split('%') {
-        let [high, low, rest @ ..] = part.as_bytes() else { return None };
-        let digit = |b: u8| char::from(b).to_digit(16).and_then(|d| u8::try_from(d).ok());
-        decoded.push(digit(*high)? << 4 | digit(*low)?);
-        decoded.extend_from_slice(rest);
-    }
-    Some(Cow::Owned(decoded))
+    let Some((_, escapes)) = raw.split_once('%') else { return Some(raw.as_bytes().into()) };
+    // The library would pass a malformed escape through.
+    let is_escape = |part: &str| part.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    escapes.split('%').all(is_escape).then(|| percent_decode_str(raw).into())
 }
 
 /// Writes an id as one segment of a path.
@@ -335,15 +349,7 @@ pub(crate) fn percent_encode(id: &str) -> String {
         // Clients would resolve these as relative paths.
         return id.replace('.', "%2E");
     }
-    let mut text = String::with_capacity(id.len());
-    for byte in id.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@".contains(&byte) {
-            text.push(char::from(byte));
-        } else {
-            text.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    text
+    utf8_percent_encode(id, &ESCAPED_IN_SEGMENT).to_string()
 }
 
 /// Returns a header value up to its first `;`.

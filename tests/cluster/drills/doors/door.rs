@@ -204,7 +204,7 @@ pub(super) fn signed(wish: &Value, line: &str) -> Call {
 
 /// Writes a name as a segment of a path.
 pub(super) fn encoded(name: &str) -> String {
-    name.bytes().map(|byte| format!("%{byte:02X}")).collect()
+    name.bytes().map(percent_encoding::percent_encode_byte).collect()
 }
 
 /// Returns the fields of a wish's placement.
