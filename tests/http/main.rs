@@ -14,5 +14,6 @@ mod openapi;
 mod orders;
 mod replacements;
 mod routes;
+mod schemas;
 mod serve;
 mod spellings;

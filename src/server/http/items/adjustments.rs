@@ -174,10 +174,15 @@ impl ParsedAdjustment {
         let required = |detail: &'static str| {
             revision.ok_or_else(|| HttpError::new(ProblemKind::PreconditionRequired, detail))
         };
-        if ["on_hand", "shipped", "allowance"].into_iter().any(|field| fields.has(field)) {
+        let of_report = ["on_hand", "shipped", "allowance"];
+        if of_report.into_iter().any(|field| fields.has(field)) {
             let (report, reason) = read_report(fields)?;
             let if_revision = required(advice.missing_for_count)?;
             return Ok(ParsedAdjustment::Count(Count { name, key, if_revision, report, reason }));
+        }
+        // Each is absent or `null` here. An unread `null` would count as an unknown member.
+        for field in of_report {
+            fields.signed(field);
         }
         let region = fields.id("region");
         let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
