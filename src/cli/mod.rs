@@ -15,6 +15,7 @@ mod doctor;
 mod error;
 mod events;
 mod hall;
+mod help;
 mod hold;
 mod item;
 mod json;
@@ -88,7 +89,8 @@ fn version_of(commit: &str) -> String {
 
 /// Sells the last unit exactly once: a replicated, durable inventory store.
 #[derive(Debug, Parser)]
-#[command(name = "holdfast", version = version(), after_help = EXIT_CODES, max_term_width = 100)]
+#[command(name = "holdfast", version = version(), after_help = EXIT_CODES)]
+#[command(max_term_width = help::WIDTH_MAX)]
 struct CommandLine {
     #[command(flatten)]
     global: GlobalArgs,
@@ -276,7 +278,7 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn command() -> clap::Command {
-    paths::refuse_remote(CommandLine::command())
+    help::arrange(paths::refuse_remote(CommandLine::command()))
 }
 
 /// Returns whether a command line that failed to parse contains `--json`.
@@ -335,7 +337,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Audit(audit) => block_on(with_wait_notice(console, audit.run(global))),
         CliVerb::Bench(bench) => block_on(bench.run(global)),
         CliVerb::Completions(completions) => completions.run(CommandLine::command(), console),
-        CliVerb::Man(man) => man.run(CommandLine::command(), console),
+        CliVerb::Man(man) => man.run(help::arrange(CommandLine::command()), console),
     };
     exit_code(done.and_then(|()| output::check_written()), console)
 }
