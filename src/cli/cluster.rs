@@ -16,14 +16,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use http::Method;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::plan::{InitPlan, load_or_create};
-use super::json::JsonFields;
 use super::output::format::listed;
 use super::output::progress::spinner;
 use super::request::send;
+use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
 use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
@@ -169,7 +168,7 @@ pub(super) async fn initialise(
         .map_err(|failure| wiped::lost_member(nodes, &views).unwrap_or(failure))?;
     if let Some(cluster_id) = founded {
         bar.finish_and_clear();
-        let views: Vec<&InitView> = views.iter().flatten().collect();
+        let views: Vec<&NodeView> = views.iter().flatten().collect();
         check_same_cluster(&views, shards)?;
         let shards = wait_for_leaders(&clients).await?;
         return Ok(InitResult { cluster_id, shards, new_slots: None });
@@ -189,7 +188,7 @@ pub(super) async fn initialise(
     let begin = json!(Begin { members });
     // Running nodes go first: they know each member's log and refuse if one was wiped since. Empty
     // nodes would otherwise form a second cluster.
-    let runs = |view: &Option<InitView>| view.as_ref().is_some_and(|view| !view.nodes.is_empty());
+    let runs = |view: &Option<NodeView>| view.as_ref().is_some_and(|view| !view.nodes.is_empty());
     let (running, new): (Vec<_>, Vec<_>) =
         clients.iter().zip(&views).partition(|(_, view)| runs(view));
     for ((url, client), _) in &running {
@@ -206,25 +205,8 @@ pub(super) async fn initialise(
     Ok(InitResult { cluster_id: plan.cluster_id, shards, new_slots: Some(plan.settings.slots) })
 }
 
-/// The fields of a node's cluster view that `init` needs.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-struct InitView {
-    cluster_id: Option<String>,
-    node: u64,
-    nodes: Vec<MemberAddress>,
-    shards: Vec<Value>,
-    stopped: Option<String>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-struct MemberAddress {
-    id: u64,
-    http_addr: String,
-}
-
 /// Fetches each node's view of its cluster.
-async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, CliError> {
+async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<NodeView>>, CliError> {
     let mut views = Vec::new();
     for (url, client) in clients {
         let (result, last) = client.get_with_last_problem("/admin/v1/cluster").await;
@@ -244,7 +226,7 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<InitView>>, CliE
 /// # Errors
 ///
 /// [`CliError::Usage`] lists the differences. [`CliError::Unavailable`]: no node is active.
-fn check_same_cluster(views: &[&InitView], shards: Option<u16>) -> Result<(), CliError> {
+fn check_same_cluster(views: &[&NodeView], shards: Option<u16>) -> Result<(), CliError> {
     let named: BTreeSet<u64> = views.iter().map(|view| view.node).collect_tree();
     let Some(view) = views.iter().find(|view| view.stopped.is_none() && !view.nodes.is_empty())
     else {
@@ -355,9 +337,9 @@ async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<usize, CliError>
     while now() < until {
         let (mut ready, mut shards) = (0, 0);
         for (url, client) in clients {
-            let Ok(response) = client.get("/admin/v1/cluster").await else { break };
-            shards = response.body.list("shards").len();
-            let ill = super::status::unavailable_shards(&response.body);
+            let Ok(view) = NodeView::fetch(client).await else { break };
+            shards = view.shards.len();
+            let ill = view.unavailable_shards();
             if shards == 0 || !ill.is_empty() {
                 missing = format!("{url} knows {shards} shards; {}", ill.join(", "));
                 break;
@@ -377,11 +359,8 @@ async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<usize, CliError>
 /// because the cluster has no data from an older build.
 async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     let Some((_, first)) = clients.first() else { return Ok(()) };
-    let version =
-        |response: &Value, at: &str| response.pointer(at).and_then(Value::as_u64).unwrap_or(1);
-    let response = first.get("/admin/v1/cluster").await?.body;
-    let (active, newest) =
-        (version(&response, "/schema/active"), version(&response, "/schema/reads/newest"));
+    let schema = NodeView::fetch(first).await?.schema;
+    let (active, newest) = (schema.active.unwrap_or(1), schema.reads.newest.unwrap_or(1));
     if active >= newest {
         return Ok(());
     }
@@ -395,7 +374,7 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     // A node uses the new version only after it has applied the upgrade.
     let until = now() + LEADERS_TIMEOUT;
     for (url, client) in clients {
-        while version(&client.get("/admin/v1/cluster").await?.body, "/schema/active") < newest {
+        while NodeView::fetch(client).await?.schema.active.unwrap_or(1) < newest {
             if now() >= until {
                 let message = format!("{url} has not reached schema version {newest}");
                 return Err(CliError::Unavailable(message));
@@ -440,6 +419,7 @@ fn decode<T: serde::de::DeserializeOwned>(url: &str, body: Value) -> Result<T, C
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::status::view::{MemberView, ShardView};
 
     fn some(id: &str) -> Option<String> {
         Some(id.to_owned())
@@ -456,10 +436,11 @@ mod tests {
 
     #[test]
     fn a_cluster_that_is_there_is_only_taken_for_the_same_when_nodes_and_shards_are() {
-        let view = |node: u64| -> InitView {
-            let nodes =
-                (1..=3).map(|id| MemberAddress { id, http_addr: format!("h:{id}") }).collect();
-            InitView { node, nodes, shards: vec![json!({})], ..InitView::default() }
+        let view = |node: u64| -> NodeView {
+            let nodes = (1..=3)
+                .map(|id| MemberView { id, http_addr: format!("h:{id}"), ..MemberView::default() })
+                .collect();
+            NodeView { node, nodes, shards: vec![ShardView::default()], ..NodeView::default() }
         };
         let (one, two, three) = (view(1), view(2), view(3));
         assert!(check_same_cluster(&[&three, &two, &one], Some(1)).is_ok());
@@ -468,7 +449,7 @@ mod tests {
         assert!(fewer.to_string().contains("node 3 at h:3"), "{fewer}");
         let shards = check_same_cluster(&[&one, &two, &three], Some(8)).expect_err("other shards");
         assert!(shards.to_string().contains("1 shards") && shards.exit_code() == 2, "{shards}");
-        let stopped = InitView { stopped: Some("its log".into()), nodes: vec![], ..view(1) };
+        let stopped = NodeView { stopped: Some("its log".into()), nodes: vec![], ..view(1) };
         let stopped = check_same_cluster(&[&stopped], None).expect_err("no part");
         assert!(stopped.to_string().contains("its log"), "{stopped}");
     }

@@ -7,10 +7,9 @@
 use std::time::Duration;
 
 use super::GlobalArgs;
-use super::json::JsonFields;
 use super::output::format::listed;
-use super::status::takes_part;
 use super::status::unknown_nodes::{NodeReply, address_of, is_local};
+use super::status::view::NodeView;
 use crate::client::{Client, is_https};
 use crate::server::runtime::{self, sleep, timeout};
 
@@ -29,7 +28,7 @@ pub(super) async fn serving_only(global: &GlobalArgs) -> GlobalArgs {
     if global.url.len() > 1 {
         let replies = NodeReply::fetch_all(&global, &global.url, Duration::ZERO).await;
         let (serving, others): (Vec<_>, Vec<_>) =
-            replies.iter().partition(|it| takes_part(&it.view));
+            replies.iter().partition(|it| it.view.takes_part());
         if !serving.is_empty() {
             global.url.retain(|url| others.iter().all(|one| one.at != address_of(url)));
         }
@@ -83,9 +82,9 @@ impl KnownMembers {
         // The job stays with its cluster while that serves, and follows `--url` after a restore.
         if !replies.iter().any(|one| self.is_member(one))
             && let Some(first) =
-                replies.iter().find(|it| takes_part(&it.view) && self.names(&it.at))
+                replies.iter().find(|it| it.view.takes_part() && self.names(&it.at))
         {
-            self.cluster_id = Some(first.view.text("cluster_id").to_owned());
+            self.cluster_id = first.view.cluster_id.clone();
         }
         if !replies.iter().any(|one| self.is_member(one)) {
             return Vec::new();
@@ -110,9 +109,9 @@ impl KnownMembers {
         for _ in 0..LOOKS_MAX {
             sleep(LOOK_PAUSE).await;
             let Ok(client) = &client else { continue };
-            let look = timeout(LOOK_PAUSE * LOOKS_MAX, client.get("/admin/v1/cluster")).await;
-            let Ok(Ok(answer)) = look else { return };
-            let reply = NodeReply { at: member.at.clone(), view: answer.body };
+            let look = timeout(LOOK_PAUSE * LOOKS_MAX, NodeView::fetch(client)).await;
+            let Ok(Ok(view)) = look else { return };
+            let reply = NodeReply { at: member.at.clone(), view };
             let mut new = self.named_by(std::slice::from_ref(&reply));
             new.retain(|url| !self.named.contains(url));
             if !new.is_empty() || !self.is_member(&reply) {
@@ -126,11 +125,11 @@ impl KnownMembers {
     }
 
     fn is_ours(&self, reply: &NodeReply) -> bool {
-        self.cluster_id.as_deref() == Some(reply.view.text("cluster_id"))
+        self.cluster_id.is_some() && self.cluster_id == reply.view.cluster_id
     }
 
     fn is_member(&self, reply: &NodeReply) -> bool {
-        self.is_ours(reply) && takes_part(&reply.view)
+        self.is_ours(reply) && reply.view.takes_part()
     }
 
     /// Returns whether `--url` has this address.
@@ -142,7 +141,7 @@ impl KnownMembers {
     fn named_by(&self, replies: &[NodeReply]) -> Vec<String> {
         let mut urls = Vec::new();
         for reply in replies.iter().filter(|one| self.is_ours(one)) {
-            let addresses = reply.view.list("nodes").iter().map(|node| node.text("http_addr"));
+            let addresses = reply.view.nodes.iter().map(|node| node.http_addr.as_str());
             // Any local process can listen on the loopback, and must not get a remote token.
             let usable = addresses.filter(|at| is_local(&reply.at) || !is_local(at));
             urls.extend(usable.filter(|at| !self.names(at)).map(|at| self.url_of(at)));

@@ -33,6 +33,7 @@ mod ready;
 mod recover;
 mod reopen;
 mod request;
+mod response;
 mod restore;
 mod sales;
 mod serve;

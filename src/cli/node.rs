@@ -13,10 +13,14 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::json::{JsonFields, without_nulls};
-use super::output::{Console, cell, is_interactive, rows, schema_range};
+use super::json::without_nulls;
+use super::output::format::{listed, or_blank};
+use super::output::{Console, is_interactive, schema_range, table};
 use super::request::send;
+use super::response::decode;
+use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
+use crate::api::{NodeChange, NodeList, NodeOperation, NodePlan};
 use crate::client::{CallError, Client, Problem};
 use follow::OperationWatcher;
 use machine::EmptyMachine;
@@ -216,18 +220,18 @@ impl NodeVerb {
 /// Makes the running nodes at these URLs voters. Skips a member, once its joining has ended.
 pub(super) async fn add_machines(global: &GlobalArgs, urls: &[String]) -> Result<(), CliError> {
     let (client, wait_ms) = (global.client()?, 600_000);
-    let cluster = client.get("/admin/v1/cluster").await?.body;
+    let cluster = NodeView::fetch(&client).await?;
     for url in urls {
-        let view =
-            global.client_for(std::slice::from_ref(url))?.get("/admin/v1/cluster").await?.body;
-        let verb = if view["cluster_id"] == cluster["cluster_id"] && !view.has("stopped") {
-            let nodes = client.get("/admin/v1/nodes").await?.body;
-            let mut own = nodes.list("operations").iter().filter(|it| it["node"] == view["node"]);
-            let Some(open) = own.find(|it| matches!(it.text("state"), "queued" | "running")) else {
-                global.console().message(&format!("{url} is node {} already", view["node"]));
+        let view = NodeView::fetch(&global.client_for(std::slice::from_ref(url))?).await?;
+        let verb = if view.cluster_id == cluster.cluster_id && view.stopped.is_none() {
+            let nodes: NodeList = decode(&client.get("/admin/v1/nodes").await?.body)?;
+            let mut own = nodes.operations.iter().filter(|it| it.node == view.node);
+            let Some(open) = own.find(|it| matches!(it.state.as_str(), "queued" | "running"))
+            else {
+                global.console().message(&format!("{url} is node {} already", view.node));
                 continue;
             };
-            NodeVerb::Wait { operation: open.count("id"), wait_ms }
+            NodeVerb::Wait { operation: open.id, wait_ms }
         } else {
             let options = ChangeOptions { wait_ms, ..ChangeOptions::default() };
             let invite = InviteArgs { valid_ms: wait_ms, machine: Some(url.clone()), options };
@@ -262,26 +266,18 @@ async fn begin(
         }
         response => response?,
     };
-    for warning in response.list("warnings").iter().map(cell) {
-        console.message(&format!("note: {warning}"));
-    }
     if change.options.dry_run {
-        if console.is_json() {
-            console.line(&response.to_string());
-        } else {
-            for (at, step) in response.list("steps").iter().map(cell).enumerate() {
-                console.line(&format!("{}. {step}", at + 1));
-            }
-            console.message("nothing was changed: run it again without --dry-run");
-        }
-        return Ok(());
+        return show_plan(console, &response);
     }
-    let operation = response["operation"].count("id");
+    let NodeChange { operation: NodeOperation { id: operation, .. }, warnings, token } =
+        decode(&response)?;
+    show_warnings(console, &warnings);
     if let Some(machine) = machine {
-        let token = response["token"].take();
-        Box::pin(machine.bring_in(client, operation, token.as_str().unwrap_or_default())).await?;
+        Box::pin(machine.bring_in(client, operation, &token.unwrap_or_default())).await?;
+        // The token is spent, so the output omits it.
+        response["token"].take();
         response = without_nulls(response);
-    } else if let Some(token) = response["token"].as_str() {
+    } else if let Some(token) = token {
         let url = global.url.first().map(String::as_str).unwrap_or_default();
         console.message(&format!(
             "on the new, empty machine run:\n  holdfast serve --config FILE --join {url} --token \
@@ -295,8 +291,28 @@ async fn begin(
     };
     console.message(&format!("operation {operation} has begun; it continues if you exit"));
     let (last, within) =
-        (response["operation"].clone(), Duration::from_millis(change.options.wait_ms));
+        (response["operation"].take(), Duration::from_millis(change.options.wait_ms));
     watcher.watch(console, operation, last, within).await
+}
+
+fn show_plan(console: Console, response: &Value) -> Result<(), CliError> {
+    let plan: NodePlan = decode(response)?;
+    show_warnings(console, &plan.warnings);
+    if console.is_json() {
+        console.object(response);
+    } else {
+        for (at, step) in plan.steps.iter().enumerate() {
+            console.line(&format!("{}. {step}", at + 1));
+        }
+        console.message("nothing was changed: run it again without --dry-run");
+    }
+    Ok(())
+}
+
+fn show_warnings(console: Console, warnings: &[String]) {
+    for warning in warnings {
+        console.message(&format!("note: {warning}"));
+    }
 }
 
 /// Returns whether a drain or undrain was refused because the node is already in that state.
@@ -328,16 +344,27 @@ async fn list(client: &Client, console: Console) -> Result<(), CliError> {
         console.line(&response.to_string());
         return Ok(());
     }
-    let nodes = response.list("nodes");
-    let mut formatted = nodes.to_vec();
-    for node in &mut formatted {
-        node["schema"] = json!(schema_range(&node["reads_schema"]));
-    }
+    let NodeList { schema_version, nodes, operations } = decode(&response)?;
     let columns =
         ["id", "state", "answers", "http_addr", "peer_addr", "region", "leads", "lag", "schema"];
-    console.table(rows(&formatted, &columns));
-    let newest = nodes.iter().filter_map(|node| node["reads_schema"]["newest"].as_u64()).min();
-    let active = response["schema_version"].as_u64().unwrap_or(1);
+    let mut rows = table(&columns);
+    for node in &nodes {
+        rows.add_row([
+            node.id.to_string(),
+            node.state.clone(),
+            node.answers.to_string(),
+            node.http_addr.clone(),
+            node.peer_addr.clone(),
+            node.region.clone(),
+            listed(&node.leads),
+            or_blank(node.lag),
+            schema_range(node.reads_schema.map(|it| (it.oldest.into(), it.newest.into()))),
+        ]);
+    }
+    console.table(rows);
+    let newest = nodes.iter().filter_map(|node| Some(node.reads_schema?.newest)).min();
+    // A node that reports no version writes the first one.
+    let active = schema_version.max(1);
     console.line(&match newest.filter(|newest| *newest > active) {
         Some(newest) => format!(
             "schema version {active}; all nodes that answer read {newest}: `holdfast cluster \
@@ -345,26 +372,23 @@ async fn list(client: &Client, console: Console) -> Result<(), CliError> {
         ),
         None => format!("schema version {active}"),
     });
-    let operations = response.list("operations");
     if !operations.is_empty() {
-        let listed: Vec<Value> = operations.iter().map(with_step).collect();
-        let columns = ["id", "kind", "node", "replaces", "state", "step", "note"];
-        console.table(rows(&listed, &columns));
+        let mut rows = table(&["id", "kind", "node", "replaces", "state", "step", "note"]);
+        rows.add_rows(operations.into_iter().map(operation_row));
+        console.table(rows);
     }
-    if is_interactive() && nodes.iter().any(|node| node["answers"] == json!(false)) {
+    if is_interactive() && nodes.iter().any(|node| !node.answers) {
         console.message("if a node is lost permanently, run `holdfast node replace ID`");
     }
     Ok(())
 }
 
-/// Adds the running step and its detail to an operation, for the table.
-fn with_step(operation: &Value) -> Value {
-    let mut row = operation.clone();
-    if let Some(step) = operation.list("steps").iter().find(|step| step["state"] == "running") {
-        row["step"] = step["step"].clone();
-        row["note"] = operation.get("note").unwrap_or(&step["detail"]).clone();
-    }
-    row
+/// Formats an operation with its running step, whose detail stands in for a missing note.
+fn operation_row(operation: NodeOperation) -> [String; 7] {
+    let NodeOperation { id, kind, node, replaces, state, steps, note, .. } = operation;
+    let running = steps.into_iter().find(|step| step.state == "running").unwrap_or_default();
+    let note = if note.is_empty() { running.detail } else { note };
+    [id.to_string(), kind, node.to_string(), or_blank(replaces), state, running.step, note]
 }
 
 #[cfg(test)]
@@ -373,13 +397,11 @@ mod tests {
 
     #[test]
     fn an_operation_is_listed_with_the_step_that_runs() {
-        let steps = json!([{"step": "learn", "state": "done"},
-            {"step": "catch-up", "state": "running", "detail": "1 of 4 shards"}]);
-        let operation = with_step(&json!({"id": 1, "steps": steps}));
-        assert_eq!(
-            (operation["step"].as_str(), operation["note"].as_str()),
-            (Some("catch-up"), Some("1 of 4 shards"))
-        );
+        let steps = json!([{"step": "learn", "state": "done", "title": ""},
+            {"step": "catch-up", "state": "running", "detail": "1 of 4 shards", "title": ""}]);
+        let steps = decode(&steps).expect("steps");
+        let [.., step, note] = operation_row(NodeOperation { steps, ..NodeOperation::default() });
+        assert_eq!([step, note], ["catch-up", "1 of 4 shards"]);
     }
 
     #[test]

@@ -183,8 +183,7 @@ pub(super) fn table(header: &[&str]) -> Table {
 }
 
 /// Formats the schema versions that a node reads; empty if the node does not report them.
-pub(super) fn schema_range(reads: &Value) -> String {
-    let range = reads["oldest"].as_u64().zip(reads["newest"].as_u64());
+pub(super) fn schema_range(range: Option<(u64, u64)>) -> String {
     range.map(|(oldest, newest)| format!("{oldest}-{newest}")).unwrap_or_default()
 }
 

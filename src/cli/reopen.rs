@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::item::resume::ResumeFile;
-use super::json::JsonFields;
+use super::status::view::NodeView;
 use super::{CliError, GlobalArgs, node, token, webhook};
 
 #[derive(Debug, Args)]
@@ -42,12 +42,11 @@ impl ReopenArgs {
         let client = global.client()?;
         // Only the leader answers this, so the node has loaded its data afterwards.
         client.get("/admin/v1/nodes").await?;
-        let cluster = client.get("/admin/v1/cluster").await?.body;
-        if !cluster.has("restore") {
+        let Some(restore) = NodeView::fetch(&client).await?.restore else {
             let cause = "no restore or recovery has made this cluster, or its nodes are older than \
                          this command. Give --url the restored node; nothing was changed";
             return Err(CliError::Broken(cause.to_owned()));
-        }
+        };
         if let Some(items) = &items {
             Box::pin(items.audit(global)).await?;
         }
@@ -62,12 +61,12 @@ impl ReopenArgs {
                 done => done?,
             }
         }
-        let mut hooks = Vec::from_iter(cluster["restore"].list("webhooks"));
+        let mut hooks = restore.webhooks;
         hooks.retain(|it| {
-            self.webhooks && global.tenant.as_deref().is_none_or(|own| it["tenant"] == own)
+            self.webhooks && global.tenant.as_deref().is_none_or(|own| it.tenant == own)
         });
         for hook in &hooks {
-            let (tenant, name) = (hook.text("tenant"), hook.text("name"));
+            let (tenant, name) = (hook.tenant.as_str(), hook.name.as_str());
             match webhook::restart(global, tenant, name).await {
                 Err(refusal @ CliError::Refused(_)) => failures.push(CliError::Broken(format!(
                     "webhook {name:?} of tenant {tenant} stays stopped: {refusal}"

@@ -1,13 +1,17 @@
 //! `holdfast shard`: lists shards, transfers leadership and writes checkpoints.
 
 use clap::Subcommand;
+use comfy_table::Table;
 use http::Method;
 use serde_json::json;
 
-use super::json::{JsonFields, without_nulls};
-use super::output::rows;
+use super::json::without_nulls;
+use super::output::format::{listed, or_blank};
+use super::output::table;
 use super::request::send;
+use super::response::decode;
 use super::{CliError, GlobalArgs};
+use crate::api::ShardList;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ShardVerb {
@@ -47,9 +51,8 @@ impl ShardVerb {
         let (path, body, dry_run) = match self {
             ShardVerb::List => {
                 let response = client.get("/admin/v1/shards").await?.body;
-                let columns =
-                    ["shard", "leader", "preferred", "voters", "learners", "changing", "committed"];
-                console.data(&response, || rows(response.list("shards"), &columns));
+                let list: ShardList = decode(&response)?;
+                console.data(&response, || table_of(&list));
                 return Ok(());
             }
             ShardVerb::Transfer { shard, to, dry_run } => {
@@ -64,4 +67,21 @@ impl ShardVerb {
         console.object(&send(&client, Method::POST, &path, body.as_ref()).await?);
         Ok(())
     }
+}
+
+fn table_of(list: &ShardList) -> Table {
+    let mut rows =
+        table(&["shard", "leader", "preferred", "voters", "learners", "changing", "committed"]);
+    for shard in &list.shards {
+        rows.add_row([
+            shard.shard.to_string(),
+            or_blank(shard.leader),
+            or_blank(shard.preferred),
+            listed(&shard.voters),
+            listed(&shard.learners),
+            shard.changing.to_string(),
+            shard.committed.to_string(),
+        ]);
+    }
+    rows
 }

@@ -4,6 +4,7 @@
 //! knows its own disk and clock, and only leaders know the lag. A second poll confirms problems,
 //! because nodes exchange reports once per second and may still miss a node that just returned.
 
+mod alert;
 pub(super) mod discovery;
 mod memory;
 mod poll;
@@ -12,6 +13,7 @@ mod schema;
 mod shops;
 mod tables;
 pub(super) mod unknown_nodes;
+pub(super) mod view;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,16 +22,17 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::json::JsonFields;
+use super::json::without_nulls;
 use super::output::format::{alert_text, listed, span};
 use super::output::{Console, width};
 use super::{CliError, GlobalArgs};
 use crate::client::CallError;
-use crate::server::http::{is_about_quorum, silence};
 use crate::server::offline::recover::members_in;
 use crate::server::runtime::sleep;
+use alert::{AlertLevel, StatusAlert, silence, warning};
 use poll::{ClusterPoll, is_stale, stale_alert};
 use unknown_nodes::address_of;
+use view::{MemberView, NodeView, ShardView, UnknownNode};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -73,25 +76,25 @@ impl Status {
             seen = ClusterPoll::fetch(&global).await.unwrap_or(seen);
         }
         let ClusterPoll { mut cluster, views, mut alerts, from_other_member } = seen;
-        if takes_part(&cluster) && unavailable_shards(&cluster).is_empty() {
+        let mut sale_findings = None;
+        if cluster.takes_part() && cluster.unavailable_shards().is_empty() {
             let mut findings = shops::findings(&global, &cluster, from_other_member).await;
             findings.extend(schema::note(&cluster));
             findings.extend(restore::notes(&cluster, &views));
             alerts.extend(findings.iter().cloned());
-            cluster["sale_findings"] = findings.into();
-        }
-        if cluster.is_object() {
-            cluster["views"] = views[1..].into();
+            sale_findings = Some(findings);
         }
         // A backup reports only to the nodes that it knows and can reach.
-        if let Some(ms) = views.iter().filter_map(|view| view["backup_age_ms"].as_u64()).min() {
-            cluster["backup_age_ms"] = ms.into();
+        cluster.backup_age_ms = views.iter().filter_map(|view| view.backup_age_ms).min();
+        if console.is_json() {
+            console.object(&as_json(&cluster, &views[1..], sale_findings));
+        } else {
+            show(console, &cluster, &views, &alerts);
         }
-        show(console, &cluster, &views, &alerts);
-        if let Some(why) = cluster["stopped"].as_str() {
+        if let Some(why) = cluster.stopped.as_deref() {
             return Err(CliError::Unavailable(format!("this node takes no part: {why}")));
         }
-        if !cluster.has("cluster_id") {
+        if cluster.cluster_id.is_none() {
             return Err(CliError::Unavailable(uninitialised(&cluster)));
         }
         if from_other_member {
@@ -99,7 +102,7 @@ impl Status {
             let message = format!("{addresses} is not serving: the above is from other members");
             return Err(CliError::Unavailable(message));
         }
-        let outage = unavailable_shards(&cluster);
+        let outage = cluster.unavailable_shards();
         if !outage.is_empty() {
             return Err(CliError::Unavailable(format!("not serving: {}", outage.join(", "))));
         }
@@ -108,7 +111,7 @@ impl Status {
                 "these are nodes of TWO CLUSTERS: see above".to_owned(),
             ));
         }
-        match alerts.iter().filter(|one| !shops::is_note(one)).count() {
+        match alerts.iter().filter(|one| !one.is_note()).count() {
             0 => Ok(()),
             1 => Err(CliError::Attention("one problem needs attention".to_owned())),
             more => Err(CliError::Attention(format!("{more} problems need attention"))),
@@ -119,14 +122,14 @@ impl Status {
 /// Merges the alerts of all nodes, without duplicates and worst first. Adds one for each member
 /// that does not respond, with its entry in `failures`: a refused certificate or token looks alike.
 fn all_alerts(
-    cluster: &Value,
-    views: &[Value],
+    cluster: &NodeView,
+    views: &[NodeView],
     failures: &BTreeMap<String, CallError>,
-) -> Vec<Value> {
+) -> Vec<StatusAlert> {
     let (mut found, mut down) = (unknown_nodes::alerts(cluster), Vec::new());
-    for node in cluster.list("nodes").iter().filter(|node| view_of(views, node).is_none()) {
-        let (id, address) = (&node["id"], node.text("http_addr"));
-        down.push(silence(id, address));
+    for node in cluster.nodes.iter().filter(|node| view_of(views, node).is_none()) {
+        let (id, address) = (node.id, node.http_addr.as_str());
+        down.push(node);
         if unknown_node_at(cluster, node).is_some() {
             continue;
         }
@@ -137,39 +140,38 @@ fn all_alerts(
             "on its machine: systemctl status holdfast; journalctl -u holdfast -n 50. If the \
              machine is lost: holdfast node replace {id}"
         );
-        found.push(warning(&silence(id, address), &why, &act));
+        found.push(warning(&silence(node), &why, &act));
     }
     found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_alert));
     found.extend(differing_settings(views));
     let reported = views.iter().flat_map(|view| {
         // A stale node mistakes its own isolation for a loss of quorum.
         let is_mistaken =
-            move |one: &&Value| is_stale(cluster, view) && is_about_quorum(one.text("what"));
-        view.list("troubles").iter().filter(move |one| !is_mistaken(one))
+            move |one: &&StatusAlert| is_stale(cluster, view) && one.is_about_quorum();
+        view.troubles.iter().filter(move |one| !is_mistaken(one))
     });
     for one in reported {
         // Skip "node 2 (…) does not answer node 1" if node 2 is already reported as down.
-        let is_implied = down.iter().any(|known| one.text("what").starts_with(known.as_str()));
-        if !is_implied && !found.iter().any(|known| known["what"] == one["what"]) {
+        let is_implied = down.iter().any(|node| one.is_silence_of(node));
+        if !is_implied && !found.iter().any(|known| known.what == one.what) {
             found.push(one.clone());
         }
     }
-    found.sort_by_key(|one| one["severity"] != "broken");
+    found.sort_by_key(|one| one.severity != AlertLevel::Broken);
     found
 }
 
 /// Reports settings that must be equal on all nodes but differ.
-fn differing_settings(views: &[Value]) -> Option<Value> {
+fn differing_settings(views: &[NodeView]) -> Option<StatusAlert> {
     let mut differing = BTreeMap::new();
-    let mut known: BTreeMap<String, (&Value, &Value)> = BTreeMap::new();
-    for view in views.iter().filter(|view| takes_part(view)) {
-        let node = &view["node"];
+    let mut known: BTreeMap<String, (u64, Value)> = BTreeMap::new();
+    for view in views.iter().filter(|view| view.takes_part()) {
+        let node = view.node;
         // Older versions do not report their timers.
-        let timers = view["timers"].as_object().into_iter().flatten();
-        let timers = timers.map(|(name, ms)| (format!("raft.{name}"), ms));
-        let bound = view["clock"].get("offset_ms_max").map(|ms| ("clock.offset_ms_max".into(), ms));
+        let timers = view.timers.iter().map(|(name, ms)| (format!("raft.{name}"), ms.clone()));
+        let bound = view.clock.offset_ms_max.map(|ms| ("clock.offset_ms_max".into(), json!(ms)));
         for (name, ms) in timers.chain(bound) {
-            let (first, has) = known.entry(name.clone()).or_insert((node, ms));
+            let (first, has) = known.entry(name.clone()).or_insert((node, ms.clone()));
             if *has != ms {
                 let message = format!("{name} is {has} on node {first} and {ms} on node {node}");
                 differing.entry(name).or_insert(message);
@@ -183,26 +185,38 @@ fn differing_settings(views: &[Value]) -> Option<Value> {
     (!what.is_empty()).then(|| warning(&what, why, act))
 }
 
-fn show(console: Console, cluster: &Value, views: &[Value], alerts: &[Value]) {
-    if console.is_json() {
-        return console.object(cluster);
+/// Returns the shown view as its node sent it, with the members that this command adds.
+fn as_json(cluster: &NodeView, others: &[NodeView], findings: Option<Vec<StatusAlert>>) -> Value {
+    let added = without_nulls(json!({
+        "strays": Some(&cluster.unknown_nodes).filter(|nodes| !nodes.is_empty()),
+        "sale_findings": findings,
+        "views": Vec::from_iter(others.iter().map(|view| &view.raw)),
+        "backup_age_ms": cluster.backup_age_ms,
+    }));
+    let mut body = cluster.raw.clone();
+    if let (Value::Object(members), Value::Object(added)) = (&mut body, added) {
+        members.extend(added);
     }
+    body
+}
+
+fn show(console: Console, cluster: &NodeView, views: &[NodeView], alerts: &[StatusAlert]) {
     console.line(&width::wrap(&head(cluster, views), 0, width::of_terminal()));
-    if !cluster.list("nodes").is_empty() {
+    if !cluster.nodes.is_empty() {
         console.table(tables::nodes(cluster, views));
     }
-    if !cluster.list("shards").is_empty() {
+    if !cluster.shards.is_empty() {
         console.table(tables::shards(cluster, views));
     }
     for one in alerts {
-        let mark = match one.text("severity") {
-            "broken" => "✗",
-            shops::NOTE => "·",
-            _ => "!",
+        let mark = match one.severity {
+            AlertLevel::Broken => "✗",
+            AlertLevel::Note => "·",
+            AlertLevel::Warning => "!",
         };
-        console.line(&alert_text(mark, one.text("what"), one.text("why"), one.text("act")));
+        console.line(&alert_text(mark, &one.what, &one.why, &one.act));
     }
-    if alerts.is_empty() && cluster.has("cluster_id") {
+    if alerts.is_empty() && cluster.cluster_id.is_some() {
         console.line("all nodes are serving; nothing to act on");
     }
     if let Some(warning) = super::access::exposure_warning(views) {
@@ -211,8 +225,8 @@ fn show(console: Console, cluster: &Value, views: &[Value], alerts: &[Value]) {
 }
 
 /// Describes a node that belongs to no cluster, and the next step.
-fn uninitialised(cluster: &Value) -> String {
-    let names = [cluster.text("name"), cluster.text("http_addr")];
+fn uninitialised(cluster: &NodeView) -> String {
+    let names = [cluster.name.as_str(), cluster.http_addr.as_str()];
     let named = names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().join(", at ");
     format!(
         "the node {named} belongs to no cluster: create one with `holdfast cluster init --nodes \
@@ -222,18 +236,18 @@ fn uninitialised(cluster: &Value) -> String {
     )
 }
 
-fn head(cluster: &Value, views: &[Value]) -> String {
-    let Some(id) = cluster["cluster_id"].as_str() else {
+fn head(cluster: &NodeView, views: &[NodeView]) -> String {
+    let Some(id) = cluster.cluster_id.as_deref() else {
         return "cluster (none)".to_owned();
     };
-    if cluster.has("stopped") {
+    if cluster.stopped.is_some() {
         return format!("cluster {id}: this node takes no part in it");
     }
-    let (nodes, shards) = (cluster.list("nodes").len(), cluster.list("shards").len());
-    let up = cluster.list("nodes").iter().filter(|node| view_of(views, node).is_some()).count();
-    let active = cluster.pointer("/schema/active").and_then(Value::as_u64).unwrap_or(1);
+    let (nodes, shards) = (cluster.nodes.len(), cluster.shards.len());
+    let up = cluster.nodes.iter().filter(|node| view_of(views, node).is_some()).count();
+    let active = cluster.schema.active.unwrap_or(1);
     let more = may_fail(cluster, views);
-    let backup = match cluster["backup_age_ms"].as_u64() {
+    let backup = match cluster.backup_age_ms {
         Some(ms) => format!("last backup {} ago", span(ms)),
         None => "no backup is known: see `holdfast backup --help`".to_owned(),
     };
@@ -246,70 +260,39 @@ fn head(cluster: &Value, views: &[Value]) -> String {
 
 /// Returns how many more nodes may fail while every shard still grants. A shard needs a majority
 /// with writable logs, including one node with enough disk space to lead.
-fn may_fail(cluster: &Value, views: &[Value]) -> usize {
-    let writes = |view: &&Value| {
-        let is_blocked = view["disk"].has("log_failed") || view["disk"].has("waits_for_room_ms");
-        takes_part(view) && !is_stale(cluster, view) && !is_blocked
+fn may_fail(cluster: &NodeView, views: &[NodeView]) -> usize {
+    let writes = |view: &&NodeView| {
+        let is_blocked = view.disk.log_failed.is_some() || view.disk.waits_for_room_ms.is_some();
+        view.takes_part() && !is_stale(cluster, view) && !is_blocked
     };
-    let more = |shard: &Value| {
-        let voters = shard.list("voters");
-        let seen = |id: &Value| views.iter().find(|view| view.get("node") == Some(id));
+    let more = |shard: &ShardView| {
+        let voters = &shard.voters;
+        let seen = |id: &u64| views.iter().find(|view| view.node == *id);
         let writing: Vec<_> = voters.iter().filter_map(seen).filter(writes).collect();
-        let selling = writing.iter().filter(|view| !view["disk"].has("full")).count();
+        let selling = writing.iter().filter(|view| !view.disk.full).count();
         writing.len().saturating_sub(voters.len() / 2 + 1).min(selling.saturating_sub(1))
     };
-    cluster.list("shards").iter().map(more).min().unwrap_or_default()
+    cluster.shards.iter().map(more).min().unwrap_or_default()
 }
 
 /// Finds a member's own view.
-fn view_of<'a>(views: &'a [Value], node: &Value) -> Option<&'a Value> {
-    let id = node["id"].as_u64()?;
-    views.iter().find(|view| view["node"].as_u64() == Some(id))
+fn view_of<'a>(views: &'a [NodeView], node: &MemberView) -> Option<&'a NodeView> {
+    views.iter().find(|view| view.node == node.id)
 }
 
 /// Finds the empty or foreign node that responds at a member's address.
-fn unknown_node_at<'a>(cluster: &'a Value, node: &Value) -> Option<&'a Value> {
-    let id = node["id"].as_u64()?;
-    cluster
-        .list("strays")
-        .iter()
-        .find(|unknown_node| unknown_node["in_place_of"].as_u64() == Some(id))
-}
-
-/// Returns the reason why a shard cannot grant, if any.
-fn outage(shard: &Value) -> Option<String> {
-    if !shard.has("leader") {
-        Some("has no leader".to_owned())
-    } else if shard.has("paused") {
-        let reason = shard["paused"].as_str().unwrap_or("yes");
-        Some(format!("is paused ({reason})"))
-    } else {
-        None
-    }
-}
-
-/// Describes each shard that cannot grant.
-pub(super) fn unavailable_shards(cluster: &Value) -> Vec<String> {
-    let message = |shard: &Value| Some(format!("shard {} {}", shard["shard"], outage(shard)?));
-    cluster.list("shards").iter().filter_map(message).collect()
-}
-
-pub(super) fn takes_part(cluster: &Value) -> bool {
-    cluster.has("cluster_id") && !cluster.has("stopped")
-}
-
-/// Builds an alert in the form in which nodes report theirs.
-fn warning(what: &str, why: &str, act: &str) -> Value {
-    json!({"severity": "warning", "what": what, "why": why, "act": act})
+fn unknown_node_at<'a>(cluster: &'a NodeView, node: &MemberView) -> Option<&'a UnknownNode> {
+    cluster.unknown_nodes.iter().find(|unknown_node| unknown_node.in_place_of == Some(node.id))
 }
 
 #[cfg(test)]
 mod tests {
     use super::tables::{nodes, preferred, shards};
+    use super::view::parsed;
     use super::*;
 
-    fn cluster() -> Value {
-        json!({
+    fn cluster() -> NodeView {
+        parsed(json!({
             "cluster_id": "c", "node": 1, "failures_tolerated": 1,
             "nodes": [
                 {"id": 1, "answers": true, "http_addr": "h:1", "leads": [0], "lag": 0},
@@ -321,7 +304,7 @@ mod tests {
             "disk": {"free_bytes": 1_u64 << 30, "total_bytes": 4_u64 << 30, "full": false,
                      "sync_p50_us": 310},
             "troubles": [{"severity": "warning", "what": "w", "why": "y", "act": "a"}]
-        })
+        }))
     }
 
     #[test]
@@ -329,13 +312,16 @@ mod tests {
         let serving = json!({"cluster_id": "cb63", "stopped": null});
         let removed = json!({"cluster_id": "cb63", "stopped": "node 4 was removed"});
         let empty = json!({"cluster_id": null, "stopped": null});
-        assert_eq!([serving, removed, empty].map(|one| takes_part(&one)), [true, false, false]);
+        assert_eq!(
+            [serving, removed, empty].map(|one| parsed(one).takes_part()),
+            [true, false, false]
+        );
     }
 
     #[test]
     fn leaderless_or_paused_shard_is_unavailable() {
         assert_eq!(
-            unavailable_shards(&cluster()),
+            cluster().unavailable_shards(),
             ["shard 1 has no leader", "shard 2 is paused (quorum-lost)"]
         );
     }
@@ -344,15 +330,15 @@ mod tests {
     fn differing_settings_are_reported_and_unknown_ones_are_not() {
         let node = |id: u64, ms: u64, bound: u64| {
             let timers = json!({"heartbeat_ms": ms, "pause_after_ms": 300});
-            json!({"cluster_id": "c", "node": id, "timers": timers,
-                "clock": {"offset_ms_max": bound}})
+            parsed(json!({"cluster_id": "c", "node": id, "timers": timers,
+                "clock": {"offset_ms_max": bound}}))
         };
-        let old = json!({"cluster_id": "c", "node": 4});
+        let old = parsed(json!({"cluster_id": "c", "node": 4}));
         assert_eq!(differing_settings(&[old.clone(), node(1, 50, 9), node(2, 50, 9)]), None);
         let found = differing_settings(&[old, node(1, 50, 9), node(2, 50, 9), node(3, 60, 8)]);
         let expected = "clock.offset_ms_max is 9 on node 1 and 8 on node 3; \
                         raft.heartbeat_ms is 50 on node 1 and 60 on node 3";
-        assert_eq!(found.expect("a trouble")["what"], expected);
+        assert_eq!(found.expect("a trouble").what, expected);
     }
 
     #[test]
@@ -360,8 +346,8 @@ mod tests {
         let mut view = cluster();
         let text = nodes(&view, &[view.clone()]).to_string();
         assert!(text.contains("DOWN") && text.contains("1.0 GiB") && text.contains("0.31 ms"));
-        view["disk"]["waits_for_room_ms"] = json!(900);
-        view["disk"]["log_failed"] = json!("it broke");
+        view.disk.waits_for_room_ms = Some(900);
+        view.disk.log_failed = Some("it broke".to_owned());
         let text = nodes(&view, &[view.clone()]).to_string();
         assert!(text.contains("NO ROOM") && text.contains("FAILED"), "{text}");
         let text = shards(&view, &[view.clone()]).to_string();
@@ -371,9 +357,10 @@ mod tests {
 
     #[test]
     fn as_many_more_nodes_may_fail_as_leave_a_majority_that_writes_and_one_that_sells() {
-        let node = |id: u64, disk: Value| json!({"cluster_id": "c", "node": id, "disk": disk});
+        let node =
+            |id: u64, disk: Value| parsed(json!({"cluster_id": "c", "node": id, "disk": disk}));
         let of_three = |disks: [Value; 3]| {
-            let cluster = json!({"shards": [{"voters": [1, 2, 3]}]});
+            let cluster = parsed(json!({"shards": [{"voters": [1, 2, 3]}]}));
             let views: Vec<_> = (1..).zip(disks).map(|(id, disk)| node(id, disk)).collect();
             may_fail(&cluster, &views)
         };
@@ -388,16 +375,17 @@ mod tests {
 
     #[test]
     fn a_node_without_a_cluster_is_named_by_what_it_has_a_name_and_an_address() {
-        let found = json!({"node": 0, "name": "n2", "http_addr": "h:7102"});
+        let found = parsed(json!({"node": 0, "name": "n2", "http_addr": "h:7102"}));
         let message = uninitialised(&found);
         assert!(message.starts_with("the node n2, at h:7102 belongs to no cluster"), "{message}");
-        let message = uninitialised(&json!({"node": 0, "http_addr": "h:7102"}));
+        let message = uninitialised(&parsed(json!({"node": 0, "http_addr": "h:7102"})));
         assert!(message.starts_with("the node h:7102 belongs to no cluster"), "{message}");
     }
 
     #[test]
     fn a_node_that_takes_no_part_reports_no_figures_of_its_cluster() {
-        let found = json!({"cluster_id": "c", "node": 3, "stopped": "removed", "nodes": []});
+        let found =
+            parsed(json!({"cluster_id": "c", "node": 3, "stopped": "removed", "nodes": []}));
         assert_eq!(
             head(&found, std::slice::from_ref(&found)),
             "cluster c: this node takes no part in it"
@@ -408,7 +396,7 @@ mod tests {
     fn preferred_leader_is_shown_beside_the_leader() {
         let mut view = cluster();
         for (at, node) in [1, 1, 1].into_iter().enumerate() {
-            view["shards"][at]["preferred"] = json!(node);
+            view.shards[at].preferred = Some(node);
         }
         let text = shards(&view, &[view.clone()]).to_string();
         assert!(text.contains("preferred"), "{text}");
@@ -423,12 +411,12 @@ mod tests {
     fn alerts_are_deduplicated_and_sorted_worst_first() {
         let mut other = cluster();
         let broken = json!({"severity": "broken", "what": "b", "why": "", "act": ""});
-        other["troubles"].as_array_mut().expect("a list").push(broken);
+        other.troubles.push(serde_json::from_value(broken).expect("an alert"));
         let seen = json!({"severity": "warning", "what": "node 2 (h:2) does not answer node 1",
             "why": "", "act": ""});
-        other["troubles"].as_array_mut().expect("a list").push(seen);
+        other.troubles.push(serde_json::from_value(seen).expect("an alert"));
         let found = all_alerts(&cluster(), &[cluster(), other], &BTreeMap::new());
-        let what: Vec<_> = found.iter().map(|one| one["what"].as_str().expect("text")).collect();
+        let what: Vec<_> = found.iter().map(|one| one.what.as_str()).collect();
         assert_eq!(what, ["b", "node 2 (h:2) does not answer", "w"]);
     }
 }

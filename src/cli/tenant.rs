@@ -2,12 +2,14 @@
 
 use clap::{Args, Subcommand};
 use http::Method;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::access::report_change;
-use super::json::JsonFields;
-use super::output::{cell, table};
+use super::output::format::or_blank;
+use super::output::table;
 use super::request::send;
+use super::response::decode;
 use super::{CliError, GlobalArgs};
 use crate::client::path_segment;
 
@@ -51,6 +53,43 @@ pub(super) struct LimitArgs {
     hide_positions: Option<bool>,
 }
 
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct TenantListView {
+    tenants: Vec<TenantWithLimits>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct TenantWithLimits {
+    tenant: String,
+    limits: TenantLimitsView,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct TenantLimitsView {
+    calls_per_second: Option<u64>,
+    buyer_attempts_per_minute: Option<u64>,
+    holds: Option<u64>,
+    hide_positions: Option<bool>,
+}
+
+impl LimitArgs {
+    fn applied_to(self, old: TenantLimitsView) -> TenantLimitsView {
+        let limit = |given: Option<u64>, old: Option<u64>| given.or(old).filter(|n| *n > 0);
+        TenantLimitsView {
+            calls_per_second: limit(self.calls_per_second, old.calls_per_second),
+            buyer_attempts_per_minute: limit(
+                self.buyer_attempts_per_minute,
+                old.buyer_attempts_per_minute,
+            ),
+            holds: limit(self.holds, old.holds),
+            hide_positions: self.hide_positions.or(old.hide_positions),
+        }
+    }
+}
+
 impl TenantVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
@@ -58,26 +97,38 @@ impl TenantVerb {
             TenantVerb::List => {
                 let response = client.get(TENANTS).await?.body;
                 let mut tenants = table(&[&["tenant"], &LIMITS[..]].concat());
-                for one in response.list("tenants") {
-                    let limits = LIMITS.iter().map(|limit| &one["limits"][limit]);
-                    tenants.add_row([&one["tenant"]].into_iter().chain(limits).map(cell));
+                for TenantWithLimits { tenant, limits } in
+                    decode::<TenantListView>(&response)?.tenants
+                {
+                    tenants.add_row([
+                        tenant,
+                        or_blank(limits.calls_per_second),
+                        or_blank(limits.buyer_attempts_per_minute),
+                        or_blank(limits.holds),
+                        or_blank(limits.hide_positions),
+                    ]);
                 }
                 console.data(&response, || tenants);
             }
             TenantVerb::Set { name, limits } => {
                 let path = format!("{TENANTS}/{}", path_segment(&name));
-                let (old, mut body) = (client.get(&path).await?.body, json!({}));
-                let counts =
-                    [limits.calls_per_second, limits.buyer_attempts_per_minute, limits.holds];
-                let counts = counts.map(|given| given.map(|n| json!((n > 0).then_some(n))));
-                let given = counts.into_iter().chain([limits.hide_positions.map(Into::into)]);
-                for (limit, given) in LIMITS.into_iter().zip(given) {
-                    body[limit] = given.unwrap_or_else(|| old["limits"][limit].clone());
-                }
+                let old: TenantWithLimits = decode(&client.get(&path).await?.body)?;
+                let body = json!(limits.applied_to(old.limits));
                 let change = send(&client, Method::PUT, &path, Some(&body)).await?;
-                report_change(console, &change, &format!("the limits of {name} are set"));
+                report_change(console, &change, &format!("the limits of {name} are set"))?;
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::response::contract::assert_documented;
+
+    #[test]
+    fn responses_are_read_by_their_documented_members() {
+        assert_documented::<TenantListView>("TenantList");
     }
 }

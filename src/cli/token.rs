@@ -3,12 +3,14 @@
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use http::Method;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::access::report_change;
-use super::json::JsonFields;
-use super::output::{cell, lost_output, rows, stdout};
+use super::output::format::{listed, or_blank};
+use super::output::{lost_output, stdout, table};
 use super::request::send;
+use super::response::decode;
 use super::{CliError, GlobalArgs};
 use crate::client::{CallError, path_segment};
 use crate::server::access::secret;
@@ -61,6 +63,33 @@ pub(super) struct NewToken {
     days: Option<u64>,
 }
 
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct TokenListView {
+    tokens: Vec<TokenView>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct TokenView {
+    id: String,
+    name: String,
+    /// `None` for all tenants.
+    tenant: Option<String>,
+    scopes: Vec<String>,
+    state: String,
+    created_by: String,
+    expires_at: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct CreatedTokenView {
+    id: String,
+    token: String,
+    pending_nodes: Vec<u64>,
+}
+
 impl TokenVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (given, method, tail, done) = match self {
@@ -76,21 +105,21 @@ impl TokenVerb {
         }
         let path = format!("{TOKENS}/{}{tail}", path_segment(id));
         let change = send(&global.client()?, method, &path, None).await?;
-        report_change(global.console(), &change, &format!("token {id} is {done}"));
-        Ok(())
+        report_change(global.console(), &change, &format!("token {id} is {done}"))
     }
 }
 
 /// Activates every suspended token that has not expired, or with `--tenant` those of that tenant.
 pub(super) async fn resume_all(global: &GlobalArgs) -> Result<(), CliError> {
     let client = global.client()?;
-    let is_chosen = |it: &&Value| global.tenant.as_deref().is_none_or(|own| it["tenant"] == own);
-    for token in client.get(TOKENS).await?.body.list("tokens").iter().filter(is_chosen) {
-        if token["state"] == "suspended" {
-            let (id, name) = (token.text("id"), token.text("name"));
+    let is_chosen = |it: &&TokenView| global.tenant.is_none() || it.tenant == global.tenant;
+    let TokenListView { tokens } = decode(&client.get(TOKENS).await?.body)?;
+    for token in tokens.iter().filter(is_chosen) {
+        if token.state == "suspended" {
+            let (id, name) = (token.id.as_str(), token.name.as_str());
             let path = format!("{TOKENS}/{}/resume", path_segment(id));
             let change = send(&client, Method::POST, &path, None).await?;
-            report_change(global.console(), &change, &format!("token {id} {name:?} is active"));
+            report_change(global.console(), &change, &format!("token {id} {name:?} is active"))?;
         }
     }
     Ok(())
@@ -98,14 +127,13 @@ pub(super) async fn resume_all(global: &GlobalArgs) -> Result<(), CliError> {
 
 async fn list(global: &GlobalArgs) -> Result<(), CliError> {
     let response = global.client()?.get(TOKENS).await?.body;
-    let mut tokens = response.list("tokens").to_vec();
-    for tenant in tokens.iter_mut().filter_map(|token| token.get_mut("tenant")) {
-        if tenant.is_null() {
-            *tenant = Value::from("(all)");
-        }
+    let TokenListView { tokens } = decode(&response)?;
+    let mut rows = table(&["id", "name", "tenant", "scopes", "state", "created_by", "expires_at"]);
+    for TokenView { id, name, tenant, scopes, state, created_by, expires_at } in tokens {
+        let tenant = tenant.unwrap_or_else(|| "(all)".to_owned());
+        rows.add_row([id, name, tenant, listed(scopes), state, created_by, or_blank(expires_at)]);
     }
-    let columns = ["id", "name", "tenant", "scopes", "state", "created_by", "expires_at"];
-    global.console().data(&response, || rows(&tokens, &columns));
+    global.console().data(&response, || rows);
     Ok(())
 }
 
@@ -130,20 +158,33 @@ impl NewToken {
                 "{unknown}\nIf `holdfast token list` shows the token, revoke it. Then try again"
             )));
         }
-        let created = sent?.body;
-        console.report(&created, || created.text("token").to_owned());
+        let response = sent?.body;
+        let created: CreatedTokenView = decode(&response)?;
+        console.report(&response, || created.token.clone());
         stdout::warn_if_public(console, "a token");
         if let Some(error) = lost_output() {
-            let id = created.text("id");
+            let id = created.id;
             return Err(CliError::Attention(format!(
                 "token {id} was created, but could not be written: stdout: {error}\nIt cannot be \
                  shown again: run `holdfast token revoke {id}`, and create another"
             )));
         }
-        console.message(&format!("created token {}; it cannot be shown again", created.text("id")));
-        if !created.list("pending_nodes").is_empty() {
-            console.message(&format!("not yet known to node {}", cell(&created["pending_nodes"])));
+        console.message(&format!("created token {}; it cannot be shown again", created.id));
+        if !created.pending_nodes.is_empty() {
+            console.message(&format!("not yet known to node {}", listed(&created.pending_nodes)));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::response::contract::assert_documented;
+
+    #[test]
+    fn responses_are_read_by_their_documented_members() {
+        assert_documented::<TokenListView>("TokenList");
+        assert_documented::<CreatedTokenView>("CreatedToken");
     }
 }

@@ -2,12 +2,13 @@
 
 use clap::{Args, Subcommand};
 use http::Method;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::json::JsonFields;
-use super::output::stdout;
-use super::output::{prompt, rows};
+use super::output::format::or_blank;
+use super::output::{prompt, stdout, table};
 use super::request::{find, note_unknown_item, send};
+use super::response::decode;
 use super::{CliError, GlobalArgs};
 use crate::client::path_segment;
 
@@ -59,18 +60,55 @@ pub(super) struct WebhookArgs {
     rotate: bool,
 }
 
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct WebhookListView {
+    webhooks: Vec<WebhookView>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct WebhookView {
+    name: String,
+    url: String,
+    item: Option<String>,
+    #[serde(rename = "type")]
+    types: Option<String>,
+    secret_version: u64,
+    state: String,
+    detail: Option<String>,
+    cursor: String,
+    lag_ms: u64,
+    last_status: Option<u16>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct SavedWebhook {
+    name: String,
+    url: String,
+    secret: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct RemovedWebhookView {
+    name: String,
+}
+
 impl WebhookVerb {
     /// Prompts for confirmation on a terminal before a webhook that is behind is removed.
     pub(super) async fn confirm(&self, global: &GlobalArgs) -> Result<(), CliError> {
         if let WebhookVerb::Remove { name, yes: false } = self
             && prompt::can_prompt(global.console())
             && let Some(hook) = find(&global.client()?, &path_of(name)).await?
-            && (hook.count("lag_ms") > 0 || hook["state"] == "stopped")
+            && let hook = decode::<WebhookView>(&hook)?
+            && (hook.lag_ms > 0 || hook.state == "stopped")
         {
             let question = format!(
                 "{name:?} has not delivered the events after cursor {}.\n\
                  Removing it drops that position and its secret.\nRemove {name:?}?",
-                hook.text("cursor")
+                hook.cursor
             );
             return prompt::confirm(global.console(), &question);
         }
@@ -83,7 +121,8 @@ impl WebhookVerb {
             WebhookVerb::List => list(&global).await,
             WebhookVerb::Remove { name, .. } => {
                 let gone = send(&global.client()?, Method::DELETE, &path_of(&name), None).await?;
-                global.console().report(&gone, || format!("removed webhook {}", gone.text("name")));
+                let RemovedWebhookView { name } = decode(&gone)?;
+                global.console().report(&gone, || format!("removed webhook {name}"));
                 Ok(())
             }
         }
@@ -94,24 +133,25 @@ impl WebhookArgs {
     async fn set(self, global: &GlobalArgs) -> Result<(), CliError> {
         let (client, console, path) = (global.client()?, global.console(), path_of(&self.name));
         let old = match self.receiver {
-            Some(url) => json!({ "url": url }),
-            None => client.get(&path).await?.body,
+            Some(url) => WebhookView { url, ..WebhookView::default() },
+            None => decode(&client.get(&path).await?.body)?,
         };
         let body = json!({
-            "url": old["url"],
-            "item": self.item.as_deref().or(old["item"].as_str()),
-            "type": self.types.as_deref().or(old["type"].as_str()),
+            "url": old.url,
+            "item": self.item.as_deref().or(old.item.as_deref()),
+            "type": self.types.as_deref().or(old.types.as_deref()),
             "after": self.after,
-            "secret_version": self.rotate.then(|| old.count("secret_version") + 1),
+            "secret_version": self.rotate.then(|| old.secret_version + 1),
         });
-        let hook = send(&client, Method::PUT, &path, Some(&body)).await.inspect_err(|_| {
+        let saved = send(&client, Method::PUT, &path, Some(&body)).await.inspect_err(|_| {
             if self.rotate {
                 console.message("check the secret's version in `webhook list` before you retry");
             }
         })?;
-        console.report(&hook, || hook.text("secret").to_owned());
+        let hook: SavedWebhook = decode(&saved)?;
+        console.report(&saved, || hook.secret.clone());
         stdout::warn_if_public(console, "the webhook's secret");
-        console.message(&format!("webhook {} sends to {}", hook.text("name"), hook.text("url")));
+        console.message(&format!("webhook {} sends to {}", hook.name, hook.url));
         if let Some(item) = &self.item {
             note_unknown_item(&client, console, item).await;
         }
@@ -122,9 +162,8 @@ impl WebhookArgs {
 /// Lets a webhook go on with the oldest events that the cluster has, and keeps its secret.
 pub(super) async fn restart(global: &GlobalArgs, tenant: &str, name: &str) -> Result<(), CliError> {
     let client = GlobalArgs { tenant: Some(tenant.to_owned()), ..global.clone() }.client()?;
-    let old = client.get(&path_of(name)).await?.body;
-    let body =
-        json!({"url": old["url"], "item": old["item"], "type": old["type"], "after": "oldest"});
+    let old: WebhookView = decode(&client.get(&path_of(name)).await?.body)?;
+    let body = json!({"url": old.url, "item": old.item, "type": old.types, "after": "oldest"});
     send(&client, Method::PUT, &path_of(name), Some(&body)).await?;
     let text = || format!("webhook {name:?} of tenant {tenant} is active");
     global.console().report(&json!({"tenant": tenant, "webhook": name}), text);
@@ -133,16 +172,44 @@ pub(super) async fn restart(global: &GlobalArgs, tenant: &str, name: &str) -> Re
 
 async fn list(global: &GlobalArgs) -> Result<(), CliError> {
     let (console, response) = (global.console(), global.client()?.get(WEBHOOKS).await?.body);
-    let hooks = response.list("webhooks");
+    let WebhookListView { webhooks } = decode(&response)?;
     let columns =
         ["name", "url", "item", "type", "secret_version", "state", "lag_ms", "last_status"];
-    console.data(&response, || rows(hooks, &columns));
-    for hook in hooks.iter().filter(|hook| hook["detail"].is_string()) {
-        console.message(&format!("{}: {}", hook.text("name"), hook.text("detail")));
+    let mut rows = table(&columns);
+    for hook in &webhooks {
+        rows.add_row([
+            hook.name.clone(),
+            hook.url.clone(),
+            or_blank(hook.item.as_ref()),
+            or_blank(hook.types.as_ref()),
+            hook.secret_version.to_string(),
+            hook.state.clone(),
+            hook.lag_ms.to_string(),
+            or_blank(hook.last_status),
+        ]);
+    }
+    console.data(&response, || rows);
+    for hook in webhooks {
+        if let Some(detail) = hook.detail {
+            console.message(&format!("{}: {detail}", hook.name));
+        }
     }
     Ok(())
 }
 
 fn path_of(name: &str) -> String {
     format!("{WEBHOOKS}/{}", path_segment(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::response::contract::assert_documented;
+
+    #[test]
+    fn responses_are_read_by_their_documented_members() {
+        assert_documented::<WebhookListView>("WebhookList");
+        assert_documented::<SavedWebhook>("WebhookWithSecret");
+        assert_documented::<RemovedWebhookView>("RemovedWebhook");
+    }
 }

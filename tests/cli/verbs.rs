@@ -126,12 +126,13 @@ fn creating_an_item_that_exists_changes_nothing() {
 fn removal_is_followed_to_its_end_though_the_node_that_goes_was_asked() {
     let operation = |state: &str| {
         let step = format!(r#"{{"step":"tell","title":"told","state":"{state}"}}"#);
-        format!(r#"{{"id":7,"kind":"remove","node":3,"state":"{state}","steps":[{step}]}}"#)
+        let times = r#""begun_at":"2026-01-01T00:00:00Z","changed_at":"2026-01-01T00:00:00Z""#;
+        format!(r#"{{"id":7,"kind":"remove","node":3,"state":"{state}","steps":[{step}],{times}}}"#)
     };
     let leaver = |others: &str| {
         let says = "this node takes no part: node 3 was removed from the cluster, for good";
         let gone = format!(r#"{{"type":"/problems/not-serving","status":503,"detail":"{says}"}}"#);
-        let begun = format!(r#"{{"operation":{}}}"#, operation("running"));
+        let begun = format!(r#"{{"operation":{},"warnings":[]}}"#, operation("running"));
         let view = format!(r#"{{"nodes":[{others}]}}"#);
         Scripted::start(vec![json(200, &view), json(202, &begun), json(503, &gone)])
     };

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::InitView;
 use crate::cli::status::unknown_nodes::{NodeReply, address_of, other_known_urls};
+use crate::cli::status::view::NodeView;
 use crate::cli::{CliError, GlobalArgs};
 
 /// Refuses empty nodes whose address another known cluster lists as a member.
@@ -30,9 +30,9 @@ pub(super) async fn refuse_members(global: &GlobalArgs, nodes: &[String]) -> Res
 }
 
 /// Finds an empty node whose address another of these nodes lists as a member.
-pub(super) fn lost_member(nodes: &[String], views: &[Option<InitView>]) -> Option<CliError> {
+pub(super) fn lost_member(nodes: &[String], views: &[Option<NodeView>]) -> Option<CliError> {
     let has_cluster =
-        |view: &Option<InitView>| view.as_ref().is_some_and(|v| v.cluster_id.is_some());
+        |view: &Option<NodeView>| view.as_ref().is_some_and(|v| v.cluster_id.is_some());
     let empty = nodes.iter().zip(views).filter(|(_, view)| !has_cluster(view));
     let empty: Vec<&str> = empty.map(|(url, _)| address_of(url)).collect();
     nodes.iter().zip(views).find_map(|(url, view)| {
@@ -53,16 +53,18 @@ fn lost(at: &str, node: u64, url: &str) -> CliError {
 
 #[cfg(test)]
 mod tests {
-    use super::super::MemberAddress;
     use super::*;
+    use crate::cli::status::view::MemberView;
 
     #[test]
     fn empty_node_among_members_is_named_with_the_command_that_brings_it_back() {
         let urls = ["http://h:1".to_owned(), "http://h:2/".to_owned()];
-        let nodes = [1, 2].map(|id| MemberAddress { id, http_addr: format!("h:{id}") }).to_vec();
+        let nodes = [1, 2]
+            .map(|id| MemberView { id, http_addr: format!("h:{id}"), ..MemberView::default() })
+            .to_vec();
         let member =
-            InitView { cluster_id: Some("c".to_owned()), node: 1, nodes, ..InitView::default() };
-        for empty in [None, Some(InitView::default())] {
+            NodeView { cluster_id: Some("c".to_owned()), node: 1, nodes, ..NodeView::default() };
+        for empty in [None, Some(NodeView::default())] {
             let message = lost_member(&urls, &[Some(member.clone()), empty]).expect("a failure");
             assert!(message.to_string().contains("node replace 2 --url http://h:1"), "{message}");
         }

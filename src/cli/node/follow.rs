@@ -6,11 +6,14 @@
 use std::time::Duration;
 
 use comfy_table::Table;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::cli::json::JsonFields;
+use crate::api::OperationStep;
 use crate::cli::output::progress::spinner;
-use crate::cli::output::{Console, is_interactive, members, rows};
+use crate::cli::output::{Console, is_interactive, members, table};
+use crate::cli::response::decode;
+use crate::cli::status::view::NodeView;
 use crate::cli::{CliError, GlobalArgs, members};
 use crate::client::{CallError, Client, WAS_REMOVED};
 use crate::server::runtime::{now, sleep};
@@ -19,6 +22,17 @@ use crate::server::runtime::{now, sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long unreachable nodes are retried before the fallback is used.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct OperationView {
+    kind: String,
+    node: u64,
+    replaces: Option<u64>,
+    state: String,
+    steps: Vec<OperationStep>,
+    note: String,
+}
 
 /// Polls the state of an operation.
 pub(super) struct OperationWatcher {
@@ -33,15 +47,13 @@ impl OperationWatcher {
     pub(super) async fn find(global: &GlobalArgs) -> Result<OperationWatcher, CliError> {
         let client = |nodes: &[String]| global.impatient_client(nodes, UNREACHABLE_TIMEOUT);
         let polled = client(&members::serving_only(global).await.url)?;
-        let response = match polled.get("/admin/v1/cluster").await {
-            Ok(response) => response.body,
+        let view = match NodeView::fetch(&polled).await {
+            Ok(view) => view,
             Err(error @ CallError::Unavailable(_)) => return Err(error.into()),
             // The request that follows will report the error.
-            Err(_) => Value::Null,
+            Err(_) => NodeView::default(),
         };
-        let known = response.list("nodes").iter();
-        let known = known.filter_map(|node| node["http_addr"].as_str());
-        let known = known.map(|address| global.credentials.url_of(address));
+        let known = view.nodes.iter().map(|node| global.credentials.url_of(&node.http_addr));
         let others: Vec<String> = known.filter(|one| !global.url.contains(one)).collect();
         // Without valid addresses there is no fallback.
         Ok(OperationWatcher { polled, others: client(&others).ok() })
@@ -78,10 +90,10 @@ impl OperationWatcher {
     ) -> Result<(), CliError> {
         let (until, path) = (now() + within, format!("/admin/v1/operations/{operation}"));
         let bar = spinner("waiting for the cluster");
-        let (mut printed, mut at) = (0, Value::Null);
+        let (mut printed, mut at) = (0, String::new());
         loop {
-            let response = match self.fetch(&path).await {
-                Ok(response) => response,
+            let body = match self.fetch(&path).await {
+                Ok(body) => body,
                 Err(CallError::Unavailable(why)) if confirms_removal(&why, &last) => {
                     as_completed(&last)
                 }
@@ -99,43 +111,43 @@ impl OperationWatcher {
                 }
                 Err(error) => return Err(error.into()),
             };
+            let response: OperationView = decode(&body)?;
             let steps = steps_of(&response);
-            let done = steps.iter().take_while(|step| step["state"] == "done").count();
+            let done = steps.iter().take_while(|step| step.state == "done").count();
             for step in steps.iter().take(done).skip(printed) {
-                bar.suspend(|| console.message(&format!("done: {}", step.text("title"))));
+                bar.suspend(|| console.message(&format!("done: {}", step.title)));
             }
             printed = printed.max(done);
-            let running = steps.iter().find(|step| step["state"] == "running");
+            let running = steps.iter().find(|step| step.state == "running");
             if let Some(step) = running {
-                let message = format!("{}: {}", step.text("title"), step.text("detail"));
+                let message = format!("{}: {}", step.title, step.detail);
                 // Without a spinner, print each step once.
-                if !is_interactive() && at != step["step"] {
+                if !is_interactive() && at != step.step {
                     console.message(&format!("now: {}", message.trim_end_matches(": ")));
                 }
-                at = step["step"].clone();
+                at = step.step.clone();
                 bar.set_message(message);
             }
-            match response.text("state") {
+            match response.state.as_str() {
                 "done" => {
                     bar.finish_and_clear();
-                    let note = response.text("note");
-                    if !note.is_empty() && !steps.iter().any(|step| step["title"] == note) {
+                    let note = response.note.as_str();
+                    if !note.is_empty() && !steps.iter().any(|step| step.title == note) {
                         console.message(note);
                     }
-                    console.data(&response, || steps_table(&response, &steps));
+                    console.data(&body, || steps_table(&response, &steps));
                     return Ok(());
                 }
                 "cancelled" => {
-                    let note = response.text("note");
-                    let message = format!("operation {operation} was cancelled: {note}");
+                    let message = format!("operation {operation} was cancelled: {}", response.note);
                     return Err(CliError::Broken(message));
                 }
                 _ => {}
             }
             if now() >= until {
-                let at = match running.map(|step| step.text("detail")) {
+                let at = match running.map(|step| step.detail.as_str()) {
                     None => "it has not begun",
-                    Some("") if response.text("state") == "queued" => "it is queued",
+                    Some("") if response.state == "queued" => "it is queued",
                     Some("") => "it has begun",
                     Some(detail) => detail,
                 };
@@ -144,7 +156,7 @@ impl OperationWatcher {
                      wait {operation}`"
                 )));
             }
-            last = response;
+            last = body;
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -152,9 +164,10 @@ impl OperationWatcher {
 
 /// Returns whether the error `why` reports the removal of the node that the operation removes.
 fn confirms_removal(why: &str, last: &Value) -> bool {
-    let leaver = match last.text("kind") {
-        "remove" => last["node"].as_u64(),
-        "replace" => last["replaces"].as_u64(),
+    let last: OperationView = decode(last).unwrap_or_default();
+    let leaver = match last.kind.as_str() {
+        "remove" => Some(last.node),
+        "replace" => last.replaces,
         _ => None,
     };
     leaver.is_some_and(|node| why.contains(&format!("node {node} {WAS_REMOVED}")))
@@ -174,29 +187,37 @@ fn as_completed(last: &Value) -> Value {
 
 /// Returns an operation's steps. The note, if any, replaces the title of a finished `tell` step,
 /// because the removed node may not have received the notice.
-fn steps_of(response: &Value) -> Vec<Value> {
-    let mut steps = response.list("steps").to_vec();
-    let note = response.text("note");
-    let notify = steps.iter_mut().find(|step| step["step"] == "tell" && step["state"] == "done");
+fn steps_of(response: &OperationView) -> Vec<OperationStep> {
+    let mut steps = response.steps.clone();
+    let note = response.note.as_str();
+    let notify = steps.iter_mut().find(|step| step.step == "tell" && step.state == "done");
     if let Some(notify) = notify.filter(|_| !note.is_empty()) {
-        notify["title"] = json!(note);
+        notify.title = note.to_owned();
     }
     steps
 }
 
 /// Tabulates a finished operation's steps, or names the operation if it has none.
-fn steps_table(response: &Value, steps: &[Value]) -> Table {
+fn steps_table(response: &OperationView, steps: &[OperationStep]) -> Table {
     if !steps.is_empty() {
-        return rows(steps, &["step", "state", "title"]);
+        let mut rows = table(&["step", "state", "title"]);
+        rows.add_rows(steps.iter().map(|step| [&step.step, &step.state, &step.title]));
+        return rows;
     }
-    let kind = response.text("kind");
-    members(&json!({"done": format!("{kind} of node {}", response["node"])}))
+    let kind = response.kind.as_str();
+    members(&json!({"done": format!("{kind} of node {}", response.node)}))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::response::contract::assert_documented;
     use crate::server::ledger::NodeId;
+
+    #[test]
+    fn responses_are_read_by_their_documented_members() {
+        assert_documented::<OperationView>("NodeOperation");
+    }
 
     #[test]
     fn removed_node_confirms_only_its_own_removal() {
@@ -217,15 +238,16 @@ mod tests {
     fn silent_node_is_not_reported_as_notified() {
         let steps = json!([{"step": "forget", "state": "done", "title": "out"},
             {"step": "tell", "state": "done", "title": "the node is told that it was removed"}]);
-        let titled = steps_of(&json!({"steps": steps, "note": "node 3 did not answer"}));
-        assert_eq!(titled[1]["title"], "node 3 did not answer");
-        assert_eq!(steps_of(&json!({ "steps": steps })), steps.as_array().cloned().expect("two"));
+        let read = |body: Value| steps_of(&decode(&body).expect("an operation"));
+        let titled = read(json!({"steps": steps, "note": "node 3 did not answer"}));
+        assert_eq!(titled[1].title, "node 3 did not answer");
+        assert_eq!(json!(read(json!({ "steps": steps }))), steps);
     }
 
     #[test]
     fn an_operation_without_steps_is_shown_as_done_and_not_as_an_empty_table() {
         let response = json!({"kind": "undrain", "node": 2, "steps": []});
-        let text = steps_table(&response, &[]).to_string();
+        let text = steps_table(&decode(&response).expect("an operation"), &[]).to_string();
         assert!(text.contains("undrain of node 2"), "{text}");
     }
 }

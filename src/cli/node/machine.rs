@@ -7,8 +7,8 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::api::JoinInvitation;
-use crate::cli::json::JsonFields;
 use crate::cli::request::send;
+use crate::cli::status::view::NodeView;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::Client;
 
@@ -22,10 +22,10 @@ impl EmptyMachine {
     /// Checks that the node responds, accepts the caller's token and is empty.
     pub(super) async fn find(global: &GlobalArgs, url: &str) -> Result<EmptyMachine, CliError> {
         let client = global.client_for(&[url.to_owned()])?;
-        let view = client.get("/admin/v1/cluster").await.inspect_err(|_| {
+        let view = NodeView::fetch(&client).await.inspect_err(|_| {
             global.console().message(&format!("cannot use the node at {url}; nothing was changed"));
         })?;
-        let node = view.body.count("node");
+        let node = view.node;
         if node != 0 {
             return Err(CliError::Broken(format!(
                 "refused: {url} is not empty: it has the data of node {node}. If that node was \

@@ -101,7 +101,7 @@ impl OldClusterSurvey {
         }
         let answered: BTreeSet<String> = http.answers.iter().map(|it| it.at.clone()).collect_tree();
         for one in http.answers {
-            let answer = serde_json::from_value(one.view).unwrap_or_default();
+            let answer = serde_json::from_value(one.view.raw).unwrap_or_default();
             survey.note(left, &recovery.lineage(), one.at, answer);
         }
         for (at, presence) in probes {

@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::Value;
-
 use super::unknown_nodes::{NodeReply, address_of};
+use super::view::NodeView;
 use crate::cli::GlobalArgs;
 use crate::cli::credentials::CredentialArgs;
-use crate::cli::json::JsonFields;
 use crate::client::CallError;
 use crate::server::collect::CollectTree;
 
@@ -29,9 +27,10 @@ pub(super) fn local_siblings(credentials: &CredentialArgs, urls: &[String]) -> V
 }
 
 /// Returns the URLs of the other members in a node's view.
-pub(super) fn members_of(credentials: &CredentialArgs, view: &Value) -> Vec<String> {
-    let others = view.list("nodes").iter().filter(|node| node["id"] != view["node"]);
-    others.filter_map(|node| Some(credentials.url_of(node["http_addr"].as_str()?))).collect()
+pub(super) fn members_of(credentials: &CredentialArgs, view: &NodeView) -> Vec<String> {
+    let others = view.nodes.iter().filter(|node| node.id != view.node);
+    let addresses = others.map(|node| &node.http_addr).filter(|at| !at.is_empty());
+    addresses.map(|at| credentials.url_of(at)).collect()
 }
 
 /// The outcome of asking a cluster's members.
@@ -64,7 +63,7 @@ pub(in crate::cli) async fn poll_members(
                 Err(error) => drop(replies.failures.insert(address_of(url).to_owned(), error)),
             }
         }
-        let ours = round.iter().filter(|one| one.view["cluster_id"].as_str() == cluster_id);
+        let ours = round.iter().filter(|one| one.view.cluster_id.as_deref() == cluster_id);
         urls = ours.flat_map(|one| members_of(&global.credentials, &one.view)).collect();
         replies.answers.extend(round);
     }

@@ -1,16 +1,15 @@
 //! The line of `holdfast status` about memory.
 
-use serde_json::Value;
-
+use super::view::NodeView;
 use crate::cli::output::format::size;
 
 /// Describes the node that is nearest to its memory limit. Older nodes report no figures.
-pub(super) fn fullest(views: &[Value]) -> Option<String> {
+pub(super) fn fullest(views: &[NodeView]) -> Option<String> {
     let figures = views.iter().filter_map(|view| {
-        let resident = view["memory_resident_bytes"].as_u64()?;
-        let limit = view["memory_limit_bytes"].as_u64()?;
+        let resident = view.memory_resident_bytes?;
+        let limit = view.memory_limit_bytes?;
         let percent = resident.saturating_mul(100).checked_div(limit)?;
-        Some((percent, resident, limit, &view["node"]))
+        Some((percent, resident, limit, view.node))
     });
     let (percent, resident, limit, node) = figures.max_by_key(|it| (it.0, it.1))?;
     let (resident, limit) = (size(resident), size(limit));

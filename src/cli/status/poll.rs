@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
-
+use super::alert::{StatusAlert, warning};
 use super::discovery::{local_siblings, members_of, poll_members};
 use super::unknown_nodes::{self, NodeReply, address_of, other_known_urls};
-use super::{VIEW_TIMEOUT, all_alerts, takes_part, unavailable_shards};
-use crate::cli::json::JsonFields;
+use super::view::NodeView;
+use super::{VIEW_TIMEOUT, all_alerts};
 use crate::cli::{CliError, GlobalArgs};
 
 /// How long to retry when none of the given nodes accepts a connection.
@@ -16,10 +15,10 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The state of the cluster at one moment.
 pub(super) struct ClusterPoll {
     /// The view to show: a named node's, unless another member sees more shards serve.
-    pub(super) cluster: Value,
+    pub(super) cluster: NodeView,
     /// That view, then those of the other members that answer.
-    pub(super) views: Vec<Value>,
-    pub(super) alerts: Vec<Value>,
+    pub(super) views: Vec<NodeView>,
+    pub(super) alerts: Vec<StatusAlert>,
     /// The view is not from a named node: each of them is down, empty or stale.
     pub(super) from_other_member: bool,
 }
@@ -27,49 +26,47 @@ pub(super) struct ClusterPoll {
 impl ClusterPoll {
     pub(super) async fn fetch(global: &GlobalArgs) -> Result<ClusterPoll, CliError> {
         let (first, named) = first_contact(global).await?;
-        let (id, own) = (first["cluster_id"].as_str(), first["http_addr"].as_str());
+        let (id, own) = (first.cluster_id.as_deref(), first.http_addr.as_str());
         let urls = members_of(&global.credentials, &first);
-        let replies = poll_members(global, id, urls, own.as_slice(), VIEW_TIMEOUT).await;
+        let replies = poll_members(global, id, urls, &[own], VIEW_TIMEOUT).await;
         let (others, unknown) = unknown_nodes::partition(&first, replies.answers, &named);
-        let mut views: Vec<Value> = std::iter::once(first).chain(others).collect();
-        let is_named = |view: &Value| {
-            let is_same =
-                |one: &NodeReply| ["cluster_id", "node"].iter().all(|k| one.view[k] == view[k]);
+        let mut views: Vec<NodeView> = std::iter::once(first).chain(others).collect();
+        let is_named = |view: &NodeView| {
+            let is_same = |one: &NodeReply| {
+                one.view.cluster_id == view.cluster_id && one.view.node == view.node
+            };
             named.iter().any(is_same)
         };
         let best = (0..views.len())
-            .filter(|at| takes_part(&views[*at]) && !views[*at].list("shards").is_empty())
-            .min_by_key(|at| (unavailable_shards(&views[*at]).len(), !is_named(&views[*at])));
+            .filter(|at| views[*at].takes_part() && !views[*at].shards.is_empty())
+            .min_by_key(|at| (views[*at].unavailable_shards().len(), !is_named(&views[*at])));
         views.swap(0, best.unwrap_or(0));
-        let mut cluster = views[0].clone();
-        if let Some(members) = cluster.as_object_mut().filter(|_| !unknown.is_empty()) {
-            members.insert("strays".to_owned(), Value::Array(unknown));
-        }
+        let cluster = NodeView { unknown_nodes: unknown, ..views[0].clone() };
         let mut alerts = all_alerts(&cluster, &views, &replies.failures);
         for alert in &mut alerts {
-            alert["act"] = global.credentials.with_scheme(alert.text("act")).into();
+            alert.act = global.credentials.with_scheme(&alert.act);
         }
         Ok(ClusterPoll { from_other_member: !is_named(&cluster), cluster, views, alerts })
     }
 
     pub(super) fn needs_second_poll(&self) -> bool {
-        takes_part(&self.cluster)
-            && !(self.alerts.is_empty() && unavailable_shards(&self.cluster).is_empty())
+        self.cluster.takes_part()
+            && !(self.alerts.is_empty() && self.cluster.unavailable_shards().is_empty())
     }
 }
 
 /// Returns a view to begin with, and the answers of the nodes that `--url` names.
-async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), CliError> {
+async fn first_contact(global: &GlobalArgs) -> Result<(NodeView, Vec<NodeReply>), CliError> {
     let mut named = match global.url.as_slice() {
         [_] => Vec::new(),
         several => NodeReply::fetch_all(global, several, VIEW_TIMEOUT).await,
     };
     if named.is_empty() {
         let client = global.impatient_client(&global.url, UNREACHABLE_TIMEOUT)?;
-        match client.get("/admin/v1/cluster").await {
-            Ok(answer) => {
+        match NodeView::fetch(&client).await {
+            Ok(view) => {
                 let at = global.url.first().map_or("", |url| address_of(url)).to_owned();
-                named.push(NodeReply { at, view: answer.body });
+                named.push(NodeReply { at, view });
             }
             Err(error) => {
                 let silent: Vec<_> = global.url.iter().map(|url| NodeReply::unasked(url)).collect();
@@ -79,9 +76,9 @@ async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), C
             }
         }
     }
-    let best = named.iter().find(|one| takes_part(&one.view)).or(named.first());
+    let best = named.iter().find(|one| one.view.takes_part()).or(named.first());
     let mut view = best.map(|one| one.view.clone()).unwrap_or_default();
-    if !view.has("cluster_id") {
+    if view.cluster_id.is_none() {
         let others = other_known_urls(global, &global.url);
         view = cluster_of(global, &named, &others).await.unwrap_or(view);
     }
@@ -89,10 +86,10 @@ async fn first_contact(global: &GlobalArgs) -> Result<(Value, Vec<NodeReply>), C
 }
 
 /// Searches `urls` for a cluster that lists one of these nodes as a member.
-async fn cluster_of(global: &GlobalArgs, nodes: &[NodeReply], urls: &[String]) -> Option<Value> {
+async fn cluster_of(global: &GlobalArgs, nodes: &[NodeReply], urls: &[String]) -> Option<NodeView> {
     let others = NodeReply::fetch_all(global, urls, Duration::ZERO).await;
     let lists = |other: &NodeReply| nodes.iter().any(|one| one.member_of(&other.view).is_some());
-    others.into_iter().find(|other| takes_part(&other.view) && lists(other)).map(|one| one.view)
+    others.into_iter().find(|other| other.view.takes_part() && lists(other)).map(|one| one.view)
 }
 
 fn with_next_steps(failure: CliError) -> CliError {
@@ -106,15 +103,15 @@ fn with_next_steps(failure: CliError) -> CliError {
 }
 
 /// Returns whether a node misses a quorum or a leader that the shown view has.
-pub(super) fn is_stale(cluster: &Value, view: &Value) -> bool {
-    takes_part(view) && unavailable_shards(view).len() > unavailable_shards(cluster).len()
+pub(super) fn is_stale(cluster: &NodeView, view: &NodeView) -> bool {
+    view.takes_part() && view.unavailable_shards().len() > cluster.unavailable_shards().len()
 }
 
 /// Describes a stale node as an alert.
-pub(super) fn stale_alert(view: &Value) -> Value {
-    let (node, at) = (&view["node"], view.text("http_addr"));
+pub(super) fn stale_alert(view: &NodeView) -> StatusAlert {
+    let (node, at) = (&view.node, view.http_addr.as_str());
     let what = format!("node {node} ({at}) is stale: it has lost touch with shards that serve");
     let act = format!("check its peer connections: curl 'http://{at}/readyz?verbose'");
     let why = "requests that reach this node fail, and its local reads may be old";
-    super::warning(&what, why, &act)
+    warning(&what, why, &act)
 }

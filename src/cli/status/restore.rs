@@ -1,28 +1,25 @@
 //! Notes the steps after a restore that no alert covers. They leave the exit code alone, because a
 //! cluster may be meant to have one node or no backup.
 
-use serde_json::Value;
-
-use super::shops::as_note;
-use super::warning;
-use crate::cli::json::JsonFields;
+use super::alert::{StatusAlert, as_note, warning};
+use super::view::NodeView;
 
 /// The notes end a week after the restore.
 const AGE_MS_MAX: u64 = 7 * 86_400_000;
 
-pub(super) fn notes(cluster: &Value, views: &[Value]) -> Vec<Value> {
+pub(super) fn notes(cluster: &NodeView, views: &[NodeView]) -> Vec<StatusAlert> {
     let mut open = Vec::new();
-    if cluster["restore"]["age_ms"].as_u64().is_none_or(|ms| ms > AGE_MS_MAX) {
+    if cluster.restore.as_ref().is_none_or(|restore| restore.age_ms > AGE_MS_MAX) {
         return open;
     }
-    if cluster.list("shards").iter().any(|shard| shard.list("voters").len() < 3) {
+    if cluster.shards.iter().any(|shard| shard.voters.len() < 3) {
         open.push(warning(
             "the restored cluster has fewer than three voters",
             "the loss of one machine stops the sale",
             "start empty nodes, then: holdfast reopen --machines URL,URL",
         ));
     }
-    if !views.iter().any(|view| view.has("backup_age_ms")) {
+    if !views.iter().any(|view| view.backup_age_ms.is_some()) {
         open.push(warning(
             "the books may not go on yet",
             "an export stops at a restore, and the cluster cannot see whether it has passed that",

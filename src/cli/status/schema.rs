@@ -1,16 +1,14 @@
 //! Notes the risk of an old schema version. The note leaves the exit code alone, because a rolling
 //! upgrade waits for `status` before the version can be raised.
 
-use serde_json::Value;
-
-use super::shops::as_note;
-use super::warning;
+use super::alert::{StatusAlert, as_note, warning};
+use super::view::NodeView;
 
 /// The first schema version in which a return's key lives as long as its sale.
 const KEEPS_RETURN_KEYS: u64 = 7;
 
-pub(super) fn note(cluster: &Value) -> Option<Value> {
-    let active = cluster.pointer("/schema/active")?.as_u64()?;
+pub(super) fn note(cluster: &NodeView) -> Option<StatusAlert> {
+    let active = cluster.schema.active?;
     let what = format!("under schema version {active}, a repeated return can act twice");
     let why = "a return's key is forgotten about a day after the sale was placed, even if the \
                return is new. A retry then puts more units on sale";

@@ -4,142 +4,170 @@
 //! next node. So a finding changes the exit code only if it stops the command's own tenant, or all.
 
 use futures_util::{StreamExt, stream};
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-use super::{VIEW_TIMEOUT, VIEW_TIMEOUT_MS, warning};
+use super::alert::{StatusAlert, as_note, warning};
+use super::view::{NodeView, TenantView};
+use super::{VIEW_TIMEOUT, VIEW_TIMEOUT_MS};
 use crate::api::UNITS_MAX;
 use crate::cli::GlobalArgs;
-use crate::cli::json::JsonFields;
 use crate::cli::members::serving_only;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::escape_controls;
 use crate::cli::output::format::{counted, listed};
+use crate::cli::response::decode;
 use crate::client::CallError;
 use crate::server::http::TENANTS_SHOWN_MAX;
 
-/// The severity of a finding that leaves the exit code alone.
-pub(super) const NOTE: &str = "note";
 /// The most paused items that a finding names.
 const NAMED_MAX: usize = 5;
 /// The tenants whose items are counted at the same time.
 const CONCURRENCY: usize = 8;
 
-pub(super) fn is_note(finding: &Value) -> bool {
-    finding["severity"] == NOTE
+/// The response to `GET /v1/self`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct CallerView {
+    tenant: String,
 }
 
-pub(super) fn as_note(mut finding: Value) -> Value {
-    finding["severity"] = NOTE.into();
-    finding
+/// The response to `GET /v1/catalog`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct CatalogView {
+    matches: CatalogMatches,
+    items: Vec<CatalogItemView>,
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct CatalogMatches {
+    all: u64,
+    low: u64,
+    sold_out: u64,
+    paused: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct CatalogItemView {
+    stock: StockName,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StockName {
+    item: String,
 }
 
 /// One tenant's sale.
 struct TenantSale {
     /// The tenant's entry in a node's view. An older node has none.
-    health: Value,
+    health: TenantView,
     name: String,
     is_own: bool,
-    catalog: Result<Value, CallError>,
+    catalog: Result<CatalogView, CallError>,
 }
 
 /// Examines the tenants in a view, and the command's own one. `is_url_down` says that no node of
 /// `--url` serves.
 pub(super) async fn findings(
     global: &GlobalArgs,
-    cluster: &Value,
+    cluster: &NodeView,
     is_url_down: bool,
-) -> Vec<Value> {
-    if cluster.list("nodes").is_empty() {
+) -> Vec<StatusAlert> {
+    if cluster.nodes.is_empty() {
         return Vec::new();
     }
     let mut global = serving_only(global).await.with_timeout_ms(VIEW_TIMEOUT_MS);
     if is_url_down {
-        global.url = vec![global.credentials.url_of(cluster.text("http_addr"))];
+        global.url = vec![global.credentials.url_of(cluster.http_addr.as_str())];
     }
     // A silent node must not use up the time, so the one whose view is shown comes first.
-    global.url.sort_by_key(|url| !url.trim_end_matches('/').ends_with(cluster.text("http_addr")));
+    global.url.sort_by_key(|url| !url.trim_end_matches('/').ends_with(cluster.http_addr.as_str()));
     let own = match &global.tenant {
         Some(name) => name.clone(),
-        None => read(&global, "/v1/self").await.unwrap_or_default().text("tenant").to_owned(),
+        None => read::<CallerView>(&global, "/v1/self").await.unwrap_or_default().tenant,
     };
-    let mut tenants = cluster.list("tenants").to_vec();
-    if !own.is_empty() && tenants.iter().all(|one| one["tenant"] != own.as_str()) {
-        tenants.push(json!({ "tenant": own }));
+    let mut tenants = cluster.tenants.clone();
+    if !own.is_empty() && tenants.iter().all(|one| one.tenant != own) {
+        tenants.push(TenantView { tenant: own.clone(), ..TenantView::default() });
     }
     let shops = stream::iter(tenants).map(|health| TenantSale::read(&global, health, &own));
     let mut shops: Vec<TenantSale> = shops.buffered(CONCURRENCY).collect().await;
-    shops.retain(|shop| shop.catalog.is_err() || shop.count("all") > 0);
-    let is_partial = cluster.list("tenants").len() >= TENANTS_SHOWN_MAX;
+    shops.retain(|shop| shop.catalog.is_err() || shop.counts().all > 0);
+    let is_partial = cluster.tenants.len() >= TENANTS_SHOWN_MAX;
     let sells_nothing = !is_partial && shops.iter().all(TenantSale::is_stopped);
     let of = |shop: &TenantSale| {
         let counts = shop.is_own || sells_nothing;
         shop.findings().into_iter().map(move |one| if counts { one } else { as_note(one) })
     };
-    let mut found: Vec<Value> = shops.iter().flat_map(of).collect();
+    let mut found: Vec<StatusAlert> = shops.iter().flat_map(of).collect();
     if is_partial {
         let what = format!("only the first {TENANTS_SHOWN_MAX} tenants were examined");
         let act = "holdfast status --tenant NAME";
         found.push(as_note(warning(&what, "another one may have paused items", act)));
     }
-    found.sort_by_key(is_note);
+    found.sort_by_key(StatusAlert::is_note);
     found
 }
 
-async fn read(global: &GlobalArgs, path: &str) -> Result<Value, CallError> {
-    Ok(global.impatient_client(&global.url, VIEW_TIMEOUT)?.get(path).await?.body)
+async fn read<T: DeserializeOwned>(global: &GlobalArgs, path: &str) -> Result<T, CallError> {
+    decode(&global.impatient_client(&global.url, VIEW_TIMEOUT)?.get(path).await?.body)
 }
 
 impl TenantSale {
-    async fn read(global: &GlobalArgs, health: Value, own: &str) -> TenantSale {
-        let name = health.text("tenant").to_owned();
+    async fn read(global: &GlobalArgs, health: TenantView, own: &str) -> TenantSale {
+        let name = health.tenant.clone();
         let global = GlobalArgs { tenant: Some(name.clone()), ..global.clone() };
         // With this `low`, every item on sale counts as low or as sold out.
         let path = format!("/v1/catalog?filter=paused&limit={NAMED_MAX}&low={UNITS_MAX}");
         let catalog = match read(&global, &path).await {
             // The node's build has no catalogue.
-            Err(CallError::Refused(problem)) if problem.status == 404 => Ok(Value::Null),
+            Err(CallError::Refused(problem)) if problem.status == 404 => Ok(CatalogView::default()),
             catalog => catalog,
         };
         TenantSale { health, is_own: name == own, name, catalog }
     }
 
-    fn count(&self, filter: &str) -> u64 {
-        self.catalog.as_ref().map_or(0, |catalog| catalog["matches"].count(filter))
+    fn counts(&self) -> CatalogMatches {
+        self.catalog.as_ref().map(|catalog| catalog.matches).unwrap_or_default()
     }
 
     fn has_nothing_on_sale(&self) -> bool {
-        self.catalog.is_ok() && self.count("low") == 0 && self.count("sold_out") == 0
+        self.catalog.is_ok() && self.counts().low == 0 && self.counts().sold_out == 0
     }
 
     fn is_stopped(&self) -> bool {
-        self.has_nothing_on_sale() || self.health.has("at_holds_limit")
+        self.has_nothing_on_sale() || self.health.at_holds_limit
     }
 
-    fn findings(&self) -> Vec<Value> {
+    fn findings(&self) -> Vec<StatusAlert> {
         let flag = format!("--tenant {}", shell_quote(&self.name));
         let finding = |what: &str, why: &str, act: &str| {
             warning(&escape_controls(&format!("tenant {}: {what}", self.name)), why, act)
         };
         let mut found = Vec::new();
-        if self.health.has("at_holds_limit") {
+        if self.health.at_holds_limit {
             let why = "a shard refuses its new holds with 429, until it has forgotten old ones";
             let act = format!("holdfast tenant set {} --holds MORE", shell_quote(&self.name));
             found.push(finding("its limit of holds is reached", why, &act));
         }
-        if self.health.has("lacks_seller") {
+        if self.health.lacks_seller {
             let why = "tokens are required, so only an operator token can place holds";
             let act = format!("holdfast token create {flag} --scope sell --name NAME");
             found.push(as_note(finding("no valid token has the scope `sell`", why, &act)));
         }
         let list = format!("holdfast item list {flag}");
-        let (all, paused) = (counted(self.count("all") as usize, "item"), self.count("paused"));
+        let (all, paused) = (counted(self.counts().all as usize, "item"), self.counts().paused);
         match &self.catalog {
             Err(error) => {
                 let what = "its items could not be counted";
                 found.push(as_note(finding(what, &error.to_string(), &list)));
             }
             Ok(catalog) if paused > 0 => {
-                let names = catalog.list("items").iter().map(|one| one["stock"].text("item"));
+                let names = catalog.items.iter().map(|one| one.stock.item.as_str());
                 let more = if paused > NAMED_MAX as u64 { ", …" } else { "" };
                 let what = format!("{paused} of {all} paused: {}{more}", listed(names));
                 let why = "a paused item grants no hold. A restore or a recovery pauses all items";
@@ -159,5 +187,17 @@ impl TenantSale {
             Ok(_) => {}
         }
         found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::response::contract::assert_documented;
+
+    #[test]
+    fn responses_are_read_by_their_documented_members() {
+        assert_documented::<CallerView>("Caller");
+        assert_documented::<CatalogView>("Catalog");
     }
 }

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Parser;
-use serde_json::{Value, json};
 
+use super::VIEW_TIMEOUT_MS;
+use super::alert::{AlertLevel, StatusAlert, warning};
 use super::discovery::local_siblings;
-use super::{VIEW_TIMEOUT_MS, warning};
-use crate::cli::json::JsonFields;
+use super::view::{MemberView, NodeView, UnknownNode};
 use crate::cli::{CommandLine, GlobalArgs};
 use crate::client::CallError;
 use crate::server::collect::CollectTree;
@@ -23,7 +23,7 @@ pub(in crate::cli) struct NodeReply {
     /// The address that was queried, as `host:port`.
     pub(in crate::cli) at: String,
     /// The node's view of its cluster.
-    pub(in crate::cli) view: Value,
+    pub(in crate::cli) view: NodeView,
 }
 
 impl NodeReply {
@@ -46,7 +46,7 @@ impl NodeReply {
         let polls = urls.iter().map(|url| async move {
             let global = global.with_timeout_ms(VIEW_TIMEOUT_MS);
             let client = global.impatient_client(std::slice::from_ref(url), patience)?;
-            let view = client.get("/admin/v1/cluster").await?.body;
+            let view = NodeView::fetch(&client).await?;
             Ok(NodeReply { at: address_of(url).to_owned(), view })
         });
         futures_util::future::join_all(polls).await
@@ -54,24 +54,24 @@ impl NodeReply {
 
     /// Returns a placeholder for a node that has not responded.
     pub(in crate::cli) fn unasked(url: &str) -> NodeReply {
-        NodeReply { at: address_of(url).to_owned(), view: Value::Null }
+        NodeReply { at: address_of(url).to_owned(), view: NodeView::default() }
     }
 
     /// Returns whether the node has no cluster and has not stopped.
     pub(in crate::cli) fn is_empty(&self) -> bool {
-        !self.view.has("cluster_id") && !self.view.has("stopped")
+        self.view.cluster_id.is_none() && self.view.stopped.is_none()
     }
 
     /// Returns the id of the cluster's member that has this node's address.
-    pub(in crate::cli) fn member_of(&self, cluster: &Value) -> Option<u64> {
-        let own = self.view.text("http_addr");
+    pub(in crate::cli) fn member_of(&self, cluster: &NodeView) -> Option<u64> {
+        let own = self.view.http_addr.as_str();
         // A remote node's loopback address does not identify it.
         let own = Some(own).filter(|own| is_local(&self.at) || !is_local(own));
-        let has_it = |node: &&Value| {
-            let address = node.text("http_addr");
+        let has_it = |node: &&MemberView| {
+            let address = node.http_addr.as_str();
             !address.is_empty() && (address == self.at || Some(address) == own)
         };
-        cluster.list("nodes").iter().find(has_it).and_then(|node| node["id"].as_u64())
+        cluster.nodes.iter().find(has_it).map(|node| node.id)
     }
 }
 
@@ -108,45 +108,46 @@ pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String])
 /// Splits the replies into this cluster's views, taken from `members`, and the distinct unknown
 /// nodes among `members` and `named`.
 pub(super) fn partition(
-    cluster: &Value,
+    cluster: &NodeView,
     members: Vec<NodeReply>,
     named: &[NodeReply],
-) -> (Vec<Value>, Vec<Value>) {
-    let id = |view: &Value| view["cluster_id"].as_str().map(str::to_owned);
+) -> (Vec<NodeView>, Vec<UnknownNode>) {
+    let id = |view: &NodeView| view.cluster_id.clone();
     let own = id(cluster);
     let is_unknown =
-        |one: &&NodeReply| own.is_some() && id(&one.view) != own && !one.view.has("stopped");
+        |one: &&NodeReply| own.is_some() && id(&one.view) != own && one.view.stopped.is_none();
     let unknown = members.iter().chain(named).filter(is_unknown).map(|one| {
-        let unknown_node = json!({
-            "http_addr": one.at,
-            "cluster_id": id(&one.view),
-            "data_dir": one.view.get("data_dir"),
-            "in_place_of": one.member_of(cluster),
-        });
+        let unknown_node = UnknownNode {
+            http_addr: one.at.clone(),
+            cluster_id: id(&one.view),
+            data_dir: one.view.data_dir.clone(),
+            in_place_of: one.member_of(cluster),
+        };
         (one.at.as_str(), unknown_node)
     });
-    let unknown: BTreeMap<&str, Value> = unknown.collect_tree();
+    let unknown: BTreeMap<&str, UnknownNode> = unknown.collect_tree();
     let unknown = unknown.into_values().collect();
     // Keep a node that stopped before it knew its cluster: its view has the reason.
     let ours = members.into_iter().map(|one| one.view);
-    let ours = ours.filter(|view| id(view) == own || id(view).is_none() && view.has("stopped"));
+    let ours = ours.filter(|view| id(view) == own || id(view).is_none() && view.stopped.is_some());
     (ours.collect(), unknown)
 }
 
-/// Returns the alerts about the unknown nodes that a cluster view lists as `strays`.
-pub(super) fn alerts(cluster: &Value) -> Vec<Value> {
-    let (own, id) = (cluster.text("http_addr"), cluster.text("cluster_id"));
+/// Returns the alerts about the unknown nodes that a poll has found.
+pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
+    let (own, id) = (cluster.http_addr.as_str(), cluster.cluster_id.as_deref().unwrap_or_default());
     let replace = |node: u64| format!("holdfast node replace {node} --url http://{own}");
     let mut found = Vec::new();
-    let is_wiped =
-        |unknown_node: &&Value| !unknown_node.has("cluster_id") && unknown_node.has("in_place_of");
+    let is_wiped = |unknown_node: &&UnknownNode| {
+        unknown_node.cluster_id.is_none() && unknown_node.in_place_of.is_some()
+    };
     let (members, wiped) =
-        (cluster.list("nodes").len(), cluster.list("strays").iter().filter(is_wiped).count());
+        (cluster.nodes.len(), cluster.unknown_nodes.iter().filter(is_wiped).count());
     let has_majority = 2 * members.saturating_sub(wiped) > members;
-    let mut others: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
-    for unknown_node in cluster.list("strays") {
-        let at = unknown_node.text("http_addr");
-        match (unknown_node["cluster_id"].as_str(), unknown_node["in_place_of"].as_u64()) {
+    let mut others: BTreeMap<String, Vec<&UnknownNode>> = BTreeMap::new();
+    for unknown_node in &cluster.unknown_nodes {
+        let at = unknown_node.http_addr.as_str();
+        match (unknown_node.cluster_id.as_deref(), unknown_node.in_place_of) {
             (Some(other), _) => others.entry(other.to_owned()).or_default().push(unknown_node),
             (None, Some(node)) => {
                 let (why, act) = if has_majority {
@@ -162,7 +163,7 @@ pub(super) fn alerts(cluster: &Value) -> Vec<Value> {
                                recover --help";
                     (why, act.to_owned())
                 };
-                let dir = unknown_node.text("data_dir");
+                let dir = unknown_node.data_dir.as_deref().unwrap_or_default();
                 let what = format!("node {node} ({at}) has lost its data: {dir} is empty");
                 found.push(warning(&what, why, &act));
             }
@@ -175,36 +176,39 @@ pub(super) fn alerts(cluster: &Value) -> Vec<Value> {
     }
     for (other, unknown) in others {
         let addresses: Vec<&str> =
-            unknown.iter().map(|unknown_node| unknown_node.text("http_addr")).collect();
+            unknown.iter().map(|unknown_node| unknown_node.http_addr.as_str()).collect();
         let first = addresses.first().copied().unwrap_or_default();
-        let lost = unknown.iter().filter_map(|unknown_node| unknown_node["in_place_of"].as_u64());
+        let lost = unknown.iter().filter_map(|unknown_node| unknown_node.in_place_of);
         let lost: String =
             lost.map(|node| format!(". Then, for its machine: {}", replace(node))).collect();
-        found.push(json!({
-            "severity": "broken",
-            "what": format!(
+        let alert = warning(
+            &format!(
                 "TWO CLUSTERS answer here, not one: {id} at {own}, and {other} at {}",
                 addresses.join(", ")
             ),
-            "why": "each cluster knows only its own holds: it answers the other's buyers with \
-                    `not-found` and may sell the same stock again",
-            "act": format!(
+            "each cluster knows only its own holds: it answers the other's buyers with \
+             `not-found` and may sell the same stock again",
+            &format!(
                 "see which one has your sales (holdfast audit --url http://{own}; holdfast audit \
                  --url http://{first}), name only its nodes in --url and HOLDFAST_URL, and stop \
                  the nodes of the other{lost}"
             ),
-        }));
+        );
+        found.push(StatusAlert { severity: AlertLevel::Broken, ..alert });
     }
     found
 }
 
 /// Returns whether a cluster view lists nodes of a second cluster.
-pub(super) fn are_two_clusters(cluster: &Value) -> bool {
-    cluster.list("strays").iter().any(|unknown_node| unknown_node.has("cluster_id"))
+pub(super) fn are_two_clusters(cluster: &NodeView) -> bool {
+    cluster.unknown_nodes.iter().any(|unknown_node| unknown_node.cluster_id.is_some())
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
+    use super::super::view::parsed;
     use super::*;
 
     fn cluster() -> Value {
@@ -214,37 +218,37 @@ mod tests {
     }
 
     fn reply(at: &str, view: Value) -> NodeReply {
-        NodeReply { at: at.to_owned(), view }
+        NodeReply { at: at.to_owned(), view: parsed(view) }
     }
 
     /// Advising `cluster init` here would create a second cluster.
     #[test]
     fn empty_node_at_a_members_address_is_to_be_replaced() {
-        let mut seen = cluster();
+        let mut seen = parsed(cluster());
         let wiped = reply("h:2", json!({"node": 0, "nodes": []}));
         let members = vec![reply("h:1", cluster()), wiped.clone()];
         let (ours, unknown) = partition(&seen, members, &[wiped]);
         assert_eq!((ours.len(), unknown.len()), (1, 1));
-        seen["strays"] = json!(unknown);
+        seen.unknown_nodes = unknown;
         let found = alerts(&seen);
         assert_eq!(found.len(), 1, "{found:?}");
-        assert_eq!(found[0]["act"], "holdfast node replace 2 --url http://h:1");
-        assert!(!found[0].to_string().contains("cluster init"), "{found:?}");
+        assert_eq!(found[0].act, "holdfast node replace 2 --url http://h:1");
+        assert!(!json!(found[0]).to_string().contains("cluster init"), "{found:?}");
         assert!(!are_two_clusters(&seen));
     }
 
     /// A cluster without a majority cannot run `node replace`.
     #[test]
     fn no_command_for_nodes_is_advised_when_a_majority_is_empty() {
-        let mut seen = cluster();
+        let mut seen = parsed(cluster());
         let wiped = |at| reply(at, json!({"node": 0, "nodes": [], "data_dir": "/oops/n"}));
         let (_, unknown) =
             partition(&seen, vec![reply("h:1", cluster()), wiped("h:2"), wiped("h:3")], &[]);
-        seen["strays"] = json!(unknown);
+        seen.unknown_nodes = unknown;
         let found = alerts(&seen);
         assert_eq!(found.len(), 2, "{found:?}");
         for one in found {
-            let (what, act) = (one["what"].to_string(), one["act"].to_string());
+            let (what, act) = (one.what, one.act);
             assert!(what.contains("/oops/n is empty"), "{what}");
             assert!(act.contains("recover") && !act.contains("replace"), "{act}");
         }
@@ -253,14 +257,14 @@ mod tests {
     /// A node of another cluster must not be reported as merely down.
     #[test]
     fn nodes_of_two_clusters_are_called_so() {
-        let mut seen = cluster();
+        let mut seen = parsed(cluster());
         let other = |node: u64| json!({"cluster_id": "d", "node": node, "nodes": []});
         let (_, unknown) =
             partition(&seen, vec![reply("h:2", other(1))], &[reply("h:9", other(4))]);
-        seen["strays"] = json!(unknown);
+        seen.unknown_nodes = unknown;
         let found = alerts(&seen);
-        assert_eq!((found.len(), &found[0]["severity"]), (1, &json!("broken")));
-        let message = found[0].to_string();
+        assert_eq!((found.len(), found[0].severity), (1, AlertLevel::Broken));
+        let message = json!(found[0]).to_string();
         for partition in ["TWO CLUSTERS", "c at h:1", "d at h:2, h:9", "node replace 2"] {
             assert!(message.contains(partition), "{partition}: {message}");
         }
@@ -272,13 +276,13 @@ mod tests {
         let removed = json!({"cluster_id": "c", "node": 3, "stopped": "removed"});
         let foreign = json!({"cluster_id": "d", "node": 3, "stopped": "removed"});
         let (_, unknown) =
-            partition(&cluster(), vec![], &[reply("h:3", removed), reply("h:4", foreign)]);
+            partition(&parsed(cluster()), vec![], &[reply("h:3", removed), reply("h:4", foreign)]);
         assert!(unknown.is_empty(), "{unknown:?}");
     }
 
     #[test]
     fn loopback_address_is_a_members_only_on_its_own_machine() {
-        let seen = json!({"nodes": [{"id": 3, "http_addr": "127.0.0.1:7103"}]});
+        let seen = parsed(json!({"nodes": [{"id": 3, "http_addr": "127.0.0.1:7103"}]}));
         let view = json!({"http_addr": "127.0.0.1:7103"});
         assert_eq!(reply("localhost:7103", view.clone()).member_of(&seen), Some(3));
         assert_eq!(reply("10.0.0.9:7103", view).member_of(&seen), None);

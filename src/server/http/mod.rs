@@ -37,7 +37,7 @@ mod webhooks;
 
 pub(crate) use access::browser::host_name;
 pub(crate) use events::bodies::encode_event;
-pub(crate) use health::alerts::{is_about_quorum, silence};
+pub(crate) use health::alerts::AlertKind;
 pub(crate) use health::lifecycle::ServiceStage;
 pub(crate) use health::reasons as unready;
 pub(crate) use health::tenants::TENANTS_SHOWN_MAX;

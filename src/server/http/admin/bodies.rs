@@ -4,6 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api;
+use crate::server::http::health::alerts::NodeAlert;
 use crate::server::http::health::restore::RestoreHealth;
 use crate::server::http::health::tenants::TenantHealth;
 use crate::server::ledger::access::AccessMark;
@@ -56,7 +57,7 @@ pub(crate) struct ClusterBody {
     pub timers: api::NodeTimers,
     /// The faults that the node sees, the most severe first.
     #[schema(required = false)]
-    pub troubles: Vec<api::Trouble>,
+    pub troubles: Vec<NodeAlert>,
     /// The answering node's wall clock.
     pub wall_clock: api::Timestamp,
     /// The time since the node started, in ms.

@@ -2,8 +2,11 @@
 //!
 //! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` all show these alerts.
 
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
 use super::BEHIND_ENTRIES_MAX;
-use crate::api::{Severity, Trouble};
+use crate::api::Severity;
 use crate::server::http::health;
 use crate::server::ledger::PauseReason;
 use crate::server::ledger::webhooks::WebhookProgress;
@@ -15,34 +18,49 @@ use crate::server::webhook::WebhookState;
 /// The command that shows a node's recent log output.
 const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
 
-/// Part of the symptom of a shard without a leader.
-const NO_LEADER: &str = "no leader is known";
-
-/// Returns whether a symptom is that of shards without a quorum or a leader. A [`Trouble`] has no
-/// kind, so `holdfast status` relies on these words, also those of older nodes.
-pub(crate) fn is_about_quorum(symptom: &str) -> bool {
-    symptom.ends_with(&paused(PauseReason::QuorumLost)) || symptom.contains(NO_LEADER)
+/// A fault report.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Trouble)]
+pub(crate) struct NodeAlert {
+    /// The severity of the fault.
+    pub severity: Severity,
+    /// The symptom.
+    pub what: String,
+    /// The impact.
+    pub why: String,
+    /// The remedy, with a command where possible.
+    pub act: String,
+    /// `no-quorum`, `silent-node` or `other`. Older nodes omit it, and newer ones may add kinds.
+    #[schema(value_type = String, required = false)]
+    pub kind: AlertKind,
+    /// With `silent-node`: the member that does not answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub silent_node: Option<u64>,
 }
 
-/// Returns the start of every symptom of a silent member. `holdfast status` merges them by it.
-pub(crate) fn silence(node: impl std::fmt::Display, http_addr: &str) -> String {
-    format!("node {node} ({http_addr}) does not answer")
+/// The faults that `holdfast status` compares with what other nodes see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum AlertKind {
+    /// Shards have no quorum or no leader.
+    NoQuorum,
+    SilentNode,
+    #[serde(other)]
+    Other,
 }
 
-fn paused(reason: PauseReason) -> String {
-    format!("paused ({})", reason.word())
+fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> NodeAlert {
+    let (severity, kind) = (Severity::Broken, AlertKind::Other);
+    NodeAlert { severity, what, why: why.into(), act: act.into(), kind, silent_node: None }
 }
 
-fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
-    Trouble { severity: Severity::Broken, what, why: why.into(), act: act.into() }
-}
-
-pub(super) fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> Trouble {
-    Trouble { severity: Severity::Warning, ..broken(what, why, act) }
+pub(super) fn warning(what: String, why: impl Into<String>, act: impl Into<String>) -> NodeAlert {
+    NodeAlert { severity: Severity::Warning, ..broken(what, why, act) }
 }
 
 /// Returns all current alerts, the most severe first.
-pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Vec<Trouble> {
+pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Vec<NodeAlert> {
     let mut found = Vec::new();
     let own = status.node;
     if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
@@ -80,7 +98,7 @@ pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Ve
 }
 
 /// Reports webhooks that wait for an operator, as all do after a restore.
-pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<Trouble> {
+pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<NodeAlert> {
     let count = hooks.iter().filter(|hook| WebhookState::of(hook) == WebhookState::Stopped).count();
     let why = "their receivers learn of no sale";
     let act = "after a restore: holdfast reopen --webhooks. Otherwise, for each tenant: holdfast \
@@ -88,7 +106,7 @@ pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<Trouble> {
     (count > 0).then(|| warning(format!("webhooks have stopped: {count}"), why, act))
 }
 
-fn disk_alerts(status: &NodeStatus) -> Vec<Trouble> {
+fn disk_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     let (log, own) = (&status.log, status.node);
     let mib = |bytes: u64| bytes >> 20;
     let (free, floor) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
@@ -131,7 +149,7 @@ fn disk_alerts(status: &NodeStatus) -> Vec<Trouble> {
     found
 }
 
-fn clock_alerts(status: &NodeStatus) -> Vec<Trouble> {
+fn clock_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     let (clocks, own) = (&status.clocks, status.node);
     let bound = clocks.offset_ms_max;
     if clocks.wild {
@@ -153,7 +171,7 @@ fn clock_alerts(status: &NodeStatus) -> Vec<Trouble> {
 }
 
 /// Reports why the node does not lead, unless the finding about its clock or full disk does.
-fn abstention_alert(status: &NodeStatus, abstention: &Abstention) -> Option<Trouble> {
+fn abstention_alert(status: &NodeStatus, abstention: &Abstention) -> Option<NodeAlert> {
     if status.clocks.wild {
         return None;
     }
@@ -184,22 +202,24 @@ fn silent(status: &NodeStatus) -> impl Iterator<Item = &MemberSpec> {
     status.members.iter().filter(|member| status.clocks.silent.contains(&member.node))
 }
 
-fn peer_alerts(status: &NodeStatus) -> Vec<Trouble> {
+fn peer_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     let reports = silent(status).map(|member| {
         let (node, http) = (member.node, &member.http_addr);
-        warning(
-            format!("{} node {}", silence(node, http), status.node),
+        // Older command lines recognise this symptom by its words.
+        let alert = warning(
+            format!("node {node} ({http}) does not answer node {}", status.node),
             "every shard has one replica fewer until the node returns",
             format!(
                 "on its machine: systemctl status holdfast; {SHOW_LOG}. If the machine is gone: \
                  holdfast node replace {node}"
             ),
-        )
+        );
+        NodeAlert { kind: AlertKind::SilentNode, silent_node: Some(node.0), ..alert }
     });
     reports.collect()
 }
 
-fn replica_alerts(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
+fn replica_alerts(status: &NodeStatus, shard: &ShardStatus) -> Vec<NodeAlert> {
     let (name, own) = (format!("shard {}", shard.shard), status.node);
     let mut found = Vec::new();
     if let Some(why) = &shard.failed {
@@ -248,7 +268,7 @@ fn replica_alerts(status: &NodeStatus, shard: &ShardStatus) -> Vec<Trouble> {
 }
 
 /// Reports paused and leaderless shards, grouped by cause.
-fn pause_alerts(status: &NodeStatus) -> Vec<Trouble> {
+fn pause_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     let mut kinds: Vec<(Option<PauseReason>, Vec<String>)> = Vec::new();
     for shard in &status.shards {
         let kind = match (shard.leader, shard.paused) {
@@ -263,12 +283,17 @@ fn pause_alerts(status: &NodeStatus) -> Vec<Trouble> {
     }
     let reports = kinds.into_iter().map(|(kind, shards)| {
         let which = if shards.len() == 1 { "shard" } else { "shards" };
-        pause_alert(status, kind, &format!("{which} {}", shards.join(", ")))
+        let mut alert = pause_alert(status, kind, &format!("{which} {}", shards.join(", ")));
+        if matches!(kind, None | Some(PauseReason::QuorumLost)) {
+            alert.kind = AlertKind::NoQuorum;
+        }
+        alert
     });
     reports.collect()
 }
 
-fn pause_alert(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Trouble {
+/// Older command lines recognise a missing leader or quorum by the words of these symptoms.
+fn pause_alert(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> NodeAlert {
     let away: Vec<String> = silent(status).map(|member| member.node.to_string()).collect();
     let restore_quorum = if away.is_empty() {
         "wait a second and check again; then check the network between the nodes".to_owned()
@@ -277,7 +302,7 @@ fn pause_alert(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Tr
     };
     let Some(reason) = kind else {
         return broken(
-            format!("{name}: {NO_LEADER} to node {}", status.node),
+            format!("{name}: no leader is known to node {}", status.node),
             "the affected items cannot be sold until a majority of the nodes is connected",
             restore_quorum,
         );
@@ -298,5 +323,5 @@ fn pause_alert(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> Tr
         ),
         PauseReason::Restoring => ("the new leader has not applied its whole log yet", wait),
     };
-    broken(format!("{name}: {}", paused(reason)), why, act)
+    broken(format!("{name}: paused ({})", reason.word()), why, act)
 }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::api::{Severity, Trouble};
+use super::alerts::{AlertKind, NodeAlert};
+use crate::api::Severity;
 use crate::server::http::state::HttpState;
 use crate::server::service::NodeStatus;
 use crate::server::tls::port::{NodeTls, PortTls};
@@ -14,9 +15,11 @@ pub(crate) fn validities(state: &HttpState) -> Vec<(&'static str, Validity)> {
 }
 
 /// Reports certificates that expire soon, and files that cannot be reloaded.
-pub(crate) fn alerts(state: &HttpState, status: &NodeStatus) -> Vec<Trouble> {
+pub(crate) fn alerts(state: &HttpState, status: &NodeStatus) -> Vec<NodeAlert> {
     let warnings = ports(state).flat_map(|port| port.warnings(status.wall_clock.0 / 1_000));
-    let alert = |(what, why): (String, &str)| Trouble {
+    let alert = |(what, why): (String, &str)| NodeAlert {
+        kind: AlertKind::Other,
+        silent_node: None,
         severity: Severity::Warning,
         what: format!("node {}: {what}", status.node),
         why: why.to_owned(),

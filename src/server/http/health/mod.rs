@@ -20,7 +20,7 @@ use super::openapi::route_doc::RouteDoc;
 use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
-use crate::api::{Severity, Trouble};
+use crate::api::Severity;
 use crate::server::service::NodeStatus;
 use crate::server::shard::{Role, ShardStatus};
 
@@ -105,7 +105,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
                 Severity::Broken => "x",
                 Severity::Warning => "!",
             };
-            let Trouble { what, why, act, .. } = one;
+            let alerts::NodeAlert { what, why, act, .. } = one;
             let _ = writeln!(text, "{mark} {what}\n    why  {why}\n    do   {act}");
         }
     }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::alerts::warning;
-use crate::api::Trouble;
+use super::alerts::{NodeAlert, warning};
 use crate::server::access::AccessControl;
 use crate::server::collect::CollectTree;
 use crate::server::http::response::time;
@@ -98,7 +97,7 @@ pub(crate) fn survey(access: &AccessControl) -> Vec<(TokenHealth, Arc<TokenRecor
 }
 
 /// Reports each kind of token that needs an operator, in the same words on every node.
-pub(crate) fn alerts(access: &AccessControl) -> Vec<Trouble> {
+pub(crate) fn alerts(access: &AccessControl) -> Vec<NodeAlert> {
     let tokens = survey(access);
     let alert = |health: TokenHealth| {
         let [symptom, why, act] = health.advice()?;
