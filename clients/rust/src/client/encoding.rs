@@ -1,9 +1,13 @@
 //! Builds request paths and bodies, and the error for an answer that cannot be read.
 
 use bytes::Bytes;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
 use super::{CallError, NewHold, finite};
+
+/// All but the unreserved characters of RFC 3986.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 impl NewHold {
     /// Asks for `quantity` units for a buyer.
@@ -14,14 +18,7 @@ impl NewHold {
 
 /// Percent-encodes one path segment or query value.
 pub fn path_segment(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
+    let encoded: String = utf8_percent_encode(text, ESCAPED).collect();
     // URL normalisation would treat `.` and `..` as relative path steps.
     if encoded == "." || encoded == ".." { encoded.replace('.', "%2E") } else { encoded }
 }
@@ -64,5 +61,6 @@ mod tests {
         assert_eq!(path_segment("a b%2F?#&+"), "a%20b%252F%3F%23%26%2B");
         assert_eq!(path_segment(".."), "%2E%2E");
         assert_eq!(path_segment("v1.2"), "v1.2");
+        assert_eq!(path_segment("é/-_~"), "%C3%A9%2F-_~");
     }
 }
