@@ -11,7 +11,6 @@ mod orders;
 mod record;
 mod row;
 mod state;
-pub(super) mod text;
 
 use std::path::PathBuf;
 

@@ -10,8 +10,9 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value};
 
-use super::sheet::cells::{Delimiter, needs_apostrophe, quoted};
+use super::sheet::cells::Delimiter;
 use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
+use super::sheet::guard::{json_cell, name_cell};
 use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
@@ -230,28 +231,10 @@ fn to_csv(header: &[&str], rows: &[Vec<Value>], delimiter: Delimiter) -> String 
 
 /// Quotes by type, which `csv::Writer` cannot: the name `00123` is text, and a total is not.
 fn csv_cell(value: &Value) -> String {
-    let text = match value {
-        Value::Null => return String::new(),
-        Value::Bool(_) | Value::Number(_) => return value.to_string(),
-        Value::String(text) if needs_apostrophe(text) => format!("'{text}"),
-        Value::String(text) => text.clone(),
-        Value::Array(_) | Value::Object(_) => inert_json(value),
-    };
-    quoted(&text)
-}
-
-/// Serialises metadata without control characters, and so that no piece begins a formula if a
-/// spreadsheet splits the line at the wrong delimiter.
-fn inert_json(value: &Value) -> String {
-    let mut text = String::new();
-    for c in value.to_string().chars() {
-        let is_formula =
-            "=+-@".contains(c) && text.trim_end_matches([' ', '"']).ends_with([',', ';']);
-        if is_formula || c.is_control() {
-            text += &format!("\\u{:04x}", u32::from(c));
-        } else {
-            text.push(c);
-        }
+    match value {
+        Value::Null => String::new(),
+        Value::Bool(_) | Value::Number(_) => value.to_string(),
+        Value::String(text) => name_cell(text),
+        Value::Array(_) | Value::Object(_) => json_cell(value),
     }
-    text
 }

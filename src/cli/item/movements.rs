@@ -4,12 +4,12 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::sheet::cells::{Delimiter, quoted};
+use super::sheet::guard::text_cell;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use crate::cli::CliError;
 use crate::cli::json::JsonFields;
 use crate::cli::output::{Console, cell, escape_controls, lost_output, present, rows};
 use crate::cli::request::item_path;
-use crate::cli::sales::text::text_cell;
 use crate::client::{Client, path_segment};
 
 /// The columns of the CSV. New ones go last, because spreadsheets refer to columns by position.

@@ -8,6 +8,7 @@ mod decimals;
 pub(super) mod delivery;
 pub(super) mod encoding;
 mod entries;
+pub(in crate::cli) mod guard;
 mod header;
 pub(super) mod list;
 pub(super) mod mapping;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use crate::api::Timestamp;
-use crate::cli::item::sheet::cells::{needs_apostrophe, quoted};
+use crate::cli::item::sheet::guard::name_cell;
 use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::counted;
@@ -211,9 +211,8 @@ fn print_made(global: &GlobalArgs, mut report: Value, made: &RecoveredCluster, p
 
 /// Returns the file for `holdfast item resume --from`.
 fn resume_text(items: &[ItemName]) -> String {
-    let cell =
-        |name: &str| quoted(&format!("{}{name}", if needs_apostrophe(name) { "'" } else { "" }));
-    let rows = items.iter().map(|name| format!("{},{}\n", cell(&name.tenant), cell(&name.item)));
+    let rows =
+        items.iter().map(|name| format!("{},{}\n", name_cell(&name.tenant), name_cell(&name.item)));
     let text: String = std::iter::once("tenant,item\n".to_owned()).chain(rows).collect();
     // Without a byte order mark, Excel assumes the system's code page.
     if text.is_ascii() { text } else { format!("\u{feff}{text}") }

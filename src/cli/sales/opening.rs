@@ -5,9 +5,9 @@
 use std::io::{self, Write};
 
 use super::row::{COLUMNS, header};
-use super::text::text_cell;
 use crate::api::Timestamp;
 use crate::cli::item::sheet::cells::{Delimiter, quoted};
+use crate::cli::item::sheet::guard::text_cell;
 use crate::server::ledger::{Found, HoldView, Ledger, Query};
 
 /// Writes a row for each remembered sale, and one for the forgotten sales of each bucket.

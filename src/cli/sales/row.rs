@@ -2,8 +2,8 @@
 
 use serde::Deserialize;
 
-use super::text::text_cell;
 use crate::cli::item::sheet::cells::{Delimiter, quoted};
+use crate::cli::item::sheet::guard::text_cell;
 use crate::server::ledger::events::EventPosition;
 
 /// New columns go last, because spreadsheets refer to columns by position.

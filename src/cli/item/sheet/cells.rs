@@ -6,7 +6,7 @@ use crate::api::UNITS_MAX;
 use crate::server::http::NameRule;
 
 /// Spreadsheets evaluate a cell that begins with one of these.
-pub(in crate::cli) const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+pub(super) const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 /// The labels of rows that sum up other rows.
 const SUM_LABELS: &[&str] = &[
     "total",
@@ -90,7 +90,7 @@ fn is_sum_label(text: &str) -> bool {
 
 /// Returns whether a name is written with an extra apostrophe in front. The name's own leading
 /// apostrophes do not matter, which makes the escape reversible.
-pub(in crate::cli) fn needs_apostrophe(name: &str) -> bool {
+pub(super) fn needs_apostrophe(name: &str) -> bool {
     let name = name.trim_start_matches('\'');
     name.starts_with(FORMULA_STARTS)
         || name.starts_with(is_padding)

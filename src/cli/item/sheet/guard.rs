@@ -2,7 +2,9 @@
 //!
 //! Quotes do not protect a cell, so an apostrophe does. `docs/books.md` has the way back.
 
-use crate::cli::item::sheet::cells::{FORMULA_STARTS, needs_apostrophe, quoted};
+use serde_json::Value;
+
+use super::cells::{FORMULA_STARTS, needs_apostrophe, quoted};
 use crate::cli::output::escape_controls;
 
 /// Spreadsheets read these as truth values.
@@ -21,7 +23,29 @@ const DATE_WORDS: &str = "january february march april may june july august sept
 const NUMBER_WORDS: [&str; 15] =
     ["e", "t", "z", "a", "p", "am", "pm", "年", "月", "日", "eur", "usd", "chf", "kr", "zł"];
 
-/// Returns the cell for a text. An empty text has no quotes.
+/// Returns the cell for a name that a command reads back. It has only the apostrophe that
+/// [`super::cells::unescape`] removes.
+pub(in crate::cli) fn name_cell(name: &str) -> String {
+    if needs_apostrophe(name) { quoted(&format!("'{name}")) } else { quoted(name) }
+}
+
+/// Serialises metadata without control characters, and so that no piece begins a formula if a
+/// spreadsheet splits the line at the wrong delimiter.
+pub(in crate::cli) fn json_cell(value: &Value) -> String {
+    let mut text = String::new();
+    for c in value.to_string().chars() {
+        let is_formula =
+            "=+-@".contains(c) && text.trim_end_matches([' ', '"']).ends_with([',', ';']);
+        if is_formula || c.is_control() {
+            text += &format!("\\u{:04x}", u32::from(c));
+        } else {
+            text.push(c);
+        }
+    }
+    quoted(&text)
+}
+
+/// Returns the cell for a text in a report. An empty text has no quotes.
 pub(in crate::cli) fn text_cell(text: &str) -> String {
     if text.is_empty() {
         return String::new();
