@@ -114,21 +114,28 @@ hall.json:
   {"sections": [{"section": "104", "category": "gold",
                  "rows": [{"row": "12", "numbers": [1, 40]}, {"row": "W", "names": ["A"]}]}]}"#)]
     Sections(sections::SectionsArgs),
-    /// Change an item's total, report a count of its shelf, or set its allowance.
+    /// Change an item's total, or set its allowance.
     ///
-    /// For a count, first read `shipped` and `revision` with `item availability`, then count the
-    /// shelf, then send all three. Sales and shipments can go on meanwhile. The first count or
-    /// allowance makes the item tracked, for good.
+    /// The first allowance makes the item tracked, for good. With --on-hand, the command does the
+    /// same as `item count`.
     #[command(after_help = "Examples:
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'
   holdfast item adjust ticket-1 --delta -10 --reason damaged
   holdfast item adjust cup/lyon --delta -5 --only-free --reason 'van 12'
   holdfast item adjust ticket-1 --delta -10 --region eu        # an item with several regions
   holdfast item adjust ticket-1 --set-total 140 --if-match 7   # 7: from `item get`
-  holdfast item adjust mug --on-hand 3 --shipped 4 --if-match 7
   holdfast item adjust mug --allowance 50 --if-match 8         # pre-orders
   holdfast item adjust mug --allowance -2 --if-match 9         # safety stock")]
     Adjust(adjustments::AdjustArgs),
+    /// Report a count of an item's shelf.
+    ///
+    /// First read `shipped` and `revision` with `item availability`, then count the shelf, then
+    /// send all three. Sales and shipments can go on meanwhile. The first count makes the item
+    /// tracked, for good. For many items, use `item export --count` and `item import --count`.
+    #[command(after_help = "Example:
+  holdfast item availability mug    # shows shipped 4 and revision 7
+  holdfast item count mug --on-hand 3 --shipped 4 --if-match 7")]
+    Count(adjustments::ShelfCountArgs),
     /// Move free units from one item to another, in one step. Needs a cluster of one shard.
     #[command(after_help = "Example:
   holdfast item move mug/berlin mug/lyon --quantity 5 --reason 'van 12' --key van-12")]
@@ -299,6 +306,7 @@ impl ItemVerb {
             ItemVerb::Import(import) => return import.run(&client, console).await,
             ItemVerb::Export(export) => return export.run(&client, console).await,
             ItemVerb::Adjust(adjust) => adjust.run(&client, console).await?,
+            ItemVerb::Count(count) => count.into_adjustment().run(&client, console).await?,
             ItemVerb::Move(args) => return Box::pin(args.run(&client, console)).await,
             ItemVerb::Receive(args) => return Box::pin(args.run(&client, console)).await,
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,

@@ -36,6 +36,22 @@ fn figures<const N: usize>(url: &str, item: &str, names: [&str; N]) -> Value {
 }
 
 #[test]
+fn count_is_the_same_request_in_both_spellings() {
+    let url = shop();
+    run(&url, "item create mug --total 9", 0);
+    run(&url, &format!("hold ship {}", sell(&url, "mug")), 0);
+    assert!(text(&url, "item count mug --on-hand 5", 2).contains("then count the shelf"));
+    text(&url, "item count mug --shipped 0 --if-match 1", 2);
+    let flags = "mug --on-hand 5 --shipped 0 --allowance -1 --if-match 1";
+    for verb in ["count", "adjust"] {
+        run(&url, &format!("item {verb} {flags} --key k"), 0);
+        assert_eq!(figures(&url, "mug", ["on_hand", "available", "revision"]), json!([4, 3, 2]));
+    }
+    let outdated = text(&url, "item count mug --on-hand 7 --shipped 0 --if-match 1", 1);
+    assert!(outdated.contains("count again"), "{outdated}");
+}
+
+#[test]
 fn only_free_leaves_the_promised_units() {
     let url = shop();
     run(&url, "item create cup --total 5", 0);

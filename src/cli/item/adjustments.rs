@@ -1,5 +1,5 @@
-//! `holdfast item adjust` and `adjustments`: changes or counts an item's stock, and lists the
-//! changes.
+//! `holdfast item adjust`, `count` and `adjustments`: changes or counts an item's stock, and lists
+//! the changes.
 
 use clap::{ArgGroup, Args};
 use http::Method;
@@ -58,6 +58,49 @@ pub(in crate::cli) struct AdjustArgs {
     reason: String,
     #[command(flatten)]
     key: KeyArg,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ShelfCountArgs {
+    /// The item's id.
+    item: String,
+    /// The units counted on the shelf, including those that are held or sold but not shipped.
+    #[arg(long, value_name = "UNITS", value_parser = signed_units, allow_negative_numbers = true)]
+    on_hand: i64,
+    // `check_shelf` requires the next two, because clap cannot say when to read them.
+    /// Required: the item's `shipped`, as `item availability` showed it BEFORE the count.
+    #[arg(long, value_name = "UNITS", value_parser = total_units, allow_negative_numbers = true)]
+    shipped: Option<u64>,
+    /// Required: the item's `revision`, read together with `shipped`.
+    #[arg(long, value_name = "REVISION", alias = "if-revision")]
+    if_match: Option<u64>,
+    /// Also set the units to sell beyond the shelf, or to keep back if negative.
+    #[arg(long, value_name = "UNITS", value_parser = signed_units, allow_negative_numbers = true)]
+    allowance: Option<i64>,
+    /// The reason to record; `item adjustments` shows it.
+    #[arg(long, default_value = "operator")]
+    reason: String,
+    #[command(flatten)]
+    key: KeyArg,
+}
+
+impl ShelfCountArgs {
+    pub(super) fn into_adjustment(self) -> AdjustArgs {
+        let ShelfCountArgs { item, on_hand, shipped, if_match, allowance, reason, key } = self;
+        AdjustArgs {
+            item,
+            delta: None,
+            only_free: false,
+            region: None,
+            set_total: None,
+            on_hand: Some(on_hand),
+            shipped,
+            allowance,
+            if_match,
+            reason,
+            key,
+        }
+    }
 }
 
 impl AdjustArgs {
