@@ -2,12 +2,13 @@
 
 use clap::Args;
 use comfy_table::Table;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::json::JsonFields;
+use super::item::outline::ListedName;
 use super::output::format::counted;
-use super::output::{Console, members, rows, table};
-use super::request::{for_each_listed, item_path};
+use super::output::{Console, list_in, members, rows, table};
+use super::request::{for_each_listed, item_path, read_as};
 use super::{CliError, GlobalArgs};
 use crate::client::Client;
 
@@ -50,12 +51,13 @@ pub(super) async fn show_item(
     item: &str,
 ) -> Result<(), CliError> {
     let audit = read(client, item).await?;
-    console.report(&audit, || render(&audit));
+    let text = render(&audit)?;
+    console.report(&audit, || text);
     verdict(&[(item.to_owned(), is_conserved(&audit))])
 }
 
 /// Renders an audit as tables of its sums, regions, buckets and transfers.
-fn render(audit: &Value) -> String {
+fn render(audit: &Value) -> Result<String, CliError> {
     let mut summary = audit.clone();
     if let Some(members) = summary.as_object_mut() {
         members.remove("buckets");
@@ -65,8 +67,8 @@ fn render(audit: &Value) -> String {
         members.retain(|name, value| !SHELF.contains(&name.as_str()) || *value != 0);
     }
     let mut text = members(&summary).to_string();
-    let (buckets, transfers) = (audit.list("buckets"), audit.list("transfers"));
-    let regions = by_region(buckets);
+    let (buckets, transfers) = (list_in(&audit["buckets"]), list_in(&audit["transfers"]));
+    let regions = by_region(buckets)?;
     if regions.len() > 1 {
         let mut table = table(&["region", "buckets", "available", "held", "sold", "written off"]);
         for (region, count, sums) in regions {
@@ -91,7 +93,7 @@ fn render(audit: &Value) -> String {
         let table = rows(transfers, &["from", "to", "sent", "accepted"]);
         text.push_str(&format!("\n\ntransfers: sent - accepted = in transit\n{table}"));
     }
-    text
+    Ok(text)
 }
 
 /// Returns a cell of the column [`ADDS_UP`].
@@ -100,31 +102,38 @@ pub(super) fn yes_or_no(adds_up: bool) -> &'static str {
 }
 
 /// Returns each region's bucket count and sums, in order of first appearance.
-fn by_region(buckets: &[Value]) -> Vec<(String, usize, [u64; 4])> {
+fn by_region(buckets: &[Value]) -> Result<Vec<(String, usize, [u64; 4])>, CliError> {
+    #[derive(Deserialize)]
+    struct AuditedUnits {
+        region: String,
+        available: u64,
+        held: u64,
+        sold: u64,
+        written_off: u64,
+    }
     let mut regions: Vec<(String, usize, [u64; 4])> = Vec::new();
     for bucket in buckets {
-        let name = bucket.text("region");
-        let units = ["available", "held", "sold", "written_off"].map(|name| bucket.count(name));
-        match regions.iter_mut().find(|(region, ..)| region == name) {
+        let AuditedUnits { region: name, available, held, sold, written_off } = read_as(bucket)?;
+        let units = [available, held, sold, written_off];
+        match regions.iter_mut().find(|(region, ..)| *region == name) {
             Some((_, count, sums)) => {
                 *count += 1;
                 for (sum, more) in sums.iter_mut().zip(units) {
                     *sum = sum.saturating_add(more);
                 }
             }
-            None => regions.push((name.to_owned(), 1, units)),
+            None => regions.push((name, 1, units)),
         }
     }
-    regions
+    Ok(regions)
 }
 
 async fn show_all(client: &Client, console: Console) -> Result<(), CliError> {
     let mut audits = Vec::new();
     let visit = async |item: &Value| {
-        let Some(name) = item["item"].as_str() else {
-            return Err(CliError::Usage("an item in the list has no name".into()));
-        };
-        audits.push((name.to_owned(), read(client, name).await?));
+        let ListedName { item } = read_as(item)?;
+        let audit = read(client, &item).await?;
+        audits.push((item, audit));
         Ok(())
     };
     for_each_listed(client, &format!("/v1/items?limit={PAGE_SIZE}"), visit).await?;
@@ -160,7 +169,7 @@ pub(super) fn is_conserved(audit: &Value) -> bool {
 
 /// Returns an item-level figure of an audit, or else the sum over its buckets.
 pub(super) fn sum(audit: &Value, name: &str) -> u64 {
-    let of_buckets = || audit.list("buckets").iter().map(|bucket| bucket.count(name)).sum();
+    let of_buckets = || list_in(&audit["buckets"]).iter().filter_map(|it| it[name].as_u64()).sum();
     audit[name].as_u64().unwrap_or_else(of_buckets)
 }
 
@@ -224,16 +233,17 @@ mod tests {
         let audit = json!({"item": "seat", "conserved": true, "total": 21,
             "buckets": [bucket(0, "eu"), bucket(1, "us"), bucket(2, "eu")],
             "transfers": [{"from": 0, "to": 1, "sent": 7, "accepted": 7}]});
-        let text = render(&audit);
+        let text = render(&audit).unwrap();
         let heads = ["seat", "regions", "buckets:", "transfers:"];
         let at: Vec<usize> = heads.iter().filter_map(|head| text.find(head)).collect();
         assert!(at.len() == 4 && at.is_sorted(), "{text}");
         assert!(text.lines().count() < 30, "{text}");
         let buckets = audit["buckets"].as_array().map(Vec::as_slice).unwrap_or_default();
         let eu = ("eu".to_owned(), 2, [8, 2, 4, 0]);
-        assert_eq!(by_region(buckets), [eu, ("us".to_owned(), 1, [4, 1, 2, 0])]);
+        assert_eq!(by_region(buckets).unwrap(), [eu, ("us".to_owned(), 1, [4, 1, 2, 0])]);
         let single =
-            render(&json!({"item": "one", "buckets": [bucket(0, "default")], "transfers": []}));
+            render(&json!({"item": "one", "buckets": [bucket(0, "default")], "transfers": []}))
+                .unwrap();
         assert!(!single.contains("regions") && !single.contains("transfers"), "{single}");
     }
 

@@ -4,16 +4,16 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
-use super::item::includes::parts_of;
-use super::json::JsonFields;
+use super::item::includes::spelled;
 use super::order::view::{ORDER_LABEL, as_order, as_row};
 use super::output::{Console, cell};
-use super::request::note_unknown_item;
+use super::request::{note_unknown_item, read_as};
 use super::serve::stop_signal;
 use super::{CliError, GlobalArgs, members};
-use crate::client::{CallError, Client, path_segment};
+use crate::client::{BundlePart, CallError, Client, StockCause, path_segment};
 use crate::server::ledger::events::{EventCursor, EventKinds};
 use crate::server::runtime::sleep;
 
@@ -112,23 +112,23 @@ impl EventsArgs {
                     sleep(RETRY_PAUSE).await;
                     continue;
                 }
-                page => page?.body,
+                page => read_as::<PrintedEvents>(&page?.body)?,
             };
             if let Some(item) = self.item.as_ref().filter(|_| !has_connected)
-                && page.list("events").is_empty()
+                && page.events.is_empty()
             {
                 note_unknown_item(client, console, item).await;
             }
             has_connected = true;
             let show = if console.is_json() { Value::to_string } else { line };
-            let lines: String = page.list("events").iter().map(|it| show(it) + "\n").collect();
+            let lines: String = page.events.iter().map(|it| show(it) + "\n").collect();
             match std::io::stdout().lock().write_all(lines.as_bytes()) {
                 // A closed pipe (`| head`) ends the command.
                 Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => return Ok(()),
                 written => written?,
             }
-            self.after = Some(page.text("next").to_owned());
-            if !self.follow && !page.has("more") {
+            self.after = Some(page.next);
+            if !self.follow && !page.more {
                 return Ok(());
             }
         }
@@ -144,6 +144,23 @@ impl EventsArgs {
     }
 }
 
+/// A page of the feed, with its events as the node sent them.
+#[derive(Deserialize)]
+struct PrintedEvents {
+    events: Vec<Value>,
+    next: String,
+    #[serde(default)]
+    more: bool,
+}
+
+/// The lists in an event's data. A newer node's event may give their names another shape.
+#[derive(Default, Deserialize)]
+struct PrintedLists {
+    includes: Option<Vec<BundlePart>>,
+    #[serde(default)]
+    adjustments: Vec<StockCause>,
+}
+
 fn line(event: &Value) -> String {
     let data = event["data"].get("definition").unwrap_or(&event["data"]);
     let [time, kind, item] = ["time", "type", "subject"].map(|name| cell(&event[name]));
@@ -153,9 +170,10 @@ fn line(event: &Value) -> String {
     let data = &as_row(data);
     let members =
         LINE_MEMBERS.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
-    let parts = data.has("includes").then(|| format!(" includes={}", parts_of(data).join(",")));
-    let adjustments = data.list("adjustments").iter();
-    let causes = adjustments.map(|it| format!(" adjustment={}:{}", it.text("cause"), it["units"]));
+    let PrintedLists { includes, adjustments } = read_as(data).unwrap_or_default();
+    let parts = includes.map(|parts| format!(" includes={}", spelled(&parts).join(",")));
+    let causes =
+        adjustments.iter().map(|it| format!(" adjustment={}:{}", it.cause, json!(it.units)));
     let members: String = members.chain(lines).chain(parts).chain(causes).collect();
     format!("{time}  {kind:<14}  {item} {members}").replace('\n', "\\n")
 }

@@ -1,16 +1,16 @@
 //! A distinct item as the command line sees it: its plan, joined with the state of every unit.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::ValueEnum;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::CliError;
-use super::json::JsonFields;
 use super::output::escape_controls;
-use super::request::item_path;
-use crate::client::{Client, path_segment};
+use super::request::{fetch_as, item_path};
+use crate::client::{Client, Section, SectionRow, path_segment};
 
 /// The state of a unit, in the order of the map's two-bit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ValueEnum)]
@@ -41,6 +41,19 @@ pub(super) struct ChartRow {
     pub(super) places: Vec<(String, SeatState)>,
 }
 
+/// An item's plan. A command that sends the sections back keeps them as JSON.
+#[derive(Deserialize)]
+pub(super) struct PlannedSections<S = Section> {
+    pub(super) sections: Vec<S>,
+}
+
+/// The states of the units, in base64 by section.
+#[derive(Deserialize)]
+struct ChartUpdate {
+    revision: String,
+    sections: BTreeMap<String, String>,
+}
+
 pub(super) fn section_path(item: &str, section: &str) -> String {
     item_path(item, &format!("/sections/{}", path_segment(section)))
 }
@@ -48,8 +61,8 @@ pub(super) fn section_path(item: &str, section: &str) -> String {
 impl HallChart {
     /// Reads the plan and the map from the item's leader.
     pub(super) async fn read(client: &Client, item: &str) -> Result<HallChart, CliError> {
-        let plan = client.get(&item_path(item, "/sections")).await?.body;
-        let rows: Vec<_> = plan.list("sections").iter().flat_map(ChartRow::all_of).collect();
+        let plan: PlannedSections = fetch_as(client, &item_path(item, "/sections")).await?;
+        let rows: Vec<_> = plan.sections.iter().flat_map(ChartRow::all_of).collect();
         if rows.is_empty() {
             let message = "the item has no named units: see `holdfast item sections --help`";
             return Err(CliError::Usage(message.into()));
@@ -63,22 +76,22 @@ impl HallChart {
     pub(super) async fn refresh(&mut self, client: &Client) -> Result<(), CliError> {
         let since = self.revision.as_deref().map(|at| format!("&since={}", path_segment(at)));
         let tail = format!("/units?consistency=leader{}", since.unwrap_or_default());
-        let map = client.get(&item_path(&self.item, &tail)).await?.body;
+        let map = fetch_as(client, &item_path(&self.item, &tail)).await?;
         self.apply(&map).ok_or_else(|| {
             CliError::Unavailable("the map does not match the item's sections: try again".into())
         })
     }
 
-    fn apply(&mut self, map: &Value) -> Option<()> {
+    fn apply(&mut self, map: &ChartUpdate) -> Option<()> {
         for rows in self.rows.chunk_by_mut(|a, b| a.section == b.section) {
-            let Some(text) = map["sections"][&rows[0].section].as_str() else { continue };
+            let Some(text) = map.sections.get(&rows[0].section) else { continue };
             let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
             for (at, (_, state)) in rows.iter_mut().flat_map(|row| &mut row.places).enumerate() {
                 let code = (bytes.get(at / 4)? >> (6 - 2 * (at % 4))) & 3;
                 *state = SeatState::value_variants()[usize::from(code)];
             }
         }
-        self.revision = Some(map.text("revision").to_owned());
+        self.revision = Some(map.revision.clone());
         Some(())
     }
 
@@ -117,12 +130,12 @@ impl HallChart {
 
 impl ChartRow {
     /// Expands a section's rows, with every unit free.
-    pub(super) fn all_of(section: &Value) -> impl Iterator<Item = ChartRow> {
-        section.list("rows").iter().map(|row| ChartRow {
-            section: section.text("section").to_owned(),
-            name: row.text("row").to_owned(),
-            category: row["category"].as_str().or(section["category"].as_str()).map(str::to_owned),
-            is_on_request: row.has("on_request") || section.has("on_request"),
+    pub(super) fn all_of(section: &Section) -> impl Iterator<Item = ChartRow> {
+        section.rows.iter().map(|row| ChartRow {
+            section: section.section.clone(),
+            name: row.row.clone().unwrap_or_default(),
+            category: row.category.as_ref().or(section.category.as_ref()).cloned(),
+            is_on_request: row.on_request == Some(true) || section.on_request == Some(true),
             places: places_of(row).into_iter().map(|place| (place, SeatState::Free)).collect(),
         })
     }
@@ -141,18 +154,16 @@ impl ChartRow {
     }
 }
 
-fn places_of(row: &Value) -> Vec<String> {
-    let Some((first, last)) = row["numbers"][0].as_u64().zip(row["numbers"][1].as_u64()) else {
-        return row.list("names").iter().filter_map(Value::as_str).map(str::to_owned).collect();
-    };
-    let offsets = (0..=first.abs_diff(last)).step_by(row.count("step").max(1) as usize);
+fn places_of(row: &SectionRow) -> Vec<String> {
+    let Some([first, last]) = row.numbers else { return row.names.clone().unwrap_or_default() };
+    let offsets = (0..=first.abs_diff(last)).step_by(row.step.unwrap_or(1).max(1) as usize);
     offsets.map(|by| if first <= last { first + by } else { first - by }.to_string()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     #[test]
     fn map_is_read_in_plan_order_and_changes_keep_other_sections() {
@@ -161,13 +172,18 @@ mod tests {
                 {"row": "1", "names": ["L", "R"]}]}),
             json!({"section": "b", "rows": [{"numbers": [7, 9]}]}),
         ];
+        let sections: [Section; 2] = sections.map(|it| from_value(it).unwrap());
+        let map = |sections| ChartUpdate {
+            revision: "1".into(),
+            sections: from_value(sections).unwrap(),
+        };
         let rows = sections.iter().flat_map(ChartRow::all_of).collect();
         let mut chart = HallChart { item: "x".into(), revision: None, rows };
-        chart.apply(&json!({"sections": {"a": "G4A", "b": "AA"}})).unwrap();
-        chart.apply(&json!({"sections": {"b": "IA"}})).unwrap();
+        chart.apply(&map(json!({"a": "G4A", "b": "AA"}))).unwrap();
+        chart.apply(&map(json!({"b": "IA"}))).unwrap();
         assert_eq!(Vec::from_iter(chart.units_in(SeatState::Sold)), ["a.1.1", "a.1.R", "b.8"]);
         let sums = "· 3 free   ○ 1 held   ● 3 sold   × 1 blocked";
         assert_eq!(chart.draw(), format!("a 1  ·○●  ×●\nb      ·●·\n\n{sums}"));
-        assert_eq!(chart.apply(&json!({"sections": {"a": "AA"}})), None);
+        assert_eq!(chart.apply(&map(json!({"a": "AA"}))), None);
     }
 }

@@ -1,6 +1,7 @@
 //! `holdfast hold`: places, changes and looks up holds.
 
 mod list;
+pub(super) mod outline;
 pub(super) mod place;
 mod receipt;
 
@@ -8,19 +9,21 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use http::Method;
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Map, Value};
 
-use super::json::{JsonFields, read_input};
+use super::json::read_input;
 use super::order::view::{as_order, print_hold};
 use super::output::advice::shell_quote;
-use super::output::{Console, list_in, rows};
+use super::output::{Console, cell, list_in, rows};
 use super::parse::{quantity, total_units, whole_ms};
-use super::request::{KeyArg, repeatable, with_key};
+use super::request::{KeyArg, read_as, repeatable, with_key};
 use super::{CliError, GlobalArgs};
 use crate::client::{
     CallError, ChangeCall, Changed, Client, Hold, Placing, Problem, ReturnOrder, Step, is_cart,
     is_exchanged, path_segment,
 };
+use outline::{HoldOutline, HoldStanding};
 use receipt::ReceiptArgs;
 
 /// The note for a cart in the state `returned`.
@@ -39,7 +42,7 @@ pub(super) fn why_paid(hold: &Value) -> String {
     } else if !is_exchanged(hold) {
         return if is_cart(hold) { CART_IS_PAID } else { RESTORED_IS_PAID }.to_owned();
     }
-    let successor = hold.text("replaced_by");
+    let successor = cell(&hold["replaced_by"]);
     format!("the hold was sold, and then exchanged for {successor}: keep its payment")
 }
 
@@ -277,14 +280,14 @@ impl HoldArgs {
         if !replayed && !moved_deadline(&step, hold.expires_in_ms) {
             console.message("(deadline unchanged: the hold already lasts longer)");
         }
+        let HoldOutline { state, confirm_reference, .. } = read_as(&body)?;
         if let Step::Confirm { reference: Some(own), .. } = &step
-            && let Some(first) =
-                body["confirm_reference"].as_str().filter(|it| replayed && it != own)
+            && let Some(first) = confirm_reference.filter(|it| replayed && it != own)
         {
             console
                 .message(&format!("note: it was sold as {first:?}. The buyer may have paid twice"));
         }
-        if is_confirm && body["state"] == "returned" {
+        if is_confirm && state == HoldStanding::Returned {
             console.message(&why_paid(&body));
         }
         Ok(())
@@ -300,13 +303,14 @@ impl HoldArgs {
         let key = self.key.or_fresh(client);
         let returning = send_change(client, &self.id, ChangeCall::of_return(order, &key));
         let (body, changed) = with_key(&key, returning).await?;
-        let (hold, _) = show_change(console, &body, changed)?;
+        show_change(console, &body, changed)?;
+        let hold: HoldOutline = read_as(&body)?;
         let was_for_all = order.quantity.is_none() && order.units.is_none();
-        if body["returning"] == true {
+        if hold.returning {
             let read = format!("holdfast hold get {}", hold.id);
             return Ok(Some(format!("the lines are still coming back. Before a refund: {read}")));
         }
-        let is_partial = body.has("stayed_sold") || (was_for_all && hold.sold > 0);
+        let is_partial = !hold.stayed_sold.is_empty() || (was_for_all && hold.sold > 0);
         Ok(is_partial.then(|| "some units are still sold: refund only those that came back".into()))
     }
 }
@@ -324,8 +328,8 @@ pub(super) async fn ship(
         return Err(CallError::Unknown { key: None, last }.into());
     }
     show_change(console, &body, changed)?;
-    if body["lines_not_shipped"] == true {
-        let whole = format!("holdfast hold ship {} --lines", body.text("id"));
+    if let HoldOutline { id, lines_not_shipped: true, .. } = read_as(&body)? {
+        let whole = format!("holdfast hold ship {id} --lines");
         let advice = match shipped {
             None => format!("To ship them too: {whole}"),
             Some(_) if lines => "Ship each by its own id, or all without --shipped".to_owned(),
@@ -380,10 +384,10 @@ async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Cli
     console.data(&answer, || {
         rows(&results.iter().map(with_full_detail).collect::<Vec<_>>(), &columns)
     });
-    let failed = results.iter().filter(|result| result.count("status") >= 400);
-    let is_undecided = |result: &Value| result.count("status") >= 500 && !is_operator_pause(result);
+    let results = results.iter().map(read_as).collect::<Result<Vec<ResultOutline>, _>>()?;
+    let failed = results.iter().filter(|result| result.status >= 400);
     // After an unanswered attempt no refusal is definite: that attempt may still commit.
-    let unknown = failed.clone().filter(|result| in_doubt || is_undecided(result)).count();
+    let unknown = failed.clone().filter(|result| in_doubt || result.is_undecided()).count();
     let refused = failed.count() - unknown;
     if unknown > 0 {
         return Err(CliError::Unavailable(format!(
@@ -408,10 +412,21 @@ fn with_full_detail(result: &Value) -> Value {
     result
 }
 
-/// Returns whether a 5xx result is a definite refusal because an operator paused the item.
-fn is_operator_pause(result: &Value) -> bool {
-    let members = result.get("problem").and_then(Value::as_object).cloned().unwrap_or_default();
-    Problem::from_members(503, members, None).waits_for_an_operator()
+/// The result of one operation of a batch.
+#[derive(Deserialize)]
+struct ResultOutline {
+    status: u16,
+    #[serde(default)]
+    problem: Map<String, Value>,
+}
+
+impl ResultOutline {
+    /// Returns whether the result is a 5xx, other than the definite refusal of a paused item.
+    fn is_undecided(&self) -> bool {
+        self.status >= 500
+            && !Problem::from_members(self.status, self.problem.clone(), None)
+                .waits_for_an_operator()
+    }
 }
 
 fn query(pairs: &[(&str, Option<String>)]) -> String {
@@ -461,7 +476,7 @@ mod tests {
             {"field": "quantity", "rule": "is an integer"}]);
         let problem = serde_json::json!({"detail": "2 fields; see `errors`.", "errors": errors});
         let body = with_full_detail(&serde_json::json!({"status": 422, "problem": problem}));
-        let detail = body["problem"].text("detail");
+        let detail = body["problem"]["detail"].as_str().unwrap();
         assert!(detail.contains("key: is required; quantity: is an integer"), "{body}");
     }
 

@@ -14,6 +14,7 @@ mod lookalikes;
 mod mode;
 mod movements;
 mod moving;
+pub(super) mod outline;
 pub(super) mod resume;
 pub(super) mod rules;
 pub(super) mod sections;
@@ -24,6 +25,7 @@ mod stock;
 mod waiting;
 
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::output::advice::shell_quote;
@@ -271,8 +273,21 @@ async fn concurrency(client: &Client) -> usize {
 
 /// As [`concurrency`], from the response to `GET /v1/self`.
 pub(super) fn concurrency_of(caller: Option<Answered>) -> usize {
-    let rate = caller.and_then(|caller| caller.body["limits"]["calls_per_second"].as_u64());
-    rate.map_or(CALLS_AT_ONCE, |rate| (rate / 4).clamp(1, CALLS_AT_ONCE)) as usize
+    calls_per_second(caller).map_or(CALLS_AT_ONCE, |rate| (rate / 4).clamp(1, CALLS_AT_ONCE))
+        as usize
+}
+
+/// Returns the tenant's rate limit, if the response to `GET /v1/self` has one.
+fn calls_per_second(caller: Option<Answered>) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct LimitedCaller {
+        limits: CallerRate,
+    }
+    #[derive(Deserialize)]
+    struct CallerRate {
+        calls_per_second: u64,
+    }
+    Some(LimitedCaller::deserialize(&caller?.body).ok()?.limits.calls_per_second)
 }
 
 impl ItemVerb {
@@ -342,7 +357,7 @@ async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Cli
     let with_rules = |current: &Value| {
         let mut definition = definition_of(current);
         rules.write_into(&mut definition);
-        definition.into()
+        Ok(definition.into())
     };
     let path = item_path(item, "");
     let edit = async || edit_answered(client, &path, &with_rules).await;

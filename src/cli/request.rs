@@ -2,15 +2,59 @@
 
 use clap::Args;
 use http::Method;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::CliError;
-use super::json::JsonFields;
 use super::output::{Console, list_in};
-use crate::client::{Answered, CallError, Client, path_segment};
+use crate::api::Layout;
+use crate::client::{Answered, CallError, Client, Problem, path_segment};
 
 /// The most attempts of an [`edit`] while concurrent changes conflict with it.
 const EDIT_TRIES: usize = 20;
+
+/// Reads a node's answer as `T`. The error names a member that is missing.
+pub(super) fn read_as<T: DeserializeOwned>(body: &Value) -> Result<T, CallError> {
+    T::deserialize(body).map_err(|cause| {
+        CallError::Invalid(format!("cannot read the node's answer: {cause}. Check --url"))
+    })
+}
+
+/// Reads a resource as `T`.
+pub(super) async fn fetch_as<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+) -> Result<T, CallError> {
+    read_as(&client.get(path).await?.body)
+}
+
+/// As [`fetch_as`], and returns `None` if the resource does not exist.
+pub(super) async fn find_as<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+) -> Result<Option<T>, CallError> {
+    client.find(path).await?.as_ref().map(read_as).transpose()
+}
+
+/// Returns the revision of a resource, for a conditional write.
+pub(super) fn revision_of(resource: &Value) -> Result<u64, CallError> {
+    #[derive(Deserialize)]
+    struct RevisedResource {
+        revision: u64,
+    }
+    read_as(resource).map(|RevisedResource { revision }| revision)
+}
+
+/// Returns the cursor of the next page of any list.
+pub(super) fn next_cursor(page: &Value) -> Option<&str> {
+    page["next_cursor"].as_str()
+}
+
+/// Returns the first field that a refusal names as invalid.
+pub(super) fn invalid_field(problem: &Problem) -> Option<&str> {
+    problem.members.get("errors")?[0]["field"].as_str()
+}
 
 /// Awaits a write with an idempotency key. Ctrl-C cannot cancel the write, so the failure names the
 /// key: a rerun without it would act twice.
@@ -51,7 +95,7 @@ pub(super) async fn send(
 pub(super) async fn edit(
     client: &Client,
     path: &str,
-    change: &dyn Fn(&Value) -> Value,
+    change: &dyn Fn(&Value) -> Result<Value, CallError>,
 ) -> Result<Value, CliError> {
     Ok(edit_answered(client, path, change).await?.body)
 }
@@ -60,12 +104,12 @@ pub(super) async fn edit(
 pub(super) async fn edit_answered(
     client: &Client,
     path: &str,
-    change: &dyn Fn(&Value) -> Value,
+    change: &dyn Fn(&Value) -> Result<Value, CallError>,
 ) -> Result<Answered, CliError> {
     let attempts = async {
         for _ in 0..EDIT_TRIES {
             let live = client.get(path).await?.body;
-            let (body, revision) = (change(&live), live.count("revision"));
+            let (body, revision) = (change(&live)?, revision_of(&live)?);
             match client.put_if_match(path, &body, revision, client.deadline()).await {
                 Err(CallError::Refused(problem)) if problem.slug == "revision-mismatch" => {}
                 result => return Ok(result?),
@@ -128,7 +172,7 @@ pub(super) async fn for_each_listed(
         for entry in list_in(&page) {
             visit(entry).await?;
         }
-        let Some(next) = page["next_cursor"].as_str() else { return Ok(()) };
+        let Some(next) = next_cursor(&page) else { return Ok(()) };
         cursor = format!("&cursor={}", path_segment(next));
     }
 }
@@ -156,7 +200,7 @@ pub(super) async fn create_trial_item(
     });
     let (path, key) = (item_path(item, ""), client.fresh_key());
     let made = client.send(Method::PUT, &path, Some(&body), Some(&key), client.deadline()).await?;
-    let home_shard = made.body["layout"].count("home_shard") as usize;
+    let home_shard = read_as::<Layout>(&made.body["layout"])?.home_shard.into();
     Ok(TrialItem { home_shard, leader: made.commit.as_deref().and_then(leader_of_commit) })
 }
 

@@ -7,12 +7,11 @@ use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
 use super::hall::{ChartRow, HallChart, SeatState, section_path};
-use super::json::JsonFields;
 use super::output::format::counted;
-use super::output::{Console, rows};
+use super::output::{Console, list_in, rows};
 use super::request;
 use super::{CliError, GlobalArgs};
-use crate::client::Client;
+use crate::client::{Client, Section};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UnitVerb {
@@ -76,7 +75,7 @@ impl UnitVerb {
                 let mut columns = vec!["unit", "state", "category"];
                 columns
                     .extend(chart.rows.iter().any(|row| row.is_on_request).then_some("on_request"));
-                console.data(&body, || rows(body.list("units"), &columns));
+                console.data(&body, || rows(list_in(&body), &columns));
                 Ok(())
             }
             UnitVerb::Block(args) => args.set_blocked(&client, console, true).await,
@@ -130,11 +129,11 @@ impl BlockArgs {
         }
         for (section, places) in by_section {
             let edit = |live: &Value| {
-                let old =
-                    BTreeSet::from_iter(live.list("blocked").iter().filter_map(Value::as_str));
+                let Section { blocked, .. } = request::read_as(live)?;
+                let old = BTreeSet::from_iter(blocked.iter().flatten().map(String::as_str));
                 let mut edited = live.clone();
                 edited["blocked"] = json!(if block { &old | &places } else { &old - &places });
-                edited
+                Ok(edited)
             };
             request::edit(client, &section_path(&self.item, section), &edit).await?;
         }

@@ -83,7 +83,10 @@ fn recount_that_confirms_the_item_makes_the_first_sheet_stale() {
 
 #[test]
 fn rows_travel_together_and_alone_only_if_their_batch_fails() {
-    let shelf = |item| json!({"item": item, "on_hand": 5, "shipped": 0, "revision": 2});
+    let shelf = |item| {
+        json!({"item": item, "on_hand": 5, "shipped": 0, "revision": 2, "short": 0, "total": 5,
+            "available": 5, "held": 0, "sold": 0, "earmarked": 0, "in_transit": 0})
+    };
     let ok = |body: Value| answer(200, &body.to_string());
     let written = json!({"status": 200, "item": shelf("a")});
     let results = |list: Value| ok(json!({"results": list}));

@@ -274,3 +274,23 @@ fn bundle_keeps_its_parts_through_other_changes() {
     assert_eq!(run(&url, "item set pass --includes sun", 0)["includes"][0]["item"], "sun");
     assert_eq!(run(&url, "item set pass --no-includes", 0)["includes"], Value::Null);
 }
+
+#[test]
+fn answer_without_a_revision_is_an_error_and_nothing_is_written() {
+    let node = Scripted::start(vec![answer(200, r#"{"item":"mug"}"#)]);
+    let message = text(&node.url(), "item set mug --max-extends 2", 2);
+    assert!(message.contains("missing field `revision`"), "{message}");
+    assert_eq!(node.got().len(), 1);
+}
+
+#[test]
+fn item_of_a_newer_node_may_have_unknown_members_and_words() {
+    let mut item = run(&shop(), "item create mug --total 5", 0);
+    (item["state"], item["paused_reason"]) = (json!("archived"), json!("age"));
+    (item["hold"]["grace_ms"], item["regions"]["default"]["cap"]) = (json!(1), json!(2));
+    let list = json!({"items": [item]});
+    let pages = [&list, &json!({"items": []}), &item];
+    let node = Scripted::start(pages.map(|page| answer(200, &page.to_string())).into());
+    assert_eq!(run(&node.url(), "item list", 0), list);
+    assert_eq!(run(&node.url(), "item create mug --total 5", 0), item);
+}

@@ -2,14 +2,17 @@
 
 use clap::Args;
 use comfy_table::Table;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::outline::PageOfHolds;
 use super::query;
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
-use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::json::without_nulls;
 use crate::cli::order::view::{as_order, as_row};
 use crate::cli::output::{Console, list_in, present, rows};
+use crate::cli::request::{next_cursor, read_as};
 use crate::client::Client;
 
 #[derive(Debug, Args)]
@@ -59,11 +62,13 @@ impl HoldListArgs {
         if holds.iter().any(|hold| as_order(hold).is_some()) {
             columns.extend(present(holds, &["reference"]));
         }
-        console.data(&body, || match self.unshipped {
-            true => packing_list(holds),
-            false => rows(&Vec::from_iter(holds.iter().map(as_row)), &columns),
-        });
-        if let Some(next) = body["next_cursor"].as_str() {
+        if self.unshipped {
+            let table = packing_list(holds)?;
+            console.data(&body, || table);
+        } else {
+            console.data(&body, || rows(&Vec::from_iter(holds.iter().map(as_row)), &columns));
+        }
+        if let Some(next) = next_cursor(&body) {
             console.message(&format!("more: --cursor {next}"));
         }
         Ok(())
@@ -74,9 +79,10 @@ impl HoldListArgs {
         let (mut holds, mut cursor, mut left) = (Vec::new(), self.cursor.clone(), self.limit);
         loop {
             let page = self.page(client, left.min(LIST_LIMIT_MAX), cursor).await?;
-            holds.extend_from_slice(page.list("holds"));
-            left = left.saturating_sub(page.list("holds").len() as u32);
-            cursor = page["next_cursor"].as_str().map(str::to_owned);
+            let page: PageOfHolds<Value> = read_as(&page)?;
+            left = left.saturating_sub(page.holds.len() as u32);
+            holds.extend(page.holds);
+            cursor = page.next_cursor;
             if left == 0 || cursor.is_none() {
                 return Ok(without_nulls(json!({"holds": holds, "next_cursor": cursor})));
             }
@@ -103,13 +109,21 @@ impl HoldListArgs {
 }
 
 /// Tabulates sales with the number of units that each has left to ship.
-fn packing_list(sales: &[Value]) -> Table {
+fn packing_list(sales: &[Value]) -> Result<Table, CliError> {
+    #[derive(Deserialize)]
+    struct PackedUnits {
+        sold: u64,
+        #[serde(default)]
+        shipped: u64,
+        #[serde(default)]
+        came_back: u64,
+    }
     let mut sales = sales.to_vec();
     for sale in sales.iter_mut().filter(|sale| sale.is_object()) {
-        let to_deliver = sale.count("sold").saturating_add(sale.count("came_back"));
-        sale["unshipped"] = to_deliver.saturating_sub(sale.count("shipped")).into();
+        let PackedUnits { sold, shipped, came_back } = read_as(sale)?;
+        sale["unshipped"] = sold.saturating_add(came_back).saturating_sub(shipped).into();
     }
     let mut columns = vec!["id", "item", "unshipped", "sold", "buyer"];
     columns.extend(present(&sales, &["reference", "units", "cart"]));
-    rows(&sales, &columns)
+    Ok(rows(&sales, &columns))
 }

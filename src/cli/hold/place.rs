@@ -3,12 +3,13 @@
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::outline::{HoldOutline, HoldStanding};
 use super::{placed, why_paid};
 use crate::cli::CliError;
-use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::json::without_nulls;
 use crate::cli::output::Console;
 use crate::cli::parse::{quantity, span_ms, whole_ms};
-use crate::cli::request::{KeyArg, with_key};
+use crate::cli::request::{KeyArg, read_as, with_key};
 use crate::client::{Client, HoldOrder, OrderLine, PlaceCall, Selection, SoldUnits};
 
 /// The flags that exclude `--returns`. Beside one of them, clap would waive a `requires`.
@@ -137,7 +138,8 @@ impl PlaceArgs {
             Err(failed) => return placed(*failed).map(drop),
         };
         let hold: Value = raw.parse().map_err(CliError::Usage)?;
-        let is_waiting = hold["state"] == "waiting";
+        let HoldOutline { id, state, .. } = read_as(&hold)?;
+        let is_waiting = state == HoldStanding::Waiting;
         if !is_waiting {
             placed(raw.clone().into_placing())?;
         }
@@ -145,17 +147,16 @@ impl PlaceArgs {
         if raw.replayed {
             console.message("(replayed: this key already created this hold)");
         }
-        if hold["state"] == "returned" {
+        if state == HoldStanding::Returned {
             console.message(&why_paid(&hold));
         }
-        if order.returns.is_some() && hold["state"] == "held" {
+        if order.returns.is_some() && state == HoldStanding::Held {
             console.message(&format!(
                 "the units go on sale if this hold expires. To keep them: holdfast hold confirm {}",
-                hold.text("id")
+                id
             ));
         }
         if is_waiting {
-            let id = hold.text("id");
             console
                 .message(&format!("no units are set aside yet. To check: holdfast hold get {id}"));
         }

@@ -1,12 +1,14 @@
 //! `holdfast hold receipt` and `void`: the outcome of a placement's key.
 
 use clap::Args;
+use serde_json::Value;
 
+use super::outline::{HoldOutline, HoldStanding, ReceiptOutline};
 use super::{CART_IS_PAID, RESTORED_IS_PAID, query, why_paid};
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
 use crate::cli::order::view::{as_order, print_hold};
-use crate::cli::output::Console;
+use crate::cli::output::{Console, cell};
+use crate::cli::request::read_as;
 use crate::client::{Client, is_cart, is_exchanged, is_restored_alone, path_segment};
 
 /// A placement's idempotency key and its scope.
@@ -39,13 +41,17 @@ impl ReceiptArgs {
         ]);
         let path = format!("/v1/receipts/{}?{query}", path_segment(&self.key));
         let body = client.get(&path).await?.body;
-        if as_order(&body["hold"]).is_some() && !console.is_json() {
-            console.line(&format!("state: {}", body.text("state")));
-            print_hold(console, &body["hold"]);
+        let receipt: ReceiptOutline<Value> = read_as(&body)?;
+        if let Some(hold) = &receipt.hold
+            && as_order(hold).is_some()
+            && !console.is_json()
+        {
+            console.line(&format!("state: {}", receipt.state));
+            print_hold(console, hold);
         } else {
             console.object(&body);
         }
-        if body["state"] == "not_found" {
+        if receipt.is_unused() {
             console.message(
                 "no result yet, but an attempt may still be in flight: use `holdfast hold void` to \
                  settle it",
@@ -65,19 +71,29 @@ impl ReceiptArgs {
             return Ok(());
         };
         print_hold(console, &hold);
-        let (id, is_order) = (hold.text("id"), as_order(&hold).is_some());
+        let HoldOutline { id, state, order: is_order, .. } = read_as(&hold)?;
         let noun = if is_order { "order" } else { "hold" };
         let kind = if is_cart(&hold) && !is_order { "cart" } else { noun };
         let release = format!("holdfast {noun} release {id}");
-        console.message(&match hold.text("state") {
-            "waiting" => format!("the key had already joined the list. To leave it: {release}"),
-            "held" => format!("the key had already created this {noun}. To release it: {release}"),
-            "returned" if is_order || is_exchanged(&hold) => why_paid(&hold),
-            "returned" if is_cart(&hold) => {
+        console.message(&match state {
+            HoldStanding::Waiting => {
+                format!("the key had already joined the list. To leave it: {release}")
+            }
+            HoldStanding::Held => {
+                format!("the key had already created this {noun}. To release it: {release}")
+            }
+            HoldStanding::Returned if is_order || is_exchanged(&hold) => why_paid(&hold),
+            HoldStanding::Returned if is_cart(&hold) => {
                 format!("{CART_IS_PAID}. To see the lines: holdfast hold get {id}")
             }
-            "returned" if is_restored_alone(&hold) => RESTORED_IS_PAID.to_owned(),
-            state => format!("the key had already created this {kind}, which is {state}"),
+            HoldStanding::Returned if is_restored_alone(&hold) => RESTORED_IS_PAID.to_owned(),
+            HoldStanding::Sold
+            | HoldStanding::Expired
+            | HoldStanding::Returned
+            | HoldStanding::Other => {
+                let state = cell(&hold["state"]);
+                format!("the key had already created this {kind}, which is {state}")
+            }
         });
         Ok(())
     }

@@ -6,13 +6,14 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::barcodes::note_barcode;
+use super::outline::ItemOutline;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::cli::parse::{signed_units, total_units};
-use crate::cli::request::{KeyArg, item_path, with_key};
+use crate::cli::request::{KeyArg, fetch_as, invalid_field, item_path, next_cursor, with_key};
 use crate::client::{CallError, Client, Problem};
 
 #[derive(Debug, Args)]
@@ -179,13 +180,12 @@ fn with_recount_advice(problem: Problem, item: &str) -> Problem {
 }
 
 fn is_about_the_amount(problem: &Problem) -> bool {
-    let field = problem.members.get("errors").and_then(|errors| errors[0]["field"].as_str());
-    matches!(field, Some("delta" | "set_total"))
+    matches!(invalid_field(problem), Some("delta" | "set_total"))
 }
 
 async fn has_several_regions(client: &Client, item: &str) -> bool {
-    let found = client.get(&item_path(item, "")).await;
-    found.is_ok_and(|it| it.body["regions"].as_object().is_some_and(|regions| regions.len() > 1))
+    let found = fetch_as::<ItemOutline>(client, &item_path(item, "")).await;
+    found.is_ok_and(|item| item.regions.len() > 1)
 }
 
 /// Adds advice to a refusal of a total that would no longer cover the regions' quotas.
@@ -222,7 +222,7 @@ impl ListAdjustments {
         let counted = present(list_in(&page), &["on_hand", "shipped", "allowance"]);
         let columns = [&["at", "delta", "set_total"], &counted[..], &["region", "reason"]].concat();
         console.data(&page, || rows(list_in(&page), &columns));
-        if let Some(cursor) = page["next_cursor"].as_str() {
+        if let Some(cursor) = next_cursor(&page) {
             console.message(&format!("older adjustments follow: add --cursor {cursor}"));
         }
         Ok(())

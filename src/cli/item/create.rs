@@ -3,23 +3,28 @@
 //! An existing item that matches the request is a success, so scripts can repeat the command. `PUT`
 //! both creates and updates: if two commands race, the later one sets the rules and prints a note.
 
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use std::collections::BTreeMap;
+
 use clap::Args;
 use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::barcodes::note_barcode;
-use super::includes::parts_of;
+use super::includes::spelled;
+use super::outline::ForcedPause;
 use super::rules::RuleArgs;
 use super::{find, layout, mode};
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
+use crate::cli::hall::PlannedSections;
 use crate::cli::link::regions::links_of;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::exact_span;
 use crate::cli::output::{Console, cell};
 use crate::cli::parse::total_units;
-use crate::cli::request::{item_path, repeatable};
-use crate::client::{CallError, Client};
+use crate::cli::request::{fetch_as, item_path, read_as, repeatable};
+use crate::client::{BundlePart, CallError, Client};
 
 /// The JSON pointer of each rule in a definition, and its flag.
 const RULES: [(&str, &str); 10] = [
@@ -81,17 +86,16 @@ async fn create(
     let path = item_path(item, "");
     match find(client, &path).await? {
         // The `PUT` below waits for the deletion to finish.
-        Some(found) if found["paused_reason"] == "deletion" => {
+        Some(found) if ForcedPause::Deletion.applies_to(&found) => {
             console.message(&format!("{item} is being deleted and will then be created again"));
         }
         Some(found) => {
-            let is_distinct =
-                requested["total"] != found["total"] && has_sections(client, item).await?;
+            let total_of = |item: &Value| read_as(item).map(|it: ComparedItem| it.total);
+            let has_other_total = total_of(&requested)? != total_of(&found)?;
+            let is_distinct = has_other_total && has_sections(client, item).await?;
             let mut compared = found.clone();
             // Making up for a transfer would put its units on sale in two clusters.
-            if requested["total"] != found["total"]
-                && let Some(links) = links_of(client, item).await?
-            {
+            if has_other_total && let Some(links) = links_of(client, item).await? {
                 let (total, quota) =
                     (links.total, i64::try_from(links.quota()).unwrap_or(i64::MAX));
                 console.message(&format!(
@@ -99,7 +103,7 @@ async fn create(
                 ));
                 compared["total"] = quota.into();
             }
-            if let Some(message) = difference(item, &requested, &compared, is_distinct) {
+            if let Some(message) = difference(item, &requested, &compared, is_distinct)? {
                 return Err(CliError::Broken(message));
             }
             console.message(&format!("{item} exists already, as asked: nothing was changed"));
@@ -121,12 +125,40 @@ async fn create(
 }
 
 async fn has_sections(client: &Client, item: &str) -> Result<bool, CallError> {
-    match client.get(&item_path(item, "/sections")).await {
-        Ok(plan) => Ok(!plan.body.list("sections").is_empty()),
+    match fetch_as::<PlannedSections>(client, &item_path(item, "/sections")).await {
+        Ok(plan) => Ok(!plan.sections.is_empty()),
         // An older node does not have the route.
         Err(CallError::Refused(_)) => Ok(false),
         Err(error) => Err(error),
     }
+}
+
+/// The settings beside [`RULES`], of a request or of an existing item. A request has only those
+/// whose flags were given.
+#[derive(Deserialize)]
+struct ComparedItem {
+    total: Option<i64>,
+    buckets: Option<usize>,
+    layout: Option<ComparedLayout>,
+    buyer_required: Option<bool>,
+    waiting: Option<IgnoredAny>,
+    includes: Option<Vec<BundlePart>>,
+    sold_retention_ms: Option<u64>,
+    metadata: Option<Map<String, Value>>,
+    #[serde(default)]
+    regions: BTreeMap<String, ComparedRegion>,
+}
+
+#[derive(Deserialize)]
+struct ComparedLayout {
+    buckets: Vec<IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+struct ComparedRegion {
+    quota: u64,
+    floor: Option<u64>,
+    buckets: Option<u64>,
 }
 
 /// The differences between an existing item and the request.
@@ -146,23 +178,26 @@ impl Difference {
 }
 
 /// Describes the differences and their remedies. Returns `None` if the item matches.
-fn difference(item: &str, requested: &Value, found: &Value, is_distinct: bool) -> Option<String> {
+fn difference(
+    item: &str,
+    requested: &Value,
+    found: &Value,
+    is_distinct: bool,
+) -> Result<Option<String>, CallError> {
     let item = &shell_quote(item);
     let mut all = Difference::default();
-    let number = |value: &Value| value["total"].as_i64();
+    let (wanted, has): (ComparedItem, ComparedItem) = (read_as(requested)?, read_as(found)?);
     // A distinct item is created with a total of 0, which its sections then raise.
-    let total = number(requested).filter(|total| !is_distinct || *total > 0);
-    if let Some((requested, is)) =
-        total.zip(number(found)).filter(|(requested, is)| requested != is)
-    {
-        all.add("--total", &requested.to_string(), found.get("total"));
+    let total = wanted.total.filter(|total| !is_distinct || *total > 0);
+    if let Some((requested, is)) = total.zip(has.total).filter(|(requested, is)| requested != is) {
+        all.add("--total", &requested.to_string(), Some(&json!(is)));
         all.remedies.push(if is_distinct {
             format!("holdfast item sections {item} --file …   # the sections set the total")
         } else {
             format!("holdfast item adjust {item} --delta {}", requested - is)
         });
     }
-    compare_buckets(item, requested, found, &mut all);
+    compare_buckets(item, &wanted, &has, &mut all);
     let mut set = String::new();
     for (at, flag) in RULES {
         let Some(requested) = requested.pointer(at) else { continue };
@@ -171,23 +206,21 @@ fn difference(item: &str, requested: &Value, found: &Value, is_distinct: bool) -
             set.push_str(&format!(" {flag} {}", shell_quote(&cell(requested))));
         }
     }
-    let is_required = found["buyer_required"] == true;
-    if let Some(requested) =
-        requested["buyer_required"].as_bool().filter(|requested| *requested != is_required)
-    {
+    let is_required = has.buyer_required == Some(true);
+    if let Some(requested) = wanted.buyer_required.filter(|requested| *requested != is_required) {
         all.add("--buyer-required", &requested.to_string(), Some(&json!(is_required)));
         set.push_str(&format!(" --buyer-required={requested}"));
     }
-    let has_list = found["waiting"].is_object();
+    let has_list = has.waiting.is_some();
     if requested.get("waiting").is_some_and(|requested| requested.is_object() != has_list) {
         let (flag, has) = if has_list { ("--no-waiting", "a") } else { ("--waiting", "no") };
         all.lines.push(format!("{flag}: it has {has} waiting list"));
         set.push_str(&format!(" {flag}"));
     }
-    set.extend(compare_parts(requested, found, &mut all));
-    set.extend(compare_retention(requested, found, &mut all));
-    for (name, requested) in requested["metadata"].as_object().into_iter().flatten() {
-        let is = found["metadata"].get(name);
+    set.extend(compare_parts(&wanted, &has, &mut all));
+    set.extend(compare_retention(&wanted, &has, &mut all));
+    for (name, requested) in wanted.metadata.iter().flatten() {
+        let is = has.metadata.as_ref().and_then(|metadata| metadata.get(name));
         if is != Some(requested) {
             all.add("--metadata", &format!("{name}={}", cell(requested)), is);
             set.push_str(&format!(" --metadata '{name}={}'", cell(requested)));
@@ -197,20 +230,24 @@ fn difference(item: &str, requested: &Value, found: &Value, is_distinct: bool) -
         all.remedies.push(format!("holdfast item set {item}{set}"));
     }
     if all.lines.is_empty() {
-        return None;
+        return Ok(None);
     }
-    Some(format!(
+    Ok(Some(format!(
         "refused: {item} already exists with other settings; nothing was changed:\n  {}\nTo \
          change it:\n  {}",
         all.lines.join("\n  "),
         all.remedies.join("\n  ")
-    ))
+    )))
 }
 
 /// Compares the parts in any order, if the request specifies them. Returns the flags that set them.
-fn compare_parts(requested: &Value, found: &Value, all: &mut Difference) -> Option<String> {
-    requested.get("includes")?;
-    let (wanted, has) = (parts_of(requested), parts_of(found));
+fn compare_parts(
+    requested: &ComparedItem,
+    found: &ComparedItem,
+    all: &mut Difference,
+) -> Option<String> {
+    let wanted = spelled(requested.includes.as_ref()?);
+    let has = spelled(found.includes.as_deref().unwrap_or_default());
     if wanted.len() == has.len() && has.iter().all(|part| wanted.contains(part)) {
         return None;
     }
@@ -226,43 +263,50 @@ fn compare_parts(requested: &Value, found: &Value, all: &mut Difference) -> Opti
 }
 
 /// Compares the retention of sales, if the request specifies it. Returns the flag that sets it.
-fn compare_retention(requested: &Value, found: &Value, all: &mut Difference) -> Option<String> {
-    let has = found["sold_retention_ms"].as_u64();
-    let wanted = requested["sold_retention_ms"].as_u64().filter(|ms| *ms != has.unwrap_or(0))?;
+fn compare_retention(
+    requested: &ComparedItem,
+    found: &ComparedItem,
+    all: &mut Difference,
+) -> Option<String> {
+    let has = found.sold_retention_ms;
+    let wanted = requested.sold_retention_ms.filter(|ms| *ms != has.unwrap_or(0))?;
     let wanted = exact_span(wanted);
     all.add("--sold-retention", &wanted, Some(&json!(has.map(exact_span))));
     Some(format!(" --sold-retention {wanted}"))
 }
 
 /// Compares buckets and regions, if the request specifies them.
-fn compare_buckets(item: &str, requested: &Value, found: &Value, all: &mut Difference) {
-    let regions = found["regions"].as_object().cloned().unwrap_or_default();
-    if let Some(wanted) = requested.get("buckets") {
-        let has = found["layout"].list("buckets").len();
-        if regions.len() != 1 || *wanted != json!(has) {
+fn compare_buckets(
+    item: &str,
+    requested: &ComparedItem,
+    found: &ComparedItem,
+    all: &mut Difference,
+) {
+    let regions = &found.regions;
+    if let Some(wanted) = requested.buckets {
+        let has = found.layout.as_ref().map_or(0, |layout| layout.buckets.len());
+        if regions.len() != 1 || wanted != has {
             let all_in = if regions.len() > 1 { " in several regions" } else { "" };
             let is = format!("{has}{all_in}, and cannot be changed");
-            all.add("--buckets", &cell(wanted), Some(&json!(is)));
+            all.add("--buckets", &wanted.to_string(), Some(&json!(is)));
             all.remedies.push(format!(
                 "holdfast item regions {item} --set …   # a new region brings buckets of its own"
             ));
         }
     }
-    let Some(wanted) = requested["regions"].as_object() else { return };
-    let names = |regions: &Map<String, Value>| {
+    let names = |regions: &BTreeMap<String, ComparedRegion>| {
         regions.iter().map(|(name, one)| format!("{name}={}", spread(one))).collect::<Vec<_>>()
     };
-    let (wanted, has) = (names(wanted), names(&regions));
-    if wanted != has {
+    let (wanted, has) = (names(&requested.regions), names(regions));
+    if !wanted.is_empty() && wanted != has {
         all.add("--region", &wanted.join(" "), Some(&json!(has.join(" "))));
         all.remedies.push(format!("holdfast item regions {item} --set …"));
     }
 }
 
 /// Formats a region as `QUOTA:FLOOR:BUCKETS`, with defaults filled in.
-fn spread(region: &Value) -> String {
-    let of = |name: &str, otherwise| region[name].as_u64().unwrap_or(otherwise);
-    format!("{}:{}:{}", of("quota", 0), of("floor", 0), of("buckets", 1))
+fn spread(ComparedRegion { quota, floor, buckets }: &ComparedRegion) -> String {
+    format!("{quota}:{}:{}", floor.unwrap_or(0), buckets.unwrap_or(1))
 }
 
 #[cfg(test)]
@@ -284,7 +328,7 @@ mod tests {
             json!({"total": 100, "limit_per_buyer": 2, "metadata": {"a": "b"}, "buckets": 1}),
             json!({"total": 100, "hold": {"ttl_ms": 5}, "regions": {"default": {"quota": 100}}}),
         ] {
-            assert_eq!(difference("x", &requested, &ticket(), false), None, "{requested}");
+            assert_eq!(difference("x", &requested, &ticket(), false).unwrap(), None, "{requested}");
         }
     }
 
@@ -306,7 +350,8 @@ mod tests {
             (json!({"buckets": 4}), "--buckets 4: it is 1", "item regions x"),
             (json!({"regions": {"eu": {"quota": 100}}}), "--region eu=100:0:1", "item regions x"),
         ] {
-            let response = difference("x", &requested, &ticket(), false).expect("it differs");
+            let response =
+                difference("x", &requested, &ticket(), false).unwrap().expect("it differs");
             assert!(response.contains(line) && response.contains(help), "{requested}: {response}");
             assert!(response.contains("nothing was changed"), "{response}");
         }

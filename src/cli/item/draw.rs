@@ -3,15 +3,15 @@
 use clap::Args;
 use http::Method;
 use ring::digest::{SHA256, digest};
+use serde::Deserialize;
 use serde_json::json;
 
 use super::sheet::cells::excerpt;
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
 use crate::cli::output::Console;
 use crate::cli::output::format::admitted_share;
 use crate::cli::output::stdout;
-use crate::cli::request::{item_path, send};
+use crate::cli::request::{item_path, read_as, send};
 use crate::client::{Client, path_segment};
 
 /// The words that programs print for a missing value, in lower case.
@@ -60,12 +60,25 @@ pub(in crate::cli) struct DrawArgs {
     buyer: Option<String>,
 }
 
+#[derive(Deserialize)]
+struct RevealedDraw {
+    key: String,
+}
+
+#[derive(Deserialize)]
+struct DrawOutline {
+    value: Option<String>,
+    #[serde(default)]
+    mark: u64,
+}
+
 impl DrawArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let path = item_path(&self.item, "/draw");
         if self.key {
             let draw = send(client, Method::POST, &format!("{path}/key"), None).await?;
-            console.report(&draw, || draw.text("key").to_owned());
+            let RevealedDraw { key } = read_as(&draw)?;
+            console.report(&draw, || key);
             stdout::warn_if_public(console, "the draw's key");
             return Ok(());
         }
@@ -86,8 +99,8 @@ impl DrawArgs {
             client.get(&format!("{path}?consistency=leader{buyer}")).await?.body
         };
         console.object(&draw);
-        if draw.has("value") {
-            let share = admitted_share(draw.count("mark"));
+        if let DrawOutline { value: Some(_), mark } = read_as(&draw)? {
+            let share = admitted_share(mark);
             console.message(&format!("the mark admits {share} of all buyers"));
         } else {
             console.message("nobody can buy yet: publish the commitment, then draw with --value");

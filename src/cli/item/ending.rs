@@ -11,13 +11,16 @@ use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
 use super::mode;
+use super::outline::{ItemOutline, ListedName, StockOutline};
 use crate::api::LIST_LIMIT_MAX;
-use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::hold::outline::{HoldOutline, PageOfHolds};
 use crate::cli::link::regions::links_of;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::{counted, listed};
 use crate::cli::output::{Console, escape_controls, prompt};
-use crate::cli::request::{availability_path, for_each_listed, item_path, repeatable, send};
+use crate::cli::request::{
+    availability_path, fetch_as, for_each_listed, item_path, read_as, repeatable, send,
+};
 use crate::cli::{CliError, GlobalArgs, with_wait_notice};
 use crate::client::{CallError, Client, path_segment};
 
@@ -44,7 +47,7 @@ struct Dependents {
     /// Sold units that have not shipped.
     unshipped: u64,
     /// Some of their holds.
-    unshipped_orders: Vec<Value>,
+    unshipped_orders: Vec<UnshippedOrder>,
     held: u64,
     waiting_holds: u64,
     has_draw: bool,
@@ -54,6 +57,16 @@ struct Dependents {
     linked_units: u64,
     /// The parts of the survey that could not be read.
     unchecked: Vec<&'static str>,
+}
+
+#[derive(Debug, Serialize)]
+struct UnshippedOrder {
+    id: String,
+    unshipped: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    buyer: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reference: Option<String>,
 }
 
 impl Ending {
@@ -114,8 +127,8 @@ impl Dependents {
     async fn of(client: &Client, item: &str, console: Console) -> Result<Dependents, CliError> {
         let (stock_path, path) = (availability_path(item), item_path(item, ""));
         let (stock, definition, bundles, links, orders) = tokio::join!(
-            client.get(&stock_path),
-            client.get(&path),
+            fetch_as::<StockOutline>(client, &stock_path),
+            fetch_as::<ItemOutline>(client, &path),
             bundles_with(client, item),
             links_of(client, item),
             unshipped_orders(client, item),
@@ -124,24 +137,23 @@ impl Dependents {
             Err(CallError::Refused(problem)) if problem.status < 500 => {
                 return Err(CliError::Refused(problem));
             }
-            read => read.map(|answer| answer.body).map_err(CliError::from),
+            read => read.map_err(CliError::from),
         };
         let mut all = Dependents::default();
-        let stock = stock.map(|answer| answer.body).map_err(CliError::from);
-        let stock = all.checked("stock", stock, console);
+        let stock = all.checked("stock", stock.map_err(CliError::from), console);
         let definition = all.checked("rules", definition, console);
         let links = all.checked("links", links.map_err(CliError::from), console);
-        let parts = definition.list("includes").iter().map(|part| part.text("item").to_owned());
+        let parts = definition.includes.into_iter().map(|part| part.item);
         Ok(Dependents {
             bundles: all.checked("bundles", bundles, console),
             parts: parts.collect(),
-            sold: stock.count("sold"),
-            unshipped: stock.count("sold").saturating_sub(stock.count("shipped")),
+            sold: stock.sold,
+            unshipped: stock.unshipped(),
             unshipped_orders: all.checked("orders", orders.map_err(CliError::from), console),
-            held: stock.count("held"),
-            waiting_holds: stock.count("waiting_holds"),
-            has_draw: definition.has("draw"),
-            has_sections: stock.has("named_units"),
+            held: stock.held,
+            waiting_holds: stock.waiting_holds,
+            has_draw: definition.draw.is_some(),
+            has_sections: stock.named_units,
             links: links.as_ref().map_or(0, |own| own.links.len()),
             linked_units: links.map_or(0, |own| own.free),
             unchecked: all.unchecked,
@@ -219,7 +231,7 @@ async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, C
     let mut names = BTreeSet::new();
     let path = format!("/v1/stock?limit={LIST_LIMIT_MAX}&includes={}", path_segment(part));
     let listed = for_each_listed(client, &path, async |row| {
-        names.insert(row.text("item").to_owned());
+        names.insert(read_as::<ListedName>(row)?.item);
         Ok(())
     });
     match listed.await {
@@ -229,8 +241,9 @@ async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, C
     }
     let part: String = part.nfc().collect();
     for_each_listed(client, &format!("/v1/items?limit={LIST_LIMIT_MAX}"), async |item| {
-        if item.list("includes").iter().any(|it| it.text("item") == part) {
-            names.insert(item.text("item").to_owned());
+        let ItemOutline { item, includes, .. } = read_as(item)?;
+        if includes.iter().any(|it| it.item == part) {
+            names.insert(item);
         }
         Ok(())
     })
@@ -239,18 +252,17 @@ async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, C
 }
 
 /// Returns up to [`NAMED_MAX`] sales with units that have not shipped.
-async fn unshipped_orders(client: &Client, item: &str) -> Result<Vec<Value>, CallError> {
+async fn unshipped_orders(client: &Client, item: &str) -> Result<Vec<UnshippedOrder>, CallError> {
     let path = format!("/v1/holds?item={}&state=sold&limit={LIST_LIMIT_MAX}", path_segment(item));
     let (mut orders, mut cursor) = (Vec::new(), String::new());
     for _ in 0..SALE_PAGES_MAX {
-        let page = client.get(&format!("{path}{cursor}")).await?.body;
-        orders.extend(page.list("holds").iter().filter_map(|hold| {
-            let unshipped = hold.count("sold").saturating_sub(hold.count("shipped"));
-            let order = json!({"id": hold["id"], "unshipped": unshipped, "buyer": hold["buyer"],
-                "reference": hold["reference"]});
-            (unshipped > 0).then(|| without_nulls(order))
-        }));
-        match page["next_cursor"].as_str().filter(|_| orders.len() < NAMED_MAX) {
+        let page: PageOfHolds = fetch_as(client, &format!("{path}{cursor}")).await?;
+        for HoldOutline { id, sold, shipped, buyer, reference, .. } in page.holds {
+            if sold > shipped {
+                orders.push(UnshippedOrder { id, unshipped: sold - shipped, buyer, reference });
+            }
+        }
+        match page.next_cursor.as_deref().filter(|_| orders.len() < NAMED_MAX) {
             Some(next) => cursor = format!("&cursor={}", path_segment(next)),
             None => break,
         }
@@ -259,11 +271,13 @@ async fn unshipped_orders(client: &Client, item: &str) -> Result<Vec<Value>, Cal
     Ok(orders)
 }
 
-fn order_line(order: &Value) -> String {
-    let known = |name| Some(format!(", {name} {:?}", order[name].as_str()?));
-    let details = String::from_iter(["buyer", "reference"].into_iter().filter_map(known));
-    let units = counted(order.count("unshipped") as usize, "unit");
-    format!("\n    {}: {units}{details}", order.text("id"))
+fn order_line(order: &UnshippedOrder) -> String {
+    let known =
+        |(name, text): (&str, &Option<String>)| Some(format!(", {name} {:?}", text.as_ref()?));
+    let details = [("buyer", &order.buyer), ("reference", &order.reference)];
+    let details = String::from_iter(details.into_iter().filter_map(known));
+    let units = counted(order.unshipped as usize, "unit");
+    format!("\n    {}: {units}{details}", order.id)
 }
 
 /// Lists the first [`NAMED_MAX`] names, and counts the others.

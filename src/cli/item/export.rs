@@ -10,6 +10,7 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value};
 
+use super::outline::{ItemOutline, StockOutline};
 use super::sheet::cells::Delimiter;
 use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
 use super::sheet::guard::{json_cell, name_cell};
@@ -17,10 +18,9 @@ use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, progress};
-use crate::cli::request::{availability_path, for_each_listed};
+use crate::cli::request::{availability_path, for_each_listed, read_as};
 use crate::client::{CallError, Client};
 use crate::server::whole_file::write_whole;
 
@@ -89,13 +89,14 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     let (mut bundles, mut stopped) = (0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        let item = with_buckets(item.clone());
-        has_regions |= !item.has("buckets") || item["default_region"] != "default";
-        has_settings |= item.has("waiting") || item.has("draw");
-        bundles += usize::from(item.has("includes"));
-        stopped += usize::from(item["state"] != "open");
+        let outline: ItemOutline = read_as(item)?;
+        let item = with_buckets(item.clone(), &outline);
+        has_regions |= outline.buckets().is_none() || outline.default_region != "default";
+        has_settings |= outline.waiting.is_some() || outline.draw.is_some();
+        bundles += usize::from(!outline.includes.is_empty());
+        stopped += usize::from(outline.state != "open");
         let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
-        items.push((item.text("item").to_owned(), rules));
+        items.push((outline.item, rules));
         bar.inc_length(1);
         Ok(())
     })
@@ -148,15 +149,16 @@ async fn read_row(
     rules: Vec<Value>,
 ) -> Result<Option<(Vec<Value>, bool)>, CallError> {
     let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
+    let StockOutline { total, on_hand, earmarked, named_units, .. } = read_as(&stock)?;
     let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
-    let first = [Value::from(item), stock["total"].clone()];
+    let first = [Value::from(item), total.into()];
     let details = DETAIL_COLUMNS.map(|name| match name {
-        "shipped" if !stock.has("on_hand") => Value::Null,
-        "earmarked" if stock[name] == 0 => Value::Null,
+        "shipped" if on_hand.is_none() => Value::Null,
+        "earmarked" if earmarked == 0 => Value::Null,
         _ => stock[name].clone(),
     });
     let row = first.into_iter().chain(figures).chain(rules).chain(details).collect();
-    Ok(Some((row, stock.has("named_units"))))
+    Ok(Some((row, named_units)))
 }
 
 /// Reads the rows of a count sheet. An item that was never counted has no `on_hand`.
@@ -165,9 +167,10 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
     let (mut items, mut left_out, mut bundles) = (Vec::new(), 0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        bundles += usize::from(item.has("includes"));
-        match item["layout"].list("buckets").len() {
-            1 => items.push((item.text("item").to_owned(), item.count("revision"))),
+        let ItemOutline { item, revision, includes, layout, .. } = read_as(item)?;
+        bundles += usize::from(!includes.is_empty());
+        match layout.buckets.len() {
+            1 => items.push((item, revision)),
             _ => left_out += 1,
         }
         Ok(())

@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use crate::cli::json::JsonFields;
 use crate::cli::parse::quantity;
+use crate::client::BundlePart;
 
 #[derive(Debug, Default, Args)]
 pub(super) struct IncludesArgs {
@@ -40,8 +40,6 @@ impl IncludesArgs {
 }
 
 /// Returns the parts of an item as `--includes` takes them.
-pub(in crate::cli) fn parts_of(item: &Value) -> Vec<String> {
-    let text =
-        |part: &Value| format!("{}={}", part.text("item"), part["quantity"].as_u64().unwrap_or(1));
-    item.list("includes").iter().map(text).collect()
+pub(in crate::cli) fn spelled(parts: &[BundlePart]) -> Vec<String> {
+    parts.iter().map(|part| format!("{}={}", part.item, part.quantity)).collect()
 }

@@ -1,5 +1,6 @@
 //! `holdfast item layout`, `transfer` and `regions`: shows and changes the distribution of stock.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -8,13 +9,13 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::{ItemArg, mode};
+use crate::api::{BucketLevel, ItemLayout, ItemOperation, RegionStock};
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::progress::spinner;
-use crate::cli::output::{Console, cell, members, rows, table};
+use crate::cli::output::{Console, list_in, members, rows, table};
 use crate::cli::parse::quantity;
-use crate::cli::request::{item_path, repeatable, with_key};
+use crate::cli::request::{fetch_as, item_path, read_as, repeatable, revision_of, with_key};
 use crate::client::Client;
 use crate::server::runtime::{now, sleep};
 
@@ -117,13 +118,14 @@ impl LayoutVerb {
         match self {
             LayoutVerb::Layout(ItemArg { item }) => {
                 let layout = read(client, &item).await?;
-                console.data(&layout, || buckets_table(&layout));
+                let ItemLayout { buckets, .. } = read_as(&layout)?;
+                console.data(&layout, || buckets_table(&buckets));
             }
             LayoutVerb::Transfer { item, from, to, quantity, key } => {
                 let Some(((from, to), quantity)) = from.zip(to).zip(quantity) else {
                     let done = client.get(&item_path(&item, "/transfers")).await?.body;
                     let columns = ["from", "to", "sent", "accepted"];
-                    console.data(&done, || rows(done.list("transfers"), &columns));
+                    console.data(&done, || rows(list_in(&done), &columns));
                     return Ok(());
                 };
                 let key = key.unwrap_or_else(|| client.fresh_key());
@@ -150,13 +152,16 @@ impl LayoutVerb {
             LayoutVerb::Regions { item, set, dry_run, if_match } => {
                 if set.is_empty() {
                     let regions = read(client, &item).await?["regions"].clone();
-                    console.data(&regions, || regions_table(&regions));
+                    let stock = read_as(&regions)?;
+                    console.data(&regions, || regions_table(stock));
                     return Ok(());
                 }
                 let response = repeatable(change(client, &item, set, dry_run, if_match)).await??;
-                console.data(&response, || {
-                    if dry_run { members(&response) } else { buckets_table(&response) }
-                });
+                let table = match dry_run {
+                    true => members(&response),
+                    false => buckets_table(&read_as::<ItemLayout>(&response)?.buckets),
+                };
+                console.data(&response, || table);
             }
         }
         Ok(())
@@ -176,8 +181,7 @@ async fn change(
     if_match: Option<u64>,
 ) -> Result<Value, CliError> {
     let layout = read(client, item).await?;
-    let no_revision = || CliError::Usage("the node's answer has no revision".to_owned());
-    let revision = if_match.or(layout["revision"].as_u64()).ok_or_else(no_revision)?;
+    let revision = if_match.map_or_else(|| revision_of(&layout), Ok)?;
     let regions = by_name(set)?;
     let body = json!({ "regions": regions });
     let tail = if dry_run { "/layout?dry_run=true" } else { "/layout" };
@@ -191,16 +195,15 @@ async fn change(
 
 /// Shows a change's progress until it completes, and returns the layout. Fails at the timeout.
 async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, CliError> {
-    let (number, version) = (layout.count("number"), layout.count("version"));
+    let ItemLayout { number, version, .. } = read_as(layout)?;
     let tail = item_path(item, &format!("/operations/{number}-{version}"));
     let indicator = spinner("applying the change to the item's shards");
     let until = client.deadline();
     while now() < until {
-        let operation = client.get(&tail).await?.body;
-        let steps = operation.list("steps");
-        let done = steps.iter().filter(|step| step["done"] == json!(true)).count();
+        let ItemOperation { state, steps, .. } = fetch_as(client, &tail).await?;
+        let done = steps.iter().filter(|step| step.done).count();
         indicator.set_message(format!("{done} of {} shards have the change", steps.len()));
-        if operation["state"] == json!("done") {
+        if state == "done" {
             return read(client, item).await;
         }
         sleep(POLL_INTERVAL).await;
@@ -209,15 +212,15 @@ async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Cl
 }
 
 /// Draws sold (█), held (▓) and free (░) units as a bar. `longest` units fill the width.
-fn bar(one: &Value, longest: u64) -> String {
+fn bar(one: &BucketLevel, longest: u64) -> String {
     let mut text = String::new();
     let (mut upto, mut drawn) = (0_u64, 0_u64);
-    for (name, mark) in [("sold", '█'), ("held", '▓'), ("available", '░')] {
-        upto = upto.saturating_add(one.count(name));
+    for (units, mark) in [(one.sold, '█'), (one.held, '▓'), (one.available, '░')] {
+        upto = upto.saturating_add(units);
         let wide = u128::from(upto) * u128::from(BAR_WIDTH) / u128::from(longest.max(1));
         let end = u64::try_from(wide).unwrap_or(BAR_WIDTH).min(BAR_WIDTH);
         // Any non-zero amount gets at least one character.
-        let end = if one.count(name) > 0 { end.max(drawn + 1).min(BAR_WIDTH) } else { end };
+        let end = if units > 0 { end.max(drawn + 1).min(BAR_WIDTH) } else { end };
         while drawn < end {
             text.push(mark);
             drawn += 1;
@@ -227,35 +230,31 @@ fn bar(one: &Value, longest: u64) -> String {
 }
 
 /// Tabulates the buckets, with one bar each.
-fn buckets_table(layout: &Value) -> Table {
+fn buckets_table(buckets: &[BucketLevel]) -> Table {
     let header = "█ sold  ▓ held  ░ free";
     let mut table =
         table(&["bucket", "shard", "region", header, "sold", "held", "free", "in transit"]);
-    let all = |one: &Value| one.count("sold") + one.count("held") + one.count("available");
-    let buckets = layout.list("buckets");
+    let all = |one: &BucketLevel| one.sold + one.held + one.available;
     let longest = buckets.iter().map(all).max().unwrap_or(0);
     for one in buckets {
-        let names = ["id", "shard", "region"].map(|name| cell(&one[name]));
-        let units = counts(one, ["sold", "held", "available", "in_transit"]);
+        let names = [one.id.to_string(), one.shard.to_string(), one.region.clone()];
+        let units = [one.sold, one.held, one.available, one.in_transit].map(|it| it.to_string());
         table.add_row(names.into_iter().chain([bar(one, longest)]).chain(units));
     }
     table
 }
 
-fn regions_table(regions: &Value) -> Table {
+fn regions_table(regions: BTreeMap<String, RegionStock>) -> Table {
     let columns = ["region", "quota", "floor", "buckets", "closed", "sold", "held", "free"];
     let mut table = table(&columns);
-    for (name, one) in regions.as_object().into_iter().flatten() {
-        let closed = if one.has("closed") { "yes" } else { "no" }.to_owned();
+    for (name, one) in regions {
+        let closed = if one.closed { "yes" } else { "no" }.to_owned();
         let [quota, floor, buckets, sold, held, free] =
-            counts(one, ["quota", "floor", "buckets", "sold", "held", "available"]);
-        table.add_row([name.clone(), quota, floor, buckets, closed, sold, held, free]);
+            [one.quota, one.floor, one.buckets.into(), one.sold, one.held, one.available]
+                .map(|it| it.to_string());
+        table.add_row([name, quota, floor, buckets, closed, sold, held, free]);
     }
     table
-}
-
-fn counts<const N: usize>(object: &Value, names: [&str; N]) -> [String; N] {
-    names.map(|name| object.count(name).to_string())
 }
 
 #[cfg(test)]
@@ -273,24 +272,27 @@ mod tests {
         }
     }
 
+    fn level(sold: u64, held: u64, available: u64) -> BucketLevel {
+        BucketLevel { sold, held, available, ..BucketLevel::default() }
+    }
+
     #[test]
     fn bar_is_as_long_as_its_units_and_shows_the_last_one() {
-        let full = json!({"sold": 20, "held": 10, "available": 10});
+        let full = level(20, 10, 10);
         assert_eq!(
             bar(&full, 40),
             format!("{}{}{}", "█".repeat(20), "▓".repeat(10), "░".repeat(10))
         );
-        let one = json!({"sold": 0, "held": 1, "available": 0});
+        let one = level(0, 1, 0);
         assert_eq!(bar(&one, 1_000_000), "▓");
-        assert_eq!(bar(&json!({}), 0), "");
-        let huge = json!({"sold": u64::MAX, "held": 1, "available": 1});
+        assert_eq!(bar(&level(0, 0, 0), 0), "");
+        let huge = level(u64::MAX, 1, 1);
         assert_eq!(bar(&huge, u64::MAX).chars().count(), 40);
     }
 
     #[test]
     fn picture_has_one_bar_a_bucket() {
-        let bucket = |id: u64| json!({"id": id, "shard": 3, "region": "eu", "available": 5});
-        let text = buckets_table(&json!({"buckets": [bucket(0), bucket(1)]})).to_string();
+        let text = buckets_table(&[level(0, 0, 5), level(0, 0, 5)]).to_string();
         assert_eq!(text.matches(&"░".repeat(40)).count(), 2, "{text}");
     }
 }

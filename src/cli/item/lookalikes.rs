@@ -10,11 +10,11 @@ use unicode_normalization::UnicodeNormalization;
 
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
+use crate::cli::item::outline::ListedName;
 use crate::cli::item::sheet::cells::is_digits;
 use crate::cli::item::sheet::encoding::windows_1252_byte;
 use crate::cli::item::sheet::list::SheetRow;
-use crate::cli::json::JsonFields;
-use crate::cli::request::for_each_listed;
+use crate::cli::request::{for_each_listed, read_as};
 use crate::client::Client;
 
 /// Cyrillic and Greek letters and some signs, and the Latin letters that they resemble in either
@@ -56,7 +56,8 @@ impl<'a> Lookalikes<'a> {
         }
         let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
         for_each_listed(client, &path, async |item: &Value| {
-            let name = item.text("item");
+            let ListedName { item } = read_as(item)?;
+            let name = item.as_str();
             for spelling in damaged(name).iter().map(String::as_str).chain([name]) {
                 if let Some(similar) = names.get_mut(&skeleton(spelling)) {
                     similar.existing.get_or_insert_with(|| name.to_owned());

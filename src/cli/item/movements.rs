@@ -7,10 +7,9 @@ use super::sheet::cells::{Delimiter, quoted};
 use super::sheet::guard::text_cell;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
-use crate::cli::output::{Console, cell, escape_controls, lost_output, present, rows};
-use crate::cli::request::item_path;
-use crate::client::{Client, path_segment};
+use crate::cli::output::{Console, cell, escape_controls, list_in, lost_output, present, rows};
+use crate::cli::request::{item_path, read_as};
+use crate::client::{Client, Movement, MovementPage, path_segment};
 
 /// The columns of the CSV. New ones go last, because spreadsheets refer to columns by position.
 const COLUMNS: &str = "at cause detail units after_shipment reason hold buyer reference replaces \
@@ -41,25 +40,27 @@ impl MovementsArgs {
         }
         // Without the byte order mark, Excel assumes the system's code page.
         let mut header = Some(format!("\u{feff}{}", COLUMNS.replace(' ', self.delimiter.as_str())));
-        let (mut all, mut lacks_units) = (Vec::new(), false);
-        let take = |movements: &[Value]| {
-            lacks_units |= movements.iter().any(|movement| !movement.has("units"));
+        let (mut all, mut typed, mut lacks_units) = (Vec::new(), Vec::new(), false);
+        let take = |movements: &[Value], page: MovementPage| {
+            lacks_units |= page.movements.iter().any(|movement| movement.change.units.is_none());
             if self.csv {
                 let lines = movements.iter().map(|movement| csv_line(movement, self.delimiter));
                 header.take().into_iter().chain(lines).for_each(|line| console.line(&line));
             } else {
                 all.extend_from_slice(movements);
+                typed.extend(page.movements);
             }
         };
         let mut last = self.read_pages(client, take).await?;
+        let end: MovementPage = read_as(&last)?;
         if !self.csv {
             last["movements"] = all.into();
-            console.data(&last, || table_of(last.list("movements")));
+            console.data(&last, || table_of(list_in(&last["movements"]), &typed));
         }
-        if let Some(cursor) = last["next_cursor"].as_str().filter(|_| lost_output().is_none()) {
+        if let Some(cursor) = end.next_cursor.as_ref().filter(|_| lost_output().is_none()) {
             console.message(&format!("older movements may follow: add --cursor {cursor}"));
         }
-        let Some(gap) = gap_of(&last, lacks_units) else { return Ok(()) };
+        let Some(gap) = gap_of(&end, lacks_units) else { return Ok(()) };
         if self.csv {
             return Err(CliError::Attention(gap));
         }
@@ -71,7 +72,7 @@ impl MovementsArgs {
     async fn read_pages(
         &self,
         client: &Client,
-        mut take: impl FnMut(&[Value]),
+        mut take: impl FnMut(&[Value], MovementPage),
     ) -> Result<Value, CliError> {
         let usual = if self.csv { u64::MAX } else { LIST_LIMIT_DEFAULT.into() };
         let (mut left, mut cursor) = (self.limit.unwrap_or(usual), self.cursor.clone());
@@ -83,9 +84,10 @@ impl MovementsArgs {
                 let cause = "the answer is not a list of movements. Check --url";
                 return Err(CliError::Unavailable(cause.to_owned()));
             };
-            take(movements);
+            let mut typed: MovementPage = read_as(&page)?;
+            cursor = typed.next_cursor.take();
+            take(movements, typed);
             left = left.saturating_sub(movements.len() as u64);
-            cursor = page["next_cursor"].as_str().map(str::to_owned);
             if left == 0 || cursor.is_none() || lost_output().is_some() {
                 return Ok(page);
             }
@@ -94,9 +96,9 @@ impl MovementsArgs {
 }
 
 /// Says why the movements do not add up to the item's figures, if that is so.
-fn gap_of(last: &Value, lacks_units: bool) -> Option<String> {
-    let cause = if last["complete"] == false {
-        let since = last.text("since");
+fn gap_of(last: &MovementPage, lacks_units: bool) -> Option<String> {
+    let cause = if last.complete == Some(false) {
+        let since = last.since.map(|since| since.to_string()).unwrap_or_default();
         format!("the node lacks events from before {since}. Another node may reach further back")
     } else if lacks_units {
         "some events are from before `holdfast cluster upgrade`, and have no `units`".to_owned()
@@ -116,19 +118,20 @@ fn csv_line(movement: &Value, delimiter: Delimiter) -> String {
     cells.collect::<Vec<_>>().join(delimiter.as_str())
 }
 
-fn table_of(movements: &[Value]) -> comfy_table::Table {
-    let is_spread = movements.iter().any(|movement| movement.count("bucket") > 0);
-    let row = |movement: &Value| {
-        let parcel = if movement.has("after_shipment") { " after shipment" } else { "" };
-        let mut notes = ["hold", "reason", "detail"].into_iter().map(|name| movement.text(name));
-        let mut row = movement.clone();
-        row["cause"] = json!(format!("{}{parcel}", movement.text("cause")));
-        row["units"] = json!(movement["units"].as_i64().map(|units| format!("{units:+}")));
+fn table_of(raw: &[Value], movements: &[Movement]) -> comfy_table::Table {
+    let is_spread = movements.iter().any(|movement| movement.bucket > 0);
+    let row = |(raw, movement): (&Value, &Movement)| {
+        let parcel = if movement.after_shipment { " after shipment" } else { "" };
+        let notes = [&movement.hold, &movement.change.reason, &movement.change.detail];
+        let mut notes = notes.into_iter().filter_map(Option::as_deref);
+        let mut row = raw.clone();
+        row["cause"] = json!(format!("{}{parcel}", movement.change.cause));
+        row["units"] = json!(movement.change.units.map(|units| format!("{units:+}")));
         row["hold or reason"] = json!(notes.find(|note| !note.is_empty()).map(escape_controls));
-        row["bucket"] = json!(is_spread.then(|| movement.count("bucket")));
+        row["bucket"] = json!(is_spread.then_some(movement.bucket));
         row
     };
-    let list: Vec<Value> = movements.iter().map(row).collect();
+    let list: Vec<Value> = raw.iter().zip(movements).map(row).collect();
     let optional = present(&list, &["bucket", "on_hand"]);
     let figures = ["available", "held", "sold", "hold or reason"];
     rows(&list, &[&["at", "cause", "units"], &optional[..], &figures].concat())

@@ -17,10 +17,10 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::mode::{self, REPEAT_PAUSE, STAYS_PAUSED};
+use super::outline::ForcedPause;
 use super::sheet::table::{TableFormat, TableRow, read_table};
 use super::sheet::{Sheet, SheetError};
 use super::{CALLS_AT_ONCE, concurrency_of};
-use crate::cli::json::JsonFields;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, advice, escape_controls, progress};
 use crate::cli::request::{item_path, repeatable};
@@ -108,7 +108,7 @@ impl ResumeArgs {
         }
         let item = self.item.expect("the command line has an item or a file");
         let resumed = mode::set(client, &item, "/resume").await?;
-        if resumed.text("paused_reason") == "invariant" {
+        if ForcedPause::Invariant.applies_to(&resumed) {
             return Err(CliError::Broken(format!("{item:?} was not resumed: {STAYS_PAUSED}")));
         }
         global.console().object(&resumed);
@@ -247,7 +247,7 @@ impl TenantCaller {
             sent = send().await;
         }
         let outcome = match sent {
-            Ok(answer) if answer.body.text("paused_reason") == "invariant" => {
+            Ok(answer) if ForcedPause::Invariant.applies_to(&answer.body) => {
                 ResumeOutcome::Refused(STAYS_PAUSED.to_owned())
             }
             Ok(answer) if answer.status == 202 => {

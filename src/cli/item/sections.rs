@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use http::Method;
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
@@ -14,13 +15,13 @@ use unicode_normalization::UnicodeNormalization;
 use super::lookalikes::skeleton;
 use crate::api::{Problem, ProblemKind};
 use crate::cli::CliError;
-use crate::cli::hall::{ChartRow, section_path};
-use crate::cli::json::{JsonFields, read_input};
+use crate::cli::hall::{ChartRow, PlannedSections, section_path};
+use crate::cli::json::read_input;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, escape_controls, progress, rows};
-use crate::cli::request::{edit, item_path, send};
-use crate::client::{CallError, Client};
+use crate::cli::request::{edit, item_path, read_as, send};
+use crate::client::{CallError, Client, Section};
 use crate::server::http::HallDraft;
 use crate::server::planted::{Fault, planted};
 
@@ -45,26 +46,49 @@ struct FileSection<'a> {
     body: Value,
 }
 
+/// The members of a section, in a file or on a node, that keep units off general sale.
+#[derive(Deserialize)]
+struct SectionLimits {
+    blocked: Option<Vec<Value>>,
+    on_request: Option<bool>,
+    rows: Vec<RowLimits>,
+}
+
+#[derive(Deserialize)]
+struct RowLimits {
+    on_request: Option<bool>,
+}
+
+impl SectionLimits {
+    /// Returns whether the section or any of its rows has `on_request`, true or false.
+    fn mentions_on_request(&self) -> bool {
+        self.on_request.is_some() || self.rows.iter().any(|row| row.on_request.is_some())
+    }
+
+    fn blocks(&self) -> &[Value] {
+        self.blocked.as_deref().unwrap_or_default()
+    }
+}
+
 impl SectionsArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         if let Some(file) = &self.file {
             self.apply(client, console, file).await?;
         }
         let plan = client.get(&item_path(&self.item, "/sections")).await?.body;
-        console.data(&plan, || {
-            let mut sections = plan.list("sections").to_vec();
-            let mut columns = vec!["section", "category", "rows", "units", "blocked", "resale"];
-            columns.extend(sections.iter().any(mentions_on_request).then_some("on_request"));
-            for section in &mut sections {
-                let marked = ChartRow::all_of(section).filter(|row| row.is_on_request);
-                let units: usize = marked.map(|row| row.places.len()).sum();
-                section["on_request"] = units.into();
-                for list in ["rows", "blocked"] {
-                    section[list] = json!(section.list(list).len());
-                }
-            }
-            rows(&sections, &columns)
-        });
+        let PlannedSections::<Value> { mut sections } = read_as(&plan)?;
+        let mut has_requests = false;
+        for row in &mut sections {
+            let (section, limits): (Section, SectionLimits) = (read_as(row)?, read_as(row)?);
+            has_requests |= limits.mentions_on_request();
+            let marked = ChartRow::all_of(&section).filter(|row| row.is_on_request);
+            row["on_request"] = marked.map(|row| row.places.len()).sum::<usize>().into();
+            row["rows"] = section.rows.len().into();
+            row["blocked"] = limits.blocks().len().into();
+        }
+        let mut columns = vec!["section", "category", "rows", "units", "blocked", "resale"];
+        columns.extend(has_requests.then_some("on_request"));
+        console.data(&plan, || rows(&sections, &columns));
         Ok(())
     }
 
@@ -77,20 +101,22 @@ impl SectionsArgs {
             console
                 .message(&format!("create the item first: holdfast item create {item} --total 0"));
         }
-        let before = before?.body;
-        check(&wanted, before.list("sections"), console)?;
-        self.note_lookalikes(&wanted, before.list("sections"), console);
+        let PlannedSections { sections } = read_as(&before?.body)?;
+        let named = |live: Value| read_as(&live).map(|it: Section| (it.section, live));
+        let before = sections.into_iter().map(named).collect::<Result<Vec<_>, _>>()?;
+        check(&wanted, &before, console)?;
+        self.note_lookalikes(&wanted, &before, console);
         let indicator = progress::bar(wanted.len() as u64, "sections");
         let (mut added, mut changed) = (0, 0);
         // One after another, because the order of creation ranks the sections.
         for (done, FileSection { name, body: section, .. }) in wanted.iter().enumerate() {
             let path = section_path(&self.item, name);
-            let known = before.list("sections").iter().find(|live| live["section"] == *name);
+            let known = before.iter().find(|(live, _)| live == name).map(|(_, body)| body);
             let result = match known {
                 None if planted(Fault::BlocksFollowSeats) => {
                     send(client, Method::PUT, &path, Some(&json!({"rows": section["rows"]})))
                         .await?;
-                    edit(client, &path, &|_| section.clone()).await
+                    edit(client, &path, &|_| Ok(section.clone())).await
                 }
                 None => send(client, Method::PUT, &path, Some(section)).await,
                 Some(_) => edit(client, &path, &|live| keep_blocked(section, live)).await,
@@ -103,12 +129,13 @@ impl SectionsArgs {
                     wanted.len()
                 ));
             })?;
-            if section.has("blocked") && after.list("blocked").len() > section.list("blocked").len()
-            {
+            let (sent, kept): (SectionLimits, SectionLimits) =
+                (read_as(section)?, read_as(&after)?);
+            if sent.blocked.is_some() && kept.blocks().len() > sent.blocks().len() {
                 let note = "keeps blocks that the file lacks: `holdfast unit unblock` lifts them";
                 indicator.suspend(|| console.message(&format!("section {name:?} {note}")));
             }
-            if mentions_on_request(&after) && !mentions_on_request(section) {
+            if kept.mentions_on_request() && !sent.mentions_on_request() {
                 let note = r#"keeps its units on request: `"on_request": false` lifts that"#;
                 indicator.suspend(|| console.message(&format!("section {name:?} {note}")));
             }
@@ -123,8 +150,13 @@ impl SectionsArgs {
     }
 
     /// Names each new section that may be an existing or an earlier one in another spelling.
-    fn note_lookalikes(&self, wanted: &[FileSection<'_>], live: &[Value], console: Console) {
-        let names = BTreeSet::from_iter(live.iter().map(|section| section.text("section")));
+    fn note_lookalikes(
+        &self,
+        wanted: &[FileSection<'_>],
+        live: &[(String, Value)],
+        console: Console,
+    ) {
+        let names = BTreeSet::from_iter(live.iter().map(|(name, _)| name.as_str()));
         let mut skeletons = BTreeMap::from_iter(names.iter().map(|name| (skeleton(name), *name)));
         for FileSection { name, .. } in wanted.iter().filter(|it| !names.contains(&*it.name)) {
             let other = *skeletons.entry(skeleton(name)).or_insert(name.as_str());
@@ -155,7 +187,7 @@ fn sections_in(text: &str) -> Result<Vec<FileSection<'_>>, String> {
     for (source, number) in sources.into_iter().map(RawValue::get).zip(1..) {
         let body: Value = serde_json::from_str(source)
             .map_err(|error| format!("section {number} is {}", invalid(error)))?;
-        let name: String = body.text("section").nfc().collect();
+        let name: String = body["section"].as_str().unwrap_or_default().nfc().collect();
         if name.is_empty() {
             return Err(format!(
                 r#"section {number} needs a name in quotes, like "section": "104""#
@@ -170,11 +202,15 @@ fn sections_in(text: &str) -> Result<Vec<FileSection<'_>>, String> {
 }
 
 /// Reports every rule that a node would find broken if it got the sections in turn.
-fn check(wanted: &[FileSection<'_>], live: &[Value], console: Console) -> Result<(), CliError> {
+fn check(
+    wanted: &[FileSection<'_>],
+    live: &[(String, Value)],
+    console: Console,
+) -> Result<(), CliError> {
     let mut draft = HallDraft::default();
-    for section in live {
+    for (name, section) in live {
         // A newer node may show a field that this build lacks. That node then checks alone.
-        let _ = draft.put(section.text("section"), section.to_string().as_bytes());
+        let _ = draft.put(name, section.to_string().as_bytes());
     }
     let mut errors = Vec::new();
     for FileSection { name, source, .. } in wanted {
@@ -202,18 +238,14 @@ fn check(wanted: &[FileSection<'_>], live: &[Value], console: Console) -> Result
     Err(failure)
 }
 
-/// Returns whether a section or any of its rows has `on_request`, true or false.
-fn mentions_on_request(section: &Value) -> bool {
-    section.list("rows").iter().chain([section]).any(|it| it["on_request"].is_boolean())
-}
-
 /// Adds the live blocks to a file's section. A repeated file must not put a broken seat or a
 /// returned licence on sale again.
-fn keep_blocked(wanted: &Value, live: &Value) -> Value {
+fn keep_blocked(wanted: &Value, live: &Value) -> Result<Value, CallError> {
+    let (sent, kept): (SectionLimits, SectionLimits) = (read_as(wanted)?, read_as(live)?);
     let mut merged = wanted.clone();
-    let mut blocked = [wanted.list("blocked"), live.list("blocked")].concat();
+    let mut blocked = [sent.blocks(), kept.blocks()].concat();
     blocked.sort_by_cached_key(Value::to_string);
     blocked.dedup();
     merged["blocked"] = blocked.into();
-    merged
+    Ok(merged)
 }

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde_json::Value;
+use serde::Deserialize;
 
 use super::concurrency;
+use super::outline::StockOutline;
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
 use crate::cli::output::progress;
-use crate::cli::request::{availability_path, find};
+use crate::cli::request::{availability_path, fetch_as, find_as};
 use crate::client::{Client, path_segment};
 use crate::server::http::NAMED_ITEMS_MAX;
 
@@ -35,23 +35,21 @@ pub(super) struct ShelfReading {
 }
 
 impl ShelfReading {
-    fn of(stock: &Value) -> Result<ShelfReading, CliError> {
-        let (Some(shipped), Some(revision)) =
-            (stock["shipped"].as_u64(), stock["revision"].as_u64())
-        else {
+    fn of(stock: &StockOutline) -> Result<ShelfReading, CliError> {
+        let (Some(shipped), Some(revision)) = (stock.shipped, stock.revision) else {
             let message = "the cluster does not report `shipped` and `revision`, so it cannot take \
                            counts: upgrade it";
             return Err(CliError::Usage(message.to_owned()));
         };
         Ok(ShelfReading {
-            on_hand: stock["on_hand"].as_i64(),
-            allowance: stock["allowance"].as_i64().unwrap_or_default(),
+            on_hand: stock.on_hand,
+            allowance: stock.allowance,
             shipped,
             revision,
-            total: stock.count("total"),
-            held: stock.count("held"),
-            unshipped: stock.count("sold").saturating_sub(shipped),
-            is_countable: !stock.has("named_units") && stock.list("buckets").len() <= 1,
+            total: stock.total,
+            held: stock.held,
+            unshipped: stock.unshipped(),
+            is_countable: !stock.named_units && stock.buckets.len() <= 1,
         })
     }
 }
@@ -61,7 +59,7 @@ pub(super) async fn read_current(
     client: &Client,
     item: &str,
 ) -> Result<Option<ShelfReading>, CliError> {
-    let stock = find(client, &(availability_path(item) + "&detail=buckets")).await?;
+    let stock = find_as(client, &(availability_path(item) + "&detail=buckets")).await?;
     stock.as_ref().map(ShelfReading::of).transpose()
 }
 
@@ -97,7 +95,11 @@ async fn read_page(
     path: String,
     names: &[&str],
 ) -> Result<Vec<Option<ShelfReading>>, CliError> {
-    let page = client.get(&path).await?.body;
-    let found: HashMap<_, _> = page.list("items").iter().map(|it| (it.text("item"), it)).collect();
+    #[derive(Deserialize)]
+    struct PageOfStock {
+        items: Vec<StockOutline>,
+    }
+    let PageOfStock { items } = fetch_as(client, &path).await?;
+    let found: HashMap<_, _> = items.iter().map(|it| (it.item.as_str(), it)).collect();
     names.iter().map(|name| found.get(name).copied().map(ShelfReading::of).transpose()).collect()
 }

@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::includes::parts_of;
+use super::includes::spelled;
+use super::outline::{ItemOutline, ListedName};
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
 use crate::cli::output::format::exact_span;
 use crate::cli::output::{Console, list_in, present, rows};
-use crate::cli::request::item_path;
+use crate::cli::request::{item_path, next_cursor, read_as};
 use crate::client::{CallError, Client};
 
 /// Reads one item.
@@ -24,20 +24,23 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     if let Some(items) = list.get_mut("items").and_then(Value::as_array_mut) {
         add_shelves(client, items).await?;
     }
+    let mut items = list_in(&list).to_vec();
+    for item in &mut items {
+        let ItemOutline { includes, sold_retention_ms, .. } = read_as(item)?;
+        if !includes.is_empty() {
+            item["includes"] = json!(spelled(&includes));
+        }
+        if let Some(retention_ms) = sold_retention_ms {
+            item["sold_retention"] = exact_span(retention_ms).into();
+        }
+    }
     console.data(&list, || {
-        let mut items = list_in(&list).to_vec();
-        for item in items.iter_mut().filter(|item| item.has("includes")) {
-            item["includes"] = json!(parts_of(item));
-        }
-        for item in items.iter_mut().filter(|item| item.has("sold_retention_ms")) {
-            item["sold_retention"] = exact_span(item.count("sold_retention_ms")).into();
-        }
         let mut columns = vec!["item", "state", "total", "limit_per_buyer", "revision"];
         columns.extend(present(&items, &["on_hand", "allowance", "short", "shipped", "includes"]));
         columns.extend(present(&items, &["sold_retention"]));
         rows(&items, &columns)
     });
-    if list.has("next_cursor") {
+    if next_cursor(&list).is_some() {
         console.message("there are more items: `holdfast item export` lists all");
     }
     Ok(())
@@ -45,13 +48,14 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
 
 /// Adds the figures of each tracked item to its definition, and any other item's `short`.
 async fn add_shelves(client: &Client, items: &mut [Value]) -> Result<(), CallError> {
-    let stock = match client.stock(items.iter().map(|item| item.text("item"))).await {
+    let names = items.iter().map(read_as).collect::<Result<Vec<ListedName>, _>>()?;
+    let stock = match client.stock(names.iter().map(|name| name.item.as_str())).await {
         // An older node cannot be asked for items by name, and tracks none.
         Err(CallError::Refused(problem)) if problem.status == 400 => return Ok(()),
         stock => stock?,
     };
-    for item in items {
-        let Some(row) = stock.get(item.text("item")) else { continue };
+    for (item, name) in items.iter_mut().zip(&names) {
+        let Some(row) = stock.get(&name.item) else { continue };
         if row.on_hand.is_some() {
             (item["on_hand"], item["allowance"]) = (json!(row.on_hand), json!(row.allowance));
             (item["short"], item["shipped"]) = (json!(row.short), json!(row.shipped));

@@ -6,11 +6,11 @@ use clap::Args;
 use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
+use super::outline::ListedName;
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
 use crate::cli::output::{Console, present, rows};
-use crate::cli::request::for_each_listed;
+use crate::cli::request::{for_each_listed, read_as};
 use crate::client::{Client, path_segment};
 
 /// The names in one request. So many of the longest fit the 8 KiB that proxies allow a URL.
@@ -49,12 +49,12 @@ impl StockArgs {
         let optional = ["on_request", "shipped", "on_hand", "allowance", "short", "revision"];
         columns.extend(present(&items, &optional));
         // These figures explain an `available` below the total less the held and sold units.
-        let is_used = |name: &&str| items.iter().any(|item| item.count(name) > 0);
+        let is_used = |name: &&str| items.iter().any(|item| item[name].as_u64() > Some(0));
         columns.extend(["earmarked", "in_transit", "waiting"].into_iter().filter(is_used));
         columns.extend(present(&items, &["limited_by"]));
         console.data(&json!({"items": items}), || rows(&items, &columns));
         for item in &items {
-            seen.remove(item.text("item"));
+            seen.remove(&read_as::<ListedName>(item)?.item);
         }
         names.retain(|name| seen.contains(name));
         if names.is_empty() {

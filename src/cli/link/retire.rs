@@ -14,9 +14,10 @@ use super::survey::{self, LinkSurvey, failure_in};
 use super::{CONCURRENCY, LinkTarget};
 use crate::api::Timestamp;
 use crate::cli::item::definition_of;
+use crate::cli::item::outline::ItemWindow;
 use crate::cli::output::escape_controls;
 use crate::cli::output::format::counted;
-use crate::cli::request::{edit, item_path, repeatable};
+use crate::cli::request::{edit, item_path, read_as, repeatable};
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::CallError;
 use crate::server::clock::WallClock;
@@ -148,13 +149,13 @@ impl<'a> RegionRetirement<'a> {
 }
 
 /// Returns an item's definition with a sale window that has ended by `end`.
-fn with_sale_ended(item: &Value, end: Timestamp) -> Value {
-    let time = |name: &str| Timestamp::read(item["sale"][name].as_str()?).ok().map(|it| it.0);
-    let closes_at = time("closes_at").map_or(end.0, |at| at.min(end.0));
+fn with_sale_ended(item: &Value, end: Timestamp) -> Result<Value, CallError> {
+    let window = read_as::<ItemWindow>(item)?.sale.unwrap_or_default();
+    let closes_at = window.closes_at.map_or(end.0, |at| at.0.min(end.0));
     let mut definition = Value::from(definition_of(item));
     definition["sale"] = json!({"closes_at": Timestamp(closes_at)});
-    if let Some(opens_at) = time("opens_at").filter(|at| *at < closes_at) {
-        definition["sale"]["opens_at"] = json!(Timestamp(opens_at));
+    if let Some(opens_at) = window.opens_at.filter(|at| at.0 < closes_at) {
+        definition["sale"]["opens_at"] = json!(opens_at);
     }
-    definition
+    Ok(definition)
 }

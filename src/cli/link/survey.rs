@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use super::regions::LinkedRegions;
 use super::run::RoundReport;
 use crate::cli::CliError;
-use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::json::without_nulls;
 use crate::cli::output::format::{bar, counted};
-use crate::cli::output::{Console, advice, cell, escape_controls, table, width};
+use crate::cli::output::{Console, advice, cell, escape_controls, list_in, table, width};
 use crate::client::CallError;
 use crate::server::ledger::link::{ItemLinks, LinkState};
 
@@ -201,7 +201,7 @@ impl<'a> LinkSurvey<'a> {
         let regions: Vec<_> = self.answers.iter().enumerate().map(region).collect();
         let mut all = json!({"item": self.item, "regions": regions});
         for figure in FIGURES.into_iter().chain(["short"]) {
-            all[figure] = regions.iter().map(|row| row.count(figure)).sum::<u64>().into();
+            all[figure] = regions.iter().filter_map(|row| row[figure].as_u64()).sum::<u64>().into();
         }
         all
     }
@@ -211,9 +211,10 @@ impl<'a> LinkSurvey<'a> {
 pub(in crate::cli) fn draw(survey: &Value) -> String {
     let item = cell(&survey["item"]);
     let mut table = table(&[&[&item, "state"], &FIGURES[..], &["share of free"]].concat());
-    for row in survey.list("regions") {
+    for row in list_in(&survey["regions"]) {
         let cells = ["region", "state"].iter().chain(&FIGURES).map(|name| cell(&row[name]));
-        let share = row["free"].as_u64().map(|it| bar(it, survey.count("free"), BAR_COLUMNS));
+        let free = row["free"].as_u64().zip(survey["free"].as_u64());
+        let share = free.map(|(own, all)| bar(own, all, BAR_COLUMNS));
         table.add_row(cells.chain(share));
     }
     let sums = FIGURES.iter().map(|name| cell(&survey[name]));

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use crate::api::Timestamp;
 use crate::cli::item::sheet::guard::name_cell;
-use crate::cli::json::JsonFields;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::counted;
 use crate::cli::output::{escape_controls, progress};
@@ -147,10 +146,11 @@ pub(in crate::cli) async fn write(
     ];
     let files = if is_closed { &[] } else { &files[..] };
     let spinner = progress::spinner("writing the new directory");
+    let old_cluster = recovery.left().cluster_id.clone();
     let (made, paths) = Box::pin(recovery.write_with(to, &wall, overrides, files)).await?;
     drop(spinner);
     access_notes(&made.dir).iter().for_each(|note| global.console().message(note));
-    print_made(global, report, &made, &paths);
+    print_made(global, report, &old_cluster, &made, &paths);
     Ok(())
 }
 
@@ -173,7 +173,13 @@ fn access_notes(dir: &str) -> Vec<String> {
     notes
 }
 
-fn print_made(global: &GlobalArgs, mut report: Value, made: &RecoveredCluster, paths: &[PathBuf]) {
+fn print_made(
+    global: &GlobalArgs,
+    mut report: Value,
+    old_cluster: &str,
+    made: &RecoveredCluster,
+    paths: &[PathBuf],
+) {
     let [file, books] = [0, 1].map(|at| paths.get(at).map(|path| path.display().to_string()));
     report["books_file"] = json!(books);
     (report["made"], report["resume_file"]) = (json!(made), json!(file));
@@ -200,10 +206,9 @@ fn print_made(global: &GlobalArgs, mut report: Value, made: &RecoveredCluster, p
              5. holdfast backup --to NEW_PLACE --follow\n\
              The opening balance for the books is in {}.\n\
              {tokens}\n\
-             Never start a node of the old cluster {} again.",
+             Never start a node of the old cluster {old_cluster} again.",
             shell_quote(file),
             books.unwrap_or_default(),
-            report["left"].text("cluster_id")
         ),
     };
     global.console().report(&report, || start + &rest);

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::row::{SaleEvent, SaleEventHold};
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
+use crate::cli::request::fetch_as;
 use crate::client::{CallError, Client, path_segment};
 use crate::server::ledger::events::{EventCursor, EventPosition};
 use crate::server::runtime;
@@ -42,7 +42,7 @@ pub(super) struct SalesFeed {
 
 impl SalesFeed {
     pub(super) async fn connect(client: Client, timeout_ms: u64) -> Result<SalesFeed, CliError> {
-        let tenant = client.get("/v1/self").await?.body.text("tenant").to_owned();
+        let tenant = tenant_of(&client).await?.unwrap_or_default();
         let end = read_page(&client, "after=now").await?.next;
         Ok(SalesFeed { client, lag_max: Duration::from_millis(timeout_ms), tenant, end })
     }
@@ -121,6 +121,15 @@ impl SalesFeed {
         cursor.shards.iter_mut().zip(exported).for_each(|(at, done)| *at = (*at).max(*done));
         Ok(cursor)
     }
+}
+
+/// Returns the tenant that the credentials act for.
+pub(super) async fn tenant_of(client: &Client) -> Result<Option<String>, CallError> {
+    #[derive(Deserialize)]
+    struct ActingTenant {
+        tenant: Option<String>,
+    }
+    fetch_as(client, "/v1/self").await.map(|ActingTenant { tenant }| tenant)
 }
 
 /// Reads a page strictly: a missing member must not become an empty cell or a zero.

@@ -16,13 +16,16 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use self::lookalikes::KnownHolds;
+use super::feed::tenant_of;
 use crate::api::UNITS_MAX;
+use crate::cli::hold::outline::{HoldOutline, HoldStanding, ReceiptOutline};
 use crate::cli::item::concurrency_of;
-use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::item::outline::StockOutline;
+use crate::cli::json::without_nulls;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, advice, escape_controls, progress};
 use crate::cli::recover::sales::{read_sales, unknown_predecessors};
-use crate::cli::request::{item_path, repeatable};
+use crate::cli::request::{fetch_as, find_as, invalid_field, item_path, read_as, repeatable};
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Answered, CallError, Client, Problem, path_segment};
 use crate::server::ledger::{HoldId, ItemName, KeyScope, OrderBook, paid_line_key};
@@ -109,10 +112,10 @@ impl RecordArgs {
             let sale = PaidSale::new(0, scope, quantity, seats);
             let sold = repeatable(Box::pin(record_one(&client, &sale, further))).await??.body;
             console.object(&sold);
-            return warn_of_deficits(&client, items_of(&sold).collect(), console).await;
+            return warn_of_deficits(&client, items_of(&read_as(&sold)?).collect(), console).await;
         };
-        let caller = client.get("/v1/self").await?;
-        let tenant = global.tenant.as_deref().or(caller.body["tenant"].as_str());
+        let own = tenant_of(&client).await?;
+        let tenant = global.tenant.as_deref().or(own.as_deref());
         let sales = read_sales(file, tenant.unwrap_or("default"), console)?;
         let mut report = RecordReport { remaining: sales.len(), ..RecordReport::default() };
         let sent = repeatable(Box::pin(record_all(&sales, global, &mut report))).await;
@@ -144,9 +147,9 @@ async fn record_one(
     Ok(record(client, &sale.scope, &rows, None).await?)
 }
 
-fn items_of(sold: &Value) -> impl Iterator<Item = String> {
-    let own = Some(sold).filter(|hold| !hold.has("order"));
-    own.into_iter().chain(sold.list("lines")).map(|hold| hold.text("item").to_owned())
+fn items_of(sold: &HoldOutline) -> impl Iterator<Item = String> {
+    let own = Some(sold).filter(|hold| !hold.order);
+    own.into_iter().chain(&sold.lines).map(|hold| hold.item.clone())
 }
 
 /// Names the items that have promised more units than their stock and allowance cover.
@@ -156,13 +159,13 @@ async fn warn_of_deficits(
     console: Console,
 ) -> Result<(), CliError> {
     for item in items {
-        let path = item_path(&item, "/availability?consistency=linearizable");
-        let stock = client.find(&path).await?.unwrap_or_default();
-        if let short @ 1.. = stock.count("short").saturating_sub(stock.count("allowance")) {
+        let stock = StockOutline::read(client, &item).await?;
+        let lacking = stock.short.unwrap_or(0);
+        if let short @ 1.. = lacking.saturating_sub_signed(stock.allowance.max(0)) {
             console.message(&format!(
                 "warning: {item:?} is short of {short}, and has {} in unpaid holds. Before you \
                  resume it, add its stock or release those holds",
-                stock.count("held")
+                stock.held
             ));
         }
     }
@@ -263,11 +266,12 @@ async fn record_order<'a>(
 /// Finds the row whose key has a cart with requested lines.
 async fn position_of_cart(client: &Client, rows: &[&PaidSale]) -> Result<Option<usize>, CallError> {
     for (at, sale) in rows.iter().enumerate().filter(|_| rows.len() > 1) {
-        let hold = hold_of_key(client, &sale.scope).await?.unwrap_or_default();
-        if hold.has("line_count") {
-            let cart = client.get(&format!("/v1/holds/{}", hold.text("id"))).await?.body;
-            let parts = cart.list("lines").iter().filter(|line| line.has("included")).count();
-            if cart.count("line_count") > parts as u64 {
+        if let Some(hold) = hold_of_key(client, &sale.scope).await?
+            && hold.line_count > 0
+        {
+            let cart: HoldOutline = fetch_as(client, &format!("/v1/holds/{}", hold.id)).await?;
+            let parts = cart.lines.iter().filter(|line| line.included).count();
+            if cart.line_count > parts {
                 return Ok(Some(at));
             }
         }
@@ -285,16 +289,18 @@ async fn record_successor(
     if let Some(named @ SalePredecessor { hold, returned, .. }) = &rows[0].predecessor {
         let old = orders::predecessor(client, named).await?;
         // An ended cart names its substitute.
-        let member =
-            |old| if *returned > 0 && !orders::is_sold(old) { "replaced_by" } else { "id" };
-        id = old.as_ref().and_then(|old| old[member(old)].as_str()).map(str::to_owned);
+        id = old.as_ref().and_then(|old| match *returned > 0 && !old.was_sold() {
+            true => old.replaced_by.clone(),
+            false => Some(old.id.clone()),
+        });
         if id.is_none() && (old.is_some() || matches!(hold, PredecessorName::Key(_))) {
             return Ok(RecordOutcome::Doubtful(SalePredecessor::UNSOLD.to_owned()));
         }
     }
     let answer = record(client, scope, rows, id.as_deref()).await?;
+    let sold: HoldOutline = read_as(&answer.body)?;
     // An expired order has made its exchange already, so its substitute shows none.
-    let has_predecessor = answer.body.has("replaces") || (id.is_some() && answer.body.has("order"));
+    let has_predecessor = sold.replaces.is_some() || (id.is_some() && sold.order);
     Ok(RecordOutcome::Sold { answer, has_predecessor })
 }
 
@@ -327,24 +333,22 @@ async fn record(
     let sold = client.send(Method::POST, &path, Some(&body), key, client.deadline()).await?;
     for sale in rows.iter().filter(|sale| sale.shipped > 0) {
         let (KeyScope { name, region, .. }, mut left) = (&sale.scope, sale.shipped);
-        let is_own = |hold: &&Value| {
-            hold.text("item") == name.item
-                && region.as_ref().is_none_or(|region| hold.text("region") == region)
-                && hold.text("state") == "sold"
-                && !hold.has("included")
+        let is_own = |hold: &&HoldOutline| {
+            hold.item == name.item
+                && region.as_ref().is_none_or(|region| hold.region == *region)
+                && hold.state == HoldStanding::Sold
+                && !hold.included
         };
-        let mut holds: Vec<_> = std::iter::once(&sold.body)
-            .chain(sold.body.list("lines"))
-            .filter(is_own)
-            .cloned()
-            .collect();
+        let whole: HoldOutline = read_as(&sold.body)?;
+        let mut holds: Vec<_> =
+            std::iter::once(&whole).chain(&whole.lines).filter(is_own).cloned().collect();
         if holds.is_empty() && (is_order || rows.len() > 1) {
             holds = separate_sales(client, scope, &sale.scope).await?;
         }
         for hold in holds.iter().filter(is_own) {
-            let units = left.min(hold.count("sold") + hold.count("came_back"));
+            let units = left.min(hold.sold + hold.came_back);
             left -= units;
-            let path = format!("/v1/holds/{}/ship", hold.text("id"));
+            let path = format!("/v1/holds/{}/ship", hold.id);
             let body = json!({"shipped": units, "lines": true});
             client.send(Method::POST, &path, Some(&body), key, client.deadline()).await?;
         }
@@ -357,10 +361,10 @@ async fn separate_sales(
     client: &Client,
     cart: &KeyScope,
     line: &KeyScope,
-) -> Result<Vec<Value>, CallError> {
-    let cart = hold_of_key(client, cart).await?.unwrap_or_default();
-    let id = cart.text("id").parse::<HoldId>().ok();
-    let numbers = 0..cart.count("line_count") as usize;
+) -> Result<Vec<HoldOutline>, CallError> {
+    let cart = hold_of_key(client, cart).await?;
+    let id = cart.as_ref().and_then(|cart| cart.id.parse::<HoldId>().ok());
+    let numbers = 0..cart.map_or(0, |cart| cart.line_count);
     let derived = numbers.filter_map(|number| Some(paid_line_key(id?, Some(number))));
     let mut sales = Vec::new();
     for key in derived.chain([line.key.clone()]) {
@@ -370,11 +374,14 @@ async fn separate_sales(
 }
 
 /// Returns the hold that a placing key has made.
-async fn hold_of_key(client: &Client, scope: &KeyScope) -> Result<Option<Value>, CallError> {
-    Ok(receipt_of(client, scope).await?.and_then(|mut it| it.get_mut("hold").map(Value::take)))
+async fn hold_of_key(client: &Client, scope: &KeyScope) -> Result<Option<HoldOutline>, CallError> {
+    Ok(receipt_of(client, scope).await?.and_then(|receipt| receipt.hold))
 }
 
-async fn receipt_of(client: &Client, scope: &KeyScope) -> Result<Option<Value>, CallError> {
+async fn receipt_of(
+    client: &Client,
+    scope: &KeyScope,
+) -> Result<Option<ReceiptOutline>, CallError> {
     let KeyScope { name, region, buyer, key } = scope;
     let mut path = match OrderBook::is_named(&name.item) {
         true => format!("/v1/receipts/{}?order=true", path_segment(key)),
@@ -383,7 +390,7 @@ async fn receipt_of(client: &Client, scope: &KeyScope) -> Result<Option<Value>, 
     for (name, value) in [("buyer", buyer), ("region", region)] {
         path.extend(value.as_ref().map(|value| format!("&{name}={}", path_segment(value))));
     }
-    client.find(&path).await
+    find_as(client, &path).await
 }
 
 fn body_of(
@@ -409,10 +416,9 @@ fn body_of(
 
 /// Explains a refusal in the terms of the file.
 fn reason_of(problem: &Problem) -> String {
-    let field = problem.members.get("errors").map(|errors| errors[0].text("field"));
     if problem.slug == "idempotency-key-reused" {
         "its key bought other units. Correct the row, or give a further sale another key".to_owned()
-    } else if field == Some("lines") {
+    } else if invalid_field(problem) == Some("lines") {
         "its key has a cart or an order: give each of its items a row with all units. A cart has \
          up to 32 lines, and an order up to 100"
             .to_owned()
@@ -431,7 +437,7 @@ impl RecordReport {
             Ok(RecordOutcome::Sold { answer, .. }) if answer.replayed => self.known += rows.len(),
             Ok(RecordOutcome::Sold { answer, has_predecessor }) => {
                 self.recorded += rows.len();
-                self.items.extend(items_of(&answer.body));
+                self.items.extend(items_of(&read_as(&answer.body)?));
                 if rows[0].predecessor.iter().any(|it| it.returned > 0) && !has_predecessor {
                     self.unknown_predecessors.push(rows[0].row);
                 }

@@ -3,16 +3,13 @@
 //! Only `total` is imported. Each note names a row whose total is probably not the one meant, as a
 //! sentence without its subject.
 
-use serde_json::Value;
-
-use crate::api::LIST_LIMIT_MAX;
-use crate::cli::item::find;
+use crate::api::{AdjustmentList, LIST_LIMIT_MAX};
+use crate::cli::item::outline::{ItemOutline, StockOutline};
 use crate::cli::item::sheet::cells::excerpt;
 use crate::cli::item::sheet::columns::STOCK_COLUMNS;
 use crate::cli::item::sheet::list::SheetRow;
-use crate::cli::json::JsonFields;
 use crate::cli::output::format::counted;
-use crate::cli::request::{availability_path, item_path};
+use crate::cli::request::{find_as, item_path};
 use crate::client::{CallError, Client};
 
 /// Returns the notes for a row whose item does not exist.
@@ -20,7 +17,7 @@ pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {
     let Some(total) = row.total() else { return Vec::new() };
     let [available, held, sold] = row.stock;
     let (held, sold) = (held.unwrap_or(0), sold.unwrap_or(0));
-    let mut notes = Vec::from_iter(disagreement(row, total, &Value::Null));
+    let mut notes = Vec::from_iter(disagreement(row, total, &StockOutline::default()));
     if held + sold > 0 && total > available.unwrap_or(0) {
         notes.push(format!(
             "has {sold} sold and {held} held, but a new item has no holds: all {total} units go on \
@@ -43,29 +40,30 @@ pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {
 pub(super) async fn of_item(
     client: &Client,
     row: &SheetRow,
-    item: &Value,
+    item: &ItemOutline,
 ) -> Result<Vec<String>, CallError> {
-    let current = item.count("total");
+    let current = item.total;
     let total = row.total().unwrap_or(current);
     let sold = row.stock[2].unwrap_or(0);
     let mut notes = Vec::new();
     // A spread item is never tracked, and reading its stock would need all its shards.
-    let may_change_shelf = total != current && item["layout"].list("buckets").len() == 1;
-    if disagreement(row, total, &Value::Null).is_some()
+    let may_change_shelf = total != current && item.layout.buckets.len() == 1;
+    if disagreement(row, total, &StockOutline::default()).is_some()
         || (total >= current && sold > 0)
         || may_change_shelf
         || row.shelf[..2].iter().any(Option::is_some)
     {
-        let live = find(client, &availability_path(&row.item)).await?.unwrap_or_default();
+        let live = StockOutline::read(client, &row.item).await?;
         // A bundle's parts may allow less than its own figures do.
-        let is_limited = item.has("includes") && sum(row, &live).is_some_and(|sum| sum <= total);
+        let is_limited =
+            !item.includes.is_empty() && sum(row, &live).is_some_and(|sum| sum <= total);
         notes.extend(disagreement(row, total, &live).filter(|_| !is_limited));
         notes.extend(effect_on_kind(row, total, &live));
-        if total >= current && sold > live.count("sold") && live.count("short") == 0 {
+        if total >= current && sold > live.sold && live.short.unwrap_or(0) == 0 {
             notes.push(format!(
                 "has {sold} sold, but the item has sold {}. With a total of {total}, the \
                  difference is on sale again",
-                live.count("sold")
+                live.sold
             ));
         }
     }
@@ -76,11 +74,11 @@ pub(super) async fn of_item(
 }
 
 /// Returns a note if the kind of item gives a row's figures another effect than they seem to have.
-fn effect_on_kind(row: &SheetRow, total: u64, live: &Value) -> Option<String> {
-    let change = total.cast_signed() - live.count("total").cast_signed();
-    match live["on_hand"].as_i64() {
+fn effect_on_kind(row: &SheetRow, total: u64, live: &StockOutline) -> Option<String> {
+    let change = total.cast_signed() - live.total.cast_signed();
+    match live.on_hand {
         // Other tracked items refuse a new total.
-        Some(on_hand) if change != 0 && live["allowance"] == 0 && live.count("short") == 0 => {
+        Some(on_hand) if change != 0 && live.allowance == 0 && live.short.unwrap_or(0) == 0 => {
             Some(format!(
                 "is tracked, so a total of {total} takes its on_hand from {on_hand} to {}. To \
                  enter the units on the shelf, use `holdfast item export --count`",
@@ -92,24 +90,24 @@ fn effect_on_kind(row: &SheetRow, total: u64, live: &Value) -> Option<String> {
              `holdfast item export --count`"
                 .to_owned(),
         ),
-        Some(_) | None => live["limited_by"].as_str().filter(|_| change > 0).map(|part| {
-            let available = live.count("available");
+        Some(_) | None => live.limited_by.as_ref().filter(|_| change > 0).map(|part| {
+            let available = live.available;
             format!("is a bundle, and its part {part:?} allows {available}, whatever the total")
         }),
     }
 }
 
 /// Adds up the row's figures if it has `available`. `live` supplies those that it lacks.
-fn sum(row: &SheetRow, live: &Value) -> Option<u64> {
-    let figures = row.stock.iter().zip(STOCK_COLUMNS);
-    row.stock[0].map(|_| figures.map(|(figure, name)| figure.unwrap_or(live.count(name))).sum())
+fn sum(row: &SheetRow, live: &StockOutline) -> Option<u64> {
+    let figures = row.stock.iter().zip([live.available, live.held, live.sold]);
+    row.stock[0].map(|_| figures.map(|(figure, live)| figure.unwrap_or(live)).sum())
 }
 
 /// Returns a note unless the row's figures add up to `total`. `live` is the item's availability.
-fn disagreement(row: &SheetRow, total: u64, live: &Value) -> Option<String> {
+fn disagreement(row: &SheetRow, total: u64, live: &StockOutline) -> Option<String> {
     let given: u64 = row.stock.iter().flatten().sum();
     // An export has no column for blocked units, nor for those between buckets.
-    let unlisted = live.count("earmarked") + live.count("in_transit");
+    let unlisted = live.earmarked + live.in_transit;
     let is_right = |sum| sum == total || sum + unlisted == total;
     if sum(row, live).map_or(given <= total, is_right) {
         return None;
@@ -131,8 +129,8 @@ async fn staleness(
     current: u64,
 ) -> Result<Option<String>, CallError> {
     let path = item_path(&row.item, &format!("/adjustments?limit={LIST_LIMIT_MAX}"));
-    let history = find(client, &path).await?.unwrap_or_default();
-    let exported = sum(row, &Value::Null);
+    let history: AdjustmentList = find_as(client, &path).await?.unwrap_or_default();
+    let exported = sum(row, &StockOutline::default());
     let change = counted(total.abs_diff(current) as usize, "unit");
     let effect = if total > current { "adds" } else { "removes" };
     let effect = format!(
@@ -140,14 +138,14 @@ async fn staleness(
     );
     let mut earlier = current;
     // The figures of a fresh export add up to the current total, so its new total is deliberate.
-    for adjustment in history.list("adjustments").iter().filter(|_| exported != Some(current)) {
-        let Some(delta) = adjustment["delta"].as_i64() else { break };
+    for adjustment in history.adjustments.iter().filter(|_| exported != Some(current)) {
+        let Some(delta) = adjustment.delta else { break };
         earlier = earlier.saturating_add_signed(delta.saturating_neg());
         if earlier == total || Some(earlier) == exported {
             return Ok(Some(format!(
                 "seems older than the adjustment of {} ({delta:+}, {}): {effect}",
-                adjustment.text("at"),
-                excerpt(adjustment.text("reason"))
+                adjustment.at,
+                excerpt(&adjustment.reason)
             )));
         }
     }

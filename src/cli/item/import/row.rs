@@ -9,12 +9,13 @@ use serde_json::{Value, json};
 
 use super::ImportRun;
 use crate::cli::CliError;
+use crate::cli::item::outline::{ForcedPause, ItemOutline, StockOutline};
 use crate::cli::item::sheet::columns;
 use crate::cli::item::sheet::list::SheetRow;
 use crate::cli::item::{definition_of, find};
-use crate::cli::json::{JsonFields, without_nulls};
+use crate::cli::json::without_nulls;
 use crate::cli::link::regions::links_of;
-use crate::cli::request::{availability_path, item_path};
+use crate::cli::request::{item_path, read_as, revision_of};
 use crate::client::{CallError, Client};
 use crate::server::planted::{Fault, planted};
 
@@ -74,7 +75,7 @@ pub(super) async fn import(run: &ImportRun<'_>, row: &SheetRow) -> Result<RowOut
         attempts += 1;
         let found = find(client, &item_path(&row.item, "")).await?;
         // `PUT` waits for a deletion to finish, and then creates the item again.
-        let found = found.filter(|item| item["paused_reason"] != "deletion");
+        let found = found.filter(|item| !ForcedPause::Deletion.applies_to(item));
         if attempts == 1 {
             run.take_notes(row, found.as_ref()).await?;
         }
@@ -123,14 +124,14 @@ async fn plan(
     if found.is_none() && row.total().is_none() {
         return refuse("there is no such item, and a new one needs the column `total`".into());
     }
-    let current = found.map_or(Value::Null, columns::with_buckets);
+    let outline: Option<ItemOutline> = found.as_ref().map(read_as).transpose()?;
+    let current = found.zip(outline.as_ref());
+    let current = current.map_or(Value::Null, |(item, it)| columns::with_buckets(item, it));
     let wanted = match columns::overlay(current.clone(), &row.cells) {
         Ok(wanted) => wanted,
         Err((field, rule)) => return refuse(format!("{field} {rule}: give both a column")),
     };
-    if current.is_null() {
-        return Ok((RowOutcome::Created, wanted));
-    }
+    let Some(outline) = outline else { return Ok((RowOutcome::Created, wanted)) };
     if let Some(reason) = shelf_conflict(client, row).await? {
         return refuse(reason);
     }
@@ -146,7 +147,7 @@ async fn plan(
     if !may_update {
         return Ok((RowOutcome::Different { changes }, wanted));
     }
-    match obstacle(client, &current, &wanted).await? {
+    match obstacle(client, &outline, row, &changes).await? {
         Some(reason) => refuse(reason),
         None => Ok((RowOutcome::Updated { changes }, wanted)),
     }
@@ -158,16 +159,15 @@ async fn shelf_conflict(client: &Client, row: &SheetRow) -> Result<Option<String
     let ([Some(on_hand), allowance, shipped], Some(_)) = (row.shelf, row.total()) else {
         return Ok(None);
     };
-    let stock = find(client, &availability_path(&row.item)).await?.unwrap_or_default();
-    let figure = |name| stock[name].as_i64().unwrap_or(0);
+    let stock = StockOutline::read(client, &row.item).await?;
+    let Some(shelf) = stock.on_hand else { return Ok(None) };
     let listed = (on_hand + shipped.unwrap_or(0), allowance.unwrap_or(0));
-    let present = (figure("on_hand") + figure("shipped"), figure("allowance"));
-    Ok((stock.has("on_hand") && listed != present).then(|| {
+    let present = (shelf.saturating_add_unsigned(stock.shipped.unwrap_or(0)), stock.allowance);
+    Ok((listed != present).then(|| {
         format!(
             "its on_hand is {} and its allowance {}, so the row was edited or is old. A stock \
              list changes neither: {SHELF_ADVICE}. To change only rules, delete the column `total`",
-            figure("on_hand"),
-            figure("allowance")
+            shelf, stock.allowance
         )
     }))
 }
@@ -175,28 +175,29 @@ async fn shelf_conflict(client: &Client, row: &SheetRow) -> Result<Option<String
 /// Returns the reason why an update cannot succeed, so that a dry run shows it too.
 async fn obstacle(
     client: &Client,
-    current: &Value,
-    wanted: &Value,
+    current: &ItemOutline,
+    row: &SheetRow,
+    changes: &[FieldChange],
 ) -> Result<Option<String>, CallError> {
-    if current["buckets"] != wanted["buckets"] {
+    if changes.iter().any(|change| change.field == "buckets") {
         return Ok(Some("buckets cannot change after creation: leave the cell empty".into()));
     }
-    let (from, to) = (current.count("total"), wanted.count("total"));
-    if from != to && !current.has("buckets") {
+    let (from, to) = (current.total, row.total().unwrap_or(current.total));
+    if from != to && current.buckets().is_none() {
         return Ok(Some("it has several regions: use `holdfast item adjust --region`".into()));
     }
     // A spread item is never tracked, and reading its stock would need all its shards.
-    if to == from || (to > from && current["buckets"] != 1) {
+    if to == from || (to > from && current.buckets() != Some(1)) {
         return Ok(None);
     }
-    let stock = find(client, &availability_path(current.text("item"))).await?.unwrap_or_default();
-    if stock.has("named_units") {
+    let stock = StockOutline::read(client, &current.item).await?;
+    if stock.named_units {
         return Ok(Some(
             "its sections set its total: use `holdfast item sections` or `holdfast unit block`"
                 .into(),
         ));
     }
-    if stock.has("short") && !stock.has("on_hand") {
+    if stock.short.is_some() && stock.on_hand.is_none() {
         return Ok(Some(format!(
             "its total of {from} includes a deficit, from paid sales that found no stock: add the \
              missing units with `holdfast item adjust --delta`"
@@ -209,14 +210,16 @@ async fn obstacle(
              --delta`"
         )));
     }
-    if let Some(allowance) = stock["allowance"].as_i64().filter(|units| *units != 0) {
+    if let StockOutline { on_hand: Some(on_hand), allowance, .. } = stock
+        && allowance != 0
+    {
         return Ok(Some(format!(
             "its total of {from} includes an allowance of {allowance}, beside {} on the shelf, and \
              a new total would rewrite the shelf: {SHELF_ADVICE}",
-            stock["on_hand"]
+            on_hand
         )));
     }
-    let (held, sold) = (stock.count("held"), stock.count("sold"));
+    let (held, sold) = (stock.held, stock.sold);
     Ok((to < held + sold).then(|| format!("total {to} is less than {held} held plus {sold} sold")))
 }
 
@@ -232,10 +235,9 @@ async fn is_linked_total(
 }
 
 /// Returns whether promises keep a tracked item's total above what its shelf allows.
-fn has_excess(stock: &Value) -> bool {
-    let figure = |name| i128::from(stock[name].as_i64().unwrap_or(0));
-    stock.has("on_hand")
-        && figure("total") > figure("on_hand") + figure("shipped") + figure("allowance")
+fn has_excess(stock: &StockOutline) -> bool {
+    let beside = i128::from(stock.shipped.unwrap_or(0)) + i128::from(stock.allowance);
+    stock.on_hand.is_some_and(|shelf| i128::from(stock.total) > i128::from(shelf) + beside)
 }
 
 async fn create(client: &Client, item: &str, wanted: Value) -> Result<(), CallError> {
@@ -265,7 +267,7 @@ async fn update(
         (total.to.as_u64() > total.from.as_u64() && !planted(Fault::ImportRaisesFirst))
             || planted(Fault::ImportLowersLast)
     });
-    let mut revision = wanted.count("revision");
+    let ItemOutline { mut revision, layout, .. } = read_as(wanted)?;
     let mut definition = definition_of(wanted);
     if is_raise == Some(false) {
         // Lowering can take several entries, between which others may change the rules.
@@ -275,12 +277,11 @@ async fn update(
                 column.write(&mut lowered, &change.to);
             }
         }
-        (revision, definition) = (lowered.count("revision"), definition_of(&lowered));
+        (revision, definition) = (revision_of(&lowered)?, definition_of(&lowered));
     }
     // Unchanged rules are written too: an interrupted import may have left them on their way.
-    let awaits_copies = is_raise == Some(true)
-        && wanted["layout"].list("buckets").len() > 1
-        && !planted(Fault::ImportOutrunsCopies);
+    let awaits_copies =
+        is_raise == Some(true) && layout.buckets.len() > 1 && !planted(Fault::ImportOutrunsCopies);
     if awaits_copies || changes.iter().any(|change| change.field != "total") {
         let path = item_path(item, "");
         let defined = client.put_if_match(&path, &definition, revision, client.deadline()).await?;
@@ -289,7 +290,7 @@ async fn update(
                 "the rules of {item:?} have not reached all its shards, so its total was not raised"
             )));
         }
-        revision = defined.body.count("revision");
+        revision = revision_of(&defined.body)?;
     }
     if is_raise == Some(true) {
         set_total(revision).await?;

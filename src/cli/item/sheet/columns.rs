@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::cells;
 use super::table::TableRow;
 use crate::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
-use crate::cli::json::JsonFields;
+use crate::cli::item::outline::ItemOutline;
 use crate::server::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
 use crate::server::ledger::HoldRules;
 use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
@@ -102,7 +102,7 @@ impl SheetColumn {
         };
         if !value.is_null() {
             parent[self.name] = value.clone();
-        } else if self.kind == CellKind::Retention && parent.has(self.name) {
+        } else if self.kind == CellKind::Retention && !parent[self.name].is_null() {
             parent[self.name] = 0.into();
         } else if let Some(fields) = parent.as_object_mut() {
             fields.remove(self.name);
@@ -121,9 +121,9 @@ fn metadata(text: &str) -> Result<Value, String> {
 }
 
 /// Adds the field `buckets` to an item from the server, unless the item has several regions.
-pub(in crate::cli) fn with_buckets(mut item: Value) -> Value {
-    if item["regions"].as_object().is_some_and(|regions| regions.len() == 1) {
-        item["buckets"] = item["layout"].list("buckets").len().into();
+pub(in crate::cli::item) fn with_buckets(mut item: Value, outline: &ItemOutline) -> Value {
+    if let Some(buckets) = outline.buckets() {
+        item["buckets"] = buckets.into();
     }
     item
 }

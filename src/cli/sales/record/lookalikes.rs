@@ -5,11 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::hold_of_key;
-use crate::api::{ID_BYTES_MAX, Timestamp};
-use crate::cli::json::JsonFields;
+use crate::api::ID_BYTES_MAX;
+use crate::cli::hold::outline::{HoldOutline, HoldStanding, PageOfHolds};
+use crate::cli::request::find_as;
 use crate::client::{CallError, Client, path_segment};
 use crate::server::clock::WallClock;
 use crate::server::ledger::{ItemName, KeyScope, UnixMs};
@@ -52,14 +51,13 @@ impl<'a> KnownHolds<'a> {
             let first = format!("/v1/holds?item={}&limit=1000", path_segment(item));
             let mut next = Some(first.clone());
             while let Some(path) = next {
-                let page = client.find(&path).await?.unwrap_or_default();
-                for hold in page.list("holds").iter().filter(|it| has_units(it) || is_late_line(it))
-                {
-                    if let Some(own) = buyers.get_mut(&hold["buyer"].as_str().map(loose)) {
+                let Some(page) = find_as::<PageOfHolds>(client, &path).await? else { break };
+                for hold in page.holds.iter().filter(|it| has_units(it) || is_late_line(it)) {
+                    if let Some(own) = buyers.get_mut(&hold.buyer.as_deref().map(loose)) {
                         KeyOwner::of(hold, now).add_to(own);
                     }
                 }
-                let cursor = page["next_cursor"].as_str();
+                let cursor = page.next_cursor.as_deref();
                 next = cursor.map(|cursor| format!("{first}&cursor={}", path_segment(cursor)));
             }
         }
@@ -101,15 +99,13 @@ impl<'a> KnownHolds<'a> {
 }
 
 impl KeyOwner {
-    fn of(hold: &Value, now: UnixMs) -> KeyOwner {
-        match hold["cart"].as_str() {
+    fn of(hold: &HoldOutline, now: UnixMs) -> KeyOwner {
+        match hold.cart.as_deref() {
             Some(id) => {
-                let sold_line = (hold.count("sold") > 0).then(|| traits_of(hold, now));
+                let sold_line = (hold.sold > 0).then(|| traits_of(hold, now));
                 KeyOwner::Cart { id: id.to_owned(), sold_line }
             }
-            None => {
-                KeyOwner::Hold { buyer: buyer_of(hold), region: hold.text("region").to_owned() }
-            }
+            None => KeyOwner::Hold { buyer: hold.buyer.clone(), region: hold.region.clone() },
         }
     }
 
@@ -126,12 +122,12 @@ impl KeyOwner {
         sale: &PaidSale,
         order: &[&PaidSale],
     ) -> Result<Option<String>, CallError> {
-        let cart = match self {
-            KeyOwner::Cart { id, .. } => client.find(&format!("/v1/holds/{id}")).await?,
+        let cart: Option<HoldOutline> = match self {
+            KeyOwner::Cart { id, .. } => find_as(client, &format!("/v1/holds/{id}")).await?,
             KeyOwner::Hold { .. } => None,
         };
         let (item, buyer, region) = match (self, &cart) {
-            (_, Some(cart)) => (cart.text("item"), buyer_of(cart), cart.text("region")),
+            (_, Some(cart)) => (cart.item.as_str(), cart.buyer.clone(), cart.region.as_str()),
             (KeyOwner::Hold { buyer, region }, None) => {
                 (sale.scope.name.item.as_str(), buyer.clone(), region.as_str())
             }
@@ -143,16 +139,16 @@ impl KeyOwner {
         let name = ItemName { item: item.to_owned(), ..sale.scope.name.clone() };
         let mut scope =
             KeyScope { name, region: Some(region.to_owned()), buyer, key: String::new() };
-        let is_order = cart.as_ref().is_some_and(|cart| cart.has("order"));
+        let is_order = cart.as_ref().is_some_and(|cart| cart.order);
         if is_order {
             scope = scope.in_book();
         }
         for key in spellings(&sale.scope.key) {
             scope.key = key;
             let is_owner =
-                |it: &Value| cart.as_ref().map_or(has_units(it), |cart| cart["id"] == it["id"]);
+                |it: &HoldOutline| cart.as_ref().map_or(has_units(it), |cart| cart.id == it.id);
             let Some(hold) = hold_of_key(client, &scope).await?.filter(is_owner) else { continue };
-            let (id, KeyScope { name, buyer, key, .. }) = (hold.text("id"), &scope);
+            let (id, KeyScope { name, buyer, key, .. }) = (hold.id, &scope);
             let has_row = (buyer, key) == (&sale.scope.buyer, &sale.scope.key)
                 && (is_order
                     || order.iter().any(|it| it.row != sale.row && it.scope.name == *name));
@@ -176,7 +172,7 @@ impl KeyOwner {
             cart.filter(|cart| is_order && has_reference_and_line(cart, sale, order))
             && hold_of_key(client, &sale.scope.in_book()).await?.is_none()
         {
-            let id = known.text("id");
+            let id = known.id;
             return Ok(Some(format!("has the reference and units of order {id}, but another key")));
         }
         Ok(None)
@@ -184,45 +180,39 @@ impl KeyOwner {
 }
 
 /// Returns whether a sold order has the rows' reference, and a line with the units of one row.
-fn has_reference_and_line(known: &Value, sale: &PaidSale, rows: &[&PaidSale]) -> bool {
-    let is_row =
-        |it: &Value| it["item"] == *sale.scope.name.item && it["quantity"] == sale.quantity;
-    known["state"] == "sold"
-        && known.list("lines").iter().any(is_row)
+fn has_reference_and_line(known: &HoldOutline, sale: &PaidSale, rows: &[&PaidSale]) -> bool {
+    let is_row = |it: &HoldOutline| it.item == sale.scope.name.item && it.quantity == sale.quantity;
+    known.state == HoldStanding::Sold
+        && known.lines.iter().any(is_row)
         && rows.iter().all(|row| row.predecessor.is_none())
         && rows
             .iter()
             .filter_map(|it| it.order_reference.as_deref())
-            .any(|it| known["reference"] == it)
+            .any(|it| known.reference.as_deref() == Some(it))
 }
 
 /// Returns whether a row has exactly a cart's units of its item, and some of these are parts.
-fn is_part_of(cart: &Value, sale: &PaidSale) -> bool {
-    let lines = || cart.list("lines").iter().filter(|it| it.text("item") == sale.scope.name.item);
-    lines().any(|line| line.has("included"))
-        && lines().map(|line| line.count("quantity")).sum::<u64>() == sale.quantity
+fn is_part_of(cart: &HoldOutline, sale: &PaidSale) -> bool {
+    let lines = || cart.lines.iter().filter(|it| it.item == sale.scope.name.item);
+    lines().any(|line| line.included)
+        && lines().map(|line| line.quantity).sum::<u64>() == sale.quantity
 }
 
-fn traits_of(line: &Value, now: UnixMs) -> LineTraits {
-    let placed_at = Timestamp::read(line.text("placed_at")).map_or(now.0, |time| time.0);
+fn traits_of(line: &HoldOutline, now: UnixMs) -> LineTraits {
     LineTraits {
-        seats: line.list("units").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
-        reference: line["reference"].as_str().map(str::to_owned),
-        age_ms: now.0.saturating_sub(placed_at),
+        seats: line.units.clone(),
+        reference: line.reference.clone(),
+        age_ms: now.0.saturating_sub(line.placed_at.0),
     }
 }
 
-fn has_units(hold: &Value) -> bool {
-    matches!(hold.text("state"), "held" | "sold" | "returned")
+fn has_units(hold: &HoldOutline) -> bool {
+    hold.state == HoldStanding::Held || hold.was_sold()
 }
 
 /// Returns whether a hold is a line that the late confirm of its order would sell.
-fn is_late_line(hold: &Value) -> bool {
-    hold.has("cart") && hold.text("state") == "expired"
-}
-
-fn buyer_of(hold: &Value) -> Option<String> {
-    hold["buyer"].as_str().map(str::to_owned)
+fn is_late_line(hold: &HoldOutline) -> bool {
+    hold.cart.is_some() && hold.state == HoldStanding::Expired
 }
 
 /// Returns a key, and then the keys from which a spreadsheet or an export may have made it.

@@ -1,10 +1,8 @@
 //! Finds the rows that are lines of an order, and the line that an exchange has given back.
 
-use serde_json::{Value, json};
-
 use super::{SaleRows, hold_of_key, receipt_of};
-use crate::api::ReceiptState;
-use crate::cli::json::JsonFields;
+use crate::cli::hold::outline::HoldOutline;
+use crate::cli::request::find_as;
 use crate::client::{CallError, Client};
 use crate::server::offline::recover::{PaidSale, PredecessorName, SalePredecessor};
 
@@ -34,12 +32,12 @@ async fn is_order(client: &Client, rows: &[&PaidSale]) -> Result<bool, CallError
     } else if rows.iter().any(|sale| sale.as_order) {
         return Ok(true);
     } else if let Some(named) = rows.iter().find_map(|sale| sale.predecessor.as_ref())
-        && predecessor(client, named).await?.is_some_and(|old| old.has("order"))
+        && predecessor(client, named).await?.is_some_and(|old| old.order)
     {
         return Ok(true);
     }
     let receipt = receipt_of(client, &rows[0].scope.in_book()).await?;
-    Ok(receipt.is_some_and(|it| it["state"] != json!(ReceiptState::NotFound)))
+    Ok(receipt.is_some_and(|it| !it.is_unused()))
 }
 
 /// Finds the hold that a row has replaced. For a line of an expired order, that is its counterpart
@@ -47,14 +45,14 @@ async fn is_order(client: &Client, rows: &[&PaidSale]) -> Result<bool, CallError
 pub(super) async fn predecessor(
     client: &Client,
     named: &SalePredecessor,
-) -> Result<Option<Value>, CallError> {
+) -> Result<Option<HoldOutline>, CallError> {
     let (own, order, item) = match &named.hold {
         PredecessorName::Id(id) => {
-            let Some(own) = hold(client, &json!(id.to_string())).await? else { return Ok(None) };
-            if is_sold(&own) {
+            let Some(own) = hold(client, Some(&id.to_string())).await? else { return Ok(None) };
+            if own.was_sold() {
                 return Ok(Some(own));
             }
-            let (order, item) = (hold(client, &own["cart"]).await?, own.text("item").to_owned());
+            let (order, item) = (hold(client, own.cart.as_deref()).await?, own.item.clone());
             (Some(own), order, item)
         }
         PredecessorName::Key(scope) => match hold_of_key(client, scope).await? {
@@ -64,24 +62,18 @@ pub(super) async fn predecessor(
             own => return Ok(own),
         },
     };
-    let Some(order) = order.filter(|it| it.has("order")) else { return Ok(own) };
-    let id = &order[if is_sold(&order) { "id" } else { "replaced_by" }];
-    let sale = hold(client, id).await?.unwrap_or_default();
-    let lines =
-        sale.list("lines").iter().filter(|it| it.text("item") == item && !it.has("included"));
-    let has_units = |line: &&Value| {
-        line.count("sold") >= named.returned
-            && named.seats.iter().all(|seat| line.list("units").iter().any(|it| it == seat))
+    let Some(order) = order.filter(|it| it.order) else { return Ok(own) };
+    let id = if order.was_sold() { Some(order.id) } else { order.replaced_by };
+    let Some(sale) = hold(client, id.as_deref()).await? else { return Ok(own) };
+    let lines = sale.lines.iter().filter(|it| it.item == item && !it.included);
+    let has_units = |line: &&HoldOutline| {
+        line.sold >= named.returned && named.seats.iter().all(|seat| line.units.contains(seat))
     };
     Ok(lines.max_by_key(has_units).cloned().or(own))
 }
 
-pub(super) fn is_sold(hold: &Value) -> bool {
-    matches!(hold.text("state"), "sold" | "returned")
-}
-
 /// Reads a hold with its lines, if `id` is present.
-async fn hold(client: &Client, id: &Value) -> Result<Option<Value>, CallError> {
-    let Some(id) = id.as_str() else { return Ok(None) };
-    client.find(&format!("/v1/holds/{id}")).await
+async fn hold(client: &Client, id: Option<&str>) -> Result<Option<HoldOutline>, CallError> {
+    let Some(id) = id else { return Ok(None) };
+    find_as(client, &format!("/v1/holds/{id}")).await
 }

@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use http::Method;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::body_of;
 use super::report::CountOutcome;
 use crate::cli::CliError;
+use crate::cli::item::calls_per_second;
 use crate::cli::item::sheet::count::{CountBasis, CountRow};
-use crate::cli::json::JsonFields;
+use crate::cli::request::read_as;
 use crate::client::{CallError, Client};
 use crate::server::runtime::{now, sleep};
 
@@ -32,6 +34,24 @@ pub(super) struct PlannedCount<'a> {
     /// The item's shipped units on that replica.
     pub(super) shipped: u64,
     pub(super) outcome: CountOutcome,
+}
+
+#[derive(Deserialize)]
+struct CountResults {
+    results: Vec<CountResult>,
+}
+
+/// The node's result for one row. The default stands for a row without a result.
+#[derive(Clone, Copy, Default, Deserialize)]
+struct CountResult {
+    status: u16,
+    item: Option<WrittenShelf>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+struct WrittenShelf {
+    shipped: u64,
+    short: u64,
 }
 
 /// The reason why no further batch is sent.
@@ -65,7 +85,7 @@ pub(super) async fn send_all<'a>(
         let (answer, is_older) = (answer?, obstacle.get() == Some(BatchObstacle::OlderNode));
         for (at, count) in batch.into_iter().enumerate() {
             let row = count.row;
-            let outcome = match answer[at].get("item") {
+            let outcome = match answer[at].item {
                 Some(item) => count.outcome_with(item),
                 None => Some(count.outcome)
                     .filter(|it| is_older && matches!(it, CountOutcome::Unchanged)),
@@ -79,31 +99,31 @@ pub(super) async fn send_all<'a>(
 /// Returns the rows of a request and the concurrent requests. Each row counts as a call, and a
 /// batch beyond a tenant's limit would wait until the tenant is idle.
 async fn pace(client: &Client) -> (usize, usize) {
-    let caller = client.get("/v1/self").await.map(|caller| caller.body).unwrap_or_default();
-    match caller["limits"]["calls_per_second"].as_u64() {
+    match calls_per_second(client.get("/v1/self").await.ok()) {
         Some(limit) => ((limit / 4).clamp(1, ROWS_AT_ONCE) as usize, 1),
         None => (ROWS_AT_ONCE as usize, BATCHES_AT_ONCE),
     }
 }
 
-/// Returns each row's result, or `null` if batches are refused. Rows that a busy or absent leader
-/// has left undecided are repeated together, because single calls would add to its load.
+/// Returns each row's result. Rows that a busy or absent leader has left undecided are repeated
+/// together, because single calls would add to its load.
 async fn send(
     client: &Client,
     batch: &[PlannedCount<'_>],
     obstacle: &Cell<Option<BatchObstacle>>,
-) -> Result<Vec<Value>, CallError> {
+) -> Result<Vec<CountResult>, CallError> {
     // A key's scope is its item, and a sheet names each item once.
     let (key, until) = (client.fresh_key(), client.deadline());
-    let (mut results, mut open) = (vec![Value::Null; batch.len()], Vec::from_iter(0..batch.len()));
+    let (mut results, mut open) =
+        (vec![CountResult::default(); batch.len()], Vec::from_iter(0..batch.len()));
     while obstacle.get().is_none() {
         let adjustments: Value = open.iter().map(|at| batch[*at].adjustment(&key)).collect();
         let body = Value::from_iter([("adjustments", adjustments)]);
         match client.send(Method::POST, PATH, Some(&body), None, client.deadline()).await {
-            Ok(mut answer) => {
-                let list = answer.body.get_mut("results").and_then(Value::as_array_mut);
-                for (at, result) in open.iter().zip(list.into_iter().flatten()) {
-                    results[*at] = result.take();
+            Ok(answer) => {
+                let answer: CountResults = read_as(&answer.body)?;
+                for (at, result) in open.iter().zip(answer.results) {
+                    results[*at] = result;
                 }
             }
             Err(CallError::Refused(problem)) if problem.slug == "not-found" => {
@@ -112,7 +132,7 @@ async fn send(
             Err(CallError::Refused(_)) => obstacle.set(Some(BatchObstacle::Refused)),
             Err(error) => return Err(error),
         }
-        open.retain(|at| matches!(results[*at].count("status"), 503 | 504));
+        open.retain(|at| matches!(results[*at].status, 503 | 504));
         if open.is_empty() {
             break;
         } else if now() >= until {
@@ -133,10 +153,10 @@ impl PlannedCount<'_> {
 
     /// Returns the outcome with the figures of the written item. Returns `None` if the row needs
     /// the present `shipped`, and the replica's was outdated.
-    fn outcome_with(mut self, item: &Value) -> Option<CountOutcome> {
-        let missed = item.count("shipped").saturating_sub(self.shipped);
+    fn outcome_with(mut self, item: WrittenShelf) -> Option<CountOutcome> {
+        let missed = item.shipped.saturating_sub(self.shipped);
         if let CountOutcome::Counted { changes, shipped_since, short, .. } = &mut self.outcome {
-            (*shipped_since, *short) = (*shipped_since + missed, item.count("short"));
+            (*shipped_since, *short) = (*shipped_since + missed, item.short);
             let shelves = changes.iter_mut().filter(|change| change.field == "on_hand");
             for units in shelves.flat_map(|change| [&mut change.from, &mut change.to]) {
                 *units = units.as_i64().map(|units| units.saturating_sub_unsigned(missed)).into();
