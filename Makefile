@@ -50,7 +50,7 @@ test: ## the everyday tests: every law, and real clusters whose leader is killed
 test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
 	$(call LISTING_PANICS,$(call COUNTING_SKIPS,$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG)))
 
-# More seeds: examples/simulate.
+# More seeds: tests/tools/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
 	$(SIM_TEST) --test simulation $(ARGS)
 

@@ -1,5 +1,5 @@
 //! The simulator's tests: three nodes in one thread of virtual time, driven by a seed. They need
-//! `--features sim`. `examples/simulate` runs the same code over more seeds.
+//! `--features sim`. `tests/tools/simulate` runs the same code over more seeds.
 //!
 //! `SIM_SEEDS` sets the number of seeds and `SIM_FIRST` the first one. A failing seed prints the
 //! command that replays it.

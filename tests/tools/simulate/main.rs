@@ -14,7 +14,7 @@
 //! Exit codes: 0, no violation; 1, a violation or a different trace in a second process; 2, a
 //! usage error.
 
-#[path = "../../tests/simulation/mod.rs"]
+#[path = "../../simulation/mod.rs"]
 mod simulation;
 
 mod summary;
