@@ -140,7 +140,7 @@ async fn a_cluster_that_took_nothing_is_given_up_without_a_void() {
 }
 
 #[tokio::test]
-async fn a_used_key_is_void_before_it_is_said_that_there_is_no_hold() {
+async fn a_used_key_is_void_before_the_client_reports_that_there_is_no_hold() {
     let again = async |steps: Vec<Step>| {
         let server = Scripted::start(steps);
         let (client, new) = (client_of(&[server.url()]), NewHold::new(1, "ann"));

@@ -9,7 +9,7 @@ It makes an environment with the versions of requirements.txt under target/, sta
 free ports of the loopback, makes a few items, and lets schemathesis send what the document allows
 and what it forbids. Every answer is held against the document; a 5xx may only be one of those that
 mean "not now" (schemathesis.toml). Orders that change the nodes are given in earnest (hooks.py). At
-the end every node must be alive, vote and be ready, and every item's books must balance.
+the end every node must be alive, vote and be ready, and every item's audit must balance.
 
 Exit codes: 0 nothing found, 1 something was, 2 the command line or the machine, 77 skipped: no
 Python environment can be made here (which is said, and is no pass).
@@ -171,7 +171,7 @@ def make_items(url):
             print(f"note: the item {name} could not be made: {status} {text[:200]}")
 
 
-def books_balance(cluster):
+def audit_items(cluster):
     """Reads every item's audit of every tenant that the fuzzer may have used by default."""
     faults, cursor, seen = [], "", 0
     url = cluster.urls[0]
@@ -276,7 +276,7 @@ def main():
         cluster.wait_ready(60)
         # The fuzzer may have given this tenant a rate limit.
         call(f"{cluster.urls[0]}/admin/v1/tenants/default", "PUT", {})
-        unbalanced, items = books_balance(cluster)
+        unbalanced, items = audit_items(cluster)
         faults += unbalanced + invariants(cluster)
         for fault in faults:
             print(f"FAULT: {fault}")

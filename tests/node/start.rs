@@ -75,10 +75,10 @@ impl Place {
     async fn refuses(&self, expected: &[&str]) {
         let before = contents(self.dir.path());
         for _ in 0..2 {
-            let said = self.try_open().await.map(drop).expect_err("it refuses to start");
-            println!("{said}");
+            let error = self.try_open().await.map(drop).expect_err("it refuses to start");
+            println!("{error}");
             for phrase in expected {
-                assert!(said.contains(phrase), "{phrase:?} is not in {said:?}");
+                assert!(error.contains(phrase), "{phrase:?} is not in {error:?}");
             }
             let peers = std::net::TcpStream::connect(self.config.peer.listen);
             assert!(peers.is_err(), "nobody can ask it for a vote");

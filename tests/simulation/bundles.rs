@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::call::Ask;
 use super::cut::Cut;
 use super::events;
-use super::finale::{self, decided};
+use super::phases::{self, decided};
 use super::plan::Plan;
 use super::side_sale::{self, attempt, insist, name_of, pause, place_once};
 use super::trace::Trace;
@@ -94,7 +94,7 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
         let work = async { join(shoppers, festival.operate()).await.0.map(drop) };
         side_sale::under_faults(&world, &stop, Box::pin(work)).await?;
         // A delayed request may place a pass until this returns.
-        finale::settle(&world).await?;
+        phases::settle(&world).await?;
         runtime::sleep(Duration::from_millis(LIFETIME_MS + 5_000)).await;
         let sold = festival.check_holds().await?;
         festival.sell_out(sold).await?;

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Ask, CallResult};
 use super::cut::Cut;
-use super::finale::{self, ask_until};
 use super::nemesis::Nemesis;
+use super::phases::{self, ask_until};
 use super::plan::{NODES, Plan};
 use super::trace::Trace;
 use super::verdict::Verdict;
@@ -49,10 +49,10 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
             world.faults_are_over();
         };
         let promises = join(faults, shoppers).await.1?.concat();
-        finale::heal(&world);
-        finale::commit_everywhere(&world).await?;
+        phases::heal(&world);
+        phases::commit_everywhere(&world).await?;
         // A delayed request may place a cart until this returns.
-        finale::settle(&world).await?;
+        phases::settle(&world).await?;
         runtime::sleep(Duration::from_millis(LIFETIME_MS + 5_000)).await;
         check(&world, &promises).await
     })

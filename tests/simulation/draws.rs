@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::call::{Answer, Ask, CallResult};
 use super::cut::Cut;
 use super::draw_number::draw_number;
-use super::finale::decided;
+use super::phases::decided;
 use super::plan::Plan;
 use super::side_sale::{self, attempt, holds_in, insist, name_of, pause, within};
 use super::trace::Trace;

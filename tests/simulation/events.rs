@@ -14,8 +14,8 @@ use serde_json::json;
 use self::consumer::Consumer;
 use super::call::{Ask, CallResult};
 use super::cut::Cut;
-use super::finale::{self, ask_until, decided};
 use super::nemesis::Nemesis;
+use super::phases::{self, ask_until, decided};
 use super::plan::{NODES, Plan};
 use super::stage::{ITEM, leader, place, play_plan, ticket, until_idle};
 use super::trace::Trace;
@@ -107,7 +107,7 @@ pub(super) fn hopping(seed: u64, trace: Trace) -> Verdict {
         };
         let slow = follow(&world, Consumer::by_snapshot(), 600, &stop);
         let ((), quick, slow) = join3(faults, follow(&world, quick, 40, &stop), slow).await;
-        finale::heal(&world);
+        phases::heal(&world);
         for mut consumer in [quick?, slow?, late] {
             agree(&world, &mut consumer).await?;
         }
@@ -154,14 +154,14 @@ pub(super) fn holes(seed: u64, trace: Trace) -> Verdict {
             world.power_cut(at);
             sell(&world).await?;
             world.start(at);
-            finale::level(&world).await?;
+            phases::level(&world).await?;
         }
         sell(&world).await?;
         for at in 0..NODES {
             world.power_cut(at);
             world.start(at);
         }
-        finale::level(&world).await?;
+        phases::level(&world).await?;
         agree(&world, &mut early).await?;
         agree(&world, &mut Consumer::default()).await?;
         let mut warned = false;

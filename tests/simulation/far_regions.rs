@@ -11,7 +11,7 @@ use holdfast::server::runtime;
 use serde_json::json;
 
 use super::call::{Ask, CallResult};
-use super::finale::ask_until;
+use super::phases::ask_until;
 use super::plan::{ItemPlan, NODES, Plan, RegionPlan};
 use super::stage::{ITEM, play_plan, ticket};
 use super::trace::Trace;

@@ -15,9 +15,9 @@ use serde_json::json;
 
 use super::call::{Answer, Ask};
 use super::cut::Cut;
-use super::finale::decided;
 use super::judge::parsed;
 use super::nemesis::Nemesis;
+use super::phases::decided;
 use super::plan::{Kind, Plan};
 use super::trace::Trace;
 use super::verdict::Verdict;

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::call::Ask;
 use super::cut::Cut;
-use super::finale::{self, decided};
+use super::phases::{self, decided};
 use super::plan::{NODES, Plan, stream};
 use super::stage::until;
 use super::trace::Trace;
@@ -88,7 +88,7 @@ async fn inflict(world: Arc<World>) -> Result<(), String> {
             world.start(*at);
         }
     }
-    finale::commit_everywhere(&world).await?;
+    phases::commit_everywhere(&world).await?;
     if world.judge.leaderships() == leaderships {
         return Err("no leadership changed".to_owned());
     }

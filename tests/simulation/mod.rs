@@ -18,7 +18,6 @@ mod draw_number;
 pub(crate) mod draws;
 pub(crate) mod events;
 pub(crate) mod far_regions;
-pub(crate) mod finale;
 pub(crate) mod freshness;
 pub(crate) mod full_disk;
 pub(crate) mod judge;
@@ -29,6 +28,7 @@ pub(crate) mod long_faults;
 pub(crate) mod machine;
 pub(crate) mod nemesis;
 pub(crate) mod operators;
+pub(crate) mod phases;
 pub(crate) mod plan;
 pub(crate) mod receiver;
 pub(crate) mod records;
@@ -131,7 +131,7 @@ async fn play(
     stop: &AtomicBool,
 ) -> Result<(), String> {
     world.plan.lines().into_iter().for_each(|line| world.trace.say("plan", line));
-    finale::found(world).await?;
+    phases::found(world).await?;
     let nemesis = life::spawn_in_the_world({
         let world = Arc::clone(world);
         async move {
@@ -152,10 +152,10 @@ async fn play(
     if world.judge.is_broken() {
         return Ok(());
     }
-    finale::heal(world);
-    finale::commit_everywhere(world).await?;
-    finale::settle(world).await?;
-    finale::sell_out(world, records).await?;
+    phases::heal(world);
+    phases::commit_everywhere(world).await?;
+    phases::settle(world).await?;
+    phases::sell_out(world, records).await?;
     let mut records = std::mem::take(&mut *records.lock());
-    finale::read_back(world, &mut records).await
+    phases::read_back(world, &mut records).await
 }

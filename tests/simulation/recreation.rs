@@ -10,8 +10,8 @@ use holdfast::server::runtime;
 use serde_json::json;
 
 use super::call::{Ask, CallResult};
-use super::finale::{ask_until, decided, probe_of};
 use super::judge::parsed;
+use super::phases::{ask_until, decided, probe_of};
 use super::plan::{NODES, Plan};
 use super::stage::{play_plan, until};
 use super::trace::Trace;

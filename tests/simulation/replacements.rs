@@ -17,8 +17,8 @@ use super::call::{Answer, Ask};
 use super::chain_model::{ChainModel, LIFETIME_MS, Surrender};
 use super::cut::Cut;
 use super::events;
-use super::finale::{self, decided};
 use super::list_model::{LAMP, ListModel, OFFER_MS};
+use super::phases::{self, decided};
 use super::plan::{NODES, Plan};
 use super::side_sale::{self, attempt, batch, insist, pause, place_once};
 use super::stage::play_plan;
@@ -78,7 +78,7 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
         let shoppers = try_join_all((0..SHOPPERS.len()).map(|number| sale.shop(number)));
         let work = async { shoppers.await.map(drop) };
         side_sale::under_faults(&world, &stop, Box::pin(work)).await?;
-        finale::settle(&world).await?;
+        phases::settle(&world).await?;
         for (item, _) in TOTALS {
             decided(&world, &Ask::get(format!("/v1/items/{item}/audit")), &[200]).await?;
         }

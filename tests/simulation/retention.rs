@@ -14,8 +14,8 @@ use holdfast::server::runtime;
 use serde_json::{Value, json};
 
 use super::call::Ask;
-use super::finale::{self, decided};
 use super::judge::parsed;
+use super::phases::{self, decided};
 use super::plan::{NODES, Plan};
 use super::stage::{place, play_plan, ticket};
 use super::trace::Trace;
@@ -148,7 +148,7 @@ async fn forget(world: &Arc<World>, day: usize, sample: &[String]) -> Result<(),
     for entry in 0..ENTRIES_MAX {
         let key = format!("entry-{day}-{entry}");
         decided(world, &place(&key, &key, 2_000), &[200, 201]).await?;
-        finale::level(world).await?;
+        phases::level(world).await?;
         let known = count_known(world, sample).await?;
         restart_one(world).await?;
         match known {
@@ -172,10 +172,10 @@ async fn restart_one(world: &Arc<World>) -> Result<(), String> {
     world.start(at);
     // Batches are not retried, so every node must reach the leader again.
     for at in 0..NODES {
-        finale::ask_until(world, at, Ask::get("/v1/items/daily?consistency=linearizable"), &[200])
+        phases::ask_until(world, at, Ask::get("/v1/items/daily?consistency=linearizable"), &[200])
             .await?;
     }
-    finale::level(world).await
+    phases::level(world).await
 }
 
 /// Counts the holds that are still known. Replicas at one index must give the same response.
@@ -185,7 +185,7 @@ async fn count_known(world: &Arc<World>, ids: &[String]) -> Result<usize, String
         let mut responses = Vec::new();
         for at in 0..NODES {
             let ask = Ask::get(format!("/v1/holds/{id}?consistency=local"));
-            let answer = finale::ask_until(world, at, ask, &[200, 404]).await?;
+            let answer = phases::ask_until(world, at, ask, &[200, 404]).await?;
             responses.push((answer.status, answer.commit, answer.body));
         }
         if responses.iter().any(|one| one.1 == responses[0].1 && *one != responses[0]) {

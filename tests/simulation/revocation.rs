@@ -12,7 +12,7 @@ use holdfast::server::runtime;
 use serde_json::json;
 
 use super::call::{Ask, CallResult};
-use super::finale::{ask_until, decided};
+use super::phases::{ask_until, decided};
 use super::plan::{NODES, Plan};
 use super::stage::{place, play_plan, ticket};
 use super::trace::Trace;

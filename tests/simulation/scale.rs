@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::call::{Ask, CallResult};
 use super::cut::Cut;
-use super::finale;
+use super::phases;
 use super::plan::{ItemPlan, NODES, Plan};
 use super::trace::Trace;
 use super::world::World;
@@ -124,7 +124,7 @@ where
     runtime::cost_of_a_command(COMMAND);
     let played = runtime.block_on(async {
         let world = World::new(plan, Cut::default(), Trace::new(false));
-        finale::found(&world).await?;
+        phases::found(&world).await?;
         let played = play(Arc::clone(&world)).await;
         world.end();
         let broken = world.judge.verdict();

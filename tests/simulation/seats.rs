@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 
 use super::call::{Ask, CallResult};
 use super::cut::Cut;
-use super::finale::{self, decided};
 use super::nemesis::Nemesis;
+use super::phases::{self, decided};
 use super::plan::{NODES, Plan};
 use super::trace::Trace;
 use super::verdict::Verdict;
@@ -59,8 +59,8 @@ pub(super) fn scene(seed: u64, trace: Trace) -> Verdict {
         let sale = Sale { world: &world, stop: &stop, sold: Mutex::default(), map };
         let buyers = join_all((0..4).map(|number| sale.buy(number)));
         join3(Nemesis::new(&world, &stop).run(), buyers, sale.operate()).await;
-        finale::heal(&world);
-        finale::commit_everywhere(&world).await?;
+        phases::heal(&world);
+        phases::commit_everywhere(&world).await?;
         sale.check().await
     })
 }

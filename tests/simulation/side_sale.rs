@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Ask, CallResult};
 use super::cut::Cut;
-use super::finale;
 use super::nemesis::Nemesis;
+use super::phases;
 use super::plan::{Kind, NODES, Plan};
 use super::world::World;
 
@@ -41,8 +41,8 @@ pub(super) async fn under_faults(
     if world.judge.is_broken() {
         return Err("the scene ends before the healing".to_owned());
     }
-    finale::heal(world);
-    finale::commit_everywhere(world).await
+    phases::heal(world);
+    phases::commit_everywhere(world).await
 }
 
 /// Adds a check of every entry that any replica applies.

@@ -15,8 +15,8 @@ use serde_json::json;
 
 use super::call::{Ask, CallResult};
 use super::cut::Cut;
-use super::finale;
 use super::judge::parsed;
+use super::phases;
 use super::plan::{ItemPlan, NODES, Plan, stream};
 use super::records::hold_of;
 use super::trace::Trace;
@@ -121,13 +121,13 @@ where
         let world = World::new(plan, Cut::default(), trace);
         set_apply_observer(Some(world.witness()));
         let played = async {
-            finale::found(&world).await?;
+            phases::found(&world).await?;
             // Waits for spread stock to reach its buckets.
             runtime::sleep(Duration::from_millis(600)).await;
             scene(Arc::clone(&world)).await?;
-            finale::heal(&world);
-            finale::commit_everywhere(&world).await?;
-            finale::settle(&world).await
+            phases::heal(&world);
+            phases::commit_everywhere(&world).await?;
+            phases::settle(&world).await
         };
         if let Err(law) = played.await {
             world.broken(law);

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Ask};
 use super::cut::Cut;
-use super::finale::{self, ask_until, decided};
 use super::list_model::{CART_BUYER, LAMP, ListModel, OFFER_MS};
+use super::phases::{self, ask_until, decided};
 use super::plan::{NODES, Plan};
 use super::side_sale::{self, attempt, insist, pause, within};
 use super::stage::play_plan;
@@ -259,7 +259,7 @@ impl<'a> ListSale<'a> {
     async fn finish(&self) -> Result<(), String> {
         let world = self.world;
         // A delayed request may pause the item or join its list until this returns.
-        finale::settle(world).await?;
+        phases::settle(world).await?;
         decided(world, &order("resume"), &[200]).await?;
         decided(world, &Ask::put(PATH, definition(true)), &[200]).await?;
         for number in 0..30 {
@@ -271,7 +271,7 @@ impl<'a> ListSale<'a> {
         decided(world, &last, &[200]).await?;
         within(Duration::from_secs(2), || self.is_served()).await?;
         runtime::sleep(Duration::from_secs(1)).await;
-        finale::level(world).await?;
+        phases::level(world).await?;
         for at in world.members_at() {
             let read =
                 ask_until(world, at, Ask::get(format!("{PATH}/availability")), &[200]).await?;

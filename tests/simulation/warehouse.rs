@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Ask};
 use super::cut::Cut;
-use super::finale::{self, decided};
+use super::phases::{self, decided};
 use super::plan::{Kind, Plan};
 use super::side_sale::{self, attempt, batch, insist, name_of, pause};
 use super::stage::play_plan;
@@ -141,7 +141,7 @@ pub(super) fn pre_orders(seed: u64, trace: Trace) -> Verdict {
         decided(&world, &pre_order, &[200]).await?;
         retention::idle(&world).await;
         depot.count_at_rest().await?;
-        finale::ask_until(&world, 0, pre_order, &[404]).await?;
+        phases::ask_until(&world, 0, pre_order, &[404]).await?;
         depot.count_exactly().await
     })
 }
@@ -356,7 +356,7 @@ impl<'a> Depot<'a> {
     /// Waits for delayed requests and the last deadline, learns which confirms and cancellations
     /// took effect, reports every shipment, and counts.
     async fn count_at_rest(&self) -> Result<(), String> {
-        finale::settle(self.world).await?;
+        phases::settle(self.world).await?;
         runtime::sleep(Duration::from_secs(2)).await;
         let list = format!("/v1/holds?item={MUG}&state=sold&limit=1000&consistency=linearizable");
         let page = decided(self.world, &Ask::get(list), &[200]).await?.body;

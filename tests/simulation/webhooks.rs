@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Ask};
 use super::cut::Cut;
-use super::finale::{self, ask_until, decided};
+use super::phases::{self, ask_until, decided};
 use super::plan::{Kind, NODES, Plan};
 use super::receiver::{Endpoint, EventId, ORIGIN, Received, id_of};
 use super::side_sale::{self, attempt, insist, pause, within};
@@ -80,7 +80,7 @@ pub(super) fn out_of_step(seed: u64, trace: Trace) -> Verdict {
         for key in ["a", "b", "c", "d"] {
             ask_until(&world, 2, place(key, key, 2_000), &[200, 201]).await?;
         }
-        finale::heal(&world);
+        phases::heal(&world);
         check(&world, &hooks, start, &[]).await
     })
 }
@@ -206,7 +206,7 @@ async fn read_feed(
     cursor: &mut String,
     feed: &mut Feed,
 ) -> Result<bool, String> {
-    finale::level(world).await?;
+    phases::level(world).await?;
     loop {
         let ask = Ask::get(format!("/v1/events?limit=1000&after={cursor}"));
         let page = ask_until(world, world.members_at()[0], ask, &[200, 410]).await?.body;

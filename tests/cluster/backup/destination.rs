@@ -96,10 +96,10 @@ async fn interrupted_directory_starts_no_node_and_only_its_own_files_are_cleared
     // The state before the last step.
     fs::rename(new.join("identity"), new.join("identity.unfinished")).expect("renamed");
     fleet.set_on(1, "node.data_dir", new.display());
-    let (_, said) = fleet.start_refused(1).await;
-    assert!(said.contains("Run that command again"), "{said}");
-    let said = exits(&fleet, "doctor new", 1).output();
-    assert!(said.contains("again") && !said.contains("replace"), "{said}");
+    let (_, output) = fleet.start_refused(1).await;
+    assert!(output.contains("Run that command again"), "{output}");
+    let output = exits(&fleet, "doctor new", 1).output();
+    assert!(output.contains("again") && !output.contains("replace"), "{output}");
     fs::write(new.join("paid.csv"), "").expect("written");
     is_refused(&fleet, &line, 2, &["paid.csv"]);
     fs::remove_file(new.join("paid.csv")).expect("it has stayed");

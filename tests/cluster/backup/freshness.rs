@@ -64,16 +64,16 @@ async fn following_job_makes_a_new_base_when_a_needed_file_is_lost_and_only_then
 #[tokio::test]
 async fn discarded_base_is_no_backup_and_a_public_file_with_a_secret_gets_a_warning() {
     let fleet = Fleet::start(Plan::new(1, 1)).await;
-    let said = stderr_with(&fleet, "backup --to -", Stdio::null());
-    assert!(said.contains("do not count this as a backup"), "{said}");
+    let stderr = stderr_with(&fleet, "backup --to -", Stdio::null());
+    assert!(stderr.contains("do not count this as a backup"), "{stderr}");
     assert!(!has_age(&fleet, 1).await);
 
     for line in ["backup --to -", "token create --all-tenants --scope read --name test"] {
         for (mode, warns) in [(0o644, true), (0o640, false), (0o600, false)] {
             let file = File::create(fleet.dir().join("output")).expect("a file");
             file.set_permissions(Permissions::from_mode(mode)).expect("set");
-            let said = stderr_with(&fleet, line, file);
-            assert_eq!(said.contains("chmod 600"), warns, "{line} with {mode:o}: {said}");
+            let stderr = stderr_with(&fleet, line, file);
+            assert_eq!(stderr.contains("chmod 600"), warns, "{line} with {mode:o}: {stderr}");
         }
     }
     assert!(has_age(&fleet, 1).await);

@@ -70,8 +70,8 @@ async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     let people = holdfast(&["status", "--url", &fleet.url(other)]);
     println!("{}", people.output());
     assert_eq!(people.code, Some(4), "{}", people.output());
-    let said = format!("node {leader}: its clock is more than 1500 ms");
-    assert!(people.stdout.contains(&said), "{}", people.stdout);
+    let warning = format!("node {leader}: its clock is more than 1500 ms");
+    assert!(people.stdout.contains(&warning), "{}", people.stdout);
     let programs = holdfast(&["status", "--json", "--url", &fleet.url(other)]);
     let view: Value = serde_json::from_str(&programs.stdout).expect("JSON");
     let node = &view["nodes"][leader - 1];

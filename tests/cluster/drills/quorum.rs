@@ -62,7 +62,7 @@ async fn without_a_quorum_nothing_is_granted_and_every_answer_comes_at_once() {
             match answer.slug() {
                 "item-paused" => {
                     assert_eq!(answer.text_of("reason"), "quorum-lost", "{answer:?}");
-                    assert!(took < NOTICED, "{key}: said after {took:?}");
+                    assert!(took < NOTICED, "{key}: answered after {took:?}");
                 }
                 // Proposed before the leader detected the loss.
                 "outcome-unknown" => unknown.push(key.clone()),
@@ -142,7 +142,7 @@ async fn leader_cut_off_from_silent_followers_answers_at_once_and_unknown_keys_r
         for n in 0..10 {
             let (answer, took) = place(&fleet, leader, &format!("late-{round}-{n}")).await;
             assert_eq!(answer.slug(), "item-paused", "{answer:?}");
-            assert!(took < Duration::from_millis(250), "said after {took:?}");
+            assert!(took < Duration::from_millis(250), "answered after {took:?}");
         }
         for id in &others {
             fleet.thaw(*id);
@@ -188,7 +188,7 @@ async fn lone_follower_says_paused_rather_than_waiting_for_a_silent_leader() {
         let (answer, took) = place(&fleet, lone, &format!("lone-{n}")).await;
         println!("{} after {took:?}", answer.slug());
         assert_eq!(answer.slug(), "item-paused", "{answer:?}");
-        assert!(took < NOTICED, "said after {took:?}");
+        assert!(took < NOTICED, "answered after {took:?}");
     }
     let stale = fleet.caller(lone).get("/v1/items/ticket/availability").await;
     assert_eq!(stale.expect("an answer").number_of("available"), 10);

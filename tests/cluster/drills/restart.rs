@@ -120,14 +120,14 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
         for follower in fleet.others(leader) {
             fleet.freeze(follower);
         }
-        let said = fleet.stderr_of(leader).len();
+        let logged = fleet.stderr_of(leader).len();
         let mut caller = fleet.caller(leader);
         let headers = [("Idempotency-Key", key), ("Holdfast-Deadline-Ms", "24000")];
         caller.write("POST", path, &headers, Some(&body)).await.expect("sent");
         in_flight(&fleet, leader).await;
         fleet.terminate(leader);
         harness::wait_for("it says that it stops", harness::SOON, async || {
-            let output = fleet.stderr_of(leader)[said..].to_owned();
+            let output = fleet.stderr_of(leader)[logged..].to_owned();
             if output.contains("stopping") { Ok(()) } else { Err(output) }
         })
         .await;
@@ -137,7 +137,7 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
             let status = fleet.wait_exit(leader, Duration::from_secs(10)).await;
             println!("ended {:?} after the second", from.elapsed());
             assert_eq!(status.code(), Some(130), "{}", fleet.stderr_of(leader));
-            assert!(fleet.stderr_of(leader)[said..].contains("stopping at once"));
+            assert!(fleet.stderr_of(leader)[logged..].contains("stopping at once"));
             assert!(caller.read().await.is_err(), "nobody was there to answer");
         }
         for follower in fleet.others(leader) {
@@ -148,7 +148,7 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
             assert_eq!(answer.status, 201, "{answer:?}");
             let status = fleet.wait_exit(leader, Duration::from_secs(10)).await;
             assert_eq!(status.code(), Some(0), "{}", fleet.stderr_of(leader));
-            assert!(!fleet.stderr_of(leader)[said..].contains("stopping at once"));
+            assert!(!fleet.stderr_of(leader)[logged..].contains("stopping at once"));
         }
         fleet.start_node(leader);
         fleet.wait_ready().await;

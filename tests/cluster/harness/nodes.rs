@@ -45,7 +45,7 @@ impl Fleet {
     /// Waits until an operation has ended, printing each new step, and returns it.
     pub(crate) async fn ended(&self, operation: u64) -> Value {
         let path = format!("/admin/v1/operations/{operation}");
-        let mut said = String::new();
+        let mut printed = String::new();
         wait_for(&format!("operation {operation} ends"), SOON * 3, async || {
             for id in self.running() {
                 let Ok(answer) = self.caller(id).get(&path).await else { continue };
@@ -60,9 +60,9 @@ impl Fleet {
                 let now = steps.iter().find(|step| step["state"] == "running");
                 let now = now.map(|step| format!("{}: {}", step["step"], step["detail"]));
                 let now = now.unwrap_or(state);
-                if now != said {
+                if now != printed {
                     println!("operation {operation}: {now}");
-                    said.clone_from(&now);
+                    printed.clone_from(&now);
                 }
                 return Err(now);
             }

@@ -109,14 +109,14 @@ async fn carry(
     let body = HEADER_BYTES..HEADER_BYTES + usize::try_from(length).expect("a small frame");
     hello.resize(body.end + TRAILER_BYTES, 0);
     caller.read_exact(&mut hello[HEADER_BYTES..]).await?;
-    let said: Hello = holdfast::server::codec::decode(&hello[body]).expect("a hello");
+    let decoded: Hello = holdfast::server::codec::decode(&hello[body]).expect("a hello");
     let mut callee = TcpStream::connect(node).await?;
     caller.set_nodelay(true)?;
     callee.set_nodelay(true)?;
     let cut = async {
-        let ends = [None, Some(said.from.node.0), Some(said.to.0)];
+        let ends = [None, Some(decoded.from.node.0), Some(decoded.to.0)];
         let is_shut = |shut: &Cuts| {
-            said.shard.is_some_and(|one| ends.iter().any(|end| shut.contains(&(one.0, *end))))
+            decoded.shard.is_some_and(|one| ends.iter().any(|end| shut.contains(&(one.0, *end))))
         };
         // An error means that the proxies were dropped, which also ends the connection.
         let _ = shut.wait_for(is_shut).await;

@@ -29,7 +29,7 @@ async fn orders_meet_spread_items_draws_and_tenants_and_refuse_what_needs_one_sh
     Box::pin(longest_order_reaches_every_shard(&fleet, &items)).await;
     Box::pin(spread_item_sells_its_last_unit(&fleet, items[0])).await;
     Box::pin(draw_decides_on_the_whole_order(&fleet, items[0])).await;
-    Box::pin(tenants_have_their_own_books_and_limits(&fleet)).await;
+    Box::pin(tenants_have_their_own_order_books_and_limits(&fleet)).await;
     fleet.settle().await;
 }
 
@@ -131,7 +131,7 @@ async fn draw_decides_on_the_whole_order(fleet: &Fleet, item: &str) {
     has_taken(fleet, item, [5, 2]).await;
 }
 
-async fn tenants_have_their_own_books_and_limits(fleet: &Fleet) {
+async fn tenants_have_their_own_order_books_and_limits(fleet: &Fleet) {
     for (tenant, limits, reason) in [
         ("north", json!({"buyer_attempts_per_minute": 1}), "buyer"),
         ("south", json!({"holds": 3}), "holds"),

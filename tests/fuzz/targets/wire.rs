@@ -82,7 +82,7 @@ fn hello(lane: Lane) -> Hello {
 }
 
 /// Generates a hello and some calls, with a mutation.
-fn said(rng: &mut SmallRng) -> Vec<u8> {
+fn mutated_stream(rng: &mut SmallRng) -> Vec<u8> {
     let lane = [Lane::Vote, Lane::Append, Lane::Snapshot, Lane::Forward][place(rng, 4)];
     let hello = holdfast::server::codec::encode(&hello(lane)).expect("small");
     let mut frames = vec![frame(1, 0, 0, &hello)];
@@ -153,7 +153,7 @@ fn echoed(address: &str, bytes: &[u8]) -> Vec<u8> {
 fn frames_from_peers_end_at_most_their_own_connection() {
     let address = listening();
     campaign("frames_from_peers", |rng| {
-        let bytes = said(rng);
+        let bytes = mutated_stream(rng);
         let most = 2 * PeerLimits::default().frame_bytes_max.forward + (2 << 20);
         bounded(most, || answered(&address, &bytes));
         let hello =

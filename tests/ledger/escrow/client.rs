@@ -7,7 +7,7 @@
 //! attempt is in flight.
 
 use super::search::{Machine, Moves};
-use super::shelf::{Key, Plan, Said, Shelf, Step};
+use super::shelf::{Key, Plan, Reply, Shelf, Step};
 use super::traps::Trap;
 
 const ATTEMPTS: usize = 3;
@@ -69,10 +69,10 @@ impl Client {
 
     /// An attempt arrives; its answer reaches the client or does not.
     fn arrive(&mut self, state: &State, at: usize, alone: bool) -> Vec<State> {
-        let (ledger, said) = self.shelf.ask(state.ledger, Step::Place { key: OWN });
+        let (ledger, reply) = self.shelf.ask(state.ledger, Step::Place { key: OWN });
         let unheard = State { ledger, ..*state };
         let mut heard = unheard;
-        if said == Said::Dry {
+        if reply == Reply::Dry {
             heard.attempts[at] = Attempt::Refused;
             let later = state.attempts[at + 1..].iter();
             let last = later.copied().all(|later| later == Attempt::Unsent);
@@ -91,8 +91,8 @@ impl Machine for Client {
     fn start(&mut self) -> State {
         let empty = self.shelf.empty(0);
         let made = self.shelf.ask(empty, Step::Define).0;
-        let (ledger, said) = self.shelf.ask(made, Step::Place { key: OTHER });
-        assert_eq!(said, Said::Done, "another holds it");
+        let (ledger, reply) = self.shelf.ask(made, Step::Place { key: OTHER });
+        assert_eq!(reply, Reply::Done, "another holds it");
         let attempts = [Attempt::Unsent; ATTEMPTS];
         State { ledger, attempts, voiding: false, belief: Belief::Open }
     }
@@ -123,8 +123,8 @@ impl Machine for Client {
             // A refused attempt was delivered once, and a forwarder sends it once.
             earlier_over &= matches!(state.attempts[at], Attempt::Over | Attempt::Refused);
         }
-        let (ledger, said) = self.shelf.ask(state.ledger, Step::Release { key: OTHER });
-        if said == Said::Done {
+        let (ledger, reply) = self.shelf.ask(state.ledger, Step::Release { key: OTHER });
+        if reply == Reply::Done {
             out.push((Move::OtherReleases, Ok(State { ledger, ..*state })));
         }
         if !state.voiding {

@@ -6,7 +6,7 @@
 //! moment of its request. A committed but unanswered entry may be ordered before or after it.
 
 use super::search::{Machine, Moves};
-use super::shelf::{Plan, Said, Shelf, Step};
+use super::shelf::{Plan, Reply, Shelf, Step};
 use super::traps::Trap;
 
 const LOG: usize = 5;
@@ -108,11 +108,11 @@ impl Machine for Gate {
 
     fn start(&mut self) -> State {
         let empty = self.shelf.empty(0);
-        let (made, said) = self.shelf.ask(empty, Step::Define);
-        assert_eq!(said, Said::Done, "created");
+        let (made, reply) = self.shelf.ask(empty, Step::Define);
+        assert_eq!(reply, Reply::Done, "created");
         // The unit is held when the run begins.
-        let (held, said) = self.shelf.ask(made, Step::Place { key: 0 });
-        assert_eq!(said, Said::Done, "held");
+        let (held, reply) = self.shelf.ask(made, Step::Place { key: 0 });
+        assert_eq!(reply, Reply::Done, "held");
         let mut log = [0; LOG];
         log[0] = held;
         State {

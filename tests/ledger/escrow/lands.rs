@@ -1,6 +1,6 @@
 //! Scenarios with changing regions.
 
-use super::charter::Scene;
+use super::relayout::Scene;
 use super::shelf::{BUCKETS, Plan};
 use super::traps::Trap;
 
@@ -15,7 +15,7 @@ fn closing() -> Scene {
         keys: vec![(1, 1)],
         unswept: false,
         bound: 2,
-        charters: vec![vec![(1, 0), (1, 1)], vec![(2, 0), (0, 0)], vec![(1, 1), (1, 0)]],
+        layouts: vec![vec![(1, 0), (1, 1)], vec![(2, 0), (0, 0)], vec![(1, 1), (1, 0)]],
         lands: [0, 1, 0],
     };
     Scene {
@@ -41,7 +41,7 @@ fn travelling() -> Scene {
             buckets: 3,
             total: 2,
             keys: Vec::new(),
-            charters: vec![vec![(2, 2), (0, 0)], vec![(2, 0), (0, 0)], vec![(2, 1), (0, 0)]],
+            layouts: vec![vec![(2, 2), (0, 0)], vec![(2, 0), (0, 0)], vec![(2, 1), (0, 0)]],
             lands: [0, 0, 1],
             ..closing().plan
         },
@@ -61,7 +61,7 @@ fn opening() -> Scene {
             buckets: 3,
             total: 2,
             keys: vec![(2, 1)],
-            charters: vec![
+            layouts: vec![
                 vec![(1, 0), (1, 0)],
                 vec![(1, 0), (0, 0), (1, 1)],
                 vec![(2, 0), (0, 0), (0, 0)],
@@ -86,7 +86,7 @@ fn deleted() -> Scene {
         release: true,
         plan: Plan {
             keys: vec![(1, 1)],
-            charters: opening().plan.charters[..2].to_vec(),
+            layouts: opening().plan.layouts[..2].to_vec(),
             ..opening().plan
         },
         ..opening()
@@ -101,7 +101,7 @@ fn collected() -> Scene {
             buckets: 3,
             total: 1,
             keys: Vec::new(),
-            charters: vec![vec![(0, 0), (1, 1), (0, 0)], vec![(0, 0), (1, 0), (0, 0)]],
+            layouts: vec![vec![(0, 0), (1, 1), (0, 0)], vec![(0, 0), (1, 0), (0, 0)]],
             lands: [0, 1, 2],
             ..closing().plan
         },
@@ -120,7 +120,7 @@ fn swapped() -> Scene {
         called: "sold out for a region beside floors that are swapped",
         plan: Plan {
             total: 2,
-            charters: vec![vec![(0, 0), (1, 1), (1, 0)], vec![(0, 0), (1, 0), (1, 1)]],
+            layouts: vec![vec![(0, 0), (1, 1), (1, 0)], vec![(0, 0), (1, 0), (1, 1)]],
             ..collected().plan
         },
         changes: 3,
@@ -136,7 +136,7 @@ fn closed() -> Scene {
         called: "sold out for a region while another closes",
         plan: Plan {
             total: 1,
-            charters: vec![vec![(0, 0), (1, 0)], vec![(1, 0), (0, 0)]],
+            layouts: vec![vec![(0, 0), (1, 0)], vec![(1, 0), (0, 0)]],
             ..closing().plan
         },
         changes: 1,

@@ -10,10 +10,10 @@
 //! `ESCROW_MODEL_STATES=2000000 cargo test --test ledger escrow` raises the limit. The tests print
 //! the number of visited states.
 
-mod charter;
 mod client;
 mod gate;
 mod lands;
+mod relayout;
 mod scenes;
 mod search;
 mod shelf;
@@ -23,9 +23,9 @@ mod traps;
 
 use std::time::Instant;
 
-use charter::Charter;
 use client::Client;
 use gate::Gate;
+use relayout::Relayout;
 use search::{Machine, Report, explore};
 use tail::Tail;
 use trade::{Scene, Trade};
@@ -84,7 +84,7 @@ fn buckets_that_trade_keep_every_law_in_every_state() {
 fn regions_that_open_close_and_change_their_floors_keep_every_law_in_every_state() {
     let mut states = 0;
     for scene in lands::right() {
-        states += is_right(scene.called, Charter::new(scene));
+        states += is_right(scene.called, Relayout::new(scene));
     }
     println!("{states} states in all");
 }
@@ -117,7 +117,7 @@ fn is_found(trap: Trap) {
         return finds(trap, |trap| Trade::new(Scene { trap, ..scene.clone() }));
     }
     if let Some((_, scene)) = lands::traps().into_iter().find(|(known, _)| *known == trap) {
-        return finds(trap, |trap| Charter::new(charter::Scene { trap, ..scene.clone() }));
+        return finds(trap, |trap| Relayout::new(relayout::Scene { trap, ..scene.clone() }));
     }
     if trap == Trap::RefusalEndsTheOperation {
         return finds(trap, Client::new);

@@ -9,7 +9,7 @@ impl Machine for Trade {
     fn start(&mut self) -> State {
         let mut state = State {
             ledgers: [0; BUCKETS],
-            said: [[0; 8]; PAIRS],
+            messages: [[0; 8]; PAIRS],
             heard: [0; PAIRS],
             extra: [0; PAIRS],
             images: [0; 8],
@@ -29,8 +29,8 @@ impl Machine for Trade {
             let units = self.scene.stock[to];
             for done in 0..units {
                 let step = Step::Send { to: to as u8, units: 1, if_sent: done, acked: done };
-                let (next, said) = self.ask(&state, 0, step);
-                assert!(matches!(said, Said::Sent { .. }), "the bound is for the run: {said:?}");
+                let (next, reply) = self.ask(&state, 0, step);
+                assert!(matches!(reply, Reply::Sent { .. }), "the bound is for the run: {reply:?}");
                 let accept = Step::Accept { life: 1, from: 0, sent: done + 1, floor: 0 };
                 state = self.ask(&next, to, accept).0;
                 let settle = Step::Settle { life: 1, to: to as u8, accepted: done + 1 };
@@ -39,8 +39,8 @@ impl Machine for Trade {
         }
         for key in 0..self.scene.placed {
             let bucket = usize::from(self.scene.plan.keys[usize::from(key)].0);
-            let (next, said) = self.ask(&state, bucket, Step::Place { key });
-            assert_eq!(said, Said::Done, "a key is placed before the beginning");
+            let (next, reply) = self.ask(&state, bucket, Step::Place { key });
+            assert_eq!(reply, Reply::Done, "a key is placed before the beginning");
             state = next;
         }
         state
@@ -81,16 +81,16 @@ type Found = Vec<(Move, Result<State, String>)>;
 impl Trade {
     /// Creates the item, with all its copies.
     pub(super) fn create(&mut self, state: &State) -> State {
-        let (mut state, said) = self.ask(state, 0, Step::Define);
-        assert_eq!(said, Said::Done, "created");
+        let (mut state, reply) = self.ask(state, 0, Step::Define);
+        assert_eq!(reply, Reply::Done, "created");
         let life = state.life;
         state.images = [0; 8];
         state.images[1] = 1;
         state.answers = [0; BUCKETS];
         for shard in 1..self.buckets() {
             let image = Step::Configure { life, revision: 1, open: true };
-            let (next, said) = self.ask(&state, shard, image);
-            assert_eq!(said, Said::Copy { revision: 1, held: 0 }, "configured");
+            let (next, reply) = self.ask(&state, shard, image);
+            assert_eq!(reply, Reply::Copy { revision: 1, held: 0 }, "configured");
             let answered = Step::Answered { life, shard: shard as u8, revision: 1, held: 0 };
             state = self.ask(&next, 0, answered).0;
             // The answer was sent, so the network may deliver it again.
@@ -112,12 +112,12 @@ impl Trade {
                     out.push((Move::Ask(f, step), Ok(next)));
                 }
             }
-            for sent in (1..8).filter(|sent| state.said[at][*sent] > 0) {
+            for sent in (1..8).filter(|sent| state.messages[at][*sent] > 0) {
                 let next = self.deliver(state, from, to, sent as u8);
                 out.push((Move::Deliver { from: f, to: t, sent: sent as u8 }, Ok(next)));
                 if self.is(Trap::BucketNumberUsedAgain) {
                     // Bucket 2 reuses the number of bucket 1.
-                    let floor = state.said[at][sent] - 1;
+                    let floor = state.messages[at][sent] - 1;
                     let step = Step::Accept { life: 1, from: f, sent: sent as u8, floor };
                     let other = if to == 1 { 2 } else { to };
                     out.push((Move::Ask(other as u8, step), Ok(self.ask(state, other, step).0)));
@@ -160,7 +160,7 @@ impl Trade {
         let may = reading.sellable > 0 && reading.sent[to] == reading.acked[to];
         if self.is(Trap::SentAtProposal) && may {
             let mut next = *state;
-            next.said[at][usize::from(reading.sent[to] + 1)] = 1 + reading.floor_sent[to];
+            next.messages[at][usize::from(reading.sent[to] + 1)] = 1 + reading.floor_sent[to];
             let step = Move::Propose { from: from as u8, to: to as u8, units: 1 };
             out.push((step, Ok(next)));
         }
@@ -254,9 +254,9 @@ impl Trade {
         next.life = 2;
         next.reported_total = self.scene.plan.total;
         for at in 0..PAIRS {
-            let said = (0..8).filter(|sent| state.said[at][*sent] > 0);
-            next.old[at] = said.fold(0, |bits, sent| bits | 1 << sent);
-            (next.said[at], next.heard[at]) = ([0; 8], 0);
+            let known = (0..8).filter(|sent| state.messages[at][*sent] > 0);
+            next.old[at] = known.fold(0, |bits, sent| bits | 1 << sent);
+            (next.messages[at], next.heard[at]) = ([0; 8], 0);
         }
         self.create(&next)
     }
@@ -274,8 +274,8 @@ impl Trade {
                     continue;
                 }
                 let step = Step::Configure { life, revision, open };
-                let (mut next, said) = self.ask(state, shard, step);
-                if let Said::Copy { revision, held } = said {
+                let (mut next, reply) = self.ask(state, shard, step);
+                if let Reply::Copy { revision, held } = reply {
                     let known = if self.is(Trap::ModeWithoutRevision) { image } else { revision };
                     next.answers[shard] |= 1 << (known * 4 + held.min(3));
                 }
@@ -291,8 +291,8 @@ impl Trade {
                 }
                 let step = Step::Answered { life, shard: shard as u8, revision, held };
                 let next = self.ask(state, 0, step).0;
-                let said = Move::Answer { shard: shard as u8, revision: bit / 4, held };
-                out.push((said, Ok(next)));
+                let answer = Move::Answer { shard: shard as u8, revision: bit / 4, held };
+                out.push((answer, Ok(next)));
             }
             let deleted = self.shelf.read(state.ledgers[0], 1).total.is_none();
             if self.scene.deletion && deleted {

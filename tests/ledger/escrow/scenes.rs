@@ -14,7 +14,7 @@ fn two() -> Scene {
         keys: vec![(0, 1), (1, 1)],
         unswept: false,
         bound: 2,
-        charters: Vec::new(),
+        layouts: Vec::new(),
         lands: [0; BUCKETS],
     };
     Scene {

@@ -98,9 +98,9 @@ pub(crate) enum Step {
     DeleteCommit {
         life: u8,
     },
-    /// The regions become those of this charter of the plan.
+    /// The regions become those of this layout of the plan.
     SetLayout {
-        charter: u8,
+        layout: u8,
     },
     /// An image that home has made ([`Shelf::image_of`]), under this revision.
     Image {
@@ -111,7 +111,7 @@ pub(crate) enum Step {
 
 /// The parts of an answer that the models use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum Reply {
     Done,
     Sent {
         sent: u8,
@@ -145,13 +145,13 @@ pub(crate) struct Plan {
     pub(crate) bound: u8,
     /// The possible region settings, beginning with the initial one. `lands` maps buckets to
     /// regions. Empty if the regions never change.
-    pub(crate) charters: Vec<Charter>,
-    /// The region of each bucket where there are charters.
+    pub(crate) layouts: Vec<Layout>,
+    /// The region of each bucket where there are layouts.
     pub(crate) lands: [u8; BUCKETS],
 }
 
 /// Each region's quota and floor. Unlisted regions are not opened.
-pub(crate) type Charter = Vec<(u8, u8)>;
+pub(crate) type Layout = Vec<(u8, u8)>;
 
 impl Plan {
     /// One bucket with one unit, which two keys ask for.
@@ -164,7 +164,7 @@ impl Plan {
             keys: vec![(0, 1), (0, 1)],
             unswept: false,
             bound: 1,
-            charters: Vec::new(),
+            layouts: Vec::new(),
             lands: [0; BUCKETS],
         }
     }
@@ -189,7 +189,7 @@ pub(crate) struct Shelf {
     keys: Vec<String>,
     kept: Vec<Kept>,
     known: HashMap<(usize, u128), u32>,
-    done: HashMap<(u32, Step), (u32, Said)>,
+    done: HashMap<(u32, Step), (u32, Reply)>,
 }
 
 impl Shelf {
@@ -201,7 +201,7 @@ impl Shelf {
         let home = home_shard(name.borrowed(), shards).0;
         let (mut regions, mut infos, mut layout) = (BTreeMap::new(), Vec::new(), Vec::new());
         let count = if plan.regions { plan.buckets } else { 1 };
-        let first = plan.charters.first().cloned().unwrap_or_default();
+        let first = plan.layouts.first().cloned().unwrap_or_default();
         for (region, plan) in plans_of(&first, &plan).into_iter().enumerate() {
             infos.push(region_info(region, plan.floor));
             regions.insert(format!("r{region}"), plan);
@@ -383,7 +383,7 @@ impl Shelf {
     }
 
     /// Applies a step to a ledger. An impossible step, such as ending a missing hold, is refused.
-    pub(crate) fn ask(&mut self, id: u32, step: Step) -> (u32, Said) {
+    pub(crate) fn ask(&mut self, id: u32, step: Step) -> (u32, Reply) {
         if let Some(known) = self.done.get(&(id, step)) {
             return *known;
         }
@@ -394,14 +394,14 @@ impl Shelf {
             _ => UnixMs(0),
         };
         let result = match self.command(shard, &ledger, step) {
-            None => (id, Said::Refused),
+            None => (id, Reply::Refused),
             Some(command) => {
                 let batch = Batch { stamp, commands: vec![command] };
                 let mut follower = self.load(id);
                 let answers = ledger.apply_entry(LogIndex(1), &batch);
                 follower.apply_without_answers(LogIndex(1), &batch);
                 assert_eq!(follower.digest(), ledger.digest(), "a follower differs: {step:?}");
-                (self.keep(shard, ledger), said(&answers[0]))
+                (self.keep(shard, ledger), reply_of(&answers[0]))
             }
         };
         self.done.insert((id, step), result);
@@ -484,7 +484,7 @@ impl Shelf {
             | Step::DeleteAbort { .. }
             | Step::DeleteCommit { .. }
             | Step::Image { .. } => self.command_of_item(step),
-            Step::SetLayout { charter } => self.set_layout(ledger, charter)?,
+            Step::SetLayout { layout } => self.set_layout(ledger, layout)?,
         })
     }
 
@@ -533,14 +533,14 @@ impl Shelf {
         }
     }
 
-    fn set_layout(&self, ledger: &Ledger, charter: u8) -> Option<Command> {
+    fn set_layout(&self, ledger: &Ledger, layout: u8) -> Option<Command> {
         let Found::Item(item) = ledger.run_query(&Query::Item(self.name.clone())) else {
             return None;
         };
         let mut regions = BTreeMap::new();
         let mut shards = BTreeMap::new();
-        let charter = &self.plan.charters[usize::from(charter)];
-        for (region, plan) in plans_of(charter, &self.plan).into_iter().enumerate() {
+        let layout = &self.plan.layouts[usize::from(layout)];
+        for (region, plan) in plans_of(layout, &self.plan).into_iter().enumerate() {
             let called = format!("r{region}");
             if !item.regions.contains_key(&called) {
                 let mine = (0..self.plan.buckets).filter(|at| self.plan.region(*at) == region);
@@ -564,7 +564,7 @@ impl Shelf {
 impl Plan {
     /// A bucket's region.
     pub(crate) fn region(&self, bucket: usize) -> usize {
-        match (self.charters.is_empty(), self.regions) {
+        match (self.layouts.is_empty(), self.regions) {
             (false, _) => self.lands[bucket].into(),
             (true, true) => bucket,
             (true, false) => 0,
@@ -572,9 +572,9 @@ impl Plan {
     }
 }
 
-/// Converts a charter to the region plans of a command.
-fn plans_of(charter: &Charter, plan: &Plan) -> Vec<RegionPlan> {
-    let regions = charter.iter().enumerate().map(|(region, (quota, floor))| {
+/// Converts a layout to the region plans of a command.
+fn plans_of(layout: &Layout, plan: &Plan) -> Vec<RegionPlan> {
+    let regions = layout.iter().enumerate().map(|(region, (quota, floor))| {
         let mine = (0..plan.buckets).filter(|at| plan.region(*at) == region);
         RegionPlan { quota: (*quota).into(), floor: (*floor).into(), buckets: mine.count() as u16 }
     });
@@ -598,19 +598,19 @@ fn definition() -> Definition {
     }
 }
 
-fn said(answer: &Answer) -> Said {
+fn reply_of(answer: &Answer) -> Reply {
     let small = |units: u64| u8::try_from(units).expect("a small model");
     match answer {
         Answer::Sent { sent, floor_sent } => {
-            Said::Sent { sent: small(*sent), floor: small(*floor_sent) }
+            Reply::Sent { sent: small(*sent), floor: small(*floor_sent) }
         }
-        Answer::Accepted { accepted } => Said::Accepted(small(*accepted)),
+        Answer::Accepted { accepted } => Reply::Accepted(small(*accepted)),
         Answer::Copy(CopyState::Applied { revision, held, .. }) => {
-            Said::Copy { revision: small(*revision), held: small(*held) }
+            Reply::Copy { revision: small(*revision), held: small(*held) }
         }
-        Answer::Copy(CopyState::Erased) => Said::Erased,
-        Answer::Refused(Refusal::SoldOut { .. } | Refusal::InsufficientStock { .. }) => Said::Dry,
-        Answer::Refused(_) => Said::Refused,
-        _ => Said::Done,
+        Answer::Copy(CopyState::Erased) => Reply::Erased,
+        Answer::Refused(Refusal::SoldOut { .. } | Refusal::InsufficientStock { .. }) => Reply::Dry,
+        Answer::Refused(_) => Reply::Refused,
+        _ => Reply::Done,
     }
 }

@@ -7,7 +7,7 @@
 //! and the next bucket pulls. From every state, simultaneous rounds serve or refuse every waiter.
 
 use super::search::{Machine, Moves};
-use super::shelf::{BUCKETS, Key, Plan, Said, Shelf, Step};
+use super::shelf::{BUCKETS, Key, Plan, Reply, Shelf, Step};
 use super::traps::Trap;
 
 /// A waiter that remains after this many rounds counts as starved.
@@ -46,7 +46,7 @@ impl Tail {
             keys: waiters.filter(|(_, units)| *units > 0).collect(),
             unswept: false,
             bound: 7,
-            charters: Vec::new(),
+            layouts: Vec::new(),
             lands: [0; BUCKETS],
         };
         Tail { shelf: Shelf::new(plan), stock, trap }
@@ -83,8 +83,8 @@ impl Tail {
     fn pull(&mut self, state: &State, from: usize, to: usize, units: u8) -> Option<State> {
         let sent = self.shelf.read(state.ledgers[from], 1).sent[to];
         let step = Step::Send { to: to as u8, units, if_sent: sent, acked: sent };
-        let (donor, said) = self.shelf.ask(state.ledgers[from], step);
-        let Said::Sent { sent, floor } = said else { return None };
+        let (donor, reply) = self.shelf.ask(state.ledgers[from], step);
+        let Reply::Sent { sent, floor } = reply else { return None };
         let mut next = *state;
         next.ledgers[from] = donor;
         let accept = Step::Accept { life: 1, from: from as u8, sent, floor };

@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 
 use super::search::{Machine, Moves};
-use super::shelf::{BUCKETS, Key, Plan, Reading, Said, Shelf, Step};
+use super::shelf::{BUCKETS, Key, Plan, Reading, Reply, Shelf, Step};
 use super::traps::Trap;
 
 #[path = "moves.rs"]
@@ -51,7 +51,7 @@ pub(crate) struct Scene {
 pub(crate) struct State {
     ledgers: [u32; BUCKETS],
     /// Per pair, by S: 0, or 1 + the payload (F, or the quantity under some traps).
-    said: [[u8; 8]; PAIRS],
+    messages: [[u8; 8]; PAIRS],
     /// Per pair, a bit for each acknowledged value of R.
     heard: [u8; PAIRS],
     /// A trap's extra state for each pair.
@@ -149,11 +149,11 @@ impl Trade {
     }
 
     /// Applies a step to a ledger and records the resulting messages.
-    fn ask(&mut self, state: &State, bucket: usize, step: Step) -> (State, Said) {
-        let (ledger, said) = self.shelf.ask(state.ledgers[bucket], step);
+    fn ask(&mut self, state: &State, bucket: usize, step: Step) -> (State, Reply) {
+        let (ledger, reply) = self.shelf.ask(state.ledgers[bucket], step);
         let mut next = *state;
         next.ledgers[bucket] = ledger;
-        (next, said)
+        (next, reply)
     }
 
     /// A send by a pull that names `if_sent`.
@@ -166,18 +166,18 @@ impl Trade {
             return *state;
         }
         let step = Step::Send { to: to as u8, units, if_sent, acked: 0 };
-        let (mut next, said) = self.ask(state, from, step);
-        let Said::Sent { sent, floor } = said else { return next };
-        let said = &mut next.said[pair];
+        let (mut next, reply) = self.ask(state, from, step);
+        let Reply::Sent { sent, floor } = reply else { return next };
+        let messages = &mut next.messages[pair];
         if self.parcels() {
-            let count = said.iter().filter(|parcel| **parcel > 0).count();
+            let count = messages.iter().filter(|parcel| **parcel > 0).count();
             // Two leaders choose the same number for what both commit.
             let again = self.is(Trap::SequenceChosenAtProposal) && count > 0;
-            said[if again { count } else { count + 1 }] = 1 + units;
+            messages[if again { count } else { count + 1 }] = 1 + units;
         } else if self.is(Trap::MessageCarriesDifference) {
-            said[usize::from(sent)] = 1 + units;
+            messages[usize::from(sent)] = 1 + units;
         } else {
-            said[usize::from(sent)] = 1 + floor;
+            messages[usize::from(sent)] = 1 + floor;
         }
         next
     }
@@ -185,7 +185,7 @@ impl Trade {
     /// Delivers the pair's message that carries `sent`.
     fn deliver(&mut self, state: &State, from: usize, to: usize, sent: u8) -> State {
         let at = pair(from, to);
-        let value = state.said[at][usize::from(sent)] - 1;
+        let value = state.messages[at][usize::from(sent)] - 1;
         let accepted = self.read(state, to).accepted[from];
         let (mut next, mut total, mut floor) = (*state, sent, value);
         if self.parcels() {
@@ -204,9 +204,9 @@ impl Trade {
             return next;
         }
         let step = Step::Accept { life: state.life, from: from as u8, sent: total, floor };
-        let (mut next, said) = self.ask(&next, to, step);
-        let heard = if self.parcels() { Said::Accepted(sent) } else { said };
-        if let Said::Accepted(accepted) = heard {
+        let (mut next, reply) = self.ask(&next, to, step);
+        let heard = if self.parcels() { Reply::Accepted(sent) } else { reply };
+        if let Reply::Accepted(accepted) = heard {
             next.heard[at] |= 1 << accepted.min(7);
         }
         next
@@ -220,9 +220,9 @@ impl Trade {
             accepted = sent;
         }
         if self.parcels() {
-            let said = &state.said[pair(from, to)];
-            let newest = said.iter().rposition(|parcel| *parcel > 0).unwrap_or(0);
-            let upto = |last: usize| said[1..=last].iter().map(|p| p.saturating_sub(1)).sum();
+            let messages = &state.messages[pair(from, to)];
+            let newest = messages.iter().rposition(|parcel| *parcel > 0).unwrap_or(0);
+            let upto = |last: usize| messages[1..=last].iter().map(|p| p.saturating_sub(1)).sum();
             accepted = if usize::from(accepted) == newest { sent } else { upto(accepted.into()) };
         }
         let life = state.life;
@@ -240,17 +240,17 @@ impl Trade {
                 if sent == reading.acked[to] {
                     continue;
                 }
-                let said = pair(from, to);
+                let at = pair(from, to);
                 let mut last = sent;
                 if self.parcels() {
                     for parcel in 1..8 {
-                        if now.said[said][usize::from(parcel)] > 0 {
+                        if now.messages[at][usize::from(parcel)] > 0 {
                             now = self.deliver(&now, from, to, parcel);
                             last = parcel;
                         }
                     }
                 } else {
-                    let value = &mut now.said[said][usize::from(sent)];
+                    let value = &mut now.messages[at][usize::from(sent)];
                     *value = (*value).max(1 + reading.floor_sent[to]);
                     now = self.deliver(&now, from, to, sent);
                     last = self.read(&now, to).accepted[from];

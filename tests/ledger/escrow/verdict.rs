@@ -30,7 +30,7 @@ impl Request {
     }
 }
 
-impl Charter {
+impl Relayout {
     /// Returns the units that a bucket could give to the requesting region.
     fn gives(&self, of: usize, to: usize, reading: &Reading) -> u8 {
         let own = self.scene.plan.region(of) == self.scene.plan.region(to);

@@ -99,9 +99,9 @@ impl World {
     pub(super) fn name_image(&mut self, line: &Line) -> Result<Vec<String>, String> {
         let shard = self.shard_called(&line.item()?, line.values.get("to").ok_or("to which?")?)?;
         let image = self.image_now(self.item_ref(line)?, shard)?;
-        let said = notation::found(&Found::Copy(Box::new(image.clone())), &self.naming());
+        let formatted = notation::found(&Found::Copy(Box::new(image.clone())), &self.naming());
         self.images.push((line.text("as").ok_or("as= is wanted")?, image));
-        Ok(said)
+        Ok(formatted)
     }
 
     fn named_image(&self, line: &Line) -> Result<Configure, String> {

@@ -41,7 +41,7 @@ struct Exchange {
     shards: [(ShardId, Ledger); 2],
     name: ItemName,
     number: ItemNumber,
-    said: Vec<(usize, AcceptStock)>,
+    messages: Vec<(usize, AcceptStock)>,
     heard: Vec<(usize, SettleStock)>,
     pulls: Vec<(usize, u64)>,
     holds: Vec<(usize, HoldId)>,
@@ -78,7 +78,7 @@ impl Exchange {
             shards,
             name,
             number: ItemNumber(0),
-            said: Vec::new(),
+            messages: Vec::new(),
             heard: Vec::new(),
             pulls: Vec::new(),
             holds: Vec::new(),
@@ -150,8 +150,8 @@ impl Exchange {
                 self.send(pair, if_sent, amount);
             }
             10..=29 => self.send(pair, 0, amount),
-            30..=49 if !self.said.is_empty() => {
-                let (pair, message) = self.said[any(self.said.len())];
+            30..=49 if !self.messages.is_empty() => {
+                let (pair, message) = self.messages[any(self.messages.len())];
                 self.deliver(pair, message);
             }
             50..=59 if !self.heard.is_empty() => {
@@ -204,7 +204,7 @@ impl Exchange {
         assert!(sent - self.accepted[pair] <= 6, "beyond the bound");
         self.sent[pair] = sent;
         let (to, from) = (self.bucket(to), BucketId(from));
-        self.said.push((pair, AcceptStock { to, from, sent, floor_sent }));
+        self.messages.push((pair, AcceptStock { to, from, sent, floor_sent }));
     }
 
     fn deliver(&mut self, pair: usize, message: AcceptStock) {
@@ -314,7 +314,7 @@ impl Exchange {
     /// Delivers each pair's newest message, leaving nothing in transit.
     fn heal(&mut self) {
         for (pair, (donor, _)) in PAIRS.into_iter().enumerate() {
-            let newest = self.said.iter().rfind(|(p, _)| *p == pair).copied();
+            let newest = self.messages.iter().rfind(|(p, _)| *p == pair).copied();
             if let Some((_, message)) = newest {
                 self.deliver(pair, message);
                 let (_, settled) = self.heard.last().copied().expect("delivered just now");

@@ -64,7 +64,7 @@ pub(crate) struct Model {
 }
 
 /// An answer. `Err` is an early return: a refusal or a replay.
-type Said = Result<String, String>;
+type Reply = Result<String, String>;
 
 fn no<T>(why: &str) -> Result<T, String> {
     Err(format!("refused {why}"))
@@ -77,7 +77,7 @@ impl Model {
         reason = "the model has only one bucket and plain holds"
     )]
     pub(crate) fn answer(&mut self, command: &Command) -> String {
-        let said = match command {
+        let reply = match command {
             Command::Define(define) => self.define(define),
             Command::Adjust(adjust) => self.adjust(adjust),
             Command::SetMode(set) => self.set_mode(set),
@@ -91,10 +91,10 @@ impl Model {
             Command::Advance => Ok("advanced".into()),
             _ => unreachable!("not modelled"),
         };
-        said.unwrap_or_else(|refused| refused)
+        reply.unwrap_or_else(|refused| refused)
     }
 
-    fn define(&mut self, define: &Define) -> Said {
+    fn define(&mut self, define: &Define) -> Reply {
         let definition = define.definition.clone();
         let Ok(at) = self.find(&define.name) else {
             let Some(total) = define.total else { return no("invalid field=total") };
@@ -115,7 +115,7 @@ impl Model {
         Ok(self.changed(at))
     }
 
-    fn adjust(&mut self, adjust: &Adjust) -> Said {
+    fn adjust(&mut self, adjust: &Adjust) -> Reply {
         let at = self.find(&adjust.name)?;
         let item = &self.items[at];
         if let Some((_, change)) = item.adjusted.iter().find(|(key, _)| *key == adjust.key) {
@@ -167,7 +167,7 @@ impl Model {
         Ok(self.changed(at))
     }
 
-    fn set_mode(&mut self, set: &SetMode) -> Said {
+    fn set_mode(&mut self, set: &SetMode) -> Reply {
         let at = self.find(&set.name)?;
         if self.items[at].mode == set.mode {
             return Ok(self.item(at, " replayed"));
@@ -179,7 +179,7 @@ impl Model {
         Ok(self.changed(at))
     }
 
-    fn retire(&mut self, name: &ItemName) -> Said {
+    fn retire(&mut self, name: &ItemName) -> Reply {
         let at = self.find(name)?;
         let held = self.stock(name).map_or(0, |stock| stock.1);
         if held > 0 {
@@ -189,7 +189,7 @@ impl Model {
         Ok(format!("retired number={}", self.items[at].number))
     }
 
-    fn place(&mut self, place: &Place) -> Said {
+    fn place(&mut self, place: &Place) -> Reply {
         let item = &self.items[self.find(&place.name)?];
         let (number, rules, mode) = (item.number, item.definition.rules, item.mode);
         if self.voids.contains(&(number, place.buyer.clone(), place.key.clone())) {
@@ -225,7 +225,7 @@ impl Model {
         Ok(self.view(self.holds.len() - 1))
     }
 
-    fn void(&mut self, scope: &KeyScope) -> Said {
+    fn void(&mut self, scope: &KeyScope) -> Reply {
         let number = self.items[self.find(&scope.name)?].number;
         if let Some(at) = self.placed(number, &scope.buyer, &scope.key) {
             return Ok(self.view(at) + " replayed");
@@ -238,7 +238,7 @@ impl Model {
         Ok("voided".into())
     }
 
-    fn extend(&mut self, extend: &Extend) -> Said {
+    fn extend(&mut self, extend: &Extend) -> Reply {
         let at = self.hold(&extend.hold)?;
         let known = self.known(at, "extend", &extend.key, extend.ttl_ms)?;
         self.live(at)?;
@@ -262,7 +262,7 @@ impl Model {
         Ok(self.view(at))
     }
 
-    fn confirm(&mut self, confirm: &Confirm) -> Said {
+    fn confirm(&mut self, confirm: &Confirm) -> Reply {
         let at = self.hold(&confirm.hold)?;
         let known = self.known(at, "confirm", &confirm.key, confirm.quantity)?;
         let hold = &self.holds[at];
@@ -296,7 +296,7 @@ impl Model {
         Ok(self.view(at))
     }
 
-    fn release(&mut self, release: &Release) -> Said {
+    fn release(&mut self, release: &Release) -> Reply {
         let at = self.hold(&release.hold)?;
         if self.holds[at].state == State::Released {
             return Ok(self.view(at) + " replayed");
@@ -308,7 +308,7 @@ impl Model {
         Ok(self.view(at))
     }
 
-    fn bring_back(&mut self, back: &Return) -> Said {
+    fn bring_back(&mut self, back: &Return) -> Reply {
         let at = self.hold(&back.hold)?;
         if self.known(at, "return", &back.key, back.quantity)? {
             return Ok(self.view(at) + " replayed");

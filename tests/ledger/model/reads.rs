@@ -91,17 +91,17 @@ impl Model {
         at: usize,
         verb: &str,
         key: &str,
-        said: Option<u64>,
+        given: Option<u64>,
     ) -> Result<bool, String> {
         let known = self.holds[at].keys.iter().find(|(v, k, ..)| *v == verb && k == key);
         let field = if verb == "extend" { "ttl_ms" } else { "quantity" };
         match known {
             Some((.., before, default))
-                if self.is_version_4 && before.unwrap_or(*default) == said.unwrap_or(*default) =>
+                if self.is_version_4 && before.unwrap_or(*default) == given.unwrap_or(*default) =>
             {
                 Ok(true)
             }
-            Some((.., before, _)) if *before != said => no(&format!("key-reused field={field}")),
+            Some((.., before, _)) if *before != given => no(&format!("key-reused field={field}")),
             Some(_) => Ok(true),
             None => Ok(false),
         }

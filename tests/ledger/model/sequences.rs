@@ -399,12 +399,12 @@ impl World {
 }
 
 /// Names a kind of answer: the verb, and granted, replayed or the refusal.
-fn kind(command: &Command, said: &str) -> String {
+fn kind(command: &Command, reply: &str) -> String {
     let debug = format!("{command:?}");
     let verb = debug.split('(').next().unwrap_or_default().to_lowercase();
-    let what = match said.strip_prefix("refused ") {
+    let what = match reply.strip_prefix("refused ") {
         Some(refusal) => refusal.split([' ', ':']).next().unwrap_or_default(),
-        None if said.ends_with("replayed") => "replayed",
+        None if reply.ends_with("replayed") => "replayed",
         None => "done",
     };
     format!("{verb} {what}")

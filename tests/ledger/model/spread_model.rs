@@ -7,7 +7,7 @@
 use holdfast::server::ledger::*;
 
 /// An answer in short notation.
-type Said = String;
+type Reply = String;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Region {
@@ -68,7 +68,7 @@ pub(crate) struct Spread {
     pub(crate) lives: Vec<Life>,
 }
 
-fn no(why: &str) -> Said {
+fn no(why: &str) -> Reply {
     format!("refused {why}")
 }
 
@@ -111,12 +111,12 @@ impl Life {
         self.buckets[bucket].available - self.earmarked(bucket)
     }
 
-    fn item(&self, mark: &str) -> Said {
+    fn item(&self, mark: &str) -> Reply {
         let mode = format!("{:?}", self.mode).to_lowercase();
         format!("item total={} {mode}{mark}", self.total)
     }
 
-    fn changed(&mut self, of_copies: bool) -> Said {
+    fn changed(&mut self, of_copies: bool) -> Reply {
         self.revision += 1;
         if of_copies {
             self.config = self.revision;
@@ -145,7 +145,7 @@ impl Life {
         }
     }
 
-    pub(crate) fn place(&mut self, bucket: usize, key: &str, units: i64) -> Said {
+    pub(crate) fn place(&mut self, bucket: usize, key: &str, units: i64) -> Reply {
         if !self.trades(bucket) {
             return no("not-owner");
         }
@@ -176,7 +176,7 @@ impl Life {
         "held".into()
     }
 
-    pub(crate) fn end(&mut self, bucket: usize, key: &str, to: State) -> Said {
+    pub(crate) fn end(&mut self, bucket: usize, key: &str, to: State) -> Reply {
         if !self.trades(bucket) {
             let home = self.buckets[bucket].shard == 0;
             return no(if home { "hold-not-found" } else { "not-owner" });
@@ -200,7 +200,7 @@ impl Life {
         }
     }
 
-    pub(crate) fn send(&mut self, from: usize, to: usize, requested: &SendStock) -> Said {
+    pub(crate) fn send(&mut self, from: usize, to: usize, requested: &SendStock) -> Reply {
         if !self.trades(from) {
             return no("not-owner");
         }
@@ -231,7 +231,7 @@ impl Life {
         format!("sent S={} F={}", pair[0], pair[1])
     }
 
-    pub(crate) fn accept(&mut self, to: usize, from: usize, sent: i64, floor: i64) -> Said {
+    pub(crate) fn accept(&mut self, to: usize, from: usize, sent: i64, floor: i64) -> Reply {
         if !self.trades(to) {
             return no("not-owner");
         }
@@ -247,7 +247,7 @@ impl Life {
         format!("accepted R={sent}")
     }
 
-    pub(crate) fn settle(&mut self, from: usize, to: usize, accepted: i64) -> Said {
+    pub(crate) fn settle(&mut self, from: usize, to: usize, accepted: i64) -> Reply {
         if !self.trades(from) {
             return no("not-owner");
         }
@@ -256,7 +256,7 @@ impl Life {
         "settled".into()
     }
 
-    pub(crate) fn set_mode(&mut self, mode: Mode) -> Said {
+    pub(crate) fn set_mode(&mut self, mode: Mode) -> Reply {
         if self.deleting.is_some() {
             return no("under-way operation=deletion");
         }
@@ -270,7 +270,7 @@ impl Life {
         self.changed(true)
     }
 
-    fn busy(&self) -> Option<Said> {
+    fn busy(&self) -> Option<Reply> {
         if self.deleting.is_some() {
             return Some(no("under-way operation=deletion"));
         }
@@ -282,7 +282,7 @@ impl Life {
         &mut self,
         plans: &[RegionPlan],
         more: Option<(&'static str, usize)>,
-    ) -> Said {
+    ) -> Reply {
         if let Some(busy) = self.busy() {
             return busy;
         }
@@ -337,7 +337,7 @@ impl Life {
         }
     }
 
-    pub(crate) fn raise(&mut self, key: &str, change: Change) -> Said {
+    pub(crate) fn raise(&mut self, key: &str, change: Change) -> Reply {
         if let Some(known) = self.receipt(key, change) {
             return known;
         }
@@ -365,12 +365,12 @@ impl Life {
         self.changed(false)
     }
 
-    fn receipt(&self, key: &str, change: Change) -> Option<Said> {
+    fn receipt(&self, key: &str, change: Change) -> Option<Reply> {
         let known = self.receipts.iter().find(|receipt| receipt.0 == key)?;
         Some(if known.1 == change { self.item(" replayed") } else { no("key-reused") })
     }
 
-    pub(crate) fn lower_begin(&mut self, key: &str, change: Change) -> Said {
+    pub(crate) fn lower_begin(&mut self, key: &str, change: Change) -> Reply {
         if let Some(known) = self.receipt(key, change) {
             return known;
         }
@@ -404,7 +404,7 @@ impl Life {
         self.changed(false)
     }
 
-    pub(crate) fn lower_end(&mut self, key: &str, commit: bool) -> Said {
+    pub(crate) fn lower_end(&mut self, key: &str, commit: bool) -> Reply {
         if self.receipts.iter().any(|receipt| receipt.0 == key) {
             return self.item(" replayed");
         }
@@ -430,7 +430,7 @@ impl Life {
         self.changed(false)
     }
 
-    pub(crate) fn delete(&mut self, step: u8) -> Said {
+    pub(crate) fn delete(&mut self, step: u8) -> Reply {
         match (step, self.deleting) {
             (0, Some(_)) => self.item(" replayed"),
             (0, None) => match self.busy() {
@@ -472,7 +472,7 @@ impl Life {
         }
     }
 
-    fn copy_text(&self, shard: usize) -> Said {
+    fn copy_text(&self, shard: usize) -> Reply {
         match &self.copies[shard] {
             Some(copy) if !copy.erased => {
                 let mode = format!("{:?}", copy.mode).to_lowercase();
@@ -482,7 +482,7 @@ impl Life {
         }
     }
 
-    pub(crate) fn configure(&mut self, shard: usize, image: &Copy, later: bool) -> Said {
+    pub(crate) fn configure(&mut self, shard: usize, image: &Copy, later: bool) -> Reply {
         let before = match &self.copies[shard] {
             Some(known) if known.erased || image.revision <= known.revision => {
                 return self.copy_text(shard);
@@ -498,7 +498,7 @@ impl Life {
         self.copy_text(shard)
     }
 
-    pub(crate) fn erase(&mut self, shard: usize) -> Said {
+    pub(crate) fn erase(&mut self, shard: usize) -> Reply {
         if let Some(copy) = &mut self.copies[shard] {
             copy.erased = true;
         }

@@ -126,16 +126,16 @@ impl World {
             let is_right = laws::is_as_prechecked(&batch.commands[0], &known, &answer);
             assert!(is_right, "the precheck differs: {known:?}, {answer:?}: {batch:?}");
         }
-        let said = short(&answer);
-        assert_eq!(said, expected, "step {}: {:?}", self.index, batch.commands[0]);
+        let reply = short(&answer);
+        assert_eq!(reply, expected, "step {}: {:?}", self.index, batch.commands[0]);
         if let Answer::Item { item, .. } = &answer {
             self.view = Some((**item).clone());
         }
         let verb = format!("{:?}", batch.commands[0]);
         let verb = verb.split('(').next().unwrap_or_default().to_lowercase();
-        let kind = match said.strip_prefix("refused ") {
+        let kind = match reply.strip_prefix("refused ") {
             Some(refusal) => refusal.split(' ').next().unwrap_or_default().to_string(),
-            None if said.ends_with("replayed") => "replayed".into(),
+            None if reply.ends_with("replayed") => "replayed".into(),
             None => "done".into(),
         };
         *self.tally.entry(format!("{verb} {kind}")).or_default() += 1;
@@ -563,12 +563,12 @@ fn short(answer: &Answer) -> String {
             format!("item total={} {mode}{mark}{again}", item.total)
         }
         other => {
-            let said = crate::notation::answer(other, &|_| String::new());
-            match said.strip_prefix("refused ") {
+            let reply = crate::notation::answer(other, &|_| String::new());
+            match reply.strip_prefix("refused ") {
                 Some(why) => {
                     format!("refused {}", why.split([' ', ':']).next().unwrap_or_default())
                 }
-                None => said,
+                None => reply,
             }
         }
     }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::super::call::Ask;
-use super::super::finale::decided;
+use super::super::phases::decided;
 use super::super::side_sale::{attempt, pause};
 use super::super::world::World;
 

@@ -149,8 +149,8 @@ async fn keep_makes_room_on_a_full_disk_and_never_deletes_the_last_whole_base() 
     is_refused(&fleet, "backup --to small/backup", 2, &["disk is full", "pass --keep"]);
     is_refused(&fleet, "backup --to small/backup --keep 1h", 2, &["full", "shorten --keep"]);
     assert_eq!(bases(), old);
-    let said = exits(&fleet, "backup --to small/backup --keep 1ms", 0).stderr;
-    assert!(said.contains("making room"), "{said}");
+    let stderr = exits(&fleet, "backup --to small/backup --keep 1ms", 0).stderr;
+    assert!(stderr.contains("making room"), "{stderr}");
     assert_eq!(verified_sales(&fleet, "small/backup"), 4);
 
     // The newest base is damaged inside, so the one before it is the last whole one.
@@ -171,8 +171,11 @@ async fn keep_makes_room_on_a_full_disk_and_never_deletes_the_last_whole_base() 
     }
     disk.free();
     disk.fill(0);
-    let said = exits(&fleet, "backup --to small/backup --keep 1ms", 2).stderr;
-    assert!(said.contains(&format!("{} away", old[3])) && !said.contains("shorten"), "{said}");
+    let stderr = exits(&fleet, "backup --to small/backup --keep 1ms", 2).stderr;
+    assert!(
+        stderr.contains(&format!("{} away", old[3])) && !stderr.contains("shorten"),
+        "{stderr}"
+    );
     fs::remove_file(path(&old[3])).expect("deleted");
     disk.free();
     disk.fill(0);

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::rc::Rc;
 
 use super::search::{Machine, Moves};
-use super::shelf::{BUCKETS, Plan, Reading, Said, Shelf, Step};
+use super::shelf::{BUCKETS, Plan, Reading, Reply, Shelf, Step};
 use super::traps::Trap;
 
 #[path = "verdict.rs"]
@@ -43,13 +43,13 @@ pub(crate) struct Scene {
 pub(crate) struct State {
     ledgers: [u32; BUCKETS],
     /// Per pair, by S: 0, or 1 + F.
-    said: [[u8; SENT_MAX]; BUCKETS * BUCKETS],
+    messages: [[u8; SENT_MAX]; BUCKETS * BUCKETS],
     /// Per pair, a bit for each acknowledged value of R.
     heard: [u8; BUCKETS * BUCKETS],
     /// By revision, 1 + the image that home made.
     images: [u8; REVISIONS],
-    /// By revision, 1 + the charter in force.
-    charters: [u8; REVISIONS],
+    /// By revision, 1 + the layout in force.
+    layouts: [u8; REVISIONS],
     changes: u8,
     /// The copies' answers: a bit for each (revision, held).
     answers: [u32; BUCKETS],
@@ -72,7 +72,7 @@ pub(crate) enum Move {
 }
 
 /// Buckets of an item whose regions change.
-pub(crate) struct Charter {
+pub(crate) struct Relayout {
     scene: Scene,
     pub(crate) shelf: Shelf,
     settles: HashSet<([u32; BUCKETS], u8)>,
@@ -80,10 +80,10 @@ pub(crate) struct Charter {
 
 type Found = Vec<(Move, Result<State, String>)>;
 
-impl Charter {
-    pub(crate) fn new(scene: Scene) -> Charter {
+impl Relayout {
+    pub(crate) fn new(scene: Scene) -> Relayout {
         let shelf = Shelf::new(scene.plan.clone());
-        Charter { scene, shelf, settles: HashSet::new() }
+        Relayout { scene, shelf, settles: HashSet::new() }
     }
 
     fn buckets(&self) -> usize {
@@ -102,22 +102,22 @@ impl Charter {
         (0..self.buckets()).map(|bucket| self.read(state, bucket)).collect()
     }
 
-    fn ask(&mut self, state: &State, bucket: usize, step: Step) -> (State, Said) {
-        let (ledger, said) = self.shelf.ask(state.ledgers[bucket], step);
+    fn ask(&mut self, state: &State, bucket: usize, step: Step) -> (State, Reply) {
+        let (ledger, reply) = self.shelf.ask(state.ledgers[bucket], step);
         let mut next = *state;
         next.ledgers[bucket] = ledger;
-        (next, said)
+        (next, reply)
     }
 
     /// Adds the home shard's new image to the network after its ledger changed.
-    fn publish_image(&mut self, before: &State, mut next: State, charter: u8) -> State {
+    fn publish_image(&mut self, before: &State, mut next: State, layout: u8) -> State {
         let home = self.read(&next, 0);
         if !home.present || home.config == self.read(before, 0).config {
             return next;
         }
         let at = usize::from(home.config);
         assert!(at < REVISIONS, "revisions are for the run");
-        next.charters[at] = charter;
+        next.layouts[at] = layout;
         for bucket in 1..self.buckets() {
             if let Some((image, revision)) = self.shelf.image_of(next.ledgers[0], bucket) {
                 assert_eq!(revision, home.config, "an image is of what home wants");
@@ -127,10 +127,10 @@ impl Charter {
         next
     }
 
-    /// Returns the charter in force at a revision.
-    fn charter_at(state: &State, revision: u8) -> usize {
-        let known = state.charters[..=usize::from(revision).min(REVISIONS - 1)].iter();
-        usize::from(known.rev().find(|charter| **charter > 0).map_or(1, |charter| *charter)) - 1
+    /// Returns the layout in force at a revision.
+    fn layout_at(state: &State, revision: u8) -> usize {
+        let known = state.layouts[..=usize::from(revision).min(REVISIONS - 1)].iter();
+        usize::from(known.rev().find(|layout| **layout > 0).map_or(1, |layout| *layout)) - 1
     }
 
     /// Whether the shard of a bucket knows its region to be closed.
@@ -150,8 +150,8 @@ impl Charter {
                 return None;
             }
         }
-        let (mut next, said) = self.ask(state, to, Step::Image { image, revision: requested });
-        if let Said::Copy { revision, held } = said {
+        let (mut next, reply) = self.ask(state, to, Step::Image { image, revision: requested });
+        if let Reply::Copy { revision, held } = reply {
             next.answers[to] |= 1 << (revision * 4 + held.min(3));
         }
         if self.is(Trap::StockOfClosedRegionLost) && closed {
@@ -172,9 +172,9 @@ impl Charter {
             return Ok(*state);
         }
         let step = Step::Send { to: to as u8, units: 1, if_sent, acked: 0 };
-        let (mut next, said) = self.ask(state, from, step);
-        let Said::Sent { sent, floor } = said else { return Ok(next) };
-        next.said[pair(from, to)][usize::from(sent)] = 1 + floor;
+        let (mut next, reply) = self.ask(state, from, step);
+        let Reply::Sent { sent, floor } = reply else { return Ok(next) };
+        next.messages[pair(from, to)][usize::from(sent)] = 1 + floor;
         if self.scene.plan.region(from) != self.scene.plan.region(to) {
             self.lent(&next, from)?;
         }
@@ -213,7 +213,7 @@ impl Charter {
     }
 
     fn deliver(&mut self, state: &State, from: usize, to: usize, sent: u8) -> State {
-        let mut floor = state.said[pair(from, to)][usize::from(sent)] - 1;
+        let mut floor = state.messages[pair(from, to)][usize::from(sent)] - 1;
         if self.is(Trap::FloorLentTwice) {
             floor = self.read(state, to).floor_accepted[from];
         }
@@ -223,8 +223,8 @@ impl Charter {
             next.heard[pair(from, to)] |= 1 << sent;
             return next;
         }
-        let (mut next, said) = self.ask(state, to, step);
-        if let Said::Accepted(accepted) = said {
+        let (mut next, reply) = self.ask(state, to, step);
+        if let Reply::Accepted(accepted) = reply {
             next.heard[pair(from, to)] |= 1 << accepted;
         }
         next
@@ -250,7 +250,7 @@ impl Charter {
                 if sent == reading.acked[to] {
                     continue;
                 }
-                now.said[pair(from, to)][usize::from(sent)] = 1 + reading.floor_sent[to];
+                now.messages[pair(from, to)][usize::from(sent)] = 1 + reading.floor_sent[to];
                 now = self.deliver(&now, from, to, sent);
                 let heard = now.heard[pair(from, to)];
                 let newest = (0..SENT_MAX as u8).rev().find(|r| heard & 1 << r != 0).unwrap_or(0);
@@ -323,8 +323,8 @@ impl Charter {
             if !first.present {
                 continue;
             }
-            let charter = &self.scene.plan.charters[Charter::charter_at(state, first.revision)];
-            let granted = charter.get(region).map_or(0, |(_, floor)| i16::from(*floor));
+            let layout = &self.scene.plan.layouts[Relayout::layout_at(state, first.revision)];
+            let granted = layout.get(region).map_or(0, |(_, floor)| i16::from(*floor));
             let mut shares = -i16::from(first.floor_owed);
             for at in &here {
                 shares += i16::from(readings[*at].floor);
@@ -350,7 +350,7 @@ impl Charter {
                     out.push((Move::Ask(f, step), self.send(state, from, to, if_sent)));
                 }
             }
-            for sent in (1..SENT_MAX).filter(|sent| state.said[at][*sent] > 0) {
+            for sent in (1..SENT_MAX).filter(|sent| state.messages[at][*sent] > 0) {
                 let next = self.deliver(state, from, to, sent as u8);
                 out.push((Move::Deliver { from: f, to: t, sent: sent as u8 }, Ok(next)));
             }
@@ -376,13 +376,13 @@ impl Charter {
         if !home.present {
             return;
         }
-        for charter in 0..self.scene.plan.charters.len() as u8 {
+        for layout in 0..self.scene.plan.layouts.len() as u8 {
             if state.changes < self.scene.changes {
-                let step = Step::SetLayout { charter };
+                let step = Step::SetLayout { layout };
                 let mut next = self.ask(state, 0, step).0;
                 if self.read(&next, 0).config > home.config {
                     next.changes += 1;
-                    next = self.publish_image(state, next, 1 + charter);
+                    next = self.publish_image(state, next, 1 + layout);
                 }
                 out.push((Move::Ask(0, step), Ok(next)));
             }
@@ -429,17 +429,17 @@ impl Charter {
     }
 }
 
-impl Machine for Charter {
+impl Machine for Relayout {
     type State = State;
     type Move = Move;
 
     fn start(&mut self) -> State {
         let mut state = State {
             ledgers: [0; BUCKETS],
-            said: [[0; SENT_MAX]; BUCKETS * BUCKETS],
+            messages: [[0; SENT_MAX]; BUCKETS * BUCKETS],
             heard: [0; BUCKETS * BUCKETS],
             images: [0; REVISIONS],
-            charters: [0; REVISIONS],
+            layouts: [0; REVISIONS],
             changes: 0,
             answers: [0; BUCKETS],
             deleted: false,
@@ -450,15 +450,15 @@ impl Machine for Charter {
             state.ledgers[bucket] = self.shelf.empty(bucket);
         }
         let before = state;
-        let (next, said) = self.ask(&state, 0, Step::Define);
-        assert_eq!(said, Said::Done, "created");
+        let (next, reply) = self.ask(&state, 0, Step::Define);
+        assert_eq!(reply, Reply::Done, "created");
         state = self.publish_image(&before, next, 1);
         for to in 1..self.buckets() {
             state = self.image(&state, to, 1).unwrap_or(state);
             for done in 0..self.scene.stock[to] {
                 let step = Step::Send { to: to as u8, units: 1, if_sent: done, acked: done };
-                let (next, said) = self.ask(&state, 0, step);
-                let Said::Sent { sent, floor } = said else { panic!("{said:?}") };
+                let (next, reply) = self.ask(&state, 0, step);
+                let Reply::Sent { sent, floor } = reply else { panic!("{reply:?}") };
                 let accept = Step::Accept { life: 1, from: 0, sent, floor };
                 state = self.ask(&next, to, accept).0;
                 state = self.settle(&state, 0, to, sent);
