@@ -70,8 +70,9 @@ const NO_UNITS: [&str; 24] = [
     "-1e-999",
 ];
 
+/// Cases H01, H05 and H06.
 #[tokio::test]
-async fn h01_h05_h06_a_number_is_a_plain_integer_in_range_or_the_field_is_named() {
+async fn a_number_is_a_plain_integer_in_range_or_the_field_is_named() {
     let shop = Shop::selling("shirt", 9_007_199_254_740_991).await;
     let id = shop.placed("shirt", "k", r#"{"quantity":2}"#).await;
     let holds = "/v1/items/shirt/holds".to_owned();
@@ -127,8 +128,9 @@ async fn h01_h05_h06_a_number_is_a_plain_integer_in_range_or_the_field_is_named(
     assert_eq!(shop.stock("shirt").await, (9_007_199_254_740_989, 2, 0));
 }
 
+/// Case H02.
 #[tokio::test]
-async fn h02_duplicate_members_and_parameters_are_refused_in_every_spelling() {
+async fn duplicate_members_and_parameters_are_refused_in_every_spelling() {
     let shop = Shop::selling("shirt", 9).await;
     let holds = "/v1/items/shirt/holds";
     for body in [
@@ -260,8 +262,9 @@ async fn unknown_fields_and_null_and_wrong_kinds_are_refused_by_name() {
     assert!(read.text.len() < 2_000, "{}", read.text.len());
 }
 
+/// Case H07.
 #[tokio::test]
-async fn h07_a_lifetime_beyond_its_maximum_is_refused_and_a_live_hold_keeps_its_deadline() {
+async fn a_lifetime_beyond_its_maximum_is_refused_and_a_live_hold_keeps_its_deadline() {
     let shop = Shop::selling("shirt", 9).await;
     let id = shop.placed("shirt", "k", r#"{"quantity":2}"#).await;
     for ttl in [
@@ -281,8 +284,9 @@ async fn h07_a_lifetime_beyond_its_maximum_is_refused_and_a_live_hold_keeps_its_
     assert_eq!((&read["expires_in_ms"], &read["extends_left"]), (&600_000.into(), &1.into()));
 }
 
+/// Case H09.
 #[tokio::test]
-async fn h09_ids_are_percent_decoded_exactly_once_and_never_escape_their_segment() {
+async fn ids_are_percent_decoded_exactly_once_and_never_escape_their_segment() {
     let shop = Shop::new();
     for (written, name, spellings) in [
         ("a", "a", &["a", "%61"][..]),
@@ -343,8 +347,9 @@ async fn h09_ids_are_percent_decoded_exactly_once_and_never_escape_their_segment
     assert_eq!(items["items"].as_array().map(Vec::len), Some(9));
 }
 
+/// Case H12.
 #[tokio::test]
-async fn h12_the_key_header_is_exact_after_trimming_and_bounded() {
+async fn the_key_header_is_exact_after_trimming_and_bounded() {
     let shop = Shop::selling("shirt", 99).await;
     let path = "/v1/items/shirt/holds";
     let body = r#"{"quantity":1}"#;
@@ -427,8 +432,9 @@ async fn bodies_are_json_in_utf8_and_say_so() {
     assert_eq!(shop.call("POST", path, &fine, body).await.status, StatusCode::CREATED);
 }
 
+/// Case H14.
 #[tokio::test]
-async fn h14_a_body_above_the_limit_is_413_and_depth_is_400() {
+async fn a_body_above_the_limit_is_413_and_depth_is_400() {
     let shop = Shop::selling("shirt", 9).await;
     let limit = 1 << 20;
     let padded = |bytes: usize| {
@@ -459,8 +465,9 @@ async fn h14_a_body_above_the_limit_is_413_and_depth_is_400() {
     assert!(read.text.contains("16"), "the rule is named: {}", read.text);
 }
 
+/// Case H13.
 #[tokio::test]
-async fn h13_a_body_that_does_not_come_is_408_and_a_broken_one_400() {
+async fn a_body_that_does_not_come_is_408_and_a_broken_one_400() {
     let body_timeout = std::time::Duration::from_millis(20);
     let shop = Shop::with(holdfast::server::http::Limits { body_timeout, ..Default::default() });
     shop.put("shirt", r#"{"total":9}"#).await;
@@ -484,8 +491,9 @@ async fn h13_a_body_that_does_not_come_is_408_and_a_broken_one_400() {
     assert_eq!(shop.stock("shirt").await, (9, 0, 0));
 }
 
+/// Case H03.
 #[tokio::test]
-async fn h03_every_number_in_an_answer_is_exact_in_a_double_and_ids_are_strings() {
+async fn every_number_in_an_answer_is_exact_in_a_double_and_ids_are_strings() {
     let shop = Shop::selling("shirt", 9_007_199_254_740_991).await;
     let placed = shop.place("shirt", "k", r#"{"quantity":9007199254740991}"#).await;
     assert!(placed.json()["id"].is_string());

@@ -79,7 +79,7 @@ async fn a_hold_is_placed_extended_confirmed_and_returned() {
 }
 
 #[tokio::test]
-async fn i01_a_key_reused_with_another_body_is_refused_and_names_the_field() {
+async fn a_key_reused_with_another_body_is_refused_and_names_the_field() {
     let shop = Shop::selling("shirt", 10).await;
     let first = shop.place("shirt", "k", r#"{"quantity":1,"buyer":"b"}"#).await;
     let other = shop.place("shirt", "k", r#"{"quantity":2,"buyer":"b"}"#).await;
@@ -100,7 +100,7 @@ async fn i01_a_key_reused_with_another_body_is_refused_and_names_the_field() {
 }
 
 #[tokio::test]
-async fn i02_scopes_and_tenants_of_a_key_never_meet() {
+async fn scopes_and_tenants_of_a_key_never_meet() {
     let shop = Shop::selling("x", 10).await;
     shop.put("y", r#"{"total":10}"#).await;
     let on_x = shop.placed("x", "K", r#"{"quantity":1}"#).await;
@@ -123,7 +123,7 @@ async fn i02_scopes_and_tenants_of_a_key_never_meet() {
 }
 
 #[tokio::test]
-async fn i09_a_replay_says_so_and_tells_the_truth_of_now() {
+async fn a_replay_says_so_and_tells_the_truth_of_now() {
     let shop = Shop::selling("shirt", 10).await;
     let body = r#"{"quantity":1,"buyer":"b","ttl_ms":1000}"#;
     let first = shop.place("shirt", "k", body).await;
@@ -158,7 +158,7 @@ async fn i09_a_replay_says_so_and_tells_the_truth_of_now() {
 }
 
 #[tokio::test]
-async fn l05_l07_l09_an_ended_hold_is_never_credited_twice() {
+async fn an_ended_hold_is_never_credited_twice() {
     let shop = Shop::selling("shirt", 100).await;
     let id = shop.placed("shirt", "k", r#"{"quantity":5}"#).await;
     let at = |verb: &str| format!("/v1/holds/{id}/{verb}");
@@ -175,7 +175,7 @@ async fn l05_l07_l09_an_ended_hold_is_never_credited_twice() {
 }
 
 #[tokio::test]
-async fn l08_what_was_never_reserved_cannot_be_released_confirmed_or_extended() {
+async fn what_was_never_reserved_cannot_be_released_confirmed_or_extended() {
     let shop = Shop::selling("shirt", 1).await;
     let id = shop.placed("shirt", "a", r#"{"quantity":1,"buyer":"A"}"#).await;
     let refused = shop.place("shirt", "b", r#"{"quantity":1,"buyer":"B"}"#).await;
@@ -198,7 +198,7 @@ async fn l08_what_was_never_reserved_cannot_be_released_confirmed_or_extended() 
 }
 
 #[tokio::test]
-async fn l17_a_late_confirm_is_410_and_the_hold_is_still_found() {
+async fn a_late_confirm_is_410_and_the_hold_is_still_found() {
     let shop = Shop::selling("shirt", 1).await;
     let id = shop.placed("shirt", "a", r#"{"quantity":1,"ttl_ms":1000}"#).await;
     shop.backend.pass(1_000);
@@ -215,8 +215,9 @@ async fn l17_a_late_confirm_is_410_and_the_hold_is_still_found() {
     assert_eq!(shop.place("shirt", "b", r#"{"quantity":1}"#).await.json()["may_return"], false);
 }
 
+/// Case L11.
 #[tokio::test]
-async fn l11_what_an_absent_or_edge_lifetime_means() {
+async fn what_an_absent_or_edge_lifetime_means() {
     let shop = Shop::selling("shirt", 10).await;
     let default = shop.place("shirt", "k0", r#"{"quantity":1}"#).await;
     assert_eq!(default.json()["expires_in_ms"], 600_000);
@@ -232,7 +233,7 @@ async fn l11_what_an_absent_or_edge_lifetime_means() {
 }
 
 #[tokio::test]
-async fn l25_the_refusal_says_which_rule_stood_in_the_way() {
+async fn the_refusal_says_which_rule_stood_in_the_way() {
     let shop = Shop::new();
     shop.put("shirt", r#"{"total":5,"limit_per_buyer":2}"#).await;
     shop.placed("shirt", "a", r#"{"quantity":2,"buyer":"A"}"#).await;
@@ -248,7 +249,7 @@ async fn l25_the_refusal_says_which_rule_stood_in_the_way() {
 }
 
 #[tokio::test]
-async fn l32_the_same_definition_again_changes_nothing_and_another_total_is_refused() {
+async fn the_same_definition_again_changes_nothing_and_another_total_is_refused() {
     let shop = Shop::selling("shirt", 10).await;
     shop.placed("shirt", "a", r#"{"quantity":4}"#).await;
     let first = shop.get("/v1/items/shirt").await;
@@ -265,8 +266,9 @@ async fn l32_the_same_definition_again_changes_nothing_and_another_total_is_refu
     assert_eq!(shop.stock("shirt").await, (6, 4, 0));
 }
 
+/// Case L28.
 #[tokio::test]
-async fn l27_l28_adjustments_apply_once_and_totals_need_if_match() {
+async fn adjustments_apply_once_and_totals_need_if_match() {
     let shop = Shop::selling("shirt", 10).await;
     shop.placed("shirt", "a", r#"{"quantity":7}"#).await;
     let adjust = "/v1/items/shirt/adjustments";
@@ -522,8 +524,9 @@ async fn receipts_tell_what_became_of_a_key_and_a_void_is_for_good() {
     assert_eq!(shop.call("POST", &void("k"), &[JSON], "{}").await.slug(), "validation");
 }
 
+/// Case L38.
 #[tokio::test]
-async fn l38_each_operation_of_a_batch_is_its_own_decision_in_order() {
+async fn each_operation_of_a_batch_is_its_own_decision_in_order() {
     let shop = Shop::selling("shirt", 3).await;
     let a = shop.placed("shirt", "a", r#"{"quantity":1}"#).await;
     let b = shop.placed("shirt", "b", r#"{"quantity":1}"#).await;
@@ -601,8 +604,9 @@ async fn a_batch_takes_1000_operations_and_not_one_more() {
     }
 }
 
+/// Case I11.
 #[tokio::test]
-async fn i11_every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
+async fn every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
     let shop = Shop::selling("shirt", 1).await;
     let before = shop.backend.entries();
     for (outcome, status, slug, retry_after) in [

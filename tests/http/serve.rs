@@ -178,8 +178,9 @@ fn quick() -> Limits {
     }
 }
 
+/// Case H13.
 #[test]
-fn h13_slow_and_silent_clients_are_closed_and_others_go_on() {
+fn slow_and_silent_clients_are_closed_and_others_go_on() {
     let server = Server::start(quick());
     let mut silent: Vec<Client> = (0..50).map(|_| server.connect()).collect();
     let mut half: Vec<Client> = (0..50).map(|_| server.connect()).collect();
@@ -204,8 +205,9 @@ fn h13_slow_and_silent_clients_are_closed_and_others_go_on() {
     server.until_open(0);
 }
 
+/// Case H13.
 #[test]
-fn h13_a_client_that_dribbles_its_head_is_closed_in_bounded_time() {
+fn a_client_that_dribbles_its_head_is_closed_in_bounded_time() {
     let server = Server::start(quick());
     let mut client = server.connect();
     client.stream.set_read_timeout(Some(Duration::from_millis(10))).expect("a socket option");
@@ -252,8 +254,9 @@ fn a_client_that_does_not_read_its_answers_is_closed() {
     server.until_open(0);
 }
 
+/// Case H17.
 #[test]
-fn h17_a_message_whose_length_is_ambiguous_is_400_and_the_inner_request_never_runs() {
+fn a_message_whose_length_is_ambiguous_is_400_and_the_inner_request_never_runs() {
     let server = Server::start(Limits::default());
     let inner = place("smuggled");
     let head = "POST /v1/items/shirt/holds HTTP/1.1\r\nhost: h\r\n\
@@ -392,8 +395,9 @@ fn a_line_that_ends_in_lf_alone_is_read_and_hides_nothing() {
     assert_eq!(server.backend.entries(), before, "nothing ran");
 }
 
+/// Case H14.
 #[test]
-fn h14_a_plain_client_reads_its_413_and_its_431() {
+fn a_plain_client_reads_its_413_and_its_431() {
     let server = Server::start(Limits::default());
     for (excess, chunked) in [(1, false), (2 << 20, false), (2 << 20, true)] {
         let body = format!(r#"{{"quantity":1}}{}"#, " ".repeat((1 << 20) - 14 + excess));
@@ -596,8 +600,9 @@ fn work_whose_client_is_gone_keeps_its_place_among_the_connections() {
     assert!(server.connect().ask(GET).starts_with("HTTP/1.1 200"));
 }
 
+/// Case H18.
 #[test]
-fn h18_a_stop_answers_what_is_in_flight_and_waits_for_nobody_else() {
+fn a_stop_answers_what_is_in_flight_and_waits_for_nobody_else() {
     let mut server = Server::start(Limits { drain_max: PATIENCE, ..Limits::default() });
     let mut half: Vec<Client> = (0..100).map(|_| server.connect()).collect();
     for client in &mut half {
@@ -629,8 +634,9 @@ fn h18_a_stop_answers_what_is_in_flight_and_waits_for_nobody_else() {
     assert!(TcpStream::connect(server.address).is_err(), "nobody listens any more");
 }
 
+/// Case H18.
 #[test]
-fn h18_a_stop_is_over_in_bounded_time_even_when_a_request_never_ends() {
+fn a_stop_is_over_in_bounded_time_even_when_a_request_never_ends() {
     let mut server = Server::start(quick());
     let before = server.backend.entries();
     let _held_back = server.backend.hold_back();

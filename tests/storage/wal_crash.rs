@@ -53,8 +53,9 @@ fn operations(fresh: &SimDisk, trace: &Trace) -> u64 {
     disk.operations() - before
 }
 
+/// Cases S04 and S07.
 #[test]
-fn s04_s07_everything_acknowledged_survives_every_power_cut_at_every_step() {
+fn everything_acknowledged_survives_every_power_cut_at_every_step() {
     let mut torn = 0;
     for seed in 0..6 {
         let mut whole = Model::default();
@@ -80,8 +81,9 @@ fn s04_s07_everything_acknowledged_survives_every_power_cut_at_every_step() {
     assert!(torn > 0, "some unsynced records did survive, so the cuts were no formality");
 }
 
+/// Case S04.
 #[test]
-fn s04_everything_acknowledged_survives_a_process_kill_at_every_step() {
+fn everything_acknowledged_survives_a_process_kill_at_every_step() {
     for seed in 20..30 {
         let mut whole = Model::default();
         let trace = trace(seed, 14, &mut whole);
@@ -109,8 +111,9 @@ fn s04_everything_acknowledged_survives_a_process_kill_at_every_step() {
     }
 }
 
+/// Case S13.
 #[test]
-fn s13_a_second_and_third_crash_after_a_torn_tail_lose_nothing() {
+fn a_second_and_third_crash_after_a_torn_tail_lose_nothing() {
     for seed in 100..220 {
         let disk = SimDisk::new();
         create(&disk, &small());
@@ -135,8 +138,9 @@ fn s13_a_second_and_third_crash_after_a_torn_tail_lose_nothing() {
     }
 }
 
+/// Case S13.
 #[test]
-fn s13_a_crash_in_the_middle_of_cutting_a_torn_tail_changes_nothing() {
+fn a_crash_in_the_middle_of_cutting_a_torn_tail_changes_nothing() {
     let mut interrupted = 0;
     for seed in 300..340 {
         let mut whole = Model::default();
@@ -174,8 +178,9 @@ fn s13_a_crash_in_the_middle_of_cutting_a_torn_tail_changes_nothing() {
 
 /// neo4j #8726: a later append that ends where an old, unacknowledged frame begins would bring that
 /// frame back, with the right sequence, if the tear were skipped and not overwritten.
+/// Case S13.
 #[test]
-fn s13_what_a_tear_left_behind_never_comes_back_behind_later_appends() {
+fn what_a_tear_left_behind_never_comes_back_behind_later_appends() {
     let disk = SimDisk::new();
     create(&disk, &small());
     let mut opened = open(&disk, &small()).expect("whole");
@@ -213,8 +218,9 @@ fn s13_what_a_tear_left_behind_never_comes_back_behind_later_appends() {
     }
 }
 
+/// Case C02.
 #[test]
-fn c02_creation_is_whole_or_not_there_whenever_the_power_goes() {
+fn creation_is_whole_or_not_there_whenever_the_power_goes() {
     let dry = SimDisk::new();
     create(&dry, &small());
     for step in 0..dry.operations() {

@@ -73,8 +73,9 @@ fn judge(disk: &SimDisk, expected: &[Model], what: &str) -> Verdict {
     verdict
 }
 
+/// Case S07.
 #[test]
-fn s07_no_flipped_byte_is_silent() {
+fn no_flipped_byte_is_silent() {
     let (disk, model, _) = written(1, 12);
     let (mut intact, mut damaged) = (0, 0);
     for path in disk.files() {
@@ -96,8 +97,9 @@ fn s07_no_flipped_byte_is_silent() {
     assert!(intact > 0 && damaged > 5_000, "{intact} intact, {damaged} damaged");
 }
 
+/// Case S07.
 #[test]
-fn s07_a_flipped_byte_before_the_last_sync_is_found_without_the_side_file() {
+fn a_flipped_byte_before_the_last_sync_is_found_without_the_side_file() {
     let seed = 3;
     let disk = SimDisk::new();
     create(&disk, &small());
@@ -128,8 +130,9 @@ fn s07_a_flipped_byte_before_the_last_sync_is_found_without_the_side_file() {
     assert!(damaged > 1_000, "{damaged} found");
 }
 
+/// Case S07.
 #[test]
-fn s07_no_cut_of_any_length_is_silent() {
+fn no_cut_of_any_length_is_silent() {
     let (disk, model, _) = written(2, 12);
     let spare = disk.files().into_iter().rfind(|path| is_segment(path)).expect("segments");
     for path in disk.files() {
@@ -148,8 +151,9 @@ fn s07_no_cut_of_any_length_is_silent() {
     }
 }
 
+/// Case C02.
 #[test]
-fn c02_lost_files_are_never_taken_for_an_empty_log() {
+fn lost_files_are_never_taken_for_an_empty_log() {
     let (disk, model, _) = written(4, 12);
     let segments: Vec<PathBuf> = disk.files().into_iter().filter(|path| is_segment(path)).collect();
     for (place, path) in segments.iter().enumerate() {
@@ -175,8 +179,9 @@ fn c02_lost_files_are_never_taken_for_an_empty_log() {
     assert_eq!(judge(&bad, &[], "the side file alone"), Verdict::Lost);
 }
 
+/// Case C02.
 #[test]
-fn c02_a_log_is_never_made_over_another_one() {
+fn a_log_is_never_made_over_another_one() {
     let (disk, model, _) = written(5, 12);
     for lost in disk.files() {
         let bad = disk.fork();
@@ -190,8 +195,9 @@ fn c02_a_log_is_never_made_over_another_one() {
     assert_eq!(open(&disk, &small()).expect("whole").observe(), model);
 }
 
+/// Case C02.
 #[test]
-fn c02_another_nodes_log_is_foreign() {
+fn another_nodes_log_is_foreign() {
     let (disk, _, _) = written(6, 12);
     let shared = disk.mount();
     let other = *b"some other log's";
@@ -210,8 +216,9 @@ fn c02_another_nodes_log_is_foreign() {
     assert_eq!(judge(&fresh, &[], "a fresh log"), Verdict::Foreign);
 }
 
+/// Case S07.
 #[test]
-fn s07_another_logs_file_in_the_place_of_ours_is_never_silent() {
+fn another_logs_file_in_the_place_of_ours_is_never_silent() {
     let (disk, model, _) = written(7, 12);
     let other = SimDisk::new();
     let shared = other.mount();
@@ -236,8 +243,9 @@ fn s07_another_logs_file_in_the_place_of_ours_is_never_silent() {
     }
 }
 
+/// Case S07.
 #[test]
-fn s07_a_segment_in_the_place_of_another_is_never_silent() {
+fn a_segment_in_the_place_of_another_is_never_silent() {
     let (disk, model, _) = written(8, 12);
     let segments: Vec<PathBuf> = disk.files().into_iter().filter(|path| is_segment(path)).collect();
     for from in &segments {
@@ -253,8 +261,9 @@ fn s07_a_segment_in_the_place_of_another_is_never_silent() {
     }
 }
 
+/// Case S11.
 #[test]
-fn s11_a_full_disk_opens_without_a_free_byte_and_loses_nothing() {
+fn a_full_disk_opens_without_a_free_byte_and_loses_nothing() {
     for seed in 0..30 {
         let disk = SimDisk::new();
         create(&disk, &small());
@@ -276,8 +285,9 @@ fn s11_a_full_disk_opens_without_a_free_byte_and_loses_nothing() {
     }
 }
 
+/// Case S10.
 #[test]
-fn s10_a_disk_that_fills_up_fails_the_log_and_nothing_acknowledged_is_lost() {
+fn a_disk_that_fills_up_fails_the_log_and_nothing_acknowledged_is_lost() {
     let disk = SimDisk::new();
     create(&disk, &small());
     let mut opened = open(&disk, &small()).expect("whole");
@@ -307,8 +317,9 @@ fn s10_a_disk_that_fills_up_fails_the_log_and_nothing_acknowledged_is_lost() {
     assert_eq!(open(&disk, &small()).expect("whole").observe(), acknowledged);
 }
 
+/// Case C09.
 #[test]
-fn c09_votes_and_purge_marks_outlive_the_segments_they_were_written_in() {
+fn votes_and_purge_marks_outlive_the_segments_they_were_written_in() {
     let disk = SimDisk::new();
     create(&disk, &small());
     let mut opened = open(&disk, &small()).expect("whole");
@@ -341,8 +352,9 @@ fn c09_votes_and_purge_marks_outlive_the_segments_they_were_written_in() {
     assert_eq!(model.0[&1].purged, Some(position(1, 0)));
 }
 
+/// Case C09.
 #[test]
-fn c09_a_removal_that_a_power_cut_undid_does_no_harm() {
+fn a_removal_that_a_power_cut_undid_does_no_harm() {
     for seed in 0..40 {
         let disk = SimDisk::new();
         create(&disk, &small());

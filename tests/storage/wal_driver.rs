@@ -58,7 +58,7 @@ async fn synced(done: oneshot::Receiver<std::io::Result<()>>) {
 }
 
 #[test]
-fn s04_entries_are_readable_at_once_and_durable_when_acknowledged() {
+fn entries_are_readable_at_once_and_durable_when_acknowledged() {
     run(async {
         let disk = SimDisk::new();
         let node = create(&disk, small());
@@ -113,8 +113,9 @@ fn a_drain_costs_one_sync_and_completes_in_the_order_of_the_calls() {
     });
 }
 
+/// Case C17.
 #[test]
-fn c17_a_hung_sync_shows_in_the_health_and_answers_nothing() {
+fn a_hung_sync_shows_in_the_health_and_answers_nothing() {
     run(async {
         let disk = SimDisk::new();
         let node = create(&disk, small());
@@ -140,8 +141,9 @@ fn c17_a_hung_sync_shows_in_the_health_and_answers_nothing() {
     });
 }
 
+/// Case S10.
 #[test]
-fn s10_a_failed_sync_or_write_ends_the_log_and_is_never_tried_again() {
+fn a_failed_sync_or_write_ends_the_log_and_is_never_tried_again() {
     for (fault, on_sync) in [
         (DiskFault::Io, true),
         (DiskFault::Io, false),
@@ -200,8 +202,9 @@ async fn until_it_waits_for_room(
     (next + 3, more)
 }
 
+/// Case S10.
 #[test]
-fn s10_a_log_without_room_waits_and_goes_on_by_itself_when_there_is_room() {
+fn a_log_without_room_waits_and_goes_on_by_itself_when_there_is_room() {
     run(async {
         let disk = SimDisk::new();
         let node = create(&disk, small());
@@ -234,8 +237,9 @@ fn s10_a_log_without_room_waits_and_goes_on_by_itself_when_there_is_room() {
     });
 }
 
+/// Case S10.
 #[test]
-fn s10_a_log_that_is_closed_while_it_waits_for_room_answers_no_and_loses_nothing() {
+fn a_log_that_is_closed_while_it_waits_for_room_answers_no_and_loses_nothing() {
     run(async {
         let disk = SimDisk::new();
         let node = create(&disk, small());
@@ -255,7 +259,7 @@ fn s10_a_log_that_is_closed_while_it_waits_for_room_answers_no_and_loses_nothing
 }
 
 #[test]
-fn s04_what_a_restart_read_after_a_failed_sync_is_really_durable() {
+fn what_a_restart_read_after_a_failed_sync_is_really_durable() {
     run(async {
         let disk = SimDisk::new();
         let node = create(&disk, small());
@@ -449,8 +453,9 @@ fn a_closed_log_completes_what_it_took_and_takes_nothing_more() {
     });
 }
 
+/// Case S07.
 #[test]
-fn s07_log_on_real_files_is_zero_filled_and_refuses_a_flipped_byte() {
+fn log_on_real_files_is_zero_filled_and_refuses_a_flipped_byte() {
     use std::os::unix::fs::MetadataExt;
     run(async {
         let place = tempfile::tempdir().expect("a temporary directory");

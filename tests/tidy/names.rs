@@ -10,6 +10,10 @@ use super::{Source, assert_none, enforce, finds};
 const BANNED_NAMES: [&str; 9] =
     ["util", "utils", "common", "helpers", "misc", "base", "core", "types", "manager"];
 
+/// Words that no name in `tests/` may contain, each with its replacement.
+const BANNED_WORDS: [(&str, &str); 3] =
+    [("said", "`reply` or `output`"), ("finale", "`phases`"), ("charter", "`layout`")];
+
 /// A type of these folders is promised to callers, and may share its name with one other type.
 const PROMISED: [&str; 4] =
     ["clients/rust/src/api/", "clients/rust/src/client/", "src/compat/", FROZEN];
@@ -48,6 +52,58 @@ fn name_that_says_nothing_is_noticed() {
     finds(banned_names, "src/lib.rs", "pub mod helpers;", 1);
     finds(banned_names, "src/lib.rs", "mod types { }", 1);
     finds(banned_names, "src/server/http/mod.rs", "use std::fmt; // mod util;\nmod problem;", 0);
+}
+
+/// Splits a name in snake case or camel case into its words, in lower case.
+fn words_of(name: &str) -> impl Iterator<Item = String> {
+    let humps = name.as_bytes().chunk_by(|a, b| a.is_ascii_uppercase() || !b.is_ascii_uppercase());
+    let words = humps.flat_map(|hump| hump.split(|byte| *byte == b'_'));
+    words.map(|word| String::from_utf8_lossy(word).to_lowercase())
+}
+
+fn banned_words(file: &Source) -> Vec<String> {
+    let text = file.text.to_ascii_lowercase();
+    let mut faults = Vec::new();
+    for (banned, better) in BANNED_WORDS.into_iter().filter(|(word, _)| text.contains(word)) {
+        for name in &file.tokens.names {
+            let mut words = name.segments.iter().flat_map(|segment| words_of(segment));
+            if words.any(|word| word.trim_end_matches('s') == banned) {
+                faults.push(file.fault(name.at, &format!("say {better} instead of `{banned}`")));
+            }
+        }
+    }
+    faults
+}
+
+#[test]
+fn no_name_in_the_tests_has_a_banned_word() {
+    enforce(banned_words, &["tests/"]);
+}
+
+#[test]
+fn banned_word_is_noticed() {
+    finds(banned_words, "tests/a.rs", "fn f() { let said = 1; }", 1);
+    finds(banned_words, "tests/a.rs", "mod finale; struct OldCharter; const CHARTERS_MAX: u8;", 3);
+    finds(banned_words, "tests/a.rs", "struct FinalEntry; // The finale, as it said.", 0);
+}
+
+fn case_codes(file: &Source) -> Vec<String> {
+    let advice = "name the test by its rule, and put the case code into its doc comment";
+    let coded = file.tokens.functions.iter().filter(|(at, name, _)| {
+        matches!(name.as_bytes(), [_, b'0'..=b'9', b'0'..=b'9', b'_', ..]) && !file.is_shipped(*at)
+    });
+    coded.map(|(at, ..)| file.fault(*at, advice)).collect()
+}
+
+#[test]
+fn no_test_name_begins_with_a_case_code() {
+    enforce(case_codes, ALL);
+}
+
+#[test]
+fn case_code_is_noticed() {
+    finds(case_codes, "tests/a.rs", "fn s07_no_cut_is_silent() {} fn md5_matches() {}", 1);
+    finds(case_codes, "src/a.rs", "fn p99_ms() {} #[cfg(test)] fn h02_is_refused() {}", 1);
 }
 
 /// The simulator's counterpart of a type has its name, in the same file or in a folder `sim`.

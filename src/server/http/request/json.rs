@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn h02_a_member_twice_is_refused_in_every_spelling() {
+    fn a_member_twice_is_refused_in_every_spelling() {
         for body in [
             r#"{"quantity":1,"quantity":1}"#,
             r#"{"quantity":1,"quantity":2}"#,
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn h14_nesting_is_bounded_without_recursion_overflow() {
+    fn nesting_is_bounded_without_recursion_overflow() {
         let deep = |n: usize| [vec![b'['; n], vec![b']'; n]].concat();
         assert!(parse(&deep(DEPTH_MAX)).is_ok());
         assert_eq!(rule(&deep(DEPTH_MAX + 1)), "objects and lists nest at most 16 deep");
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn h05_spellings_that_are_not_json_are_refused() {
+    fn spellings_that_are_not_json_are_refused() {
         for body in [
             "",
             " ",
