@@ -81,7 +81,8 @@ async fn await_carts(worker: &mut Worker, items: &[Value]) {
     let began = Instant::now();
     for item in items.iter().filter(|item| Workload::Carts.owns(item)) {
         while began.elapsed() < CARTS_TIMEOUT
-            && worker.call(Action::Stock, input(item, "linearizable")).await.value.held != Some(0)
+            && worker.call(Action::Stock, read_request(item, "linearizable")).await.value.held
+                != Some(0)
         {
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -97,7 +98,7 @@ async fn await_carts(worker: &mut Worker, items: &[Value]) {
 async fn is_at_rest(worker: &mut Worker, bundle: &Value) -> bool {
     let mut rows = Vec::new();
     for item in Workload::Bundles.companions(bundle).iter().chain([bundle]) {
-        let listed = worker.call(Action::Holds, input(item, "linearizable")).await;
+        let listed = worker.call(Action::Holds, read_request(item, "linearizable")).await;
         let Some(listed) = listed.value.rows else { return false };
         rows.extend(listed);
     }
@@ -108,11 +109,11 @@ async fn is_at_rest(worker: &mut Worker, bundle: &Value) -> bool {
 async fn read_replica(worker: &mut Worker, node: u64, items: &[Value]) -> bool {
     for item in items {
         if item.seats.is_some() {
-            worker.call_at(node, Action::Map, input(item, "local")).await;
+            worker.call_at(node, Action::Map, read_request(item, "local")).await;
         }
         let mut tries = 0;
         loop {
-            let read = worker.call_at(node, Action::Holds, input(item, "local")).await;
+            let read = worker.call_at(node, Action::Holds, read_request(item, "local")).await;
             if read.kind == Kind::Ok {
                 break;
             }
@@ -126,7 +127,7 @@ async fn read_replica(worker: &mut Worker, node: u64, items: &[Value]) -> bool {
     true
 }
 
-fn input(item: &Value, consistency: &str) -> Value {
+fn read_request(item: &Value, consistency: &str) -> Value {
     Value {
         item: item.item.clone(),
         workload: item.workload.clone(),
@@ -142,7 +143,7 @@ fn note(recorder: &Recorder) {
 
 async fn read(worker: &mut Worker, action: Action, item: &Value) {
     for _ in 0..TRIES {
-        if worker.call(action, input(item, "linearizable")).await.kind == Kind::Ok {
+        if worker.call(action, read_request(item, "linearizable")).await.kind == Kind::Ok {
             return;
         }
         tokio::time::sleep(RETRY_DELAY).await;

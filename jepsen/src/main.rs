@@ -141,11 +141,11 @@ fn binaries(named: &[PathBuf], nodes: u64) -> Result<Vec<PathBuf>, String> {
         return named.iter().map(resolve).collect();
     }
     let own = std::env::current_exe().map_err(|e| e.to_string())?;
-    let details = own.with_file_name("holdfast");
-    if details.is_file() {
-        return Ok(vec![details]);
+    let sibling = own.with_file_name("holdfast");
+    if sibling.is_file() {
+        return Ok(vec![sibling]);
     }
-    Err(format!("{} does not exist; build it or pass --binary", details.display()))
+    Err(format!("{} does not exist; build it or pass --binary", sibling.display()))
 }
 
 async fn start(run: Run) -> ExitCode {

@@ -273,7 +273,9 @@ impl Item {
         let (slot, ask) = self.slots[key];
         let units = quantity.unwrap_or(ask.quantity);
         match slot {
-            KeyState::Sold { units: sold } if quantity.is_some_and(|input| input != sold) => {
+            KeyState::Sold { units: sold }
+                if quantity.is_some_and(|requested| requested != sold) =>
+            {
                 Reply::Invalid
             }
             KeyState::Sold { .. } => Reply::Hold(slot),

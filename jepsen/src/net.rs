@@ -185,12 +185,12 @@ impl Net {
         if self.cutter != Cutter::Nft {
             return None;
         }
-        let message = tool::run("nft", &["list", "table", "bridge", "hfj"]).await.ok()?;
-        let mut text = message.split_whitespace();
+        let listing = tool::run("nft", &["list", "table", "bridge", "hfj"]).await.ok()?;
+        let mut words = listing.split_whitespace();
         let mut sum = 0;
-        while let Some(token) = text.next() {
+        while let Some(token) = words.next() {
             if token == "packets" {
-                sum += text.next()?.parse::<u64>().ok()?;
+                sum += words.next()?.parse::<u64>().ok()?;
             }
         }
         Some(sum)

@@ -26,7 +26,7 @@ pub(crate) async fn show(
     let style = ProgressStyle::with_template("{elapsed_precise} [{bar:28}] {wide_msg}");
     bar.set_style(style.expect("a valid template"));
     let began = Instant::now();
-    let mut message = Instant::now();
+    let mut printed_at = Instant::now();
     loop {
         let counts = recorder.counts();
         let doing = now.lock().expect("the lock is not poisoned").clone();
@@ -37,8 +37,8 @@ pub(crate) async fn show(
         if terminal {
             bar.set_position(began.elapsed().as_secs());
             bar.set_message(text);
-        } else if message.elapsed() > LINE_EVERY {
-            message = Instant::now();
+        } else if printed_at.elapsed() > LINE_EVERY {
+            printed_at = Instant::now();
             eprintln!("{:>4} s  {text}", began.elapsed().as_secs());
         }
         tokio::time::sleep(Duration::from_millis(200)).await;

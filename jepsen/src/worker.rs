@@ -343,8 +343,8 @@ fn batch_completion(input: &Value, result: &serde_json::Value) -> Completion {
         let error = Some("a batch without a result for this operation".to_owned());
         return Completion { kind: Kind::Info, value: input.clone(), commit: None, error };
     };
-    let message = if (200..300).contains(&status) { &result["hold"] } else { &result["problem"] };
+    let body = if (200..300).contains(&status) { &result["hold"] } else { &result["problem"] };
     let commit = result["commit"].as_str().and_then(crate::history::Commit::parse);
     let replayed = result["replayed"].as_bool().unwrap_or(false);
-    wire::interpret(Action::Place, input, status, message, replayed, commit)
+    wire::interpret(Action::Place, input, status, body, replayed, commit)
 }

@@ -18,10 +18,12 @@ fn nothing_lost(indexed: &HistoryIndex<'_>, report: &mut Report) {
             continue;
         };
         let Some(last) = item.last else { continue };
-        let output = observations
+        let acknowledged = observations
             .iter()
             .filter(|observation| indexed.ops[observation.op].f() != Action::Holds);
-        let Some(newest) = output.max_by_key(|observation| observation.rank()) else { continue };
+        let Some(newest) = acknowledged.max_by_key(|observation| observation.rank()) else {
+            continue;
+        };
         let found = last.iter().find(|row| row.id == **id);
         let Some(found) = found else {
             outcome.expect(false, || {

@@ -95,8 +95,9 @@ fn refused_left_nothing(indexed: &HistoryIndex<'_>, report: &mut Report) {
     for (name, item) in indexed.items.iter().filter(|(_, item)| is_checked(item)) {
         for row in item.last.unwrap_or_default() {
             let key = row.reference.as_deref().unwrap_or_default();
-            let input = indexed.keys.get(&(*name, key)).is_some_and(|key| !key.places.is_empty());
-            outcome.expect(input, || format!("no client placed {row:?} of {name}"));
+            let was_requested =
+                indexed.keys.get(&(*name, key)).is_some_and(|key| !key.places.is_empty());
+            outcome.expect(was_requested, || format!("no client placed {row:?} of {name}"));
         }
     }
 }

@@ -32,9 +32,9 @@ struct Bounds {
 }
 
 impl Bounds {
-    fn holds(self, output: Option<u64>) -> bool {
-        let output = output.and_then(|output| i64::try_from(output).ok()).unwrap_or(-1);
-        self.least <= output && output <= self.most
+    fn holds(self, reported: Option<u64>) -> bool {
+        let reported = reported.and_then(|reported| i64::try_from(reported).ok()).unwrap_or(-1);
+        self.least <= reported && reported <= self.most
     }
 }
 
@@ -238,11 +238,11 @@ fn adjust_effects<'a>(
         let delta = ops[0].input().delta.unwrap_or(0);
         let whole = Effect { available: delta, total: delta, ..Effect::default() };
         let fresh = ops.iter().find(|op| op.is_fresh_change()).and_then(|op| op.commit());
-        let output = ops.iter().find(|op| op.is_ok()).and_then(|op| op.commit());
+        let acknowledged = ops.iter().find(|op| op.is_ok()).and_then(|op| op.commit());
         let unknown = ops.iter().any(|op| op.kind() == Kind::Info);
         if let Some(commit) = fresh {
             effects.push(Effect { lowest: commit.index, highest: commit.index, ..whole });
-        } else if let Some(commit) = output {
+        } else if let Some(commit) = acknowledged {
             effects.push(Effect { highest: commit.index, ..whole });
         } else if unknown {
             effects.push(Effect { highest: u64::MAX, maybe: true, ..whole });

@@ -20,10 +20,10 @@ const SEARCHED_MAX: usize = 3_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SearchResult {
     /// A linearization exists.
-    MemberChange,
+    Linearizable,
     /// No linearization exists. Holds the length of the best prefix and the operation that blocks
     /// it.
-    NoOrder { explained: usize, stuck: Option<usize> },
+    NotLinearizable { explained: usize, stuck: Option<usize> },
     /// The step limit was reached.
     Undecided,
 }
@@ -41,13 +41,13 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
         report.searched_items += 1;
         report.searched_operations += entries.list.len() as u64;
         match search(item, &entries) {
-            SearchResult::MemberChange => {
+            SearchResult::Linearizable => {
                 report.of(Property::Linearizable).expect(true, String::new)
             }
             SearchResult::Undecided => {
                 report.undecided.push(format!("{name}: {} operations", entries.list.len()));
             }
-            SearchResult::NoOrder { explained, stuck } => {
+            SearchResult::NotLinearizable { explained, stuck } => {
                 report.of(Property::Linearizable).expect(false, || {
                     let stuck = stuck.map(|at| match entries.list[at].op {
                         Some(op) => indexed.ops[op].show(),
@@ -193,7 +193,7 @@ pub(super) fn search(item: &ItemHistory<'_>, entries: &Entries) -> SearchResult 
             stuck = moment.map(|moment| moment.entry);
         }
         let Some((entry, before)) = stack.pop() else {
-            return SearchResult::NoOrder { explained, stuck };
+            return SearchResult::NotLinearizable { explained, stuck };
         };
         state = before;
         done ^= place_hash(entry);
@@ -201,5 +201,5 @@ pub(super) fn search(item: &ItemHistory<'_>, entries: &Entries) -> SearchResult 
         moments.put_back(entry);
         at = moments.list[moments.begin[entry]].next;
     }
-    SearchResult::MemberChange
+    SearchResult::Linearizable
 }

@@ -47,9 +47,9 @@ async fn made_of(statuses: &[u16]) -> Result<Option<String>, String> {
     let mut worker = Worker::new(&context, 0, Rng::new(7, "offers"), Timeouts::of_ms(5_000));
     let node = tokio::spawn(answer(listener, statuses.to_vec()));
     let input = Workload::Buckets.definition("offered".to_owned(), 0);
-    let created = run::unsupported_reason(&mut worker, &input).await;
+    let reason = run::unsupported_reason(&mut worker, &input).await;
     node.await.expect("everything was asked for");
-    created
+    reason
 }
 
 #[tokio::test]

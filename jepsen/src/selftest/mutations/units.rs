@@ -14,8 +14,9 @@ pub(super) fn oversold_for_a_moment(history: &mut History, rng: &mut Rng) -> Opt
             event.value.buckets = Some(3);
         }
     }
-    let input = history.events.iter().filter(|e| e.f == Action::Adjust && e.kind == Kind::Invoke);
-    let grown: i64 = input.filter_map(|e| e.value.delta).filter(|delta| *delta > 0).sum();
+    let adjustments =
+        history.events.iter().filter(|e| e.f == Action::Adjust && e.kind == Kind::Invoke);
+    let grown: i64 = adjustments.filter_map(|e| e.value.delta).filter(|delta| *delta > 0).sum();
     let mut row = invented(&name, "too-many");
     row.quantity = created.total? + grown.unsigned_abs() + 1;
     let place = Value {
@@ -30,19 +31,19 @@ pub(super) fn oversold_for_a_moment(history: &mut History, rng: &mut Rng) -> Opt
     let released = Value { row: Some(row), ..release.clone() };
     let at = final_at(history);
     let first = history.events[at].clone();
-    let output = [
+    let events = [
         (Action::Place, Kind::Invoke, place),
         (Action::Place, Kind::Ok, held),
         (Action::Release, Kind::Invoke, release),
         (Action::Release, Kind::Ok, released),
     ];
-    let output = output.into_iter().zip(0..).map(|((f, kind, value), step)| {
+    let events = events.into_iter().zip(0..).map(|((f, kind, value), step)| {
         let (time, process) = (first.time + step * MS, Process::Client(9_999_999));
         Event { time, kind, process, f, value, ..first.clone() }
     });
-    let output: Vec<Event> = output.collect();
+    let events: Vec<Event> = events.collect();
     later(history, at, 10);
-    history.events.splice(at..at, output);
+    history.events.splice(at..at, events);
     Some(())
 }
 
