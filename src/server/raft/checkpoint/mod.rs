@@ -253,10 +253,21 @@ mod tests {
         run(async {
             let alone = Alone::start().await;
             alone.apply(&[define(item(1), 10)]).await;
-            let (regular, order) =
-                tokio::join!(alone.group.regular_checkpoint(), alone.group.checkpoint());
-            regular.expect("the regular one");
-            order.expect("the one that somebody ordered");
+            let group = &alone.group;
+            let newest = || group.checkpoints().current().expect("a checkpoint").1.sequence;
+            let regular = async {
+                group.regular_checkpoint().await.expect("the regular checkpoint");
+                newest()
+            };
+            let requested = async {
+                group.checkpoint().await.expect("the requested checkpoint");
+                newest()
+            };
+            let has_waited = async { group.replica().checkpoint_lock.is_contended() };
+            let (regular, requested, has_waited) =
+                tokio::join!(biased; regular, requested, has_waited);
+            assert!(has_waited, "the request did not wait for the regular checkpoint");
+            assert!(regular < requested, "checkpoint {requested} is not after {regular}");
         });
     }
 
