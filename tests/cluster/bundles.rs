@@ -1,6 +1,6 @@
 //! The HTTP contract of bundles, of carts in batches and of the return of a whole cart.
 
-use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, place_path, verb_path, wait_for};
 use serde_json::{Value, json};
 
 /// Sends with a long deadline: a retry would turn the first answer into a replay.
@@ -9,11 +9,11 @@ async fn post(fleet: &Fleet, node: usize, path: &str, key: &str, body: Value) ->
 }
 
 async fn place(fleet: &Fleet, node: usize, item: &str, key: &str, body: Value) -> Answer {
-    post(fleet, node, &format!("/v1/items/{item}/holds"), key, body).await
+    post(fleet, node, &place_path(item), key, body).await
 }
 
 async fn act(fleet: &Fleet, hold: &Value, verb: &str, body: Value) -> Answer {
-    let path = format!("/v1/holds/{}/{verb}", hold["id"].as_str().expect("a hold"));
+    let path = verb_path(hold["id"].as_str().expect("a hold"), verb);
     post(fleet, 1, &path, &format!("{verb}{body}").replace('"', ""), body).await
 }
 
@@ -144,9 +144,8 @@ async fn returns_reach_parts_and_lines_and_show_what_stayed_sold() {
     act(&fleet, &pass["lines"][0], "ship", json!({"shipped": 1})).await;
     let back = batch(&fleet, 1, json!([{"op": "return", "key": "r", "hold": pass["id"]}])).await;
     assert_eq!(back[0]["hold"]["returning"], true, "{back}");
-    let path = format!("/v1/holds/{}", pass["id"].as_str().expect("an id"));
     wait_for("the leader delivers the return", SOON, async || {
-        let read = fleet.read(1, &path).await;
+        let read = fleet.read_hold(1, pass["id"].as_str().expect("an id")).await;
         let seen = json!([each(&read.body, "sold"), read.body["stayed_sold"]]);
         if seen == json!([[0, 1, 0], [0]]) { Ok(()) } else { Err(read.text) }
     })
@@ -247,7 +246,7 @@ async fn rules_of_a_part_apply_to_its_bundle() {
         each(&act(&fleet, &trip, "return", json!({"quantity": 1})).await.body, "sold"),
         json!([1, 1, 1])
     );
-    let offered = fleet.read(1, &format!("/v1/holds/{}", waiting.text_of("id"))).await;
+    let offered = fleet.read_hold(1, waiting.text_of("id")).await;
     assert_eq!(offered.text_of("state"), "held");
 }
 
@@ -258,7 +257,7 @@ async fn cart_of_version_5_is_completed_and_returned_whole_after_the_upgrade() {
         fleet.put_units(item, 5).await;
     }
     let order = json!({"buyer": "ann", "quantity": 1, "lines": [{"item": "mug", "quantity": 2}]});
-    let cart = fleet.insist(1, "/v1/items/shirt/holds", "k", &order).await.body;
+    let cart = fleet.place(1, "shirt", "k", &order).await.body;
     let bundle = json!({"total": 5, "includes": [{"item": "mug"}]});
     let whole = json!({"lines": true});
     for early in [
@@ -273,7 +272,7 @@ async fn cart_of_version_5_is_completed_and_returned_whole_after_the_upgrade() {
     fleet.wait_ready().await;
     let upgraded = fleet.order("POST", "/admin/v1/cluster/upgrade", &json!({})).await;
     assert_eq!(upgraded.status, 200, "{upgraded:?}");
-    let again = fleet.insist(1, "/v1/items/shirt/holds", "k", &order).await;
+    let again = fleet.place(1, "shirt", "k", &order).await;
     assert_eq!(each(&again.body, "id"), each(&cart, "id"));
     assert_eq!(each(&act(&fleet, &cart, "confirm", json!({})).await.body, "sold"), json!([1, 2]));
     assert_eq!(each(&act(&fleet, &cart, "return", whole).await.body, "sold"), json!([0, 0]));

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::access::{BATCH, Call, call, everywhere, place, secured, token};
+use crate::access::{BATCH, Call, call, everywhere, place, place_on, secured, token};
 use crate::draw;
 use crate::harness::{Answer, Fleet, Plan};
 
@@ -11,7 +11,7 @@ use crate::harness::{Answer, Fleet, Plan};
 pub(crate) fn cart(item: &str, key: &str, mut own: Value, lines: Value) -> Call {
     own["lines"] = lines;
     own.as_object_mut().expect("an object").entry("buyer").or_insert(json!("ann"));
-    call("", &format!("POST /v1/items/{item}/holds")).key(key).json(own)
+    place_on("", item).key(key).json(own)
 }
 
 /// Creates a hall of one section, `s`.
@@ -188,7 +188,7 @@ async fn large_cart_gets_exactly_the_extensions_that_it_shows() {
 /// Returns how many of the buyer's four attempts on an item are left, and uses them up.
 async fn attempts_left(fleet: &Fleet, token: &str, item: &str, buyer: &str) -> usize {
     let body = json!({"buyer": buyer, "quantity": 1_000_000});
-    let poll = call(token, &format!("POST /v1/items/{item}/holds")).key("poll").json(body);
+    let poll = place_on(token, item).key("poll").json(body);
     for left in 0..=4 {
         if poll.to(fleet, 1).await.status == 429 {
             return left;

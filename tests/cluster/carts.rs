@@ -1,11 +1,11 @@
 //! The HTTP contract of carts, on real nodes.
 
-use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, verb_path, wait_for};
 use serde_json::{Value, json};
 
 /// Places with a long deadline: a retry would turn the first answer into a replay.
 async fn place(fleet: &Fleet, node: usize, key: &str, body: &Value) -> Answer {
-    let sent = fleet.caller(node).post_within("/v1/items/concert/holds", key, body, SOON).await;
+    let sent = fleet.caller(node).place_within("concert", key, body, SOON).await;
     sent.expect("an answer")
 }
 
@@ -21,7 +21,7 @@ fn states(cart: &Answer) -> Vec<&str> {
 }
 
 async fn act(fleet: &Fleet, hold: &str, verb: &str) -> Answer {
-    fleet.insist(2, &format!("/v1/holds/{hold}/{verb}"), verb, &json!({})).await
+    fleet.insist(2, &verb_path(hold, verb), verb, &json!({})).await
 }
 
 async fn wait_states(fleet: &Fleet, hold: &str, expected: [&str; 3]) {
@@ -43,7 +43,7 @@ async fn cart_is_placed_refused_and_ended_as_one() {
     fleet.put_item("shirt", &json!({"total": 4_000, "buckets": 4})).await;
     wait_for("the buyer's bucket has stock", SOON, async || {
         let body = json!({"buyer": "ann", "quantity": 200});
-        let placed = fleet.insist(1, "/v1/items/shirt/holds", "first", &body).await;
+        let placed = fleet.place(1, "shirt", "first", &body).await;
         if placed.status < 300 { Ok(()) } else { Err(placed.text) }
     })
     .await;

@@ -7,10 +7,9 @@ use crate::harness::{Fleet, Plan};
 
 /// Places a hold on node 1 and confirms it. Returns its id.
 pub(crate) async fn sell(fleet: &Fleet, item: &str, order: Value) -> String {
-    let path = format!("/v1/items/{item}/holds");
-    let hold = fleet.insist(1, &path, &format!("k{}", rand::random::<u64>()), &order).await;
+    let hold = fleet.place(1, item, &format!("k{}", rand::random::<u64>()), &order).await;
     let id = hold.text_of("id");
-    let sold = fleet.insist(1, &format!("/v1/holds/{id}/confirm"), "pay", &json!({})).await;
+    let sold = fleet.confirm(1, id, "pay").await;
     assert_eq!(sold.status, 200, "{}", sold.text);
     id.to_owned()
 }
@@ -53,7 +52,7 @@ async fn catalogue_sums_and_filters_all_items_of_its_tenant_only() {
         sell(&fleet, item, json!({"quantity": quantity})).await;
     }
     count(&fleet, "sku-0003", 1, "lost").await;
-    fleet.insist(1, "/v1/items/sku-0900/holds", "k", &json!({"quantity": 2})).await;
+    fleet.place(1, "sku-0900", "k", &json!({"quantity": 2})).await;
     call("", "POST /v1/items/sku-0500/pause").gets(200, &fleet, 1).await;
     let theirs = |line| call("", line).header("Holdfast-Tenant", "other");
     theirs("PUT /v1/items/theirs").json(json!({"total": 7})).gets(201, &fleet, 1).await;

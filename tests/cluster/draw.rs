@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::access::{Call, PLACE, batch, call, everywhere, place, run, secured, token};
+use crate::access::{Call, batch, call, everywhere, place, place_on, run, secured, token};
 use crate::draw_number::draw_number;
 use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
 
@@ -85,7 +85,7 @@ async fn every_node_and_bucket_admits_exactly_the_buyers_below_the_mark() {
         .await;
         place("", &early.1, "k").gets(200, &fleet, node % 3 + 1).await;
     }
-    call("", PLACE).key("k").json(json!({"quantity": 1})).gets(422, &fleet, 1).await;
+    place_on("", "ticket").key("k").json(json!({"quantity": 1})).gets(422, &fleet, 1).await;
     fleet.digests_equal().await;
     let public = call("", DRAW).gets(200, &fleet, 2).await;
     assert_eq!(public.header("cache-control"), Some("public, max-age=1"));
@@ -138,7 +138,8 @@ async fn refusal_that_admission_would_not_lift_is_shown_to_every_buyer() {
     let slug = async || place("", &late, "k").to(&fleet, 1).await.slug().to_owned();
     assert_eq!(slug().await, "sale-not-open");
     run(&fleet, "item set ticket --opens-at 2000-01-01T00:00:00Z");
-    let all = call("", PLACE).key("k").json(json!({"quantity": 10_000, "buyer": buyers[0].1}));
+    let all =
+        place_on("", "ticket").key("k").json(json!({"quantity": 10_000, "buyer": buyers[0].1}));
     let hold = all.gets(201, &fleet, 1).await;
     assert_eq!(excluded(place("", &late, "k"), &fleet, 1).await.number_of("available"), 0);
     run(&fleet, &format!("hold confirm {}", hold.text_of("id")));
@@ -157,10 +158,10 @@ async fn draw_applies_to_waits_and_carts_and_leaves_their_keys_unused() {
     let fleet = Fleet::start(Plan::new(1, 2)).await;
     open(&fleet, "", json!({"total": 2_000, "limit_per_buyer": 2_000, "waiting": {}})).await;
     fleet.put_units("parking", 9).await;
-    let order = |body: Value| call("", PLACE).key("k").json(body);
+    let order = |body: Value| place_on("", "ticket").key("k").json(body);
     let cart = |buyer: &str, first: &str, line: &str| {
         let body = json!({"buyer": buyer, "quantity": 1, "lines": [{"item": line, "quantity": 1}]});
-        call("", &format!("POST /v1/items/{first}/holds")).key("cart").json(body)
+        place_on("", first).key("cart").json(body)
     };
     let (_, buyers) = draw(&fleet, "").await;
     let (number, late) = buyers.last().expect("a buyer");
@@ -189,8 +190,9 @@ async fn draw_applies_to_seats_and_does_not_count_blocked_ones_as_free() {
     call("", "PUT /v1/items/ticket/sections/A").json(plan).gets(201, &fleet, 1).await;
     let (_, buyers) = draw(&fleet, "").await;
     let (_, late) = buyers.last().expect("a buyer");
-    let seat =
-        |buyer: &str| call("", PLACE).key("k").json(json!({"buyer": buyer, "units": ["A.1.1"]}));
+    let seat = |buyer: &str| {
+        place_on("", "ticket").key("k").json(json!({"buyer": buyer, "units": ["A.1.1"]}))
+    };
     assert_eq!(excluded(seat(late), &fleet, 1).await.number_of("available"), 1_999);
     seat(&buyers[0].1).gets(201, &fleet, 1).await;
     excluded(seat(late), &fleet, 1).await;
@@ -228,7 +230,7 @@ async fn draw_is_refused_after_a_hold_on_any_shard_and_admitted_buyers_reacquire
         fleet.put_item(&item, &json!({"total": 400, "buckets": 4})).await;
         let brief = json!({"quantity": 1, "buyer": buyer, "ttl_ms": 1});
         wait_for("a hold", SOON, async || {
-            let placed = fleet.insist(1, &format!("/v1/items/{item}/holds"), "k", &brief).await;
+            let placed = fleet.place(1, &item, "k", &brief).await;
             if matches!(placed.status, 201 | 410) { Ok(()) } else { Err(placed.text) }
         })
         .await;
@@ -244,7 +246,7 @@ async fn draw_is_refused_after_a_hold_on_any_shard_and_admitted_buyers_reacquire
     let (_, buyers) = draw(&fleet, "").await;
     let brief = json!({"quantity": 1, "buyer": buyers[0].1, "ttl_ms": 1});
     let expired = wait_for("an expired hold", SOON, async || {
-        let placed = fleet.insist(1, "/v1/items/ticket/holds", "k", &brief).await;
+        let placed = fleet.place(1, "ticket", "k", &brief).await;
         if placed.status == 410 { Ok(placed.body["hold"]["id"].clone()) } else { Err(placed.text) }
     });
     let confirm = format!("POST /v1/holds/{}/confirm", expired.await.as_str().expect("an id"));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::access::{OPERATOR, batch, call, everywhere, id_of, place, run, secured, shop};
-use crate::harness::{Fleet, Plan, SOON, command, pass, wait_for};
+use crate::harness::{Fleet, Plan, SOON, command, pass, verb_path, wait_for};
 
 /// A connection that receives server-sent events.
 struct EventStream(Lines<BufReader<TcpStream>>);
@@ -50,14 +50,14 @@ async fn life_of_a_hold_is_read_by_pages_filters_and_waits() {
     let fleet = Fleet::start(Plan::new(1, 2)).await;
     fleet.put_item("ticket", &json!({"total": 10})).await;
     let body = json!({"quantity": 2, "buyer": "Zoë \"z\"", "reference": "cart", "ttl_ms": 90_000});
-    let placed = fleet.insist(1, "/v1/items/ticket/holds", "the-secret-key", &body).await;
+    let placed = fleet.place(1, "ticket", "the-secret-key", &body).await;
     let mut answers = vec![placed.body.clone()];
     for (action, body) in [
         ("extend", json!({})),
         ("confirm", json!({"reference": "paid"})),
         ("return", json!({"quantity": 1})),
     ] {
-        let path = format!("/v1/holds/{}/{action}", placed.text_of("id"));
+        let path = verb_path(placed.text_of("id"), action);
         answers.push(fleet.insist(1, &path, action, &body).await.body);
         fleet.insist(1, &path, action, &body).await;
     }
@@ -72,7 +72,7 @@ async fn life_of_a_hold_is_read_by_pages_filters_and_waits() {
         assert_eq!((&event["data"], &event["subject"]), (&answer, &json!("ticket")));
     }
     let brief = json!({"quantity": 1, "ttl_ms": 200});
-    fleet.insist(1, "/v1/items/ticket/holds", "brief", &brief).await;
+    fleet.place(1, "ticket", "brief", &brief).await;
     let waited = page(&fleet, "", &format!("after={end}&type=hold.expired&wait_ms=30000")).await;
     assert_eq!(types(&waited.0), "hold.expired");
     assert!(call("", "DELETE /v1/items/ticket").to(&fleet, 1).await.status < 300);
@@ -103,7 +103,7 @@ async fn cart_is_placed_once_it_has_its_lines_and_each_return_says_its_units() {
     fleet.put_units("parking", 10).await;
     let body =
         json!({"quantity": 1, "buyer": "ann", "lines": [{"item": "parking", "quantity": 5}]});
-    let cart = fleet.insist(1, "/v1/items/ticket/holds", "k", &body).await;
+    let cart = fleet.place(1, "ticket", "k", &body).await;
     let (events, _) = page(&fleet, "", "type=hold").await;
     assert_eq!(types(&events), "hold.gathering hold.placed hold.placed");
     let mut line = cart.body["lines"][0].clone();
@@ -214,7 +214,7 @@ async fn poll_after_a_replacement(schema: u16) -> [u16; 2] {
     fleet.kill_all(&[1, 2]);
     fleet.start_node(2);
     fleet.wait_ready().await;
-    fleet.insist(2, "/v1/items/ticket/holds", "k", &json!({"quantity": 1})).await;
+    fleet.place(2, "ticket", "k", &json!({"quantity": 1})).await;
     let poll = async |after| call("", &format!("GET /v1/events?after={after}")).to(&fleet, 2).await;
     let answers = [poll(behind).await, poll(caught_up).await];
     for page in answers.iter().filter(|it| it.status == 200) {

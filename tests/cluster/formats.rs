@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::access::{call, id_of, run};
-use crate::harness::{Fleet, Plan, SOON, holdfast, wait_for};
+use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_for};
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
@@ -217,7 +217,7 @@ async fn make(name: &str) {
         if round == 0 {
             wait_for("a purged log", SOON, async || {
                 let key = format!("more-{:x}", rand::random::<u32>());
-                ask(&fleet, "/v1/items/ticket/holds", &key, &json!({"quantity": 1})).await;
+                ask(&fleet, &place_path("ticket"), &key, &json!({"quantity": 1})).await;
                 let purged = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
                 if purged > 0.0 { Ok(()) } else { Err("not yet".to_owned()) }
             })
@@ -258,10 +258,9 @@ async fn add_version_1_records(fleet: &Fleet, round: u32) -> Value {
     for n in 0..10 {
         let key = format!("{round}-{n}");
         let body = json!({"quantity": 1 + n % 3, "buyer": "ann", "reference": key});
-        holds.push(ask(fleet, "/v1/items/ticket/holds", &key, &body).await["id"].clone());
+        holds.push(ask(fleet, &place_path("ticket"), &key, &body).await["id"].clone());
     }
-    let path =
-        |at: usize, verb: &str| format!("/v1/holds/{}/{verb}", holds[at].as_str().expect("an id"));
+    let path = |at: usize, verb: &str| verb_path(holds[at].as_str().expect("an id"), verb);
     let place = |n: u64| {
         json!({"op": "place", "item": "ticket", "key": format!("b{round}-{n}"), "quantity": n,
                    "buyer": format!("bob{n}")})
@@ -365,8 +364,7 @@ async fn goes_on(name: &str, schema: u16) {
     let view = fleet.read(1, "/admin/v1/cluster").await;
     assert_eq!(view.body["schema"]["active"], json!(schema), "{name}");
     for id in sold.as_array().expect("a list") {
-        let path = format!("/v1/holds/{}", id.as_str().expect("an id"));
-        let hold = fleet.read(1, &path).await;
+        let hold = fleet.read_hold(1, id.as_str().expect("an id")).await;
         assert_eq!(hold.body["state"], "sold", "{hold:?}");
     }
     for kept in tokens.as_array().into_iter().flatten() {
@@ -387,7 +385,7 @@ async fn goes_on(name: &str, schema: u16) {
     let items = stock["items"].as_array().expect("a list");
     let units_sold: u64 = items.iter().filter_map(|item| item["sold"].as_u64()).sum();
     assert_eq!(json!(units_sold), replayed["sold"], "{replayed}");
-    let placed = ask(&fleet, "/v1/items/ticket/holds", "new", &json!({"quantity": 1})).await;
+    let placed = ask(&fleet, &place_path("ticket"), "new", &json!({"quantity": 1})).await;
     assert_eq!(placed["state"], "held");
     // Upgrading to the newest version keeps the old data.
     for next in schema..NEWEST {
@@ -400,8 +398,8 @@ async fn goes_on(name: &str, schema: u16) {
     let view = fleet.read(1, "/admin/v1/cluster").await;
     assert_eq!(view.body["schema"]["active"], json!(NEWEST), "{name}");
     for id in sold.as_array().expect("a list") {
-        let path = format!("/v1/holds/{}", id.as_str().expect("an id"));
-        assert_eq!(fleet.read(1, &path).await.body["state"], "sold", "{name}");
+        let hold = fleet.read_hold(1, id.as_str().expect("an id")).await;
+        assert_eq!(hold.body["state"], "sold", "{name}");
     }
     assert_eq!(fleet.audit("ticket").await.number_of("total"), 110, "{name}");
 }

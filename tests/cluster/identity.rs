@@ -14,8 +14,7 @@ use serde_json::json;
 async fn place(fleet: &Fleet, node: usize, key: &str) -> harness::Answer {
     let body = json!({"quantity": 1, "buyer": key});
     let within = Duration::from_millis(500);
-    let path = "/v1/items/ticket/holds";
-    fleet.caller(node).post_within(path, key, &body, within).await.expect("an answer")
+    fleet.caller(node).place_within("ticket", key, &body, within).await.expect("an answer")
 }
 
 async fn sell(fleet: &Fleet, node: usize, count: usize) {

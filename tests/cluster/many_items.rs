@@ -14,9 +14,9 @@ fn column(list: &Value, member: &str) -> Vec<Value> {
 
 /// Places a hold, once the buyer's bucket has stock.
 async fn hold(fleet: &Fleet, item: &str, buyer: &str, key: &str) -> Value {
-    let (path, order) = (format!("/v1/items/{item}/holds"), json!({"quantity": 1, "buyer": buyer}));
+    let order = json!({"quantity": 1, "buyer": buyer});
     wait_for("a hold", SOON, async || {
-        let placed = fleet.insist(1, &path, key, &order).await;
+        let placed = fleet.place(1, item, key, &order).await;
         if placed.status < 300 { Ok(placed.body) } else { Err(placed.text) }
     })
     .await
@@ -33,7 +33,7 @@ async fn holds_of_a_buyer_include_lines_and_spread_items_and_a_cursor_works_on_a
     for region in ["eu", "us"] {
         let order = json!({"quantity": 1, "buyer": "ann", "region": region});
         wait_for("the bucket has stock", SOON, async || {
-            let placed = fleet.insist(1, "/v1/items/spread/holds", "k", &order).await;
+            let placed = fleet.place(1, "spread", "k", &order).await;
             if placed.status < 300 { Ok(()) } else { Err(placed.text) }
         })
         .await;

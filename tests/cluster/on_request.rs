@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::access::{self, Call, call};
+use crate::access::{self, Call, call, place_on};
 use crate::cart_rules::{act, cart, hall, in_batch};
 use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
 
@@ -15,7 +15,7 @@ fn stalls() -> Value {
 }
 
 fn place(key: &str, body: Value) -> Call {
-    call("", "POST /v1/items/hall/holds").key(key).json(body)
+    place_on("", "hall").key(key).json(body)
 }
 
 fn put(section: &Value) -> Call {

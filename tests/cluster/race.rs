@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::harness::{self, Caller, Dice, Fleet, Plan, holdfast, rounds, seed};
+use crate::harness::{
+    self, Caller, Dice, Fleet, Plan, holdfast, place_path, rounds, seed, verb_path,
+};
 use serde_json::json;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
@@ -24,7 +26,7 @@ async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> BTree
     let mut tasks = JoinSet::new();
     for task in 0..at_once {
         let (next, barrier) = (Arc::clone(&next), Arc::clone(&barrier));
-        let path = format!("/v1/items/{item}/holds");
+        let path = place_path(item);
         let mut caller = Caller::new(nodes[task % nodes.len()]);
         tasks.spawn(async move {
             caller.connected().await.expect("the nodes are up");
@@ -104,7 +106,7 @@ async fn figures_are_the_sums_of_what_was_acknowledged_under_any_interleaving() 
             for n in 0..10 {
                 let key = format!("k-{task}-{n}");
                 let body = json!({"quantity": 1, "buyer": key});
-                let placed = caller.post("/v1/items/ticket/holds", &key, &body).await;
+                let placed = caller.place("ticket", &key, &body).await;
                 let placed = placed.expect("an answer");
                 assert_eq!(placed.status, 201, "{placed:?}");
                 held += 1;
@@ -113,7 +115,7 @@ async fn figures_are_the_sums_of_what_was_acknowledged_under_any_interleaving() 
                     1 | 2 => "release",
                     _ => continue,
                 };
-                let path = format!("/v1/holds/{}/{verb}", placed.text_of("id"));
+                let path = verb_path(placed.text_of("id"), verb);
                 let ended = caller.post(&path, &key, &json!({})).await.expect("an answer");
                 assert_eq!(ended.status, 200, "{ended:?}");
                 held -= 1;
@@ -144,20 +146,20 @@ async fn sold_out_ends_with_the_first_credit_on_every_node() {
     let mut seen = BTreeSet::new();
     let mut caller = fleet.caller(1);
     let body = json!({"quantity": 1, "buyer": "first"});
-    let mut hold = caller.post("/v1/items/ticket/holds", "k", &body).await.expect("an answer");
+    let mut hold = caller.place("ticket", "k", &body).await.expect("an answer");
     for round in 0..rounds(60) {
         assert_eq!(hold.status, 201, "round {round}: {hold:?}");
         assert!(seen.insert(hold.text_of("id").to_owned()), "a new hold each time");
         let (refused_at, granted_at) = (1 + round % 3, 1 + (round / 3) % 3);
         let body = json!({"quantity": 1, "buyer": "other"});
         let key = format!("refused-{round}");
-        let refused = fleet.caller(refused_at).post("/v1/items/ticket/holds", &key, &body).await;
+        let refused = fleet.caller(refused_at).place("ticket", &key, &body).await;
         assert_eq!(refused.expect("an answer").slug(), "sold-out", "round {round}");
-        let path = format!("/v1/holds/{}/release", hold.text_of("id"));
+        let path = verb_path(hold.text_of("id"), "release");
         let freed = caller.post(&path, &key, &json!({})).await.expect("an answer");
         assert_eq!(freed.status, 200, "round {round}: {freed:?}");
         // The refused buyer's own key, too: it was not consumed.
         let mut other = fleet.caller(granted_at);
-        hold = other.post("/v1/items/ticket/holds", &key, &body).await.expect("an answer");
+        hold = other.place("ticket", &key, &body).await.expect("an answer");
     }
 }

@@ -4,10 +4,10 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use crate::access::call;
-use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, place_line, wait_for};
 
 async fn place(fleet: &Fleet, node: usize, item: &str, key: &str, body: Value) -> Answer {
-    fleet.insist(node, &format!("/v1/items/{item}/holds"), key, &body).await
+    fleet.place(node, item, key, &body).await
 }
 
 /// Returns the id of a new hold. A dry bucket may refuse while its stock is on the way.
@@ -46,8 +46,7 @@ async fn one_of_many_successors_wins(fleet: &Fleet, follower: usize) -> Value {
     let offer = place(fleet, follower, "gig", "w", wait).await;
     assert_eq!(offer.text_of("state"), "held");
     assert_eq!(offer.number_of("revision"), won[0].number_of("revision"), "the same entry");
-    let confirm = format!("/v1/holds/{}/confirm", won[0].text_of("id"));
-    assert_eq!(fleet.insist(follower, &confirm, "pay", &json!({})).await.status, 200);
+    assert_eq!(fleet.confirm(follower, won[0].text_of("id"), "pay").await.status, 200);
     won[0].body["id"].clone()
 }
 
@@ -111,7 +110,7 @@ async fn hold_of_another_item_or_tenant_is_refused(fleet: &Fleet, follower: usiz
         let old = hold(fleet, 1, item, "k", one.clone()).await;
         let refused = place(fleet, follower, "gig", "k", json!({"quantity": 1, "replaces": old}));
         assert_eq!(refused.await.text_of("reason"), "other-item");
-        let foreign = of_mall("POST /v1/items/gig/holds");
+        let foreign = of_mall(&place_line("gig"));
         foreign.json(json!({"quantity": 1, "replaces": old})).gets(404, fleet, follower).await;
     }
     assert!(shards.contains(&0) && shards.contains(&1), "{shards:?}");

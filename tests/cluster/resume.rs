@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::access::{OPERATOR, call, secured, token};
-use crate::harness::{Fleet, Plan, holdfast};
+use crate::harness::{Fleet, Plan, holdfast, place_line};
 
 /// Runs the command on the rows below the header `tenant,item`. An empty token is none.
 pub(crate) fn resume(fleet: &Fleet, token: &str, rows: &str, timeout_ms: &str, code: i32) -> Value {
@@ -47,7 +47,7 @@ async fn spread_items_of_each_tenant_that_the_token_serves_sell_again() {
     assert_eq!(resume(&fleet, OPERATOR, rows, "20000", 0)["resumed"], 2);
     for (tenant, buyer) in (0..12).flat_map(|buyer| [("one", buyer), ("two", buyer)]) {
         let order = json!({"quantity": 1, "buyer": buyer.to_string()});
-        let placement = of(tenant, "POST /v1/items/gig/holds").key("k").json(order);
+        let placement = of(tenant, &place_line("gig")).key("k").json(order);
         placement.gets(201, &fleet, 2).await;
     }
 }

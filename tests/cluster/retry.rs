@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::harness::{Buying, Fleet, Plan, SOON, pass, rounds, seed, wait_for};
+use crate::harness::{
+    Buying, Fleet, Plan, SOON, pass, place_path, rounds, seed, verb_path, wait_for,
+};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -27,7 +29,7 @@ async fn one_key_sent_at_the_same_moment_to_all_nodes_makes_one_hold() {
             let (mut caller, key) = (fleet.caller(1 + copy % 3), key.clone());
             callers.spawn(async move {
                 let body = json!({"quantity": 1, "buyer": "one"});
-                caller.post("/v1/items/ticket/holds", &key, &body).await.expect("an answer")
+                caller.place("ticket", &key, &body).await.expect("an answer")
             });
         }
         let mut ids: BTreeMap<String, usize> = BTreeMap::new();
@@ -86,11 +88,11 @@ async fn retry_after_the_leader_died_with_the_answer_finds_the_same_effect() {
     for n in 0..3 {
         let body = json!({"quantity": 2, "buyer": format!("b-{n}")});
         let key = format!("k-{n}");
-        let placed = fleet.insist(1, "/v1/items/ticket/holds", &key, &body).await;
+        let placed = fleet.place(1, "ticket", &key, &body).await;
         holds.push(placed.text_of("id").to_owned());
     }
-    let confirm = format!("/v1/holds/{}/confirm", holds[1]);
-    let release = format!("/v1/holds/{}/release", holds[2]);
+    let confirm = verb_path(&holds[1], "confirm");
+    let release = verb_path(&holds[2], "release");
     let leader = fleet.leader_of("ticket").await;
     for path in [&confirm, &release] {
         let answer = fleet.insist(leader, path, "end", &json!({})).await;
@@ -101,8 +103,8 @@ async fn retry_after_the_leader_died_with_the_answer_finds_the_same_effect() {
     let retry = async |path: &str, key: &str, body: serde_json::Value| {
         fleet.insist(next, path, key, &body).await
     };
-    let placing = "/v1/items/ticket/holds";
-    let again = retry(placing, "k-0", json!({"quantity": 2, "buyer": "b-0"})).await;
+    let placing = place_path("ticket");
+    let again = retry(&placing, "k-0", json!({"quantity": 2, "buyer": "b-0"})).await;
     assert_eq!((again.status, again.text_of("id")), (200, holds[0].as_str()), "{again:?}");
     assert_eq!(again.header("idempotent-replayed"), Some("true"));
     let sold = retry(&confirm, "end", json!({})).await;
@@ -110,9 +112,9 @@ async fn retry_after_the_leader_died_with_the_answer_finds_the_same_effect() {
     let freed = retry(&release, "end", json!({})).await;
     assert_eq!((freed.status, freed.text_of("state")), (200, "released"), "{freed:?}");
     // The key of an ended hold replays the hold's current state.
-    let ended = retry(placing, "k-2", json!({"quantity": 2, "buyer": "b-2"})).await;
+    let ended = retry(&placing, "k-2", json!({"quantity": 2, "buyer": "b-2"})).await;
     assert_eq!(ended.slug(), "hold-released", "{ended:?}");
-    let other = retry(placing, "k-0", json!({"quantity": 3, "buyer": "b-0"})).await;
+    let other = retry(&placing, "k-0", json!({"quantity": 3, "buyer": "b-0"})).await;
     assert_eq!(other.slug(), "idempotency-key-reused", "{other:?}");
     let audit = fleet.audit("ticket").await;
     assert_eq!((audit.number_of("held"), audit.number_of("sold")), (2, 2));
@@ -151,19 +153,18 @@ async fn retry_joins_after(leaving: Leaving) {
     for follower in fleet.others(leader) {
         fleet.freeze(follower);
     }
-    let path = "/v1/items/ticket/holds";
     let body = json!({"quantity": 1, "buyer": "b"});
     let within = Duration::from_millis(150);
     match leaving {
         Leaving::Deadline => {
-            let first = fleet.caller(leader).post_within(path, "k", &body, within).await;
+            let first = fleet.caller(leader).place_within("ticket", "k", &body, within).await;
             let first = first.expect("an answer");
             assert_eq!(first.slug(), "outcome-unknown", "{first:?}");
         }
         Leaving::Gone => {
             let mut first = fleet.caller(leader);
             let headers = [("Idempotency-Key", "k"), ("Holdfast-Deadline-Ms", "20000")];
-            first.write("POST", path, &headers, Some(&body)).await.expect("sent");
+            first.write("POST", &place_path("ticket"), &headers, Some(&body)).await.expect("sent");
             wait_for("it is proposed", SOON, async || {
                 let keys = fleet.metrics(leader).await.sum("holdfast_keys_in_flight", &[]);
                 if keys >= 1.0 { Ok(()) } else { Err(format!("{keys} keys")) }
@@ -179,13 +180,13 @@ async fn retry_joins_after(leaving: Leaving) {
     assert!(in_flight >= 1.0, "the key left the table with its caller");
     let mut retry = fleet.caller(leader);
     let headers = [("Idempotency-Key", "k"), ("Holdfast-Deadline-Ms", "20000")];
-    retry.write("POST", path, &headers, Some(&body)).await.expect("sent");
+    retry.write("POST", &place_path("ticket"), &headers, Some(&body)).await.expect("sent");
     // Another body under the same key waits for the outcome, and is then refused by it.
     let mut other = fleet.caller(leader);
     let reused = json!({"quantity": 2, "buyer": "b"});
-    other.write("POST", path, &headers, Some(&reused)).await.expect("sent");
+    other.write("POST", &place_path("ticket"), &headers, Some(&reused)).await.expect("sent");
     // A third caller times out too, and gets an unknown outcome rather than a refusal.
-    let third = fleet.caller(leader).post_within(path, "k", &body, within).await;
+    let third = fleet.caller(leader).place_within("ticket", "k", &body, within).await;
     assert_eq!(third.expect("an answer").slug(), "outcome-unknown");
     for follower in fleet.others(leader) {
         fleet.thaw(follower);
@@ -194,7 +195,7 @@ async fn retry_joins_after(leaving: Leaving) {
     assert!(joined.status == 200 || joined.status == 201, "{joined:?}");
     let refused = other.read().await.expect("an answer");
     assert_eq!(refused.slug(), "idempotency-key-reused", "{refused:?}");
-    let again = fleet.caller(leader).post(path, "k", &body).await.expect("an answer");
+    let again = fleet.caller(leader).place("ticket", "k", &body).await.expect("an answer");
     assert_eq!(again.text_of("id"), joined.text_of("id"));
     let proposed = fleet.metrics(leader).await.sum("holdfast_commands_total", &[]) - commands;
     assert_eq!(proposed, 0.0, "no copy of the key went into the log a second time");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::access::call;
+use crate::access::place_on;
 use crate::cart_rules::{act, cart, hall, in_batch};
 use crate::draw;
 use crate::harness::{Fleet, Plan, SOON, wait_for};
@@ -11,7 +11,7 @@ use crate::harness::{Fleet, Plan, SOON, wait_for};
 async fn take(fleet: &Fleet, item: &str, body: Value, is_sold: bool) {
     let key = format!("{body}").replace(|it: char| !it.is_alphanumeric(), "");
     let hold = wait_for("a hold", SOON, async || {
-        let placed = fleet.insist(1, &format!("/v1/items/{item}/holds"), &key, &body).await;
+        let placed = fleet.place(1, item, &key, &body).await;
         if placed.status < 300 { Ok(placed.body) } else { Err(placed.text) }
     })
     .await;
@@ -22,7 +22,7 @@ async fn take(fleet: &Fleet, item: &str, body: Value, is_sold: bool) {
 
 /// Checks a refusal, alone and in a batch.
 async fn check(fleet: &Fleet, item: &str, mut body: Value, slug: &str, is_retryable: bool) {
-    let single = call("", &format!("POST /v1/items/{item}/holds")).key("k").json(body.clone());
+    let single = place_on("", item).key("k").json(body.clone());
     let single = single.gets(409, fleet, 1).await;
     assert_eq!((single.slug(), &single.body["retryable"]), (slug, &json!(is_retryable)), "{body}");
     (body["op"], body["key"], body["item"]) = (json!("place"), json!("k"), json!(item));
@@ -90,7 +90,7 @@ async fn limits_and_floors(fleet: &Fleet) {
     take(fleet, "lamp", json!({"quantity": 1, "region": "eu"}), true).await;
     for (region, is_retryable) in [("us", true), ("eu", false)] {
         let body = json!({"quantity": 1, "region": region});
-        let refused = fleet.insist(1, "/v1/items/lamp/holds", "k", &body).await;
+        let refused = fleet.place(1, "lamp", "k", &body).await;
         assert_eq!(refused.body["retryable"], is_retryable, "{refused:?}");
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::access::{self, Call, OPERATOR};
-use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, place_line, wait_for};
 
 /// Builds a call. `~` in its path stands for the item.
 fn call(line: &str) -> Call {
@@ -186,7 +186,7 @@ async fn item_has_sections_or_a_waiting_list_but_never_both() {
     gets(422, add_section()).await;
     let wait = json!({"buyer": "ann", "quantity": 1, "wait_ms": 60_000});
     assert_eq!(gets(409, place("k", wait.clone())).await.slug(), "units-are-named");
-    let waiter = gets(202, call("POST /v1/items/other/holds").key("k").json(wait)).await;
+    let waiter = gets(202, call(&place_line("other")).key("k").json(wait)).await;
     gets(200, finish(&waiter.body, "release", json!({}))).await;
     gets(200, call("PUT /v1/items/other").json(json!({}))).await;
     gets(422, add_section()).await;

@@ -2,18 +2,17 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, verb_path, wait_for};
 
 async fn act(fleet: &Fleet, node: usize, hold: &str, verb: &str, body: Value) -> Answer {
     let key = format!("{verb}{body}").replace(['"', '/'], "");
-    fleet.insist(node, &format!("/v1/holds/{hold}/{verb}"), &key, &body).await
+    fleet.insist(node, &verb_path(hold, verb), &key, &body).await
 }
 
 /// Places and confirms a hold, and returns its id.
 async fn sell(fleet: &Fleet, item: &str, order: Value) -> String {
-    let path = format!("/v1/items/{item}/holds");
     let hold = wait_for("the bucket has stock", SOON, async || {
-        let placed = fleet.insist(1, &path, "sale", &order).await;
+        let placed = fleet.place(1, item, "sale", &order).await;
         if placed.status < 300 { Ok(placed.text_of("id").to_owned()) } else { Err(placed.text) }
     })
     .await;
@@ -56,7 +55,7 @@ async fn shelf_is_shipped_and_counted_through_any_node_and_survives_its_leader()
     let leader = fleet.leader_of("mug").await;
     let follower = fleet.others(leader)[0];
     let hold = sell(&fleet, "mug", json!({"quantity": 6})).await;
-    let path = format!("/v1/holds/{hold}/ship");
+    let path = verb_path(&hold, "ship");
     let (mut caller, body) = (fleet.caller(follower), json!({"shipped": 2}));
     let shipped = caller.send("POST", &path, &[], Some(&body)).await.expect("an answer");
     assert_eq!(pick(&shipped.body, &["state", "sold", "shipped"]), json!(["sold", 6, 2]));
@@ -169,7 +168,7 @@ async fn seats_ship_together_and_are_blocked_by_a_write_off() {
         act(&fleet, 1, &hold, "return", json!({"units": ["A.2"], "restock": false})).await;
     assert_eq!(returned.body["units"], json!(["A.1", "A.3"]), "{returned:?}");
     assert_eq!(pick(&stock(&fleet, 1, "hall").await, &["available", "earmarked"]), json!([1, 1]));
-    let again = fleet.insist(1, "/v1/items/hall/holds", "k", &json!({"units": ["A.2"]})).await;
+    let again = fleet.place(1, "hall", "k", &json!({"units": ["A.2"]})).await;
     assert_eq!(again.slug(), "units-taken");
     assert_eq!(act(&fleet, 1, &hold, "ship", json!({"shipped": 1})).await.status, 422);
     assert_eq!(act(&fleet, 1, &hold, "ship", json!({})).await.body["shipped"], 2);
@@ -191,10 +190,8 @@ async fn waiting_list_gets_neither_written_off_nor_missing_units() {
     fleet.put_item("lamp", &json!({"total": 3, "limit_per_buyer": 3, "waiting": {}})).await;
     let hold = sell(&fleet, "lamp", json!({"quantity": 3, "buyer": "ann"})).await;
     let wait = json!({"quantity": 1, "buyer": "bob", "wait_ms": 600_000});
-    let waiting = fleet.insist(1, "/v1/items/lamp/holds", "w", &wait).await;
-    let state = async || {
-        fleet.read(1, &format!("/v1/holds/{}", waiting.text_of("id"))).await.body["state"].clone()
-    };
+    let waiting = fleet.place(1, "lamp", "w", &wait).await;
+    let state = async || fleet.read_hold(1, waiting.text_of("id")).await.body["state"].clone();
     act(&fleet, 1, &hold, "return", json!({"quantity": 1, "restock": false})).await;
     assert_eq!(state().await, "waiting");
     count(&fleet, 1, "lamp", "n", json!({"on_hand": 1, "shipped": 0})).await;
@@ -215,7 +212,7 @@ async fn lines_and_spread_items_ship_by_their_own_ids() {
         assert_eq!(act(&fleet, 1, &hold, "ship", json!({})).await.status, 200);
     }
     let order = json!({"quantity": 1, "buyer": "0", "lines": [{"item": "shirt", "quantity": 1}]});
-    let cart = fleet.insist(1, "/v1/items/mug/holds", "cart", &order).await;
+    let cart = fleet.place(1, "mug", "cart", &order).await;
     let line = cart.body["lines"][0]["id"].as_str().expect("a line");
     for (hold, is_retryable) in [(line, true), (cart.text_of("id"), false)] {
         for verb in ["ship", "return"] {

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use holdfast::server::ledger::{NameRef, ShardId, home_shard};
 use serde_json::{Value, json};
 
-use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::harness::{Fleet, Plan, SOON, verb_path, wait_for};
 use crate::sales::sell;
 
 /// The leader of the lines' shard. Node 1 leads that of the carts.
@@ -36,7 +36,7 @@ async fn ship(fleet: &Fleet, (sale, is_batch): &(Value, bool), within: Duration)
     let operation = json!({"op": "ship", "hold": id, "lines": true});
     let (path, body) = match is_batch {
         true => ("/v1/holds:batch".to_owned(), json!({"operations": [operation]})),
-        false => (format!("/v1/holds/{id}/ship"), json!({"lines": true})),
+        false => (verb_path(id, "ship"), json!({"lines": true})),
     };
     let answer = fleet.caller(1).post_within(&path, "k", &body, within).await.expect("an answer");
     answer.body["results"][0]["status"].as_u64().unwrap_or(answer.status.into())

@@ -18,11 +18,11 @@ async fn stock_is_paged_summed_over_buckets_and_private_to_its_tenant() {
     fleet.put_item("b2", &json!({"total": 900, "buckets": 3})).await;
     let (mut caller, other) = (fleet.caller(1), [("Holdfast-Tenant", "other")]);
     caller.send("PUT", "/v1/items/b0", &other, Some(&json!({"total": 1}))).await.expect("made");
-    fleet.insist(1, "/v1/items/a/holds", "k", &json!({"quantity": 1})).await;
+    fleet.place(1, "a", "k", &json!({"quantity": 1})).await;
     for buyer in 0..9 {
         let order = json!({"quantity": 10, "buyer": buyer.to_string()});
         wait_for("the bucket has stock", SOON, async || {
-            let placed = fleet.insist(1, "/v1/items/b2/holds", "k", &order).await;
+            let placed = fleet.place(1, "b2", "k", &order).await;
             if placed.status < 300 { Ok(()) } else { Err(placed.text) }
         })
         .await;
@@ -50,8 +50,8 @@ async fn stock_is_paged_summed_over_buckets_and_private_to_its_tenant() {
     }
 
     // A deleted item leaves the ranking and, once it is erased, the totals.
-    let hold = fleet.insist(1, "/v1/items/c/holds", "k", &json!({"quantity": 1})).await;
-    fleet.insist(1, &format!("/v1/holds/{}/confirm", hold.text_of("id")), "k", &json!({})).await;
+    let hold = fleet.place(1, "c", "k", &json!({"quantity": 1})).await;
+    fleet.confirm(1, hold.text_of("id"), "k").await;
     assert_eq!(fleet.metrics(1).await.sum("holdfast_units", &["sold"]), 1.0);
     assert_eq!(caller.send("DELETE", "/v1/items/c", &[], None).await.expect("sent").status, 200);
     fleet.put_units("c", 5).await;
@@ -69,7 +69,7 @@ async fn metrics_show_each_change_at_once_and_the_failures_tolerated() {
     fleet.put_units("a", 5).await;
     let leader = fleet.leader_of("a").await;
     for held in 1..=5 {
-        fleet.insist(leader, "/v1/items/a/holds", &held.to_string(), &json!({"quantity": 1})).await;
+        fleet.place(leader, "a", &held.to_string(), &json!({"quantity": 1})).await;
         assert_eq!(fleet.metrics(leader).await.sum("holdfast_units", &["held"]), f64::from(held));
     }
     for (expected, victim) in [1.0, 0.0].into_iter().zip(fleet.others(leader)) {

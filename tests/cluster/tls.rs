@@ -3,7 +3,7 @@
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::harness::{Fleet, Plan, SOON, place_path, wait_for};
 
 #[tokio::test]
 async fn cluster_is_founded_grown_and_used_by_https() {
@@ -38,7 +38,7 @@ async fn cluster_is_founded_grown_and_used_by_https() {
     let leader = fleet.leader_of("ticket").await;
     let (mut follower, body) = (fleet.caller(leader % 2 + 1), json!({"quantity": 1}));
     let headers = [("Prefer", "redirect"), ("Idempotency-Key", "k")];
-    let answer = follower.send("POST", "/v1/items/ticket/holds", &headers, Some(&body)).await;
+    let answer = follower.send("POST", &place_path("ticket"), &headers, Some(&body)).await;
     let target = format!("{}/v1/items/ticket/holds", fleet.https(leader));
     assert_eq!(answer.unwrap().header("location"), Some(target.as_str()));
 

@@ -12,7 +12,7 @@ async fn total_set_below_what_is_held_in_several_buckets_is_refused_with_what_is
     fleet.put_item("ticket", &body).await;
     let hold = json!({"quantity": 280, "buyer": "b"});
     wait_for("stock is gathered", SOON, async || {
-        let placed = fleet.insist(2, "/v1/items/ticket/holds", "k", &hold).await;
+        let placed = fleet.place(2, "ticket", "k", &hold).await;
         match (placed.status, placed.slug()) {
             (200 | 201, _) => Ok(()),
             (409, "insufficient-stock") => Err(placed.text),

@@ -3,8 +3,6 @@
 use crate::harness::{Answer, Fleet, Plan, SOON, holdfast, try_again, wait_for};
 use serde_json::{Value, json};
 
-const HOLDS: &str = "/v1/items/lamp/holds";
-
 fn wait(buyer: &str, quantity: u64) -> Value {
     json!({"quantity": quantity, "buyer": buyer, "wait_ms": 600_000})
 }
@@ -36,12 +34,12 @@ async fn hold_waits_is_shown_as_waiting_and_gets_the_released_units() {
     let item = fleet.read(2, "/v1/items/lamp").await.body;
     assert_eq!(item["waiting"], json!({"max": 2, "longest_ms": 86_400_000}));
     assert_eq!((&item["limit_per_buyer"], &item["metadata"]), (&json!(2), &json!({})));
-    let ann = fleet.insist(1, HOLDS, "k", &wait("ann", 2)).await;
+    let ann = fleet.place(1, "lamp", "k", &wait("ann", 2)).await;
     assert_eq!(ann.text_of("state"), "held");
-    let bob = fleet.insist(2, HOLDS, "k", &wait("bob", 2)).await;
+    let bob = fleet.place(2, "lamp", "k", &wait("bob", 2)).await;
     assert_eq!((bob.status, bob.text_of("state"), bob.number_of("ahead")), (202, "waiting", 0));
     assert_eq!(bob.header("location"), Some(path_of(&bob, "").as_str()));
-    let again = fleet.insist(3, HOLDS, "k", &wait("bob", 2)).await;
+    let again = fleet.place(3, "lamp", "k", &wait("bob", 2)).await;
     assert_eq!((again.status, again.header("idempotent-replayed")), (202, Some("true")));
 
     let operations =
@@ -58,7 +56,7 @@ async fn hold_waits_is_shown_as_waiting_and_gets_the_released_units() {
     for (node, verb) in (1..).zip(["/confirm", "/extend", "/return"]) {
         let early = fleet.insist(node, &path_of(&bob, verb), "c", &json!({})).await;
         assert_eq!((early.status, early.slug()), (409, "hold-waiting"));
-        let late = fleet.insist(node, HOLDS, "k", &json!({"quantity": 1})).await;
+        let late = fleet.place(node, "lamp", "k", &json!({"quantity": 1})).await;
         assert_eq!((late.slug(), late.number_of("waiting")), ("sold-out", 3));
     }
     for (filter, count) in [("waiting", 2), ("held", 1), ("waiting&buyer=bob", 1)] {
@@ -71,7 +69,7 @@ async fn hold_waits_is_shown_as_waiting_and_gets_the_released_units() {
     assert_eq!(fleet.read(3, "/v1/stock").await.body["items"][0]["waiting"], 3);
 
     let released = fleet.insist(1, &path_of(&ann, "/release"), "r", &json!({})).await;
-    let offer = fleet.insist(2, HOLDS, "k", &wait("bob", 2)).await;
+    let offer = fleet.place(2, "lamp", "k", &wait("bob", 2)).await;
     assert_eq!((offer.status, offer.text_of("id")), (200, bob.text_of("id")));
     assert_eq!(offer.number_of("revision"), released.number_of("revision"), "the same entry");
     assert!(offer.body["ahead"].is_null() && offer.body["offered_at"].is_string(), "{offer:?}");
@@ -105,12 +103,12 @@ async fn idle_shard_ends_waits_and_passes_on_an_offer_that_runs_out() {
     let fleet = Fleet::start(Plan::new(1, 1).calm()).await;
     fleet.put_item("lamp", &json!({"total": 0, "limit_per_buyer": 1, "waiting": {}})).await;
     let brief = json!({"quantity": 1, "buyer": "ann", "wait_ms": 50});
-    let ann = fleet.insist(1, HOLDS, "k", &brief).await;
+    let ann = fleet.place(1, "lamp", "k", &brief).await;
     assert!(wait_state(&fleet, &ann, "expired").await.body["offered_at"].is_null());
-    assert!(fleet.insist(1, HOLDS, "k", &brief).await.text.contains("without units"));
+    assert!(fleet.place(1, "lamp", "k", &brief).await.text.contains("without units"));
     let absent = json!({"quantity": 1, "buyer": "bob", "wait_ms": 600_000, "ttl_ms": 50});
-    let bob = fleet.insist(1, HOLDS, "k", &absent).await;
-    let cat = fleet.insist(1, HOLDS, "k", &wait("cat", 1)).await;
+    let bob = fleet.place(1, "lamp", "k", &absent).await;
+    let cat = fleet.place(1, "lamp", "k", &wait("cat", 1)).await;
     fleet.insist(1, "/v1/items/lamp/adjustments", "a", &json!({"delta": 1, "reason": "r"})).await;
     wait_state(&fleet, &cat, "held").await;
     assert!(wait_state(&fleet, &bob, "expired").await.body["offered_at"].is_string());
@@ -124,10 +122,10 @@ async fn line_of_a_cart_cannot_pass_the_list_and_frees_its_unit_for_it() {
     let cart = async |buyer: &str| {
         let lines = json!([{"item": "lamp", "quantity": 1}]);
         let body = json!({"quantity": 1, "buyer": buyer, "lines": lines});
-        fleet.insist(1, "/v1/items/desk/holds", "k", &body).await
+        fleet.place(1, "desk", "k", &body).await
     };
     let ann = cart("ann").await;
-    let bob = fleet.insist(1, HOLDS, "k", &wait("bob", 1)).await;
+    let bob = fleet.place(1, "lamp", "k", &wait("bob", 1)).await;
     let eve = cart("eve").await;
     assert_eq!((eve.slug(), eve.number_of("line"), eve.number_of("waiting")), ("sold-out", 0, 1));
     fleet.insist(1, &path_of(&ann, "/release"), "r", &json!({})).await;
@@ -149,7 +147,7 @@ async fn invalid_lists_and_waits_are_refused_by_field() {
         check(put(&fleet, &body).await, field);
     }
     fleet.put_units("lamp", 5).await;
-    check(fleet.insist(1, HOLDS, "k", &wait("ann", 1)).await, "wait_ms");
+    check(fleet.place(1, "lamp", "k", &wait("ann", 1)).await, "wait_ms");
     let full = json!({"k": "v".repeat(4_095)});
     fleet.put_item("lamp", &json!({"limit_per_buyer": 500, "waiting": {}, "metadata": full})).await;
     for (body, field) in [
@@ -158,10 +156,10 @@ async fn invalid_lists_and_waits_are_refused_by_field() {
         (json!({"quantity": 1, "buyer": "ann", "wait_ms": 86_400_001}), "wait_ms"),
         (wait("ann", 6), "quantity"),
     ] {
-        check(fleet.insist(1, HOLDS, "k", &body).await, field);
+        check(fleet.place(1, "lamp", "k", &body).await, field);
     }
     fleet.insist(1, "/v1/items/lamp/adjustments", "a", &json!({"delta": 500, "reason": "r"})).await;
-    check(fleet.insist(1, HOLDS, "k", &wait("ann", 101)).await, "quantity");
+    check(fleet.place(1, "lamp", "k", &wait("ann", 101)).await, "quantity");
 }
 
 #[tokio::test]
@@ -169,7 +167,7 @@ async fn cluster_of_schema_version_4_refuses_lists_and_waits() {
     let fleet = Fleet::start(Plan::new(1, 1).calm().set("node.schema_max", 4)).await;
     fleet.put_units("lamp", 1).await;
     let list = json!({"limit_per_buyer": 1, "waiting": {}});
-    for answer in [put(&fleet, &list).await, fleet.insist(1, HOLDS, "k", &wait("ann", 1)).await] {
+    for answer in [put(&fleet, &list).await, fleet.place(1, "lamp", "k", &wait("ann", 1)).await] {
         assert_eq!((answer.status, answer.text_of("reason")), (409, "schema-version"));
     }
 }

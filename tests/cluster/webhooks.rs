@@ -211,7 +211,7 @@ async fn idle_webhooks_and_a_waiting_reader_outlast_the_replacement_of_the_only_
     fleet.wait_ready().await;
 
     call("", &format!("GET {}", after(&now.body))).gets(410, &fleet, 2).await;
-    fleet.insist(2, "/v1/items/ticket/holds", "k", &json!({"quantity": 1})).await;
+    fleet.place(2, "ticket", "k", &json!({"quantity": 1})).await;
     let events = fleet.read(2, &after(&page.body)).await.body["events"].clone();
     assert_eq!(events[0]["type"], "hold.placed");
     for _ in 0..16 {

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::harness::{Fleet, Plan, SOON};
+use crate::harness::{Fleet, Plan, SOON, place_path, verb_path};
 
 async fn shop() -> Fleet {
     let fleet = Fleet::start(Plan::new(3, 1).calm()).await;
@@ -24,9 +24,8 @@ async fn order_takes_two_entries_through_every_node() {
         let mut entries = Vec::new();
         for order in 0..4 {
             let key = format!("{node}-{order}");
-            let held = fleet.insist(node, "/v1/items/mug/holds", &key, &pair("ann", "cup")).await;
-            let path = format!("/v1/holds/{}/confirm", held.body["id"].as_str().expect("an id"));
-            let sold = fleet.insist(node, &path, &key, &json!({})).await;
+            let held = fleet.place(node, "mug", &key, &pair("ann", "cup")).await;
+            let sold = fleet.confirm(node, held.body["id"].as_str().expect("an id"), &key).await;
             for (cart, state) in [(&held.body, "held"), (&sold.body, "sold")] {
                 let line = &cart["lines"][0];
                 assert_eq!((&line["state"], &line["revision"]), (&json!(state), &cart["revision"]));
@@ -74,11 +73,11 @@ async fn crossing_carts_sell_every_pair_and_losers_keep_their_keys() {
 #[tokio::test]
 async fn new_leader_repeats_a_placement_and_a_confirm_with_their_lines() {
     let mut fleet = shop().await;
-    let (leader, holds) = (fleet.leader_of("mug").await, "/v1/items/mug/holds");
-    let paid = fleet.insist(leader, holds, "paid", &pair("bob", "cup")).await;
-    let confirm = format!("/v1/holds/{}/confirm", paid.text_of("id"));
-    let calls = [(holds, pair("ann", "cup")), (&confirm, json!({}))];
-    let first = join_all(calls.iter().map(|it| fleet.insist(leader, it.0, "k", &it.1))).await;
+    let leader = fleet.leader_of("mug").await;
+    let paid = fleet.place(leader, "mug", "paid", &pair("bob", "cup")).await;
+    let confirm = verb_path(paid.text_of("id"), "confirm");
+    let calls = [(place_path("mug"), pair("ann", "cup")), (confirm, json!({}))];
+    let first = join_all(calls.iter().map(|it| fleet.insist(leader, &it.0, "k", &it.1))).await;
     fleet.kill(leader);
     for node in fleet.running() {
         for ((path, body), first) in calls.iter().zip(&first) {

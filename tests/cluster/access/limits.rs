@@ -3,6 +3,7 @@
 use tokio::io::AsyncReadExt;
 
 use super::*;
+use crate::harness::hold_path;
 
 async fn limit(fleet: &Fleet, limits: Value) {
     everywhere(fleet, "PUT /admin/v1/tenants/shop", limits).await;
@@ -92,7 +93,7 @@ async fn hidden_positions_appear_in_no_header_and_no_body() {
     let buyer = "a,\"revision\":7";
     let hold = place(&token, buyer, "k").gets(201, &fleet, 1).await;
     assert_eq!((hold.number_of("revision"), hold.text_of("buyer")), (0, buyer));
-    let path = format!("/v1/holds/{}", hold.text_of("id"));
+    let path = hold_path(hold.text_of("id"));
     for request in [
         batch(&token, "ann", "b", 3),
         call(&token, &format!("POST {path}/confirm")).key("c"),
@@ -142,9 +143,9 @@ async fn positions_in_lines_waiting_holds_and_problems_follow_the_tenants_settin
         limit(&fleet, json!({"hide_positions": is_hidden})).await;
         let lines = json!([{"item": "ticket", "quantity": 1}]);
         let cart = json!({"quantity": 1, "buyer": key, "lines": lines});
-        let cart = call(&token, PLACE).key(key).json(cart).gets(201, &fleet, 1).await;
+        let cart = place_on(&token, "ticket").key(key).json(cart).gets(201, &fleet, 1).await;
         let wait = json!({"quantity": 1, "buyer": key, "wait_ms": 60_000});
-        let wait = call(&token, "POST /v1/items/rare/holds").key(key).json(wait);
+        let wait = place_on(&token, "rare").key(key).json(wait);
         let give_back = json!({"op": "return", "hold": cart.body["id"], "key": "back"});
         let batch = call(&token, BATCH).json(json!({"operations": [give_back]}));
         let single = call(&token, &format!("POST /v1/holds/{}/return", cart.text_of("id")));

@@ -6,11 +6,10 @@ mod rights;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, Caller, Finished, Fleet, Plan, SOON, holdfast, wait_for};
+use crate::harness::{Answer, Caller, Finished, Fleet, Plan, SOON, holdfast, place_line, wait_for};
 
 /// The operator token of all nodes.
 pub(crate) const OPERATOR: &str = "an-operator-token-only-for-these-tests";
-pub(crate) const PLACE: &str = "POST /v1/items/ticket/holds";
 pub(crate) const BATCH: &str = "POST /v1/holds:batch";
 
 /// A request, built step by step.
@@ -27,9 +26,14 @@ pub(crate) fn call(token: &str, line: &str) -> Call {
     if token.is_empty() { call } else { call.header("Authorization", &format!("Bearer {token}")) }
 }
 
+/// Starts a placement without a key or a body.
+pub(crate) fn place_on(token: &str, item: &str) -> Call {
+    call(token, &place_line(item))
+}
+
 /// Starts a placement of one ticket.
 pub(crate) fn place(token: &str, buyer: &str, key: &str) -> Call {
-    call(token, PLACE).key(key).json(json!({"quantity": 1, "buyer": buyer}))
+    place_on(token, "ticket").key(key).json(json!({"quantity": 1, "buyer": buyer}))
 }
 
 /// Starts a batch that places `count` tickets.

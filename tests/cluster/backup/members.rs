@@ -73,7 +73,7 @@ async fn jobs_go_on_when_every_node_of_their_url_is_replaced() {
     fleet.kill(1);
 
     let body = json!({"quantity": 2, "buyer": "after"});
-    assert_eq!(fleet.insist(2, "/v1/items/before/holds", "k", &body).await.status, 201);
+    assert_eq!(fleet.place(2, "before", "k", &body).await.status, 201);
     events.prints("buyer=after").await;
     backup.catch_up().await;
     assert_eq!(report_of(&fleet, "backup verify backup", 0)["restores"]["held"], 2);

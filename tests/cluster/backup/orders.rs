@@ -55,9 +55,8 @@ pub(super) async fn set_all(fleet: &Fleet, verb: &str) {
 }
 
 pub(super) async fn expiry_of(fleet: &Fleet, order: &Value) {
-    let path = format!("/v1/holds/{}", order["id"].as_str().expect("an id"));
     wait_for("the order and its lines expire", SOON, async || {
-        let text = fleet.read(1, &path).await.text;
+        let text = fleet.read_hold(1, order["id"].as_str().expect("an id")).await.text;
         if text.contains("\"held\"") { Err(text) } else { Ok(()) }
     })
     .await;

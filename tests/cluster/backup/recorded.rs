@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{exits, report_of, serve};
 use crate::access::{OPERATOR, call, secured, token};
 use crate::cart_rules::hall;
-use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, verb_path, wait_for};
 use crate::sales::{change, place, sell};
 
 /// Sends an order of the buyer `who`, who is also its key, to `ITEM/holds` or `ITEM/sales`.
@@ -106,10 +106,10 @@ async fn all_are_sold(fleet: &Fleet, expired: &Value) {
         assert_eq!(report_of(fleet, "sales record --from paid.csv", 0)["known"], 13);
     }
     let sale = change(fleet, expired, "confirm", json!({})).await;
-    let old = fleet.read(1, &format!("/v1/holds/{}", expired["id"].as_str().expect("an id"))).await;
+    let old = fleet.read_hold(1, expired["id"].as_str().expect("an id")).await;
     assert_eq!((&sale["state"], &sale["id"]), (&json!("sold"), &old.body["replaced_by"]));
     for verb in ["ship", "return"] {
-        let path = format!("/v1/holds/{}/{verb}", expired["id"].as_str().expect("an id"));
+        let path = verb_path(expired["id"].as_str().expect("an id"), verb);
         let refused = fleet.insist(1, &path, verb, &json!({"lines": true})).await;
         assert_eq!(refused.slug(), "hold-confirmed", "{}", refused.text);
         assert_eq!(refused.body["hold"]["id"], sale["id"]);

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use self::cases::{AMPLE, Case, JOINT_COMMANDS, QUICK_CASES, READING_VERBS, all_cases, attempts};
 use self::proxy::SteppingProxy;
-use crate::access::call;
+use crate::access::{call, place_on};
 use crate::harness::{Answer, Caller, Fleet, Plan, SOON, command, holdfast, wait_for};
 
 /// A running command, killed on drop.
@@ -114,7 +114,7 @@ impl Counter {
         if body.get("buyer").is_some() {
             body["buyer"] = json!(format!("b{}", serial % 3));
         }
-        let place = call("", &format!("POST /v1/items/{item}/holds"));
+        let place = place_on("", item);
         place.key(&serial.to_string()).json(body).on(caller).await
     }
 

@@ -7,7 +7,9 @@ use futures_util::future::{join, join_all};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::access::{OPERATOR, batch, call, everywhere, id_of, place, prepare, run, secured, shop};
+use crate::access::{
+    OPERATOR, batch, call, everywhere, id_of, place, place_on, prepare, run, secured, shop,
+};
 use crate::harness::{Fleet, Plan, SOON, Sluices, pass, wait_for};
 
 /// Polls a starting node without a token until it refuses. It must never serve the call.
@@ -108,7 +110,7 @@ async fn outage_of_shard_0_stops_neither_sales_nor_a_pause_and_loses_no_audit_re
     }
     sluices.shut(0);
     pass(Duration::from_secs(10)).await;
-    let hold = call(token, &format!("POST /v1/items/{item}/holds")).json(json!({"quantity": 1}));
+    let hold = place_on(token, &item).json(json!({"quantity": 1}));
     for node in 1..=3 {
         hold.clone().key(&node.to_string()).gets(201, &fleet, node).await;
     }

@@ -45,7 +45,7 @@ async fn idle_items_get_only_the_slow_pass_and_a_sale_brings_a_refill() {
 
     // The pass never visits this bucket, and no buyer waits at it.
     let order = json!({"quantity": 9, "region": "us"});
-    let placed = fleet.insist(1, "/v1/items/item-0/holds", "k", &order).await;
+    let placed = fleet.place(1, "item-0", "k", &order).await;
     assert_eq!(placed.status, 201, "{}", placed.text);
     wait_for("the bucket is refilled", SOON, async || {
         let layout = fleet.read(1, "/v1/items/item-0/layout").await;
@@ -66,7 +66,7 @@ async fn quota_that_lacked_surplus_is_met_after_a_restart() {
         .await;
     wait_for_units(&fleet, "x", "b", 10).await;
     let order = json!({"quantity": 10, "region": "b"});
-    let held = fleet.insist(1, "/v1/items/x/holds", "k", &order).await;
+    let held = fleet.place(1, "x", "k", &order).await;
     assert_eq!(held.status, 201, "{}", held.text);
     let regions = json!({"regions": {"a": {"quota": 1}, "b": {"quota": 0}, "c": {"quota": 10}}});
     let change = call("", "PUT /v1/items/x/layout").header("If-Match", "*");
@@ -78,7 +78,6 @@ async fn quota_that_lacked_surplus_is_met_after_a_restart() {
     fleet.kill(1);
     fleet.start_node(1);
     fleet.wait_ready().await;
-    let release = format!("/v1/holds/{}/release", held.text_of("id"));
-    assert_eq!(fleet.insist(1, &release, "r", &json!({})).await.status, 200);
+    assert_eq!(fleet.release(1, held.text_of("id"), "r").await.status, 200);
     wait_for_units(&fleet, "x", "c", 10).await;
 }

@@ -7,7 +7,7 @@ use futures_util::future::{join, join_all};
 use serde_json::json;
 
 use super::carts::decide;
-use crate::harness::{Caller, Fleet, Plan, SOON, rounds, wait_for};
+use crate::harness::{Caller, Fleet, Plan, SOON, place_path, rounds, verb_path, wait_for};
 
 const DAYS: [&str; 2] = ["saturday", "sunday"];
 const CAPACITY: u64 = 200;
@@ -30,12 +30,12 @@ async fn buy(
     count: &Turnstiles,
 ) -> bool {
     let body = json!({"buyer": buyer, "quantity": 1});
-    let placed = decide(caller, nodes, &format!("/v1/items/{pass}/holds"), &body).await;
+    let placed = decide(caller, nodes, &place_path(pass), &body).await;
     if placed.status >= 300 {
         assert!(matches!(placed.slug(), "sold-out" | "hold-released"), "{placed:?}");
         return false;
     }
-    let path = |verb| format!("/v1/holds/{}/{verb}", placed.text_of("id"));
+    let path = |verb| verb_path(placed.text_of("id"), verb);
     let paid = decide(caller, nodes, &path("confirm"), &json!({})).await;
     assert_eq!(paid.status, 200, "{paid:?}");
     for admitted in days.iter().map(|day| &count.admitted[*day]) {

@@ -5,7 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use crate::harness::{Answer, Caller, Fleet, Plan, SOON, all_holds, rounds, try_again, wait_for};
+use crate::harness::{
+    Answer, Caller, Fleet, Plan, SOON, all_holds, place_path, rounds, try_again, verb_path,
+    wait_for,
+};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -36,14 +39,13 @@ pub(super) async fn decide(
 async fn buy(caller: &mut Caller, nodes: &[SocketAddr], buyer: usize) -> Option<String> {
     let lines = [1, 2].map(|step| json!({"item": ITEMS[(buyer + step) % 3], "quantity": 1}));
     let body = json!({"buyer": format!("b{buyer}"), "quantity": 1, "lines": lines});
-    let placed =
-        decide(caller, nodes, &format!("/v1/items/{}/holds", ITEMS[buyer % 3]), &body).await;
+    let placed = decide(caller, nodes, &place_path(ITEMS[buyer % 3]), &body).await;
     if placed.status >= 300 {
         assert!(matches!(placed.slug(), "sold-out" | "hold-released"), "{placed:?}");
         return None;
     }
     let (id, verb) = (placed.text_of("id"), ["confirm", "release"][buyer % 2]);
-    let ended = decide(caller, nodes, &format!("/v1/holds/{id}/{verb}"), &json!({})).await;
+    let ended = decide(caller, nodes, &verb_path(id, verb), &json!({})).await;
     assert_eq!(ended.status, 200, "{ended:?}");
     (verb == "confirm").then(|| id.to_owned())
 }

@@ -11,9 +11,8 @@ use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::harness::tls::client;
-use crate::harness::{Buying, Fleet, Plan, SOON, pass, seed};
+use crate::harness::{Buying, Fleet, Plan, SOON, hold_path, pass, seed};
 
-const HOLDS: &str = "/v1/items/ticket/holds";
 const RELOADED: &str = "reloaded the peer certificate";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,10 +183,11 @@ fn buy_without_retries(
         let (body, mut placed) = (json!({"quantity": 1}), 0);
         while !stop.load(Ordering::Relaxed) {
             let key = format!("{id}-{placed}");
-            let answer = caller.post_within(HOLDS, &key, &body, SOON).await.expect("a response");
+            let answer =
+                caller.place_within("ticket", &key, &body, SOON).await.expect("a response");
             assert_eq!(answer.status, 201, "{answer:?}");
             // The client does not retry a rejected handshake.
-            let hold = format!("/v1/holds/{}", answer.text_of("id"));
+            let hold = hold_path(answer.text_of("id"));
             client(&url, &credentials).get(&hold).await.expect("a valid certificate");
             placed += 1;
         }
@@ -211,9 +211,9 @@ async fn wait_reloads(fleet: &Fleet, times: usize) {
 /// Sells a new item through each node, which needs links to and from the leader.
 async fn sell_through_every_node(fleet: &Fleet, item: &str) {
     fleet.put_units(item, 3).await;
-    let (path, body) = (format!("/v1/items/{item}/holds"), json!({"quantity": 1}));
+    let body = json!({"quantity": 1});
     for id in fleet.ids() {
-        let answer = fleet.insist(id, &path, &format!("k{id}"), &body).await;
+        let answer = fleet.place(id, item, &format!("k{id}"), &body).await;
         assert!(answer.status < 300, "{answer:?}");
     }
 }
@@ -221,7 +221,7 @@ async fn sell_through_every_node(fleet: &Fleet, item: &str) {
 /// Checks that the cluster goes on, and that this node neither reaches it nor learns from it.
 async fn assert_cut_off(fleet: &Fleet, id: usize) {
     fleet.put_units("unseen", 1).await;
-    let sent = fleet.caller(id).post(HOLDS, "cut-off", &json!({"quantity": 1})).await;
+    let sent = fleet.caller(id).place("ticket", "cut-off", &json!({"quantity": 1})).await;
     assert!(sent.as_ref().is_ok_and(|answer| answer.status >= 500), "{sent:?}");
     let local = fleet.caller(id).get("/v1/items/unseen?consistency=local").await;
     assert_ne!(local.expect("a response").status, 200);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Answer, Caller, Fleet, Plan, SOON, rounds, try_again};
+use crate::harness::{Answer, Caller, Fleet, Plan, SOON, place_path, rounds, try_again, verb_path};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -46,10 +46,10 @@ async fn normal_load(fleet: &Fleet, calls: usize, run: &str) -> Duration {
                 let key = format!("{run}-{task}-{n}");
                 let body = json!({"quantity": 1, "buyer": key});
                 let from = Instant::now();
-                let held = insist(&mut caller, "/v1/items/ticket/holds", &key, &body).await;
+                let held = insist(&mut caller, &place_path("ticket"), &key, &body).await;
                 took.push(from.elapsed());
                 assert!(held.status == 201 || held.status == 200, "{held:?}");
-                let path = format!("/v1/holds/{}/release", held.text_of("id"));
+                let path = verb_path(held.text_of("id"), "release");
                 let from = Instant::now();
                 let freed = insist(&mut caller, &path, &key, &json!({})).await;
                 took.push(from.elapsed());

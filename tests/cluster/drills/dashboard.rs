@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::access::{OPERATOR, call, id_of, secured, shop, token};
 use crate::catalog::{count, import, sell};
-use crate::harness::{Browser, Buying, Fleet, Plan, SOON, seed, wait_for};
+use crate::harness::{Browser, Buying, Fleet, Plan, SOON, seed, verb_path, wait_for};
 use crate::movements::adjust;
 use crate::{draw, sales};
 
@@ -59,7 +59,7 @@ async fn dashboard_shows_a_sale_and_explains_a_killed_leader() {
         fleet.put_units(item, total).await;
     }
     let order = json!({"quantity": 2, "buyer": "a+b@c", "reference": MARKUP});
-    let hold = fleet.insist(1, &format!("/v1/items/{encoded}/holds"), "k/1", &order).await;
+    let hold = fleet.place(1, &encoded, "k/1", &order).await;
     let leader = fleet.leader_of("ticket").await;
     let others = fleet.others(leader);
     browser.send("/url", json!({"url": fleet.url(others[0])})).await;
@@ -95,10 +95,10 @@ async fn dashboard_shows_a_sale_and_explains_a_killed_leader() {
     browser.type_at("who", "a+b@c\n").await;
     browser.sees("Held: 2 units").await;
     let id = hold.text_of("id");
-    fleet.insist(others[0], &format!("/v1/holds/{id}/confirm"), "pay", &json!({})).await;
+    fleet.confirm(others[0], id, "pay").await;
     browser.type_at("with-key", &format!("\n\tk/1\t{MARKUP}\ta+b@c\n")).await;
     browser.sees("Sold: the buyer has 2 units.").await;
-    fleet.insist(others[0], &format!("/v1/holds/{id}/return"), "back", &json!({})).await;
+    fleet.insist(others[0], &verb_path(id, "return"), "back", &json!({})).await;
     retype(&browser, "who", &format!("{id}\n")).await;
     browser.sees("Returned:").await;
 
@@ -168,14 +168,10 @@ async fn dashboard_shows_a_draw_and_a_waiting_list() {
     draw::open(&fleet, "", json!({"total": total, "limit_per_buyer": total, "waiting": {}})).await;
     browser.send("/url", json!({"url": fleet.url(1)})).await;
     browser.sees("The draw has no value yet").await;
-    let path = "/v1/items/ticket/holds";
-    for (path, body) in [
-        ("/v1/items/ticket/draw", json!({"value": "5f0c"})),
-        (path, json!({"buyer": "ann", "quantity": total})),
-        (path, json!({"buyer": "bob", "quantity": 2, "wait_ms": 600_000})),
-    ] {
-        fleet.insist(1, path, "k", &body).await;
-    }
+    fleet.insist(1, "/v1/items/ticket/draw", "k", &json!({"value": "5f0c"})).await;
+    fleet.place(1, "ticket", "k", &json!({"buyer": "ann", "quantity": total})).await;
+    let wait = json!({"buyer": "bob", "quantity": 2, "wait_ms": 600_000});
+    fleet.place(1, "ticket", "k", &wait).await;
     assert!(browser.sees("2 units waited for").await.contains("Draw admits 100% of buyers"));
     check_view(&browser).await;
     open(&browser, &fleet, "item/ticket").await;
@@ -266,7 +262,7 @@ async fn check_hall(browser: &Browser, fleet: &Fleet) {
     let cart = json!({"buyer": MARKUP, "units": ["<i>.A.6"],
         "lines": [{"item": "sku-0001", "quantity": 5}]});
     sell(fleet, "hall", cart).await;
-    fleet.insist(1, "/v1/items/hall/holds", "k", &json!({"units": ["<i>.A.8"]})).await;
+    fleet.place(1, "hall", "k", &json!({"units": ["<i>.A.8"]})).await;
     finds(browser, colours, json!(["held", "sold", "available", "blocked"])).await;
     // On a phone these seats are so small that they are drawn as pixels.
     let wide = json!({"blocked": ["59"], "rows": [{"numbers": [1, 60]}]});

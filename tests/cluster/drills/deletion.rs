@@ -1,6 +1,6 @@
 //! Deleting and recreating an item of several buckets, on real nodes.
 
-use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, place_path, verb_path, wait_for};
 use serde_json::{Value, json};
 
 /// Creates an item of four buckets and routes a buyer of each through every node. Returns the
@@ -12,8 +12,8 @@ async fn make_known(fleet: &Fleet, item: &str) -> Vec<(String, String)> {
     let home = made.body["layout"]["home_shard"].to_string();
     let mut away = Vec::new();
     for buyer in (0..12).map(|n| format!("b{n}")) {
-        let (path, body) =
-            (format!("/v1/items/{item}/holds"), json!({"quantity": 1, "buyer": buyer}));
+        let path = place_path(item);
+        let body = json!({"quantity": 1, "buyer": buyer});
         let placed = wait_for("stock is there", SOON, async || {
             let placed = fleet.insist(1, &path, &format!("first-{buyer}"), &body).await;
             if placed.status < 300 { Ok(placed) } else { Err(placed.text) }
@@ -24,7 +24,7 @@ async fn make_known(fleet: &Fleet, item: &str) -> Vec<(String, String)> {
             assert_eq!(again.status, 200, "{again:?}");
         }
         let hold = placed.text_of("id").to_owned();
-        let back = fleet.insist(1, &format!("/v1/holds/{hold}/release"), "r", &json!({})).await;
+        let back = fleet.release(1, &hold, "r").await;
         assert_eq!(back.status, 200, "{back:?}");
         let shard = placed.header("holdfast-commit").and_then(|at| at.split(':').next());
         if shard != Some(&home) {
@@ -53,8 +53,8 @@ async fn a_key_is_voided_in_the_life_that_an_item_has_now() {
         let gone = delete(&fleet, 1, &item, "20000").await;
         assert_eq!(gone.status, 200, "{gone:?}");
         fleet.put_item(&item, &json!({"total": 2})).await;
-        let (path, body) =
-            (format!("/v1/items/{item}/holds"), json!({"quantity": 1, "buyer": buyer}));
+        let path = place_path(&item);
+        let body = json!({"quantity": 1, "buyer": buyer});
         let scope = json!({"item": item, "buyer": buyer});
         let voided = fleet.insist(2, "/v1/receipts/early/void", "-", &scope).await;
         assert_eq!(voided.text_of("state"), "voided", "{voided:?}");
@@ -78,7 +78,7 @@ async fn changes_of_a_deleted_items_holds_find_nothing_on_any_shard() {
     assert_eq!(gone.status, 200, "{gone:?}");
     for (at, (_, hold)) in away.iter().enumerate() {
         for step in ["release", "confirm", "extend"] {
-            let path = format!("/v1/holds/{hold}/{step}");
+            let path = verb_path(hold, step);
             wait_for("the shards have heard of it", SOON, async || {
                 let answer = fleet.insist(1 + at % 3, &path, step, &json!({})).await;
                 if answer.status == 404 { Ok(()) } else { Err(answer.text) }
@@ -138,9 +138,9 @@ async fn old_key_makes_a_new_hold_as_soon_as_the_item_is_made_again() {
         assert_eq!(gone.status, 200, "{gone:?}");
         fleet.put_item(&item, &json!({"total": 20})).await;
         for (at, (buyer, _)) in away.iter().enumerate() {
-            let (path, key) = (format!("/v1/items/{item}/holds"), format!("first-{buyer}"));
+            let key = format!("first-{buyer}");
             let body = json!({"quantity": 1, "buyer": buyer});
-            let placed = fleet.insist(2 + at % 2, &path, &key, &body).await;
+            let placed = fleet.place(2 + at % 2, &item, &key, &body).await;
             assert_eq!(placed.body["state"], "held", "round {round}: {placed:?}");
         }
     }

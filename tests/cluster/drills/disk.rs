@@ -245,8 +245,7 @@ async fn two_full_disks_of_three_pause_the_sale_and_it_goes_on_when_there_is_roo
     let body = json!({"quantity": 1, "buyer": "b"});
     wait_for("clean refusals", SOON, async || {
         let within = std::time::Duration::from_millis(1_000);
-        let path = "/v1/items/ticket/holds";
-        let sent = fleet.caller(1).post_within(path, "during", &body, within).await;
+        let sent = fleet.caller(1).place_within("ticket", "during", &body, within).await;
         match sent {
             Ok(answer) if answer.status == 503 => Ok(()),
             other => Err(format!("{other:?}")),
@@ -366,13 +365,12 @@ async fn leader_with_a_hung_disk_hands_over_and_still_answers() {
     // The node responds promptly, with "nothing was taken" or with the new leader's answer.
     let body = json!({"quantity": 1, "buyer": "b"});
     let within = std::time::Duration::from_millis(1_000);
-    let path = "/v1/items/asked/holds";
-    let outcome = fleet.caller(leader).post_within(path, "asked", &body, within).await;
+    let outcome = fleet.caller(leader).place_within("asked", "asked", &body, within).await;
     let outcome = outcome.expect("an answer, no hang");
     assert!(outcome.status == 503 || outcome.status / 100 == 2, "{outcome:?}");
     // The same key elsewhere is granted once.
     let other = fleet.others(leader)[0];
-    let granted = fleet.insist(other, path, "asked", &body).await;
+    let granted = fleet.place(other, "asked", "asked", &body).await;
     assert_eq!(granted.status / 100, 2, "{granted:?}");
     assert!(disk.go_on(), "it can be thawed");
     fleet.wait_ready().await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::access::{PLACE, call, place};
+use crate::access::{call, place, place_on};
 use crate::draw::{DRAW, RANGE, draw, excluded, open};
 use crate::harness::{Fleet, Plan, SOON, holdfast_with_cluster, pass};
 
@@ -55,7 +55,7 @@ async fn mark_never_falls_through_killed_leaders_and_rests_while_nothing_is_free
         assert_eq!(refused.number_of("number"), *last_number);
     }
     let (_, reached) = buyers.iter().find(|buyer| buyer.0 >= first).expect("a buyer");
-    let all = call("", PLACE).key("k").json(json!({"quantity": 2_000, "buyer": reached}));
+    let all = place_on("", "ticket").key("k").json(json!({"quantity": 2_000, "buyer": reached}));
     let hold = all.gets(201, &fleet, 1).await;
     // A raise that was decided just before the placement may still commit.
     pass(Duration::from_secs(2)).await;

@@ -8,7 +8,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use self::consumer::Consumer;
-use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::harness::{Fleet, Plan, SOON, verb_path, wait_for};
 
 fn plan(nodes: usize, shards: u16) -> Plan {
     Plan::new(nodes, shards).calm().set("checkpoint.interval_ms", 200)
@@ -23,11 +23,11 @@ async fn sell(fleet: &Fleet) {
     };
     let placed = fleet.place_batch(node, &(0..200).map(place).collect::<Vec<_>>()).await;
     for (result, action) in placed.iter().zip(["confirm", "release", "confirm"]) {
-        let path = format!("/v1/holds/{}/{action}", result["hold"]["id"].as_str().expect("an id"));
+        let path = verb_path(result["hold"]["id"].as_str().expect("an id"), action);
         assert_eq!(fleet.insist(node, &path, action, &json!({})).await.status, 200);
     }
     let brief = json!({"quantity": 1, "ttl_ms": 50});
-    fleet.insist(node, "/v1/items/ticket/holds", &round.to_string(), &brief).await;
+    fleet.place(node, "ticket", &round.to_string(), &brief).await;
 }
 
 /// Sells, and waits until every running node has purged those entries.

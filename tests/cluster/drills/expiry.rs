@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::harness::{
-    Answer, Buying, Caller, Dice, Fleet, Plan, SOON, all_holds, pass, rounds, seed, try_again,
-    wait_for,
+    Answer, Buying, Caller, Dice, Fleet, Plan, SOON, all_holds, hold_path, pass, rounds, seed,
+    try_again, verb_path, wait_for,
 };
 use holdfast::api::Timestamp;
 use serde_json::{Value, json};
@@ -59,7 +59,7 @@ async fn confirm(caller: &mut Caller, fleet: &[std::net::SocketAddr], id: &str) 
     let until = Instant::now() + SOON;
     let mut tries = 0;
     loop {
-        let path = format!("/v1/holds/{id}/confirm");
+        let path = verb_path(id, "confirm");
         let sent = caller.post(&path, "paid", &json!({})).await;
         if !try_again(&sent) {
             return sent.expect("definite");
@@ -156,7 +156,7 @@ async fn confirm_and_expire_of_one_hold_never_both_happen() {
     // A hold refused as expired can be sold later only by `reacquire`.
     let mut caller = fleet.caller(3);
     let mut again = async |id: &str, verb: &str, key: &str, body: Value| {
-        let path = format!("/v1/holds/{id}/{verb}");
+        let path = verb_path(id, verb);
         caller.post(&path, key, &body).await.expect("an answer")
     };
     for (n, id) in lapsed.iter().take(60).enumerate() {
@@ -221,10 +221,10 @@ async fn holds_lapse_on_time_under_load() {
         let body = json!({"quantity": 1, "buyer": "b"});
         let sent_at = Instant::now();
         let key = format!("k-{round}");
-        let held = caller.post("/v1/items/ticket/holds", &key, &body).await.expect("an answer");
+        let held = caller.place("ticket", &key, &body).await.expect("an answer");
         assert_eq!(held.status, 201, "{held:?}");
         let held_at = Instant::now();
-        let path = format!("/v1/holds/{}", held.text_of("id"));
+        let path = hold_path(held.text_of("id"));
         wait_for("it lapses", SOON, async || {
             let state = caller.get(&path).await.expect("an answer").text_of("state").to_owned();
             if state == "expired" { Ok(()) } else { Err(state) }

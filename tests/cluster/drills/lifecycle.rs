@@ -7,8 +7,6 @@ use tokio::net::TcpStream;
 
 use crate::harness::{Answer, Caller, Fleet, Plan, SOON, wait_for};
 
-const HOLDS: &str = "/v1/items/ticket/holds";
-
 fn small_segments(nodes: usize) -> Plan {
     Plan::new(nodes, 1).set("log.segment_bytes", 1 << 20).set("peer.append_bytes_max", 1 << 18)
 }
@@ -91,7 +89,7 @@ async fn loading_node_is_alive_but_not_ready_and_stops_on_sigterm() {
     fleet.start_node(1);
     until_status(&fleet, "/livez", 200).await;
     assert!(until_status(&fleet, "/readyz", 503).await.text.contains("loading"));
-    let refused = fleet.caller(1).post(HOLDS, "k", &json!({"quantity": 1})).await;
+    let refused = fleet.caller(1).place("ticket", "k", &json!({"quantity": 1})).await;
     let refused = refused.expect("an answer");
     assert_eq!((refused.status, refused.slug()), (503, "not-serving"));
     fleet.terminate(1);
@@ -133,7 +131,7 @@ async fn node_sells_with_readyz_at_503_during_the_stop_delay() {
     fleet.terminate(1);
     assert!(until_status(&fleet, "/readyz", 503).await.text.contains("stopping"));
     until_status(&fleet, "/livez", 200).await;
-    let granted = fleet.insist(1, HOLDS, "k", &json!({"quantity": 1})).await;
+    let granted = fleet.place(1, "ticket", "k", &json!({"quantity": 1})).await;
     assert_eq!((granted.status / 100, granted.header("connection")), (2, Some("close")));
     fleet.terminate(1);
     assert_eq!(fleet.wait_exit(1, SOON).await.code(), Some(130));

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::access::{Call, OPERATOR, call, everywhere, id_of, secured, shop, token};
 use crate::draw;
-use crate::harness::{Answer, Fleet, Metrics, Plan, SOON, wait_for};
+use crate::harness::{Answer, Fleet, Metrics, Plan, SOON, place_line, wait_for};
 
 /// Members that change with time or leadership.
 const PASSING: [&str; 13] = [
@@ -86,7 +86,7 @@ impl Showroom<'_> {
     }
 
     fn hold(&self, item: &str, key: &str, body: Value) -> Call {
-        self.call(&format!("POST /v1/items/{item}/holds"), key, body)
+        self.call(&place_line(item), key, body)
     }
 
     async fn change(&self, line: &str, body: Value) {

@@ -192,7 +192,7 @@ async fn leader_is_removed_until_one_is_left_and_the_rest_sells_each_time() {
         let id = *fleet.running().first().expect("one is left");
         let from = Instant::now();
         let body = json!({"quantity": 1, "buyer": format!("b{left}")});
-        let placed = fleet.insist(id, "/v1/items/ticket/holds", &format!("k{left}"), &body).await;
+        let placed = fleet.place(id, "ticket", &format!("k{left}"), &body).await;
         assert_eq!(placed.status, 201, "{placed:?}");
         println!("{left} left: sold {:?} after the removal", from.elapsed());
         assert!(from.elapsed() < Duration::from_secs(5), "{:?}", from.elapsed());
@@ -547,7 +547,7 @@ async fn only_node_is_replaced_and_the_new_one_sells_on() {
     fleet.kill(1);
     fleet.wait_voters(&[2]).await;
     let body = json!({"quantity": 1, "buyer": "b"});
-    let placed = fleet.insist(2, "/v1/items/ticket/holds", "k", &body).await;
+    let placed = fleet.place(2, "ticket", "k", &body).await;
     assert_eq!(placed.status, 201, "{placed:?}");
 }
 
@@ -573,6 +573,6 @@ async fn node_that_moved_is_followed_though_nobody_can_take_the_leaderships() {
     fleet.settle().await;
     fleet.kill(2);
     let body = json!({"quantity": 1, "buyer": "b"});
-    let placed = fleet.insist(1, "/v1/items/ticket/holds", "k", &body).await;
+    let placed = fleet.place(1, "ticket", "k", &body).await;
     assert_eq!(placed.status, 201, "{placed:?}");
 }

@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::access::{BATCH, call};
-use crate::harness::{Answer, Dice, Fleet, Plan, SOON, rounds, seed, wait_for};
+use crate::harness::{
+    Answer, Dice, Fleet, Plan, SOON, place_path, rounds, seed, verb_path, wait_for,
+};
 use crate::orders::{basket, cursor_now, events_after, moving, with};
 use crate::workload::link::{Ask, Link};
 
@@ -32,7 +34,7 @@ struct OrderRace {
 
 fn act(hold: &Value, verb: &str, body: Value) -> Ask {
     let id = hold["id"].as_str().unwrap_or_else(|| panic!("no hold: {hold}"));
-    Ask::post(format!("/v1/holds/{id}/{verb}"), verb, body)
+    Ask::post(verb_path(id, verb), verb, body)
 }
 
 /// Returns the order that a placement has made, even if it has expired since.
@@ -74,7 +76,7 @@ impl OrderRace {
         };
         let mut last = placed(link.insist(&order(0, &Value::Null)).await).expect("a free lamp");
         let wait = json!({"buyer": "eve", "quantity": 1, "wait_ms": 600_000});
-        let wait = Ask::post(format!("/v1/items/{lamp}/holds"), &number, wait);
+        let wait = Ask::post(place_path(lamp), &number, wait);
         if is_awaited {
             link.insist(&wait).await;
         }

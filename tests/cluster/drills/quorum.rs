@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Answer, Fleet, Plan, SOON, pass, rounds, try_again, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, pass, place_path, rounds, try_again, wait_for};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ const NEW_FOR: Duration = Duration::from_millis(1_500);
 async fn place(fleet: &Fleet, node: usize, key: &str) -> (Answer, Duration) {
     let sent_at = Instant::now();
     let body = json!({"quantity": 1, "buyer": key});
-    let answer = fleet.caller(node).post("/v1/items/ticket/holds", key, &body).await;
+    let answer = fleet.caller(node).place("ticket", key, &body).await;
     (answer.expect("a node that runs answers"), sent_at.elapsed())
 }
 
@@ -29,7 +29,7 @@ async fn sells_again(fleet: &Fleet, keys: &[String]) {
         let first = wait_for(&format!("{key} is answered"), SOON, async || {
             let body = json!({"quantity": 1, "buyer": key});
             let node = fleet.running()[0];
-            let sent = fleet.caller(node).post("/v1/items/ticket/holds", key, &body).await;
+            let sent = fleet.caller(node).place("ticket", key, &body).await;
             if try_again(&sent) { Err(format!("{sent:?}")) } else { Ok(sent.expect("definite")) }
         })
         .await;
@@ -50,7 +50,7 @@ async fn without_a_quorum_nothing_is_granted_and_every_answer_comes_at_once() {
         let others = fleet.others(leader);
         let body = json!({"quantity": 1, "buyer": format!("before-{round}")});
         let key = format!("before-{round}");
-        let held = fleet.insist(leader, "/v1/items/ticket/holds", &key, &body).await;
+        let held = fleet.place(leader, "ticket", &key, &body).await;
         assert!(held.status == 201 || held.status == 200, "{held:?}");
         granted += 1;
         fleet.kill_all(&others);
@@ -126,8 +126,7 @@ async fn leader_cut_off_from_silent_followers_answers_at_once_and_unknown_keys_r
             let key = format!("early-{round}-{n}");
             let headers = [("Idempotency-Key", key.as_str()), ("Holdfast-Deadline-Ms", "600")];
             let mut caller = fleet.caller(leader);
-            let path = "/v1/items/ticket/holds";
-            caller.write("POST", path, &headers, Some(&body)).await.expect("sent");
+            caller.write("POST", &place_path("ticket"), &headers, Some(&body)).await.expect("sent");
             early.push((caller, key, Instant::now()));
         }
         for (mut caller, key, sent_at) in early {
@@ -160,7 +159,7 @@ async fn leader_cut_off_from_silent_followers_answers_at_once_and_unknown_keys_r
     assert!(!unknown.is_empty(), "nothing was in flight: this proved nothing");
     for (key, body) in &unknown {
         let retried = wait_for("the unknown key is answered", SOON, async || {
-            let sent = fleet.caller(1).post("/v1/items/ticket/holds", key, body).await;
+            let sent = fleet.caller(1).place("ticket", key, body).await;
             if try_again(&sent) { Err(format!("{sent:?}")) } else { Ok(sent.expect("definite")) }
         })
         .await;

@@ -4,13 +4,12 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::harness::{Answer, Fleet, Plan, SOON, Sluices, holdfast, pass, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, Sluices, hold_path, holdfast, pass, wait_for};
 use holdfast::server::ledger::{ItemName, home_shard};
 use serde_json::{Value, json};
 
 async fn place(fleet: &Fleet, node: usize, item: &str, key: &str) -> Answer {
-    let path = format!("/v1/items/{item}/holds");
-    fleet.insist(node, &path, key, &json!({"quantity": 1, "buyer": key})).await
+    fleet.place(node, item, key, &json!({"quantity": 1, "buyer": key})).await
 }
 
 /// Puts an item on three buckets, so that copies on other shards have to be paused too.
@@ -37,8 +36,7 @@ async fn sell(fleet: &Fleet) -> Granted {
         assert_eq!(answer.status / 100, 2, "{answer:?}");
         let id = answer.body["id"].as_str().expect("an id").to_owned();
         if n % 5 == 0 {
-            let path = format!("/v1/holds/{id}/confirm");
-            let sold = fleet.insist(1, &path, &format!("c-{n}"), &json!({})).await;
+            let sold = fleet.confirm(1, &id, &format!("c-{n}")).await;
             assert_eq!(sold.status, 200, "{sold:?}");
         }
         granted.push((item.to_owned(), key, id));
@@ -119,14 +117,13 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
         assert_eq!(shard.voters, [4], "the old nodes stay out: {shard:?}");
     }
     for item in ["plain", "spread"] {
-        let path = format!("/v1/items/{item}/holds");
-        let refused = fleet.caller(3).post(&path, "new", &json!({"quantity": 1})).await;
+        let refused = fleet.caller(3).place(item, "new", &json!({"quantity": 1})).await;
         let refused = refused.expect("an answer");
         assert_eq!(refused.status, 503, "{refused:?}");
         assert_eq!(refused.body["reason"], "operator", "{refused:?}");
     }
     for (item, _, id) in &granted {
-        let hold = fleet.read(3, &format!("/v1/holds/{id}")).await;
+        let hold = fleet.read_hold(3, id).await;
         assert_eq!(hold.status, 200, "{item}: {hold:?}");
         assert!(["held", "sold"].contains(&hold.body["state"].as_str().unwrap_or("")), "{hold:?}");
     }
@@ -166,14 +163,14 @@ async fn lost_line_is_listed_and_a_waiting_buyer_is_served_only_after_the_resume
     fleet.settle().await;
     fleet.kill(3);
     let hold = async |item: &str, body: Value| {
-        let placed = fleet.insist(1, &format!("/v1/items/{item}/holds"), "k", &body).await;
+        let placed = fleet.place(1, item, "k", &body).await;
         assert_eq!(placed.status / 100, 2, "{placed:?}");
         placed.text_of("id").to_owned()
     };
     let cart =
         |buyer| json!({"buyer": buyer, "quantity": 1, "lines": [{"item": seat, "quantity": 1}]});
     let paid = hold(&shirt, cart("ann")).await;
-    let sold = fleet.insist(1, &format!("/v1/holds/{paid}/confirm"), "pay", &json!({})).await;
+    let sold = fleet.confirm(1, &paid, "pay").await;
     assert_eq!(sold.status, 200, "{sold:?}");
     hold(&lamp, cart("bob")).await;
     let waiting = hold(&lamp, json!({"buyer": "eve", "quantity": 1, "wait_ms": 600_000})).await;
@@ -211,7 +208,7 @@ async fn lost_line_is_listed_and_a_waiting_buyer_is_served_only_after_the_resume
 
     fleet.set_on(3, "node.data_dir", &new);
     serve_recovered(&mut fleet, 3).await;
-    let path = format!("/v1/holds/{waiting}");
+    let path = hold_path(&waiting);
     assert_eq!(fleet.read(3, &path).await.text_of("state"), "waiting");
     let resumed = holdfast(&["item", "resume", &lamp, "--url", &fleet.url(3)]);
     assert_eq!(resumed.code, Some(0), "{}", resumed.output());
@@ -263,7 +260,7 @@ async fn damaged_log_is_taken_up_to_the_damage_when_the_operator_says_so() {
     serve_recovered(&mut fleet, 3).await;
     for hold in before {
         let id = hold.body["id"].as_str().expect("an id");
-        let found = fleet.read(3, &format!("/v1/holds/{id}")).await;
+        let found = fleet.read_hold(3, id).await;
         assert_eq!((found.status, found.text_of("state")), (200, "held"), "{found:?}");
     }
     let audit = holdfast(&["audit", "--url", &fleet.url(3)]);

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{self, Buying, Fleet, Plan, pass, rounds, seed};
+use crate::harness::{self, Buying, Fleet, Plan, pass, place_path, rounds, seed};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -113,7 +113,6 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
         .set("raft.pause_after_ms", 3_500);
     let mut fleet = Fleet::start(plan).await;
     fleet.put_units("ticket", 100).await;
-    let path = "/v1/items/ticket/holds";
     let body = serde_json::json!({"quantity": 1, "buyer": "b"});
     for (twice, key) in [(false, "once"), (true, "twice")] {
         let leader = fleet.leader_of("ticket").await;
@@ -123,7 +122,7 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
         let logged = fleet.stderr_of(leader).len();
         let mut caller = fleet.caller(leader);
         let headers = [("Idempotency-Key", key), ("Holdfast-Deadline-Ms", "24000")];
-        caller.write("POST", path, &headers, Some(&body)).await.expect("sent");
+        caller.write("POST", &place_path("ticket"), &headers, Some(&body)).await.expect("sent");
         in_flight(&fleet, leader).await;
         fleet.terminate(leader);
         harness::wait_for("it says that it stops", harness::SOON, async || {
@@ -152,7 +151,7 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
         }
         fleet.start_node(leader);
         fleet.wait_ready().await;
-        let again = fleet.insist(leader, path, key, &body).await;
+        let again = fleet.place(leader, "ticket", key, &body).await;
         assert!(again.status == 201 || again.status == 200, "{key}: {again:?}");
     }
     fleet.settle().await;

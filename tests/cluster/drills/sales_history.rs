@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::access::call;
 use crate::catalog::{sell, sum};
-use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::harness::{Fleet, Plan, SOON, verb_path, wait_for};
 
 /// Waits until a node's history has these units, and returns it.
 async fn history_with(fleet: &Fleet, node: usize, query: &str, units: u64) -> Value {
@@ -22,7 +22,7 @@ async fn restarted_node_has_the_history_of_the_others_or_says_what_is_missing() 
     for (item, quantity) in [("a+b", 3), ("c", 4)] {
         fleet.put_units(item, 10).await;
         let id = sell(&fleet, item, json!({"quantity": quantity})).await;
-        fleet.insist(1, &format!("/v1/holds/{id}/return"), "back", &json!({"quantity": 1})).await;
+        fleet.insist(1, &verb_path(&id, "return"), "back", &json!({"quantity": 1})).await;
     }
     let views = fleet.read(2, "/admin/v1/cluster/views").await.body["views"].take();
     assert_eq!([0, 1, 2].map(|at| &views[at]["node"]), [2, 1, 3]);

@@ -26,7 +26,7 @@ async fn buy(
         let (seat, buyer) = (format!("hall.{}", number * SEATS / BUYERS), format!("b{number}"));
         let (body, began) = (json!({"units": [seat], "buyer": buyer}), std::time::Instant::now());
         let answer = loop {
-            let sent = caller.post("/v1/items/concert/holds", &buyer, &body).await;
+            let sent = caller.place("concert", &buyer, &body).await;
             if !try_again(&sent) {
                 break sent.expect("a definite answer");
             }

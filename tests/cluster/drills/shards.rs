@@ -48,8 +48,7 @@ fn shard_of_buyer(layout: &Answer, buyer: &str) -> u16 {
 async fn attempt(fleet: &Fleet, n: usize, within: Duration) -> Answer {
     let body = json!({"quantity": 1, "buyer": format!("b{n}")});
     let mut caller = fleet.caller(1 + n % 3);
-    let path = "/v1/items/ticket/holds";
-    let sent = caller.post_within(path, &format!("k{n}"), &body, within).await;
+    let sent = caller.place_within("ticket", &format!("k{n}"), &body, within).await;
     sent.expect("a node that lives answers")
 }
 
@@ -185,7 +184,7 @@ async fn regions_buckets_lie_with_its_nodes_and_leadership_comes_home() {
         .await;
     }
     let body = json!({"quantity": 1, "buyer": "b", "region": "eu"});
-    let sold = fleet.insist(2, "/v1/items/ticket/holds", "meanwhile", &body).await;
+    let sold = fleet.place(2, "ticket", "meanwhile", &body).await;
     assert_eq!(sold.status, 201, "{sold:?}");
     fleet.start_node(1);
     fleet.wait_ready().await;
@@ -205,6 +204,6 @@ async fn regions_buckets_lie_with_its_nodes_and_leadership_comes_home() {
         if counted >= 1.0 { Ok(()) } else { Err("none".to_owned()) }
     })
     .await;
-    let again = fleet.insist(3, "/v1/items/ticket/holds", "meanwhile", &body).await;
+    let again = fleet.place(3, "ticket", "meanwhile", &body).await;
     assert_eq!((again.status, again.text_of("id")), (200, sold.text_of("id")), "{again:?}");
 }

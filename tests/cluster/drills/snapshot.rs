@@ -9,7 +9,9 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::harness::{Answer, Dice, Fleet, Plan, SOON, pass, rounds, seed, wait_for};
+use crate::harness::{
+    Answer, Dice, Fleet, Plan, SOON, pass, place_path, rounds, seed, verb_path, wait_for,
+};
 use serde_json::{Value, json};
 
 const INSTALLED: &str = "a checkpoint of a peer was installed";
@@ -71,14 +73,14 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
     fleet.put_item("gone", &json!({"total": 5, "hold": rules})).await;
     let early = write(&fleet, 1, 0, 200).await;
     let brief = json!({"quantity": 1, "buyer": "brief", "ttl_ms": 1_500});
-    let brief = post(&fleet, 1, "/v1/items/ticket/holds", "brief", brief).await;
+    let brief = post(&fleet, 1, &place_path("ticket"), "brief", brief).await;
     fleet.settle().await;
     fleet.kill(3);
     let had = fleet.view(1).await.expect("it answers").shards[0].last_log;
 
     // While the node is down, holds end in every way, an item is deleted, and the log is purged.
-    post(&fleet, 1, &format!("/v1/holds/{}/release", early[0]), "end", json!({})).await;
-    post(&fleet, 1, &format!("/v1/holds/{}/confirm", early[1]), "end", json!({})).await;
+    post(&fleet, 1, &verb_path(&early[0], "release"), "end", json!({})).await;
+    post(&fleet, 1, &verb_path(&early[1], "confirm"), "end", json!({})).await;
     let headers = [("Idempotency-Key", "retire")];
     let retired = fleet.caller(1).send("DELETE", "/v1/items/gone", &headers, None).await;
     assert!(retired.expect("an answer").status < 300);
@@ -121,7 +123,7 @@ async fn follower_behind_the_purge_gets_a_checkpoint_that_replaces_what_it_had()
     })
     .await;
     let body = json!({"quantity": 1, "buyer": "b-2", "reference": "r".repeat(120)});
-    let again = fleet.insist(3, "/v1/items/ticket/holds", "k-2", &body).await;
+    let again = fleet.place(3, "ticket", "k-2", &body).await;
     assert_eq!((again.status, again.text_of("id")), (200, early[2].as_str()), "{again:?}");
     write(&fleet, 3, 5_000, 100).await;
     fleet.start_node(1);

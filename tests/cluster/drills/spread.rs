@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::harness::{
-    Answer, Caller, Fleet, Plan, SOON, holdfast, pass, rounds, try_again, wait_for,
+    Answer, Caller, Fleet, Plan, SOON, holdfast, pass, place_path, rounds, try_again, verb_path,
+    wait_for,
 };
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -76,7 +77,7 @@ async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> Answe
     let mut tasks = JoinSet::new();
     for task in 0..at_once {
         let next = Arc::clone(&next);
-        let path = format!("/v1/items/{item}/holds");
+        let path = place_path(item);
         let mut caller = Caller::new(nodes[task % nodes.len()]);
         tasks.spawn(async move {
             let mut counts = AnswerCounts::new();
@@ -102,7 +103,7 @@ async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> Answe
 }
 
 async fn place(fleet: &Fleet, id: usize, item: &str, key: &str, body: &Value) -> Answer {
-    fleet.insist(id, &format!("/v1/items/{item}/holds"), key, body).await
+    fleet.place(id, item, key, body).await
 }
 
 /// Places a hold that needs stock from several buckets. Retries, since a busy machine may time out.
@@ -150,7 +151,7 @@ async fn holds_of_every_bucket_are_reached_by_their_ids_and_keys_through_every_n
         assert_eq!(placed.status, 201, "{placed:?}");
         let hold = placed.text_of("id").to_owned();
         for other in fleet.ids() {
-            let read = fleet.read(other, &format!("/v1/holds/{hold}")).await;
+            let read = fleet.read_hold(other, &hold).await;
             assert_eq!(read.text_of("state"), "held", "node {other}: {read:?}");
             let again = place(&fleet, other, "ticket", &key, &body).await;
             assert_eq!((again.status, again.text_of("id")), (200, hold.as_str()), "{again:?}");
@@ -159,11 +160,11 @@ async fn holds_of_every_bucket_are_reached_by_their_ids_and_keys_through_every_n
             assert_eq!(receipt.text_of("state"), "committed", "node {other}: {receipt:?}");
         }
         let other = 1 + (n + 1) % 3;
-        let extended = format!("/v1/holds/{hold}/extend");
+        let extended = verb_path(&hold, "extend");
         let extended = fleet.insist(other, &extended, "x", &json!({})).await;
         assert_eq!(extended.status, 200, "{extended:?}");
         let verb = if n % 2 == 0 { "confirm" } else { "release" };
-        let ended = fleet.insist(other, &format!("/v1/holds/{hold}/{verb}"), "e", &json!({})).await;
+        let ended = fleet.insist(other, &verb_path(&hold, verb), "e", &json!({})).await;
         assert_eq!(ended.status, 200, "{ended:?}");
         ids.insert(hold);
     }
@@ -197,8 +198,7 @@ async fn retry_after_exhaustion_takes_no_second_unit() {
     assert_eq!((late.status, late.slug()), (409, "sold-out"), "{late:?}");
     assert_eq!(late.body["may_return"], json!(true), "{late:?}");
     // One unit is released. Each retry must return its original hold and leave that unit free.
-    let freed = format!("/v1/holds/{}/release", holds[&7]);
-    assert_eq!(fleet.insist(3, &freed, "r", &json!({})).await.status, 200);
+    assert_eq!(fleet.release(3, &holds[&7], "r").await.status, 200);
     for n in (0..40_usize).filter(|n| *n != 7) {
         let body = json!({"quantity": 1, "buyer": format!("b{n}")});
         let again = place(&fleet, 1 + (n + 1) % 3, "ticket", &format!("k{n}"), &body).await;
@@ -329,7 +329,7 @@ async fn buy_until_sold_out(
                 return granted;
             }
             let within = Duration::from_millis(1_500);
-            let sent = caller.post_within("/v1/items/ticket/holds", &key, &body, within).await;
+            let sent = caller.place_within("ticket", &key, &body, within).await;
             if try_again(&sent) {
                 // The same key, at another node.
                 turn += 1;
@@ -432,9 +432,8 @@ async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shard
     let paused = fleet.insist(2, "/v1/items/ticket/pause", "p", &json!({})).await;
     assert_eq!(paused.status, 200, "every shard has answered: {paused:?}");
     for n in 0..12_usize {
-        let path = "/v1/items/ticket/holds";
         let body = json!({"quantity": 1, "buyer": format!("p{n}")});
-        let refused = fleet.caller(1 + n % 3).post(path, &format!("p{n}"), &body).await;
+        let refused = fleet.caller(1 + n % 3).place("ticket", &format!("p{n}"), &body).await;
         let refused = refused.expect("an answer");
         assert_eq!((refused.status, refused.text_of("reason")), (503, "operator"), "{refused:?}");
     }
@@ -448,7 +447,7 @@ async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shard
     let held = delete(3).await;
     assert_eq!((held.status, held.slug()), (409, "stock-committed"), "{held:?}");
     let hold = placed.text_of("id");
-    let sold = fleet.insist(1, &format!("/v1/holds/{hold}/confirm"), "c", &json!({})).await;
+    let sold = fleet.confirm(1, hold, "c").await;
     assert_eq!(sold.status, 200, "it was opened again: {sold:?}");
     let gone = delete(1).await;
     assert_eq!(gone.status, 200, "{gone:?}");
@@ -516,8 +515,7 @@ async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_cl
         place(&fleet, 1, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
             .await;
     assert_eq!((again.status, again.text_of("id")), (200, kept.text_of("id")), "{again:?}");
-    let released = format!("/v1/holds/{}/release", kept.text_of("id"));
-    assert_eq!(fleet.insist(2, &released, "r", &json!({})).await.status, 200);
+    assert_eq!(fleet.release(2, kept.text_of("id"), "r").await.status, 200);
     // The closed region's stock is available to the other regions.
     let body = json!({"quantity": 15, "buyer": "rest", "region": "eu"});
     let rest = wait_for("what came back is sold", SOON, async || {
@@ -768,7 +766,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
         let held = gathered(&fleet, "ticket", &format!("k{n}"), &body).await;
         holds.push(held.text_of("id").to_owned());
     }
-    let sold = format!("/v1/holds/{}/confirm", holds[0]);
+    let sold = verb_path(&holds[0], "confirm");
     assert_eq!(fleet.insist(1, &sold, "s", &json!({})).await.status, 200);
 
     // Nothing is left for eu: the others keep their floor, in whichever bucket it is.
@@ -784,8 +782,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
         assert_eq!((none.status, none.slug()), (409, "sold-out"), "{none:?}");
     };
     none("first").await;
-    let released = format!("/v1/holds/{}/release", theirs.text_of("id"));
-    assert_eq!(fleet.insist(1, &released, "r", &json!({})).await.status, 200);
+    assert_eq!(fleet.release(1, theirs.text_of("id"), "r").await.status, 200);
     none("second").await;
     // The region has used six units, so a lower quota is refused.
     let set = async |eu, us, floor| change_regions(&fleet, eu, us, floor).await;
@@ -815,7 +812,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
         })
         .await;
     };
-    let released = format!("/v1/holds/{}/release", holds[1]);
+    let released = verb_path(&holds[1], "release");
     assert_eq!(fleet.insist(2, &released, "r", &json!({})).await.status, 200);
     granted_at_last(2, 1_000, "a unit that was released is held again").await;
     granted_at_last(1, 600_000, "a unit whose hold expires is held again").await;
@@ -864,7 +861,7 @@ async fn other_buckets_sell_on_while_the_leader_of_one_is_dead() {
         let mut caller = fleet.caller(alive[n % alive.len()]);
         let within = Duration::from_millis(500);
         let key = format!("k{n}");
-        let sent = caller.post_within("/v1/items/ticket/holds", &key, &body, within).await;
+        let sent = caller.place_within("ticket", &key, &body, within).await;
         let answer = sent.expect("a node that lives answers");
         match answer.status {
             201 => granted += 1,
@@ -900,7 +897,7 @@ async fn eight_buckets_of_two_regions_over_four_shards_sell_out_to_the_last_unit
                 let region = if (task + n) % 2 == 0 { "eu" } else { "us" };
                 let (key, buyer) = (format!("k-{task}-{n}"), format!("b-{task}-{n}"));
                 let body = json!({"quantity": 1, "buyer": buyer, "region": region});
-                let sent = caller.post("/v1/items/ticket/holds", &key, &body).await;
+                let sent = caller.place("ticket", &key, &body).await;
                 let answer = sent.expect("an answer");
                 match (answer.status, answer.slug()) {
                     (201, _) => granted += 1,

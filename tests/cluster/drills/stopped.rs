@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use crate::harness::{Answer, Caller, Fleet, Plan, Witness, pass, rounds};
+use crate::harness::{
+    Answer, Caller, Fleet, Plan, Witness, hold_path, pass, place_path, rounds, verb_path,
+};
 use serde_json::json;
 
 /// A pending request to the old leader.
@@ -29,7 +31,7 @@ async fn ask_the_frozen(
         let reads = [
             ("available", "/v1/items/sells/availability?consistency=leader".to_owned()),
             ("truly available", "/v1/items/sells/availability?consistency=linearizable".to_owned()),
-            ("hold", format!("/v1/holds/{hold}")),
+            ("hold", hold_path(hold)),
         ];
         for (what, path) in reads {
             let mut caller = fleet.caller(node);
@@ -37,15 +39,16 @@ async fn ask_the_frozen(
             pending.push(PendingRequest { caller, what });
         }
         let places = [
-            ("grant", "/v1/items/sells/holds", fresh.clone(), 1),
-            ("refusal", "/v1/items/frees/holds", fresh, 2),
-            ("replay", "/v1/items/frees/holds", format!("held-{round}"), 1),
+            ("grant", "sells", fresh.clone(), 1),
+            ("refusal", "frees", fresh, 2),
+            ("replay", "frees", format!("held-{round}"), 1),
         ];
-        for (what, path, key, quantity) in places {
+        for (what, item, key, quantity) in places {
             let body = json!({"quantity": quantity, "buyer": format!("b-{round}")});
             let headers = [("Idempotency-Key", key.as_str())];
             let mut caller = fleet.caller(node);
-            caller.write("POST", path, &headers, Some(&body)).await.expect("the kernel takes it");
+            let path = place_path(item);
+            caller.write("POST", &path, &headers, Some(&body)).await.expect("the kernel takes it");
             pending.push(PendingRequest { caller, what });
         }
     }
@@ -78,9 +81,8 @@ async fn leader_stopped_for_three_seconds_and_continued_answers_nothing_from_the
     let mut left = 1_000;
     let pauses = [3_000, 600, 900, 1_500].map(Duration::from_millis);
     for (round, pause) in pauses.into_iter().cycle().take(rounds(pauses.len())).enumerate() {
-        let holds = "/v1/items/frees/holds";
         let body = json!({"quantity": 1, "buyer": format!("b-{round}")});
-        let held = fleet.insist(1, holds, &format!("held-{round}"), &body).await;
+        let held = fleet.place(1, "frees", &format!("held-{round}"), &body).await;
         assert!(held.status == 201 || held.status == 200, "{held:?}");
         let hold = held.text_of("id");
         let old = fleet.leader_of("sells").await;
@@ -91,9 +93,9 @@ async fn leader_stopped_for_three_seconds_and_continued_answers_nothing_from_the
         let other = fleet.others(old)[0];
         let all = json!({"quantity": left, "buyer": "all"});
         let key = format!("all-{round}");
-        let sold = fleet.insist(other, "/v1/items/sells/holds", &key, &all).await;
+        let sold = fleet.place(other, "sells", &key, &all).await;
         assert!(sold.status == 201 || sold.status == 200, "{sold:?}");
-        let path = format!("/v1/holds/{hold}/release");
+        let path = verb_path(hold, "release");
         let freed = fleet.insist(other, &path, "freed", &json!({})).await;
         assert_eq!(freed.text_of("state"), "released", "{freed:?}");
         let pending = ask_the_frozen(&fleet, old, round, hold).await;
@@ -111,8 +113,7 @@ async fn leader_stopped_for_three_seconds_and_continued_answers_nothing_from_the
         let now = fleet.read(old, path).await;
         assert_eq!(now.number_of("available"), 0);
         // Restore the stock for the next round.
-        let path = format!("/v1/holds/{}/release", sold.text_of("id"));
-        let freed = fleet.insist(other, &path, "freed", &json!({})).await;
+        let freed = fleet.release(other, sold.text_of("id"), "freed").await;
         assert_eq!(freed.text_of("state"), "released", "{freed:?}");
         left = fleet
             .read(other, "/v1/items/sells/availability?consistency=leader")

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::harness::{Fleet, Plan, SOON, place_path, wait_for};
 
 const TRACE: &str = "000000000000000000000000000000ab";
 const SAMPLED: &str = "00-000000000000000000000000000000ab-00000000000000cd-01";
@@ -46,7 +46,7 @@ async fn sampled_placement_is_traced_through_its_hop_and_commit() {
             fleet.settle().await;
             let (mut caller, order) = (fleet.caller(node), json!({"quantity": 1}));
             let headers = [("Idempotency-Key", &*format!("k{node}")), ("traceparent", SAMPLED)];
-            let placed = caller.send("POST", "/v1/items/a/holds", &headers, Some(&order)).await;
+            let placed = caller.send("POST", &place_path("a"), &headers, Some(&order)).await;
             let (placed, spans) = (placed.expect("an answer"), receive(&collector).await);
             assert_eq!((placed.status, spans.len()), (201, expected.len() + 1), "{spans:?}");
             assert_eq!(spans[0]["name"], "POST /v1/items/{item}/holds");

@@ -142,7 +142,7 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
             fleet.start_node(3);
             fleet.wait_ready().await;
             wait_for("a checkpoint", SOON, async || {
-                fleet.insist(1, "/v1/items/ticket/holds", "one", &json!({"quantity": 1})).await;
+                fleet.place(1, "ticket", "one", &json!({"quantity": 1})).await;
                 let view = fleet.caller(3).get("/admin/v1/cluster").await;
                 let view = view.map_err(|lost| format!("{lost:?}"))?.body;
                 let age = &view["shards"][0]["checkpoint_age_ms"];
@@ -183,10 +183,9 @@ async fn older_build_stops_at_the_entry_and_at_the_page_of_the_new_version() {
 async fn rules_of_version_4_reach_every_shard_with_the_upgrade() {
     let mut fleet = Fleet::start(Plan::new(1, 2).set("node.schema_max", 3)).await;
     fleet.put_item("gig", &json!({"total": 100, "buckets": 2})).await;
-    let holds = "/v1/items/gig/holds";
     let keys: Vec<String> = (0..8).map(|n| format!("k{n}")).collect();
     for key in &keys {
-        let placed = fleet.insist(1, holds, key, &json!({"quantity": 1})).await;
+        let placed = fleet.place(1, "gig", key, &json!({"quantity": 1})).await;
         assert_eq!(placed.status / 100, 2, "{placed:?}");
     }
     fleet.kill(1);
@@ -196,12 +195,12 @@ async fn rules_of_version_4_reach_every_shard_with_the_upgrade() {
     fleet.order("POST", UPGRADE, &json!({})).await;
     wait_active(&fleet, 4).await;
     for key in &keys {
-        let retry = fleet.insist(1, holds, key, &json!({"quantity": 1, "ttl_ms": 600_000})).await;
+        let retry = fleet.place(1, "gig", key, &json!({"quantity": 1, "ttl_ms": 600_000})).await;
         assert_eq!(retry.status, 200, "{retry:?}");
     }
     fleet.put_item("gig", &json!({"buyer_required": true})).await;
     for key in &keys {
-        let refused = fleet.insist(1, holds, &format!("new-{key}"), &json!({"quantity": 1})).await;
+        let refused = fleet.place(1, "gig", &format!("new-{key}"), &json!({"quantity": 1})).await;
         assert_eq!(refused.status, 422, "{refused:?}");
     }
 }

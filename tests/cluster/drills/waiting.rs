@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::harness::{Caller, Dice, Fleet, Plan, SOON, all_holds, pass, seed, wait_for};
+use crate::harness::{Caller, Dice, Fleet, Plan, SOON, all_holds, pass, seed, verb_path, wait_for};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-const HOLDS: &str = "/v1/items/lamp/holds";
 const CLIENTS: usize = 1_000;
 /// The clients that never pause. With more, unoptimised nodes miss the operator's deadlines.
 const RESTLESS: usize = if cfg!(debug_assertions) { 24 } else { CLIENTS };
@@ -23,7 +22,7 @@ async fn hammer(client: usize, node: SocketAddr, refusals: Arc<AtomicU64>) {
     let mut caller = Caller::new(node);
     let body = json!({"quantity": 1, "buyer": format!("sniper-{client}")});
     loop {
-        match caller.post(HOLDS, "snipe", &body).await {
+        match caller.place("lamp", "snipe", &body).await {
             Ok(answer) if answer.status < 500 => {
                 assert!(matches!(answer.slug(), "sold-out" | "insufficient-stock"), "{answer:?}");
                 refusals.fetch_add(1, Ordering::Relaxed);
@@ -91,7 +90,7 @@ fn free_some(list: &mut [Expected], round: usize) -> (String, Value, u64) {
         _ => ("return", "returned", json!({}), 1),
     };
     hold.state = state;
-    (format!("/v1/holds/{}/{verb}", hold.id), body, units)
+    (verb_path(&hold.id, verb), body, units)
 }
 
 #[tokio::test]
@@ -113,7 +112,7 @@ async fn thousand_clients_never_pass_a_hundred_waiting_while_leaders_die() {
         let is_absent = n % 5 == 2;
         let body = json!({"quantity": quantity, "buyer": format!("buyer-{n}"),
             "wait_ms": 3_600_000, "ttl_ms": if is_absent { 30 } else { 3_600_000 }});
-        let hold = fleet.insist(1 + n % 3, HOLDS, "wait", &body).await;
+        let hold = fleet.place(1 + n % 3, "lamp", "wait", &body).await;
         assert_eq!((hold.status, hold.number_of("ahead")), (202, n as u64));
         list.push(Expected {
             id: hold.text_of("id").into(),

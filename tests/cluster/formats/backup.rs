@@ -16,7 +16,7 @@ use super::{
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
-use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::harness::{Fleet, Plan, SOON, place_line, place_path, verb_path, wait_for};
 
 const SHARDS: u16 = 2;
 /// The records of the first round are pages, those of the second are entries of the base, and those
@@ -37,14 +37,14 @@ async fn add_spread_records(fleet: &Fleet, round: u32) {
     for (buyer, region) in [("ann", "eu"), ("bob", "eu"), ("cem", "eu"), ("zoë", "us")] {
         let lines = json!([{"item": format!("hall-{round}"), "quantity": 1}]);
         let order = json!({"quantity": 2, "buyer": buyer, "region": region, "lines": lines});
-        let cart = ask(fleet, &format!("/v1/items/{item}/holds"), "cart", &order).await;
-        let path = format!("/v1/holds/{}/confirm", cart["id"].as_str().expect("an id"));
+        let cart = ask(fleet, &place_path(&item), "cart", &order).await;
+        let path = verb_path(cart["id"].as_str().expect("an id"), "confirm");
         ask(fleet, &path, "pay", &json!({"reference": "paid"})).await;
     }
     let own = |line: &str| call("", line).header("Holdfast-Tenant", &format!("shop{round}"));
     own("PUT /v1/items/mug").json(json!({"total": 9})).gets(201, fleet, 1).await;
     let order = json!({"quantity": 3, "buyer": "ann"});
-    let hold = own("POST /v1/items/mug/holds").key("k").json(order).gets(201, fleet, 1).await;
+    let hold = own(&place_line("mug")).key("k").json(order).gets(201, fleet, 1).await;
     let confirm = own(&format!("POST /v1/holds/{}/confirm", hold.text_of("id")));
     confirm.key("pay").json(json!({})).gets(200, fleet, 1).await;
 }

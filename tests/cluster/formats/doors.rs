@@ -8,7 +8,7 @@ use super::{ask, start_sample};
 use crate::access::{Call, call};
 use crate::backup::command_in;
 use crate::cart_rules::{hall, in_batch};
-use crate::harness::{Fleet, Plan, finish};
+use crate::harness::{Fleet, Plan, finish, place_line};
 use crate::orders::{basket, moving, order, with};
 use crate::sales::{change, place, post, sell};
 use crate::shipments::item_on;
@@ -54,7 +54,7 @@ fn door(mut operation: Value, key: &str, is_batched: bool) -> Door {
     let mut take = |name| members.remove(name)?.as_str().map(str::to_owned);
     let line = match (take("op").expect("a verb"), take("item"), take("hold")) {
         (verb, Some(item), _) if verb == "sale" => format!("POST /v1/items/{item}/sales"),
-        (_, Some(item), _) => format!("POST /v1/items/{item}/holds"),
+        (_, Some(item), _) => place_line(&item),
         (verb, None, hold) => format!("POST /v1/holds/{}/{verb}", hold.expect("a hold")),
     };
     Door::Single(call("", &line).key(key).json(operation))

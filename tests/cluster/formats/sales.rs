@@ -4,15 +4,15 @@ use serde_json::{Value, json};
 
 use super::ask;
 use crate::access::call;
-use crate::harness::{Fleet, SOON, wait_for};
+use crate::harness::{Fleet, SOON, hold_path, place_path, wait_for};
 
 /// Receives nothing: the webhook's item does not exist.
 pub(super) const WEBHOOK_ORIGIN: &str = "http://receiver.invalid";
 
 async fn place(fleet: &Fleet, item: &str, buyer: &str, mut body: Value) -> String {
     body["buyer"] = json!(buyer);
-    let hold = ask(fleet, &format!("/v1/items/{item}/holds"), "k", &body).await;
-    format!("/v1/holds/{}", hold["id"].as_str().expect("an id"))
+    let hold = ask(fleet, &place_path(item), "k", &body).await;
+    hold_path(hold["id"].as_str().expect("an id"))
 }
 
 async fn put(fleet: &Fleet, path: &str, body: Value) {

@@ -15,6 +15,7 @@ mod nodes;
 #[path = "../../../src/cli/local_cluster/process.rs"]
 mod process;
 mod records;
+mod shop;
 mod sluice;
 pub(crate) mod tls;
 mod turn;
@@ -29,6 +30,7 @@ pub(crate) use command::{Finished, binary, command, finish, holdfast, holdfast_w
 pub(crate) use fleet::{Fleet, Plan, try_again};
 pub(crate) use metrics::Metrics;
 pub(crate) use records::{BuyerRecords, Buying, Ended, Kept, all_holds};
+pub(crate) use shop::{hold_path, place_line, place_path, verb_path};
 pub(crate) use sluice::Sluices;
 pub(crate) use view::{NodeView, ShardView};
 pub(crate) use wire::{Answer, Caller, Lost, Sent};

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::fleet::{Fleet, try_again};
 use super::wire::{Answer, Caller, Sent};
-use super::{Dice, pass};
+use super::{Dice, pass, place_path, verb_path};
 
 /// A hold's state according to the last response to its buyer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,7 +140,7 @@ impl Shop {
                 return;
             }
             let buyer = format!("b-{task}-{n}");
-            let path = format!("/v1/items/{}/holds", self.item);
+            let path = place_path(&self.item);
             let body = json!({"quantity": 1, "buyer": buyer});
             let (placed, was_unknown) =
                 self.insist(&mut caller, &path, &buyer, &body, &mut dice).await;
@@ -175,7 +175,7 @@ impl Shop {
             1 => ("confirm", Ended::Sold),
             _ => ("release", Ended::Released),
         };
-        let path = format!("/v1/holds/{}/{verb}", kept.id);
+        let path = verb_path(&kept.id, verb);
         let key = format!("{}-{verb}", kept.buyer);
         match self.insist(caller, &path, &key, &json!({}), dice).await {
             (Some(answer), _) if answer.status == 200 => {

@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::fleet::try_again;
-use super::pass;
 use super::wire::{Answer, Caller};
+use super::{hold_path, pass, place_path, verb_path};
 
 /// The minimum time between two moves of the unit.
 const DWELL: Duration = Duration::from_millis(25);
@@ -135,7 +135,7 @@ impl Shared {
             if self.is_over() {
                 return;
             }
-            let path = format!("/v1/items/{}/holds", self.item);
+            let path = place_path(&self.item);
             let body = json!({"quantity": 1, "buyer": "mover"});
             let key = format!("move-{:x}-{n}", self.name);
             let held = insist(&mut caller, &nodes, &path, &key, &body).await;
@@ -143,7 +143,7 @@ impl Shared {
             let id = held.text_of("id").to_owned();
             self.hold.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&id);
             self.stay(n * COUNT + TAKEN, &mut last).await;
-            let path = format!("/v1/holds/{id}/release");
+            let path = verb_path(&id, "release");
             let freed = insist(&mut caller, &nodes, &path, &key, &json!({})).await;
             assert_eq!(freed.text_of("state"), "released", "the mover got {freed:?}");
             self.stay(n * COUNT + FREE, &mut last).await;
@@ -215,13 +215,13 @@ impl Shared {
             0 => {
                 let body = json!({"quantity": 2, "buyer": "asker"});
                 let key = format!("asker-{:x}-{asker}-{n}", self.name);
-                caller.post(&format!("/v1/items/{item}/holds"), &key, &body).await
+                caller.place(item, &key, &body).await
             }
             1 => {
                 let path = format!("/v1/items/{item}/availability?consistency=leader");
                 caller.get(&path).await
             }
-            _ => caller.get(&format!("/v1/holds/{hold}")).await,
+            _ => caller.get(&hold_path(hold)).await,
         };
         let Ok(answer) = sent else { return (format!("{sent:?}"), None) };
         let what = format!("{answer:?}");

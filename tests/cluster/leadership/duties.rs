@@ -8,7 +8,7 @@ use super::stage::{
     A, BYSTANDER, PATIENCE, SHARDS, Stage, Step, get, is_held, one, order, post, put, release,
 };
 use crate::access::call;
-use crate::harness::{Answer, Metrics};
+use crate::harness::{Answer, Metrics, hold_path};
 
 /// Acknowledges deliveries until one has the buyer's hold.
 async fn receive(stage: &Stage, buyer: &str) {
@@ -71,7 +71,7 @@ pub(super) async fn holds_expire_and_pass_to_the_waiting_list(stage: Rc<Stage>) 
         stage.gets(202, order(&item, "k", body)).await
     };
     let is_offered = async |hold: &Answer| {
-        let read = get(&format!("/v1/holds/{}", hold.text_of("id")));
+        let read = get(&hold_path(hold.text_of("id")));
         stage.until("an offer after expiries", read, is_held).await
     };
 

@@ -58,9 +58,9 @@ pub(super) async fn dry_bucket_pulls(stage: Rc<Stage>) {
 
     stage.enter(Step::Leaving).await;
     if stage.is_cut_off() {
-        let (path, mut caller) = (format!("/v1/items/{item}/holds"), stage.fleet().caller(A));
+        let mut caller = stage.fleet().caller(A);
         let body = json!({"quantity": 1, "region": "dry"});
-        let answer = caller.post_within(&path, "leaving", &body, STRANDED).await;
+        let answer = caller.place_within(&item, "leaving", &body, STRANDED).await;
         assert!(answer.as_ref().is_ok_and(|it| matches!(it.status, 409 | 503)), "{answer:?}");
     } else {
         stage.until("a pull", buy("leaving", 1), is_held).await;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::relay::Loss;
 use crate::access::{Call, call};
-use crate::harness::{Answer, Fleet, pass, wait_for};
+use crate::harness::{Answer, Fleet, pass, place_path, verb_path, wait_for};
 use crate::webhooks::Receiver;
 
 /// The node that leads first and last.
@@ -141,7 +141,7 @@ pub(super) fn put(item: &str, rules: Value) -> Call {
 }
 
 pub(super) fn order(item: &str, key: &str, body: Value) -> Call {
-    post(&format!("/v1/items/{item}/holds"), key, body)
+    post(&place_path(item), key, body)
 }
 
 /// Builds a placement of one unit.
@@ -150,7 +150,7 @@ pub(super) fn one(item: &str, key: &str, buyer: &str) -> Call {
 }
 
 pub(super) fn release(hold: &Answer) -> Call {
-    post(&format!("/v1/holds/{}/release", hold.text_of("id")), "release", json!({}))
+    post(&verb_path(hold.text_of("id"), "release"), "release", json!({}))
 }
 
 pub(super) fn is_held(hold: &Answer) -> bool {

@@ -127,7 +127,7 @@ async fn sold_out_invites_a_retry_at_every_door_and_arriving_units_serve_a_wait(
     let single = json!({"quantity": 3, "buyer": "ann"});
     let cart = json!({"quantity": 1, "buyer": "ann", "lines": [{"item": "ticket", "quantity": 2}]});
     for (item, order) in [("ticket", single), ("parking", cart)] {
-        let refused = us.insist(1, &format!("/v1/items/{item}/holds"), "k", &order).await;
+        let refused = us.place(1, item, "k", &order).await;
         assert_eq!(
             (refused.slug(), &refused.body["retryable"]),
             ("sold-out", &json!(true)),
@@ -146,11 +146,8 @@ async fn sold_out_invites_a_retry_at_every_door_and_arriving_units_serve_a_wait(
     let wait =
         place(&us, "ticket", json!({"quantity": 2, "buyer": "bob", "wait_ms": 60_000})).await;
     exits(&eu, &format!("{MOVE} --quantity 2"), 0);
-    let path = format!("/v1/holds/{}", wait["id"].as_str().expect("an id"));
-    assert_eq!(
-        (&wait["state"], us.read(1, &path).await.text_of("state")),
-        (&json!("waiting"), "held")
-    );
+    let stored = us.read_hold(1, wait["id"].as_str().expect("an id")).await;
+    assert_eq!((&wait["state"], stored.text_of("state")), (&json!("waiting"), "held"));
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use self::LinkStep::{Accepted, Release, Sell, Sent};
 use super::pair;
 use crate::access::call;
 use crate::backup::{exits, report_of, serve};
-use crate::harness::Fleet;
+use crate::harness::{Fleet, verb_path};
 use crate::sales::{change, place};
 
 #[derive(Debug, Clone, Copy)]
@@ -151,9 +151,9 @@ impl LinkCase {
                     Accepted(units) => raise("accepted", units).await,
                     Release => change(fleet, hold, "release", json!({})).await,
                     Sell(units) => {
-                        let (path, key) = (format!("/v1/items/{item}/holds"), format!("sale-{at}"));
+                        let key = format!("sale-{at}");
                         let order = json!({"quantity": units, "buyer": "ann"});
-                        let placed = fleet.insist(1, &path, &key, &order).await.body;
+                        let placed = fleet.place(1, item, &key, &order).await.body;
                         change(fleet, &placed, "confirm", json!({})).await
                     }
                 };
@@ -291,7 +291,7 @@ async fn no_unit_is_sold_twice_or_lost(fates: [RegionFate; 2], donors: &[usize])
     // The shop repeats its releases. The restore may have released the hold for a paid sale.
     let releases = cases.iter().zip(&created).map(|(case, (_, hold))| {
         let (fleet, id) = (&fleets[case.donor], hold["id"].as_str().expect("an id"));
-        let path = format!("/v1/holds/{id}/release");
+        let path = verb_path(id, "release");
         async move { fleet.insist(1, &path, "again", &json!({})).await }
     });
     stream::iter(releases).buffer_unordered(16).count().await;

@@ -25,7 +25,7 @@ async fn retired_region_keeps_no_free_travelling_released_or_returned_unit() {
     assert_eq!(each(&eu, "run --once", 0, "free"), json!([0, 139]));
     assert_eq!(eu.read(1, "/v1/items/ticket").await.body["limit_per_buyer"], 9);
     let order = json!({"quantity": 1, "buyer": "dee"});
-    assert_eq!(eu.insist(1, "/v1/items/ticket/holds", "k", &order).await.slug(), "sale-not-open");
+    assert_eq!(eu.place(1, "ticket", "k", &order).await.slug(), "sale-not-open");
     change(&eu, &paid, "confirm", json!({})).await;
     change(&eu, &unpaid, "release", json!({})).await;
     exits(&eu, RETIRE, 0);

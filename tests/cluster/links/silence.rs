@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{pair, write};
 use crate::access::call;
 use crate::backup::{Job, exits, report_of};
-use crate::harness::{Fleet, SOON, wait_for};
+use crate::harness::{Fleet, SOON, place_line, wait_for};
 
 /// More than twice the items that are read at once.
 const ITEMS: usize = 70;
@@ -28,7 +28,7 @@ fn region(fleet: &Fleet, name: &str, total: u64) -> String {
 async fn us_is_refilled(fleet: &Fleet, key: &str) {
     let in_us = |line: String| call("", &line).header("Holdfast-Tenant", "us");
     for item in names() {
-        let lower = in_us(format!("POST /v1/items/{item}/holds")).key(key);
+        let lower = in_us(place_line(&item)).key(key);
         lower.json(json!({"quantity": 1, "buyer": "ann"})).gets(201, fleet, 1).await;
     }
     for item in names() {

@@ -38,7 +38,7 @@ async fn place_orders(fleet: &Fleet, number: u32) -> Vec<PaidOrder> {
     ] {
         let (who, mut body) = (format!("order-{number}-{}", orders.len()), terms.clone());
         (body["buyer"], body["quantity"]) = (json!(who), json!(1));
-        let placed = fleet.insist(1, &format!("/v1/items/{item}/holds"), &who, &body).await;
+        let placed = fleet.place(1, item, &who, &body).await;
         assert_eq!(placed.status, if item == "gig" { 202 } else { 201 }, "{}", placed.text);
         orders.push((item, who, terms));
     }

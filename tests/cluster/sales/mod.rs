@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Finished, Fleet, holdfast};
+use crate::harness::{Finished, Fleet, holdfast, place_path, verb_path};
 
 /// A row, by the names of its columns.
 pub(crate) type SalesRow = BTreeMap<String, String>;
@@ -111,11 +111,11 @@ pub(crate) async fn post(fleet: &Fleet, path: &str, body: Value) -> Value {
 }
 
 pub(crate) async fn place(fleet: &Fleet, item: &str, body: Value) -> Value {
-    post(fleet, &format!("/v1/items/{item}/holds"), body).await
+    post(fleet, &place_path(item), body).await
 }
 
 pub(crate) async fn change(fleet: &Fleet, hold: &Value, action: &str, body: Value) -> Value {
-    post(fleet, &format!("/v1/holds/{}/{action}", hold["id"].as_str().expect("an id")), body).await
+    post(fleet, &verb_path(hold["id"].as_str().expect("an id"), action), body).await
 }
 
 pub(crate) async fn sell(fleet: &Fleet, item: &str, body: Value) -> Value {

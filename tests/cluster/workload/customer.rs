@@ -6,7 +6,7 @@ use super::Market;
 use super::catalog::{BUNDLE, PLAIN_WARES, SECTIONS, Shape};
 use super::link::{Ask, DEADLINE_MS, Link};
 use super::record::{Effect, Fate, HoldPhase, Order, SeenHold};
-use crate::harness::{Answer, Dice};
+use crate::harness::{Answer, Dice, hold_path, place_path, verb_path};
 
 /// The most orders that a customer attends to at once.
 const OPEN_ORDERS_MAX: usize = 6;
@@ -122,7 +122,7 @@ impl Customer {
         let scope = json!({"item": item, "buyer": buyer, "region": body["region"]});
         Order {
             void: Ask::post(format!("/v1/receipts/{key}/void"), &key, scope),
-            ask: Ask::post(format!("/v1/items/{item}/holds"), &key, body),
+            ask: Ask::post(place_path(&item), &key, body),
             wares: wares.iter().copied().map(Some).collect(),
             has_bundle: wares.contains(&BUNDLE),
             is_in_book: false,
@@ -324,7 +324,7 @@ impl Customer {
             ("successor", Effect::Release)
         };
         let is_placed = self.place(market, link, order).await.is_some();
-        let read = link.read(&format!("/v1/holds/{}", old.id)).await;
+        let read = link.read(&hold_path(&old.id)).await;
         market.take(&read, if is_placed { &effect } else { &Effect::Nothing });
         if is_placed {
             market.note(feature);
@@ -341,7 +341,7 @@ impl Customer {
         effect: &Effect,
     ) -> bool {
         let key = market.record.borrow_mut().fresh_key();
-        let mut ask = Ask::post(format!("/v1/holds/{}/{verb}", hold.id), &key, body);
+        let mut ask = Ask::post(verb_path(&hold.id, verb), &key, body);
         if self.dice.chance(20) {
             ask = ask.in_batch(&[("op", verb), ("hold", &hold.id)]);
         }
@@ -434,7 +434,7 @@ impl Market {
     }
 
     pub(super) async fn release(&self, link: &mut Link, id: &str) {
-        let ask = Ask::post(format!("/v1/holds/{id}/release"), "operator", json!({}));
+        let ask = Ask::post(verb_path(id, "release"), "operator", json!({}));
         self.operate(link, id, &ask, &Effect::Release).await;
     }
 

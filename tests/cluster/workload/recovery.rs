@@ -10,6 +10,7 @@ use super::Workload;
 use super::catalog::{PLAIN_WARES, Shape, TRACKED};
 use super::link::Ask;
 use super::record::{Fate, HoldPhase, Record, SeenHold};
+use crate::harness::{hold_path, place_path};
 
 /// The holds that every shard of the surviving node is known to have, by id.
 pub(crate) struct SafeHolds(BTreeMap<String, SeenHold>);
@@ -60,7 +61,7 @@ impl Workload {
         let lost = market.record.borrow_mut().continue_from(recovered, safe, report);
         assert!(!lost.is_empty(), "the cuts have lost no hold");
         for id in lost.iter().take(20) {
-            let answer = link.find(&format!("/v1/holds/{id}")).await;
+            let answer = link.find(&hold_path(id)).await;
             assert_eq!(answer.status, 404, "a lost hold is found: {answer:?}");
         }
         market.is_paused.set(true);
@@ -78,7 +79,7 @@ impl Workload {
         for n in 0..12 {
             let region = has_regions.then_some(["eu", "eu", "us"][n % 3]);
             let body = json!({"quantity": 1, "buyer": format!("early-{n}"), "region": region});
-            let path = format!("/v1/items/{}/holds", market.name(at));
+            let path = place_path(&market.name(at));
             let answer = link.insist(&Ask::post(path, "early", body)).await;
             assert_eq!(answer.slug(), "item-paused", "{answer:?}");
         }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::access::call;
 use crate::backup::{Job, exits, is_refused, names_in, serve};
-use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::harness::{Fleet, Plan, SOON, verb_path, wait_for};
 use crate::sales::{change, sell};
 use crate::webhooks::Receiver;
 
@@ -44,20 +44,20 @@ async fn closed_copy_shows_a_deleted_item_sells_nothing_and_sends_no_webhook() {
     serve(&mut fleet, COPY, "copy").await;
     assert_eq!(fleet.read(COPY, "/v1/items/gig/audit").await.number_of("sold"), 8);
     for sale in &sales {
-        let hold = fleet.read(COPY, &format!("/v1/holds/{}", sale["id"].as_str().unwrap())).await;
+        let hold = fleet.read_hold(COPY, sale["id"].as_str().unwrap()).await;
         assert_eq!((hold.text_of("state"), &hold.body["buyer"]), ("sold", &sale["buyer"]));
     }
     for item in ["gig", "shirt"] {
         exits(&fleet, &format!("item resume {item} --url {}", fleet.url(COPY)), 1);
         for buyer in 0..8 {
             let order = json!({"quantity": 1, "buyer": buyer.to_string()});
-            let refused = fleet.insist(COPY, &format!("/v1/items/{item}/holds"), "k", &order).await;
+            let refused = fleet.place(COPY, item, "k", &order).await;
             assert!(refused.status == 409 && refused.text.contains("closed"), "{refused:?}");
         }
     }
 
     // Both clusters record a return, the copy first. Only that of the live cluster arrives.
-    let path = format!("/v1/holds/{}/return", sales[0]["id"].as_str().unwrap());
+    let path = verb_path(sales[0]["id"].as_str().unwrap(), "return");
     assert_eq!(fleet.insist(COPY, &path, "back", &json!({})).await.status, 200);
     wait_for("the copy's event, and its stopped webhook", SOON, async || {
         let events = fleet.read(COPY, "/v1/events?type=hold.returned").await;

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use crate::backup::{Job, exits, report_of, serve};
-use crate::harness::{Answer, Fleet, Plan, SOON, pass, wait_for};
+use crate::harness::{Answer, Fleet, Plan, SOON, pass, place_line, wait_for};
 
 /// The node that serves each new directory.
 const RESTORED: usize = 4;
@@ -77,8 +77,7 @@ impl Shop {
         let (tenant, item, _) = ITEMS[item];
         let buyer = format!("buyer-{}", self.buyers.replace(self.buyers.get() + 1));
         body["buyer"] = json!(buyer);
-        let placed =
-            self.ask(fleet, tenant, &format!("POST /v1/items/{item}/holds"), &buyer, body).await;
+        let placed = self.ask(fleet, tenant, &place_line(item), &buyer, body).await;
         assert!(placed.status < 300 || placed.status == 409, "{placed:?}");
         (placed.status < 300).then_some(ShopOrder { tenant, hold: placed.body })
     }

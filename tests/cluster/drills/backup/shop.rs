@@ -4,11 +4,11 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::access::call;
+use crate::access::place_on;
 use crate::backup::{exits, report_of, serve};
 use crate::cart_rules::hall;
 use crate::formats::shop::{add_records, check_reads, count, note_reads};
-use crate::harness::{Fleet, Plan};
+use crate::harness::{Fleet, Plan, hold_path};
 use crate::sales::{change, place, sell};
 
 /// Returns some members of a read, separated by spaces.
@@ -43,7 +43,7 @@ async fn stock_keeping_survives_a_restore_and_then_a_recovery() {
         exits(&fleet, &format!("item resume --from {dir}.resume.csv"), 0);
     }
     // The short item still sells nothing, and each feature goes on.
-    let order = call("", "POST /v1/items/mug-0/holds").key("k").json(json!({"quantity": 1}));
+    let order = place_on("", "mug-0").key("k").json(json!({"quantity": 1}));
     order.gets(409, &fleet, 1).await;
     change(&fleet, &only_sale(&fleet, "mug-0", "ann").await, "ship", json!({})).await;
     count(&fleet, "mug-0", json!({"on_hand": 2, "shipped": 5})).await;
@@ -70,7 +70,7 @@ async fn paid_sales_are_recorded_with_their_replacements_and_shipments_and_beyon
         (place(&fleet, "gig", one("ann")).await, sell(&fleet, "gig", one("bob")).await);
     let pair = sell(&fleet, "hall", json!({"buyer": "di", "units": ["s.1", "s.2"]})).await;
     let order = json!({"buyer": "gus", "quantity": 3});
-    let known = fleet.insist(1, "/v1/items/mug/holds", "known", &order).await.body;
+    let known = fleet.place(1, "mug", "known", &order).await.body;
     change(&fleet, &known, "confirm", json!({})).await;
     count(&fleet, "mug", json!({"on_hand": 2, "shipped": 0})).await;
     exits(&fleet, "backup --to backup", 0);
@@ -102,9 +102,9 @@ async fn paid_sales_are_recorded_with_their_replacements_and_shipments_and_beyon
     {
         assert_eq!(only_sale(&fleet, item, buyer).await["replaces"], **old);
     }
-    let unpaid = format!("/v1/holds/{}", unpaid["id"].as_str().expect("an id"));
+    let unpaid = hold_path(unpaid["id"].as_str().expect("an id"));
     assert_eq!(show(&fleet, &unpaid, "state").await, "\"held\"");
-    assert_eq!(show(&fleet, &format!("/v1/holds/{pair}"), "units").await, "[\"s.1\"]");
+    assert_eq!(show(&fleet, &hold_path(&pair), "units").await, "[\"s.1\"]");
     assert_eq!(only_sale(&fleet, "mug", "ida").await["shipped"], 1);
     let figures = show(&fleet, "/v1/items/mug/availability", "sold shipped on_hand short").await;
     assert_eq!(figures, "6 3 -1 4");

@@ -9,7 +9,7 @@ use super::door::{Door, REACQUIRES};
 use super::shop::{NODES, Shop, Step};
 use super::{Expectation, because, granted};
 use crate::access::BATCH;
-use crate::harness::Caller;
+use crate::harness::{Caller, place_line};
 
 /// A tenant's operations in flight on one node, of which placements may use three quarters.
 const SHARE: usize = 16;
@@ -58,7 +58,7 @@ async fn each_operation_is_one_call(shop: &mut Shop) {
         expect_calls(shop, door.is_forwarded, wishes.len(), began, &name).await;
         expect_calls(shop, !door.is_forwarded, 0, began, &name).await;
     }
-    for line in ["POST /v1/items/lamp/holds", BATCH] {
+    for line in [place_line("lamp").as_str(), BATCH] {
         for (operations, status) in [(json!(1), 422), (json!("x".repeat(1 << 20)), 413)] {
             let refused = shop.call(line).key("k").json(json!({"operations": operations}));
             for is_forwarded in [false, true] {

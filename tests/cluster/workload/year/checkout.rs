@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::Year;
 use super::goods::{Good, USUAL_RETENTION, WAIT_MS};
+use crate::harness::verb_path;
 use crate::workload::link::Ask;
 use crate::workload::record::{HoldPhase, SeenHold};
 
@@ -189,5 +190,5 @@ pub(super) fn line((good, units): &(Good, u64)) -> Value {
 }
 
 pub(super) fn confirm(placement: &Ask, id: &str) -> Ask {
-    Ask::post(format!("/v1/holds/{id}/confirm"), &format!("{}-confirm", placement.key), json!({}))
+    Ask::post(verb_path(id, "confirm"), &format!("{}-confirm", placement.key), json!({}))
 }

@@ -14,7 +14,7 @@ use super::Year;
 use super::checkout::Sale;
 use super::goods::Good;
 use super::warehouse::Stock;
-use crate::harness::{SOON, wait_for};
+use crate::harness::{SOON, verb_path, wait_for};
 use crate::workload::laws::{agrees, by_id};
 use crate::workload::link::Ask;
 use crate::workload::record::SeenHold;
@@ -94,7 +94,7 @@ impl Year {
 
     pub(super) async fn release(&mut self, holds: &[SeenHold]) {
         for hold in holds {
-            let path = format!("/v1/holds/{}/release", hold.id);
+            let path = verb_path(&hold.id, "release");
             self.link.enforce(&Ask::post(path, "over", json!({}))).await;
         }
     }

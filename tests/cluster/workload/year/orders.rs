@@ -6,7 +6,7 @@ use super::checkout::{Basket, Purchase, Sale, confirm, line};
 use super::goods::Good;
 use super::parcels::Surrender;
 use super::{DAY, Year};
-use crate::harness::{SOON, wait_for};
+use crate::harness::{SOON, hold_path, wait_for};
 use crate::workload::laws::agrees;
 use crate::workload::link::Ask;
 use crate::workload::record::{HoldPhase, SeenHold};
@@ -134,7 +134,7 @@ impl Year {
 
     /// Confirms an expired order while others hold the units of its last line, and then again.
     pub(super) async fn reacquire(&mut self, mut order: Basket) {
-        let (last, path) = (order.goods.len() - 1, format!("/v1/holds/{}", order.hold.id));
+        let (last, path) = (order.goods.len() - 1, hold_path(&order.hold.id));
         let late = self.request("POST", format!("{path}/confirm"), json!({"reacquire": true}));
         self.judge_figures("the expiry of an order").await;
         let rivals = self.hold_rest(order.goods[last].0, 0).await;

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::checkout::{Sale, confirm};
 use super::goods::Good;
 use super::{DAY, OldCall, Year};
+use crate::harness::{hold_path, verb_path};
 
 /// Units that a buyer gives back.
 #[derive(Debug, Clone, Copy)]
@@ -53,7 +54,7 @@ impl Year {
 
     /// As [`Year::change`], for a hold that is remembered until the hour `kept`.
     pub(super) async fn change_until(&mut self, kept: u64, id: &str, verb: &str, body: Value) {
-        let mut ask = self.request("POST", format!("/v1/holds/{id}/{verb}"), body);
+        let mut ask = self.request("POST", verb_path(id, verb), body);
         if self.dice.chance(30) {
             ask = ask.in_batch(&[("op", verb), ("hold", id)]);
         }
@@ -182,7 +183,7 @@ impl Year {
             |it: &Sale| it.good == Good::GiftSet && it.owed > 0 && it.kept_until < self.hour;
         let at = self.sales.iter().position(is_orphaned)?;
         let Sale { good, hold, parts, owed, .. } = self.sales[at].clone();
-        (self.link.find(&format!("/v1/holds/{}", hold.id)).await.status == 404).then_some(())?;
+        (self.link.find(&hold_path(&hold.id)).await.status == 404).then_some(())?;
         for id in &parts {
             self.change(at, id, "return", json!({})).await;
         }
