@@ -3,23 +3,22 @@
 use crate::server::ledger as engine;
 use crate::server::ledger::frozen::Freeze;
 pub use crate::server::ledger::frozen::{
-    Adjust, Answer, Audit, Batch, BatchOf, BatchRef, BucketAudit, Command, CommandOf, Commands,
-    Configure, Confirm, CountMismatch, Define, DefineSpread, Definition, Duty, Found, HoldState,
-    HoldView, ItemView, OpenBucket, Place, PlaceRef, Placement, Precheck, Query, Receipt, Recount,
-    Refusal, Return,
+    Adjust, Answer, Audit, Availability, Batch, BatchOf, BatchRef, BucketAudit, Command, CommandOf,
+    Commands, Configure, Confirm, CountMismatch, Define, DefineSpread, Definition, Duty, Found,
+    HoldState, HoldView, ItemView, OpenBucket, Place, PlaceRef, Placement, Precheck, Query,
+    Receipt, Recount, Refusal, Return,
 };
 pub use crate::server::ledger::{
-    AcceptStock, Availability, BucketId, BucketPlacement, BucketRef, BucketStock, Change,
-    CommitPoint, CopyAnswered, CopyState, CopyView, Delete, Demand, DutyCursor,
-    ENDED_OPERATIONS_MAX, EntryBudget, EraseCopy, Extend, Figures, HoldId, HoldIdText, HoldRules,
-    HoldTerms, ItemCursor, ItemName, ItemNumber, ItemRef, ItemSummary, KeyHasher, KeyScope,
-    LeaderId, Ledger, Level, Levels, LoadError, LogIndex, LowerBegin, LowerEnd, Mode, NameRef,
-    NodeId, NodeOperation, NotAHoldId, Operation, OperationKind, OperationState, OperationStep,
-    PREFETCH_MAX, PageKey, PairLevel, PauseReason, Placed, Prefetched, QUANTITY_MAX,
-    ROSTER_NODES_MAX, ROSTER_SHARD, RegionInfo, RegionOrdinal, RegionPlan, Release, Retire, Roster,
-    RosterNode, RosterRole, SchemaRange, SchemaVersion, Scope, ScopeRef, SendStock, SetLayout,
-    SetMode, SetRoster, SetSchema, Settings, SettleStock, ShardId, SoldOutItem, Ticket, Turn,
-    UnixMs, Void, home_shard,
+    AcceptStock, BucketId, BucketPlacement, BucketRef, BucketStock, Change, CommitPoint,
+    CopyAnswered, CopyState, CopyView, Delete, Demand, DutyCursor, ENDED_OPERATIONS_MAX,
+    EntryBudget, EraseCopy, Extend, Figures, HoldId, HoldIdText, HoldRules, HoldTerms, ItemCursor,
+    ItemName, ItemNumber, ItemRef, ItemSummary, KeyHasher, KeyScope, LeaderId, Ledger, Level,
+    Levels, LoadError, LogIndex, LowerBegin, LowerEnd, Mode, NameRef, NodeId, NodeOperation,
+    NotAHoldId, Operation, OperationKind, OperationState, OperationStep, PREFETCH_MAX, PageKey,
+    PairLevel, PauseReason, Placed, Prefetched, QUANTITY_MAX, ROSTER_NODES_MAX, ROSTER_SHARD,
+    RegionInfo, RegionOrdinal, RegionPlan, Release, Retire, Roster, RosterNode, RosterRole,
+    SchemaRange, SchemaVersion, Scope, ScopeRef, SendStock, SetLayout, SetMode, SetRoster,
+    SetSchema, Settings, SettleStock, ShardId, SoldOutItem, Ticket, Turn, UnixMs, Void, home_shard,
 };
 
 // Earlier names and paths.

@@ -180,8 +180,8 @@ pub(crate) fn found(found: &Found, name: Naming) -> Vec<String> {
         Found::Items(items) => {
             items.iter().map(|item| format!("{} {}", item.name, item_view(item))).collect()
         }
-        Found::Availability(stock) => availability(stock),
-        Found::Stock(stock, facts) => {
+        Found::Availability(stock) => {
+            let Some(facts) = stock.facts else { return availability(stock) };
             let BucketStock { available, held, sold, .. } = stock.buckets[0];
             let (revision, shipped, shelf) = (facts.revision, facts.shipped, shelf(facts.shelf));
             let units = format!("available={available} held={held} sold={sold} shipped={shipped}");

@@ -74,9 +74,10 @@ impl ShelfModel {
         if ledger.applied().0 <= self.index {
             return Ok(());
         }
-        let Found::Stock(stock, facts) = ledger.run_query(&Query::Stock(name_of(MUG))) else {
+        let Found::Availability(stock) = ledger.run_query(&Query::Stock(name_of(MUG))) else {
             return Ok(());
         };
+        let facts = stock.facts.expect("the query asks for facts");
         let (bucket, left) = (&stock.buckets[0], self.left());
         if facts.shipped < self.shipped || facts.shipped > left {
             let (from, to) = (self.shipped, facts.shipped);

@@ -19,13 +19,14 @@ const PROMISED: [&str; 4] =
     ["clients/rust/src/api/", "clients/rust/src/client/", "src/compat/", FROZEN];
 
 /// Released names that one more type may have, each with its reason.
-const SHARED_NAMES: [(&str, &str); 9] = [
+const SHARED_NAMES: [(&str, &str); 10] = [
     ("Batch", "released in `api`, `config` and `ledger`"),
     ("Log", "released in both `config` and `storage::log`"),
     ("Node", "released in `api`, `config` and `node`"),
     ("Raft", "released in `config`; the other is an alias of openraft's `Raft`"),
     ("DatabaseState", "released in both `storage::checkpoint` and `offline::doctor`"),
     ("Audit", "released in both `api` and `ledger`, and the engine has a successor"),
+    ("Availability", "released in both `api` and `ledger`, and the engine has a successor"),
     ("BucketAudit", "released in both `api` and `ledger`, and the engine has a successor"),
     ("HoldState", "released in both `api` and `ledger`, and the engine has a successor"),
     ("Receipt", "released in both `api` and `ledger`, and the engine has a successor"),

@@ -22,7 +22,7 @@ const ROOTS: [(&str, &[&str]); 13] = [
     ("events/form.rs", &[]),
     ("events/reader.rs", &[]),
     ("events/recorder.rs", &["HoldFacts", "ItemView"]),
-    ("frozen/codec.rs", &["Command", "FormerCommand", "Answer", "Query", "Found"]),
+    ("frozen/codec.rs", &["Command", "FormerCommand", "Answer", "Query", "Found", "FormerFound"]),
     ("item/adjustments.rs", &["CountReceipt"]),
     ("item/pages.rs", &["Definition"]),
     ("link/pages.rs", &["PeerLink"]),
@@ -147,8 +147,8 @@ fn shapes<'a>(files: impl IntoIterator<Item = &'a Source>) -> BTreeMap<String, S
                 (it.ident.to_string(), Some(&it.generics))
             } else if let Item::Enum(it) = &item {
                 shape.add_options(&it.ident.to_string(), &it.attrs);
-                // The codec reads these as further variants of `Command`.
-                let owner = it.ident.to_string().replace("FormerCommand", "Command");
+                // The codec reads these as further variants of `Command` and `Found`.
+                let owner = it.ident.to_string().replace("Former", "");
                 shape.add_variants(&owner, &it.variants);
                 (it.ident.to_string(), Some(&it.generics))
             } else if let Item::Type(it) = &item {

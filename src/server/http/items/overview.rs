@@ -137,9 +137,9 @@ pub(super) fn own_stock(
     name: NameRef<'_>,
     shards: &[ShardId],
 ) -> Option<(StockBody, Vec<BundlePart>)> {
-    let LocalStock { at_home, parts, facts, waiting, mark, has_named_units, includes } =
+    let LocalStock { at_home, parts, waiting, mark, has_named_units, includes } =
         state.gateway.local_stock(name, shards)?;
-    let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false).with_facts(facts);
+    let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false);
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));

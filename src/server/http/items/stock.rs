@@ -58,14 +58,11 @@ pub(super) async fn read_own(
     let (item, _) = state.find_item(call, &name, consistency).await?;
     let shards = shards_of(&item);
     let found = find_stock(state, call, &name, &shards, consistency).await?;
-    let (mut read, mut facts) = (Vec::with_capacity(found.len()), Vec::new());
+    let mut read = Vec::with_capacity(found.len());
     let (home, mut home_origin) = (shards[0], found[0].1);
     for (&shard, (found, _)) in shards.iter().zip(found) {
         if let Found::Availability(stock) = found {
             read.push((shard, *stock));
-        } else if let Found::Stock(stock, more) = found {
-            read.push((shard, *stock));
-            facts.push(more);
         } else if found != Found::NotFound {
             return Err(HttpError::unexpected(&found));
         }
@@ -87,10 +84,7 @@ pub(super) async fn read_own(
     }
     let mut answer = sum_stock(name.item, at_home.clone(), &read, detail).with_list(list);
     answer.named_units = state.gateway.is_distinct(&item);
-    let answer = match facts.into_iter().reduce(StockFacts::with_copy) {
-        Some(facts) => answer.with_facts(facts),
-        None => StockBody { revision: Some(item.revision), ..answer },
-    };
+    answer.revision.get_or_insert(item.revision);
     Ok((answer, item.definition.settings.includes.unwrap_or_default(), home_origin))
 }
 
@@ -149,7 +143,7 @@ pub(super) fn sum_stock(
     // arrival is acknowledged.
     let in_transit = total.saturating_sub(in_buckets);
     let (state, paused_reason) = sale_state(&home, sum.available.saturating_add(in_transit));
-    StockBody {
+    let body = StockBody {
         item,
         state,
         paused_reason,
@@ -173,7 +167,10 @@ pub(super) fn sum_stock(
         on_hand: None,
         allowance: None,
         short: None,
-    }
+    };
+    let Some(facts) = home.facts else { return body };
+    let shipped = read.iter().filter_map(|(_, stock)| Some(stock.facts?.shipped));
+    body.with_facts(StockFacts { shipped: shipped.fold(0, u64::saturating_add), ..facts })
 }
 
 /// Returns an item's sale state. `within_reach` counts available units and units in transit.

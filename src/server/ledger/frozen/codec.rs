@@ -15,6 +15,7 @@ use serde::de::{self, DeserializeSeed, EnumAccess, IntoDeserializer, VariantAcce
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
 use super::sale::FormerCommand;
+use super::stock::FormerFound;
 use super::{Freeze, LAST};
 use crate::server::ledger as engine;
 
@@ -73,7 +74,7 @@ encodings! {
     Command or FormerCommand, unless is_new_placement;
     Answer, unless is_new_hold;
     Query;
-    Found;
+    Found or FormerFound;
 }
 
 // These two spare the most frequent tagged values a copy and a conversion.

@@ -44,6 +44,7 @@ mod query;
 mod refusal;
 mod sale;
 mod section;
+mod stock;
 #[cfg(test)]
 pub(super) mod tests;
 
@@ -59,6 +60,7 @@ pub use self::place::{Place, PlaceRef, Placement};
 pub use self::query::{Duty, Found, Query, Receipt};
 pub use self::refusal::Refusal;
 pub use self::sale::{Confirm, Return};
+pub use self::stock::Availability;
 use super::SchemaVersion;
 
 /// The last schema version whose values all have an old form.

@@ -4,10 +4,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Audit, Configure, Freeze, HoldState, HoldView, ItemView, Recount, unfreeze};
+use super::{
+    Audit, Availability, Configure, Freeze, HoldState, HoldView, ItemView, Recount, unfreeze,
+};
 use crate::server::ledger::{
-    self as engine, AcceptStock, Availability, BucketId, BucketRef, EraseCopy, HoldId, ItemName,
-    ItemRef, KeyScope, Levels, LowerBegin, Roster, ShardId, SoldOutItem, UnixMs,
+    self as engine, AcceptStock, BucketId, BucketRef, EraseCopy, HoldId, ItemName, ItemRef,
+    KeyScope, Levels, LowerBegin, Roster, ShardId, SoldOutItem, UnixMs,
 };
 
 /// No buyer has this character, so a node without waiting lists finds no hold, as it should.
@@ -172,7 +174,7 @@ pub enum Found {
 super::convert_enum! {
     Found;
     same {
-        Availability(stock), SoldOut(items), NotFound, Levels(levels), Roster { roster, now },
+        SoldOut(items), NotFound, Levels(levels), Roster { roster, now },
     }
     from_old {
         Found::Hold(hold) => Self::Hold(unfreeze(hold)),
@@ -182,6 +184,7 @@ super::convert_enum! {
         Found::Holds { holds, more } => {
             Self::Holds { holds: holds.into_iter().map(Into::into).collect(), more }
         }
+        Found::Availability(stock) => Self::Availability(unfreeze(stock)),
         Found::Audit(audit) => Self::Audit(unfreeze(audit)),
         Found::Recount(recount) => Self::Recount(recount.into()),
         Found::Copy(configure) => Self::Copy(unfreeze(configure)),
@@ -193,6 +196,7 @@ super::convert_enum! {
         Self::Item(item) => Found::Item(item.freeze(is_exact)),
         Self::Items(items) => Found::Items(items.freeze(is_exact)),
         Self::Holds { holds, more } => Found::Holds { holds: holds.freeze(is_exact), more },
+        Self::Availability(stock) => Found::Availability(stock.freeze(is_exact)),
         Self::Audit(audit) => Found::Audit(audit.freeze(is_exact)),
         Self::Recount(recount) => Found::Recount(recount.freeze(is_exact)),
         Self::Copy(configure) => Found::Copy(configure.freeze(is_exact)),

@@ -45,8 +45,7 @@ impl Ledger {
                 Found::Availability(Box::new(self.availability(named(name)?)))
             }
             Query::Stock(name) => {
-                let item = named(name)?;
-                Found::Stock(Box::new(self.availability(item)), self.stock_facts(item))
+                Found::Availability(Box::new(self.availability_with_facts(named(name)?)))
             }
             Query::Links(name) => Found::Links(Box::new(self.links_of(named(name)?.0)?)),
             Query::Audit(name) => self.find_audit(named(name)?, AuditSource::Records),
@@ -114,23 +113,24 @@ impl Ledger {
     pub(crate) fn stock_here(
         &self,
         name: NameRef<'_>,
-    ) -> Option<(Availability, StockFacts, BTreeSet<ShardId>)> {
+    ) -> Option<(Availability, BTreeSet<ShardId>)> {
         let (key, item) = self.named(name)?;
         let shards = item.record.layout.iter().map(|bucket| bucket.shard);
         let others = shards.filter(|shard| *shard != self.context.shard);
-        Some((self.availability((key, item)), self.stock_facts((key, item)), others.collect_tree()))
+        Some((self.availability_with_facts((key, item)), others.collect_tree()))
     }
 
-    fn stock_facts(&self, (key, item): (ItemKey, &StoredItem)) -> StockFacts {
+    fn availability_with_facts(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
         let shipped = self.buckets_of(key).map(Bucket::shipped).fold(0, u64::saturating_add);
         let on_request = self.hall(key).and_then(|hall| hall.free_on_request());
-        StockFacts {
+        let facts = StockFacts {
             revision: item.record.revision,
             shipped,
             shelf: self.shelf_of(key),
             on_request,
             untracked_short: self.untracked_short(key),
-        }
+        };
+        Availability { facts: Some(facts), ..self.availability((key, item)) }
     }
 
     fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
@@ -153,6 +153,7 @@ impl Ledger {
             closes_at: item.record.definition.terms.closes_at,
             buckets: buckets.collect(),
             as_of: self.context.now,
+            facts: None,
         }
     }
 

@@ -94,7 +94,7 @@ pub enum Query {
     },
     /// The roster of nodes (shard 0).
     Roster,
-    /// `Availability`, and the figures that schema version 6 adds.
+    /// Like `Availability`, with [`Availability::facts`]. Needs schema version 6.
     Stock(ItemName),
     /// An item's links to other clusters (home shard).
     Links(ItemName),
@@ -142,7 +142,6 @@ pub enum Found {
         /// Ledger time.
         now: UnixMs,
     },
-    Stock(Box<Availability>, StockFacts),
     Links(Box<ItemLinks>),
 }
 
@@ -316,9 +315,13 @@ pub struct Availability {
     pub buckets: Vec<BucketStock>,
     /// Ledger time of this answer.
     pub as_of: UnixMs,
+    /// Absent in the answer to [`Query::Availability`], which older nodes must be able to read.
+    /// The codec writes the facts after the other fields.
+    #[serde(skip)]
+    pub facts: Option<StockFacts>,
 }
 
-/// The figures of an item on one shard that [`Availability`] lacks.
+/// The part of [`Availability`] that nodes report from schema version 6 on. New figures go here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StockFacts {
     /// The item's revision, or its copy's.
@@ -332,13 +335,6 @@ pub struct StockFacts {
     /// The held and sold units that an untracked item lacks; present while it has a deficit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub untracked_short: Option<u64>,
-}
-
-impl StockFacts {
-    /// Adds the shipments of another shard to the facts of the home shard.
-    pub(crate) fn with_copy(self, copy: StockFacts) -> StockFacts {
-        StockFacts { shipped: self.shipped.saturating_add(copy.shipped), ..self }
-    }
 }
 
 /// One bucket's stock.

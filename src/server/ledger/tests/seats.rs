@@ -146,7 +146,7 @@ impl Theatre {
     }
 
     fn free_on_request(&self) -> Option<u64> {
-        self.shard.ledger.stock_here(name().borrowed())?.1.on_request
+        self.shard.ledger.stock_here(name().borrowed())?.0.facts?.on_request
     }
 
     fn map(&self, since: Option<MapRevision>) -> UnitMap {

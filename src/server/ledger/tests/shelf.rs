@@ -158,9 +158,9 @@ impl Warehouse {
 
     fn stock(&self) -> (BucketStock, StockFacts) {
         let found = self.ledger.run_query(&Query::Stock(name()));
-        let Found::Stock(mut stock, facts) = found else { panic!("{found:?}") };
+        let Found::Availability(mut stock) = found else { panic!("{found:?}") };
         assert!(!stock.invariant_broken, "{stock:?}");
-        (stock.buckets.remove(0), facts)
+        (stock.buckets.remove(0), stock.facts.expect("the query asks for facts"))
     }
 
     /// Returns the units that the shelf and the allowance have beyond all promises.

@@ -74,7 +74,8 @@ fn version_6_stores_neither_a_successor_nor_an_equal_count() {
         assert!(matches!(shop.send(exchange(SHIRT, old)), Answer::Hold { .. }));
         let mut count = |key: &str| {
             let (name, key, reason) = (item(SHIRT), key.to_owned(), String::new());
-            let if_revision = shop.0[0].stock_here(name.borrowed()).expect("the item").1.revision;
+            let (stock, _) = shop.0[0].stock_here(name.borrowed()).expect("the item");
+            let if_revision = stock.facts.expect("a local read has facts").revision;
             let counted = Some(CountedUnits { on_hand: 5, shipped: 0 });
             let report = ShelfReport { counted, allowance: None };
             match shop.send(Command::Count(Count { name, key, if_revision, report, reason })) {

@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::{
-    AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, ShardId, StockFacts,
-    WaitingTotals,
+    AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, ShardId, WaitingTotals,
 };
 use crate::server::service::gateway::{Gateway, home_among};
 
@@ -17,8 +16,6 @@ pub(crate) struct LocalStock {
     pub(crate) at_home: Availability,
     /// The stock on each shard, the home shard last.
     pub(crate) parts: Vec<(ShardId, Availability)>,
-    /// The facts of the home shard, with the shipments of all shards.
-    pub(crate) facts: StockFacts,
     pub(crate) waiting: Option<WaitingTotals>,
     /// The mark of the item's draw.
     pub(crate) mark: Option<u64>,
@@ -98,13 +95,12 @@ impl Gateway {
     pub(crate) fn local_stock(&self, name: NameRef<'_>, shards: &[ShardId]) -> Option<LocalStock> {
         let read = |shard| self.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
         let home = home_among(name, shards);
-        let (at_home, mut facts, others) = read(home)?;
+        let (at_home, others) = read(home)?;
         let (number, mut parts) = (at_home.number, Vec::new());
         for shard in others {
             // A lagging replica may still have a deleted item of the same name.
-            if let Some((part, more, _)) = read(shard).filter(|read| read.0.number == number) {
+            if let Some((part, _)) = read(shard).filter(|read| read.0.number == number) {
                 parts.push((shard, part));
-                facts = facts.with_copy(more);
             }
         }
         parts.push((home, at_home.clone()));
@@ -113,7 +109,7 @@ impl Gateway {
             let includes = ledger.includes_of(name).unwrap_or_default().to_vec();
             (ledger.waiting_for(name), mark, ledger.has_named_units(name, number), includes)
         })?;
-        Some(LocalStock { at_home, parts, facts, waiting, mark, has_named_units, includes })
+        Some(LocalStock { at_home, parts, waiting, mark, has_named_units, includes })
     }
 
     /// Reads a list from each shard, and sorts the lists into one.

@@ -33,9 +33,10 @@ impl Market {
     fn count(&mut self) {
         let goods = self.pick(&[Goods::Plain, Goods::List]);
         let Some(item) = self.view(goods) else { return };
-        let Some((_, facts, _)) = self.ledger(item.home).stock_here(item.name.borrowed()) else {
+        let Some((stock, _)) = self.ledger(item.home).stock_here(item.name.borrowed()) else {
             return;
         };
+        let facts = stock.facts.expect("a local read has facts");
         let on_hand = self.below(if goods == Goods::Plain { 24 } else { 4 }) as i64 - 1;
         let counted = Some(CountedUnits { on_hand, shipped: facts.shipped });
         let report = ShelfReport { counted, allowance: self.chance(3).then_some(1) };
