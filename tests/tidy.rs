@@ -17,6 +17,10 @@ mod keys;
 mod markers;
 #[path = "tidy/names.rs"]
 mod names;
+#[path = "tools/ladder/patch.rs"]
+mod patch;
+#[path = "tidy/planted.rs"]
+mod planted;
 #[path = "tidy/project.rs"]
 mod project;
 #[path = "tidy/reads.rs"]

@@ -6,6 +6,8 @@
 //! life of the process. Such a build identifies itself on stderr at the start, in `--version`, and
 //! in `/readyz` (a header, and a line with `?verbose`).
 //!
+//! The product gains no further hook. A new bug is a patch in `tests/tools/ladder/patches`.
+//!
 //! This module is below all others because the ledger has hooks too.
 
 mod table;

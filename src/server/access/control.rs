@@ -198,10 +198,7 @@ impl AccessControl {
         }
         let tokens = pages.tokens().map(|one| (one.id.clone(), Arc::new(one.clone())));
         let tokens: BTreeMap<_, _> = tokens.collect_tree();
-        let mut limits = pages.tenants();
-        if planted(Fault::TenantLimitsLost) && self.table.read().revision == 0 {
-            limits.values_mut().for_each(|limits| limits.holds = None);
-        }
+        let limits = pages.tenants();
         let limits_placements =
             limits.values().any(|of| of.holds.is_some() || of.buyer_attempts_per_minute.is_some());
         let mut table = self.table.write();

@@ -13,7 +13,6 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::marks::MarkMaker;
 use super::{BackupError, BackupFrame, BackupHead, BackupMark, BackupSource, ShardEnd};
 use crate::server::ledger::{LogIndex, PageKey};
-use crate::server::planted::{Fault, planted};
 use crate::server::raft::LogPin;
 use crate::server::runtime::{self, Instant};
 use crate::server::storage::PinnedCheckpoint;
@@ -105,9 +104,6 @@ impl BackupStream {
         let index = position.map_or(LogIndex(0), |at| at.index);
         self.pins.push(group.retain_log(index).ok_or(BackupError::TooOld(shard))?);
         self.sent.push(index);
-        if planted(Fault::BaseRetainsNoLog) {
-            self.pins.clear();
-        }
         let Some((pinned, position)) = pinned.zip(position) else {
             return Ok((StreamStage::Checkpoint, None));
         };

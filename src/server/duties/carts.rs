@@ -13,10 +13,9 @@ use tokio::sync::watch;
 
 use crate::server::ledger::cart::{LineRef, RecordAddress, ReturnDelivery};
 use crate::server::ledger::{Answer, Command, HoldView, ShardId};
-use crate::server::planted::Fault;
 use crate::server::routing::Router;
 use crate::server::runtime;
-use crate::server::shard::{Addressed, Consistency, FirstLeadership, Hop, Reply, ShardHandle};
+use crate::server::shard::{Addressed, Consistency, Hop, Reply, ShardHandle};
 
 /// The interval between checks for ended carts.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -37,8 +36,7 @@ impl CartSettlement {
     /// Runs on the shard's runtime until the node stops.
     pub(crate) async fn run(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) {
         let mut task = CartSettlement { shard, router, after: None };
-        let mut first = FirstLeadership::under(Fault::SettlementEnds);
-        while !*stop.borrow() && !first.has_ended(&task.shard) {
+        while !*stop.borrow() {
             let carts = if task.shard.leads() { task.next_carts() } else { Vec::new() };
             let has_progressed = !carts.is_empty() && task.settle(carts).await;
             if !has_progressed || task.after.is_none() {

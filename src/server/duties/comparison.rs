@@ -22,7 +22,7 @@ use crate::server::planted::{Fault, planted};
 use crate::server::raft::DigestMismatch;
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{FenceCause, FirstLeadership, Reply, ShardHandle};
+use crate::server::shard::{FenceCause, Reply, ShardHandle};
 
 /// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -103,8 +103,7 @@ impl Comparison {
 
     /// Compares until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Fault::ComparisonEnds);
-        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
+        while !*self.stop.borrow() {
             if let Some(accusation) = self.shard.replica().take_accusation() {
                 self.verify_accusation(accusation).await;
             }

@@ -8,10 +8,9 @@ use tokio::sync::watch;
 
 use crate::server::ledger::draw::NUMBER_RANGE;
 use crate::server::ledger::{Command, ItemNumber, SetMark};
-use crate::server::planted::Fault;
 use crate::server::routing::Router;
 use crate::server::runtime;
-use crate::server::shard::{FirstLeadership, ShardHandle};
+use crate::server::shard::ShardHandle;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,8 +24,7 @@ pub(crate) async fn raise_marks(
     stop: watch::Receiver<bool>,
 ) {
     let mut cursor = ItemNumber(0);
-    let mut first = FirstLeadership::under(Fault::RaisingEnds);
-    while !*stop.borrow() && !first.has_ended(&shard) {
+    while !*stop.borrow() {
         if shard.leads() {
             let deadline = runtime::now() + COMMAND_TIMEOUT;
             let propose = |command| router.command_on(shard.shard(), command, deadline);

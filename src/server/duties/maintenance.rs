@@ -10,10 +10,9 @@ use tokio::sync::watch;
 use super::checkpoints::CheckpointSchedule;
 use super::config::MaintenanceConfig;
 use crate::server::ledger::{Answer, Command, LeaderId};
-use crate::server::planted::Fault;
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{FirstLeadership, Outcome, ShardHandle, backlog};
+use crate::server::shard::{Outcome, ShardHandle, backlog};
 
 /// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -78,8 +77,7 @@ impl Maintenance {
     }
 
     async fn poll_loop(mut self) {
-        let mut first = FirstLeadership::under(Fault::ExpiryEnds);
-        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
+        while !*self.stop.borrow() {
             let began = runtime::now();
             let swept_to_the_limit = self.advance_time().await;
             self.move_leadership().await;

@@ -11,7 +11,6 @@ use super::bucket::Bucket;
 use super::item::{ItemKey, StoredItem};
 use super::recent_sales::RecentSales;
 use super::{BucketRef, Figures, Ledger, UnixMs};
-use crate::server::planted::{Fault, planted};
 
 /// The rank of a bucket; greater is busier. Both parts are coarse, so the ranking rarely changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -214,12 +213,6 @@ impl Ledger {
         let [.., holds_sold, holds_ended] = totals.sums;
         if holds_sold > 0 || holds_ended > 0 {
             totals.sales.complete_from = self.context.now;
-        }
-        if planted(Fault::CopyLosesDraw) {
-            totals.with_draws.retain(|(home, _)| *home == self.context.shard);
-        }
-        if planted(Fault::SpreadListLost) {
-            totals.spread.clear();
         }
         self.context.spread_changes.note_loaded(&totals.spread);
     }

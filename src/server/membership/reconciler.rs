@@ -27,10 +27,9 @@ use crate::server::ledger::{
     LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, RosterNode, RosterRole,
     UnixMs,
 };
-use crate::server::planted::Fault;
 use crate::server::raft::{Member, MemberChange, Membership};
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{FirstLeadership, ShardHandle, millis};
+use crate::server::shard::{ShardHandle, millis};
 
 /// The interval between comparisons of the membership with the roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -179,8 +178,7 @@ impl Reconciler {
 
     /// Reconciles the shard's membership until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Fault::ReconcilingEnds);
-        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
+        while !*self.stop.borrow() {
             // This runs without a fresh quorum too: the moved member may be the missing vote.
             self.resign_if_member_moved().await;
             if self.shard.leads() {

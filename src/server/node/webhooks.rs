@@ -148,13 +148,7 @@ impl LeaderHost {
     /// Sends until the webhook is removed or this node stops leading.
     async fn serve(self, id: WebhookId) {
         let mut sender = None;
-        while let Some((mut job, is_current)) = self.assignment(id) {
-            if planted(Fault::NewSenderSkips)
-                && sender.is_none()
-                && job.hook.progress.last_status.is_some_and(|status| status < 300)
-            {
-                job.hook.progress.cursor = self.feed.now();
-            }
+        while let Some((job, is_current)) = self.assignment(id) {
             let sender = sender.get_or_insert_with(|| WebhookSender::new(&job.hook, self.now()));
             let pause = if is_current { sender.step(&self, &job).await } else { POLL_INTERVAL };
             if pause.is_zero() { runtime::yield_now().await } else { runtime::sleep(pause).await }

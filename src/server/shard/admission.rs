@@ -63,9 +63,7 @@ impl DrawAdmission {
             return None;
         }
         if let Some(place) = command.placing() {
-            if place.options.paid
-                || (planted(Fault::WaitSkipsDraw) && place.options.wait_ms.is_some())
-            {
+            if place.options.paid {
                 return None;
             }
             return self.exclude_buyer(place.name, place.buyer, precheck, state);
@@ -108,9 +106,6 @@ impl DrawAdmission {
             return Some(Exclusion { answer: answer.clone(), far_on: None });
         }
         let now = clock.time();
-        if now.is_none() && planted(Fault::RestartedNodeAdmits) {
-            return None;
-        }
         let wait_ms = |number| mark.least_wait_ms(number, now.unwrap_or(clock.ledger.now()));
         let retry_after_ms = number.map_or(RAISE_EVERY_MS, wait_ms).max(WAIT_MS_MIN);
         let available = stock.free();

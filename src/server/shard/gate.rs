@@ -293,9 +293,7 @@ impl Gate {
             Err(reason) => GateDecision::Reply(Reply::paused(reason)),
         };
         let precheck = precheck.unwrap_or_else(|| command.precheck(&state.ledger));
-        if let Some(exclusion) = self.admission.exclude(command, &precheck, state)
-            && !(planted(Fault::NewLeaderSkipsDraw) && self.fence.may_answer(applied).is_err())
-        {
+        if let Some(exclusion) = self.admission.exclude(command, &precheck, state) {
             return self.reply_from_memory(exclusion.answer, applied);
         }
         match precheck {

@@ -13,7 +13,6 @@ use crate::server::ledger::cart::{CartRole, LinePart, is_line_key};
 use crate::server::ledger::{
     Answer, LeaderId, Ledger, NameRef, OrderBook, PlaceRef, Precheck, Refusal,
 };
-use crate::server::planted::{Fault, planted};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
 
@@ -58,7 +57,6 @@ impl Quotas {
         let attempt = attempt_of(place)?;
         let items = if attempt == AttemptKind::Probe { AttemptedItems::Own } else { counts()? };
         let leadership = fence.leadership().map(|leadership| leadership.id);
-        let leadership = leadership.filter(|_| !planted(Fault::AttemptsKept));
         let count = |(line, item), attempt| {
             let scope = AttemptScope { item: NameRef { item, ..place.name }, buyer, leadership };
             access
@@ -170,11 +168,9 @@ impl HoldEstimates {
         ledger: &Ledger,
         leader: Option<LeaderId>,
     ) -> Option<Reply> {
-        let is_counted = |it: &PlaceRef<'_>| !(planted(Fault::LineIsNoHold) && is_line_key(it.key));
-        let place = command.placing().filter(is_counted)?;
+        let place = command.placing()?;
         let (tenant, lines) = (place.name.tenant, place.whole_lines().len() as u64);
         let quota = access.limits_of(tenant).holds?.get();
-        let leader = leader.filter(|_| !planted(Fault::HoldCountKept));
         let valid_for = Some((leader, access.generation()));
         if self.valid_for != valid_for {
             *self = HoldEstimates { valid_for, tenants: BTreeMap::new() };

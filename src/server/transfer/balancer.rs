@@ -17,10 +17,9 @@ use super::agenda::{Agenda, BucketVisit, WorkLeft};
 use super::exchange::StockExchange;
 use super::spreading::Spreading;
 use crate::server::ledger::{BucketId, BucketRef, ItemCursor, LeaderId, ShardId};
-use crate::server::planted::Fault;
 use crate::server::routing::item_of;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{FirstLeadership, ShardHandle};
+use crate::server::shard::ShardHandle;
 
 /// The interval at which a leader checks its agenda.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -62,8 +61,7 @@ impl Balancer {
 
     /// Balances until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Fault::BalancingEnds);
-        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
+        while !*self.stop.borrow() {
             self.poll(runtime::now());
             runtime::sleep(POLL_INTERVAL).await;
         }

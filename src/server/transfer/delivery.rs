@@ -19,9 +19,8 @@ use crate::server::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
     ItemRef, Refusal, SettleStock, ShardId,
 };
-use crate::server::planted::Fault;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{FirstLeadership, ShardHandle};
+use crate::server::shard::ShardHandle;
 
 /// The interval at which a leader checks for duties.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -82,8 +81,7 @@ impl Delivery {
 
     /// Delivers until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Fault::DeliveryEnds);
-        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
+        while !*self.stop.borrow() {
             self.layouts.advance(&self.shard, &self.exchange.router);
             if self.shard.leads() {
                 self.poll().await;

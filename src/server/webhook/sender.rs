@@ -207,8 +207,6 @@ impl WebhookSender {
         if failure != WebhookFailure::EventsUnavailable {
             pause = RETRY_MAX.min(pause * 2_u32.saturating_pow(self.progress.failures));
             self.progress.failures = self.progress.failures.saturating_add(1);
-        } else if planted(Fault::ElectionStopsWebhook) {
-            pause = Duration::from_secs(u32::MAX.into());
         }
         pause = pause.max(self.retry_at.max(now) - now);
         let share = (self.jitter.next_u64() % JITTER_PER_THOUSAND) as u32;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast::server::planted::Fault;
-
+use crate::bugs::Bug;
 use crate::known::KnownTest;
 use crate::report::{Catch, Row};
 use crate::rungs::{SUITES, Suite};
 use crate::suites::{Failure, Outcome, Runner};
+use crate::tree::Tree;
 use crate::{OUT, Options, Progress};
 
 /// The time limit of a run without a fault.
@@ -49,7 +49,7 @@ impl<'a> Ladder<'a> {
     }
 
     /// Tries the fault's known tests, then every suite from the lowest rung.
-    pub(crate) fn catch(&mut self, fault: Fault) -> Result<Row, String> {
+    pub(crate) fn catch(&mut self, fault: Bug) -> Result<Row, String> {
         let began = Instant::now();
         let mut catch = self.try_known(fault)?;
         for suite in self.suites.clone() {
@@ -60,7 +60,7 @@ impl<'a> Ladder<'a> {
         Ok(Row { fault, catch, took: began.elapsed() })
     }
 
-    fn try_known(&mut self, fault: Fault) -> Result<Option<Catch>, String> {
+    fn try_known(&mut self, fault: Bug) -> Result<Option<Catch>, String> {
         let known: Vec<_> = self.known.iter().copied().filter(|it| it.fault == fault).collect();
         for KnownTest { suite, function, .. } in known {
             // libtest matches substrings, so the function's name selects it in any module.
@@ -75,14 +75,20 @@ impl<'a> Ladder<'a> {
     /// Runs a suite, or `only` one of its tests, with the fault.
     fn attempt(
         &mut self,
-        fault: Fault,
+        fault: Bug,
         suite: Suite,
         only: Option<&str>,
     ) -> Result<Option<Catch>, String> {
-        let Some(baseline) = self.baseline(suite, only)? else { return Ok(None) };
+        // A patch's baseline runs in the copy too, so that a flaw of the copy is no catch.
+        let (sound, faulty) = match fault.patch {
+            Some(_) => (Tree::Copy(None), Tree::Copy(fault.patch)),
+            None => (Tree::Checkout, Tree::Checkout),
+        };
+        let Some(baseline) = self.baseline(suite, sound, only)? else { return Ok(None) };
         self.progress.show(&format!("{fault}: {}", suite.name));
         let limit = baseline * SLOWDOWN_MAX + MARGIN;
-        let Outcome::Failed(failure) = self.runner.run(suite, Some(fault), only, limit)? else {
+        let Outcome::Failed(failure) = self.runner.run(suite, faulty, Some(fault), only, limit)?
+        else {
             return Ok(None);
         };
         let Failure { test, why, after, output } = failure;
@@ -92,7 +98,7 @@ impl<'a> Ladder<'a> {
         let again = if suite.is_partition() || test.starts_with('(') {
             None
         } else {
-            let outcome = self.runner.run(suite, Some(fault), Some(&test), limit)?;
+            let outcome = self.runner.run(suite, faulty, Some(fault), Some(&test), limit)?;
             Some(matches!(outcome, Outcome::Failed(_)))
         };
         if again == Some(false) {
@@ -103,13 +109,19 @@ impl<'a> Ladder<'a> {
     }
 
     /// Runs a suite or test without a fault, once. Returns its duration if it passes.
-    fn baseline(&mut self, suite: Suite, only: Option<&str>) -> Result<Option<Duration>, String> {
+    fn baseline(
+        &mut self,
+        suite: Suite,
+        tree: Tree,
+        only: Option<&str>,
+    ) -> Result<Option<Duration>, String> {
         let name = only.map_or(suite.name.to_owned(), |test| format!("{} {test}", suite.name));
+        let name = if tree == Tree::Checkout { name } else { format!("{name} (in the copy)") };
         if let Some(known) = self.baselines.get(&name) {
             return Ok(*known);
         }
         self.progress.show(&format!("building and running without a fault: {name}"));
-        let took = match self.runner.run(suite, None, only, BASELINE_MAX)? {
+        let took = match self.runner.run(suite, tree, None, only, BASELINE_MAX)? {
             Outcome::Passed(took) => Some(took),
             Outcome::Failed(Failure { test, why, .. }) => {
                 self.progress.print(&format!("NOT COUNTED: {test} fails without a fault: {why}"));

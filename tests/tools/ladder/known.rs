@@ -1,50 +1,53 @@
 //! The tests that are known to catch each fault, from `known.txt`.
 
-use holdfast::server::planted::Fault;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
+use crate::bugs::Bug;
 use crate::rungs::{Build, SUITES, Suite};
 
 /// One line of `known.txt`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KnownTest {
-    pub(crate) fault: Fault,
+    pub(crate) fault: Bug,
     pub(crate) suite: Suite,
     /// The test function; the partition suite has none.
     pub(crate) function: Option<&'static str>,
 }
 
 /// Reads the file. Fails if a line names an unknown fault or suite, or if a fault has no line.
-pub(crate) fn tests() -> Result<Vec<KnownTest>, String> {
+pub(crate) fn tests(bugs: &[Bug]) -> Result<Vec<KnownTest>, String> {
     let lines = include_str!("known.txt").lines();
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let tests = lines
-        .map(|line| parse(line).ok_or(format!("known.txt: unknown fault or suite in `{line}`")))
+        .map(|line| {
+            parse(line, bugs).ok_or(format!("known.txt: unknown fault or suite in `{line}`"))
+        })
         .collect::<Result<Vec<_>, _>>()?;
-    match Fault::ALL.iter().copied().find(|fault| tests.iter().all(|test| test.fault != *fault)) {
+    match bugs.iter().copied().find(|fault| tests.iter().all(|test| test.fault != *fault)) {
         Some(fault) => Err(format!("known.txt names no test for `{fault}`; add a line")),
         None => Ok(tests),
     }
 }
 
-fn parse(line: &'static str) -> Option<KnownTest> {
+fn parse(line: &'static str, bugs: &[Bug]) -> Option<KnownTest> {
     let mut columns = line.split_whitespace();
     let (fault, suite) = (columns.next()?, columns.next()?);
     Some(KnownTest {
-        fault: Fault::ALL.iter().copied().find(|it| it.name() == fault)?,
+        fault: bugs.iter().copied().find(|it| it.name == fault)?,
         suite: *SUITES.iter().find(|it| it.name == suite)?,
         function: columns.next(),
     })
 }
 
-/// Draws up to `count` faults whose first known tests are in one unoptimised test binary, because
-/// a build takes far longer than the tests.
-pub(crate) fn sample(tests: &[KnownTest], count: usize, seed: u64) -> Vec<Fault> {
-    let mut first: Vec<&KnownTest> = Fault::ALL
+/// Draws up to `count` hooks whose first known tests are in one unoptimised test binary, because
+/// a build takes far longer than the tests. A patch would need a build of its own.
+pub(crate) fn sample(bugs: &[Bug], tests: &[KnownTest], count: usize, seed: u64) -> Vec<Bug> {
+    let mut first: Vec<&KnownTest> = bugs
         .iter()
         .copied()
+        .filter(|fault| fault.patch.is_none())
         .filter_map(|fault| tests.iter().find(|test| test.fault == fault))
         .filter(|test| matches!(test.suite.build, Build::Units(_) | Build::Test(_)))
         .collect();

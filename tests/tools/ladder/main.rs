@@ -7,31 +7,40 @@
 //! make ladder ARGS="--climb --to 6 --json"     # whole suites, without the partition suite
 //! ```
 //!
-//! `PLANTED_FAULT` selects the fault in every process that a test starts, so one build serves all
-//! faults. A test catches a fault if it passes without it and fails twice with it. The ladder
-//! first tries the tests in `known.txt`. If they miss, it climbs the rungs from the cheapest. An
-//! uncaught fault needs a new test, on the lowest rung that can detect it.
+//! A fault is a hook or a patch. `PLANTED_FAULT` selects a hook in every process that a test
+//! starts, so one build serves all hooks. Each patch is applied to a copy of the sources, and built
+//! there.
+//!
+//! A test catches a fault if it passes without it and fails twice with it. The ladder first tries
+//! the tests in `known.txt`. If they miss, it climbs the rungs from the cheapest. An uncaught fault
+//! needs a new test, on the lowest rung that can detect it.
 //!
 //! The table goes to stdout. `target/ladder` keeps `report.json` and each failing test's output.
 //! The exit code is 0 if every fault is caught and nothing failed without a fault.
 
+mod bugs;
 mod catches;
 mod known;
+mod patch;
 mod report;
 mod rungs;
 mod suites;
+mod tree;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use holdfast::server::planted::{Fault, VARIABLE};
+use holdfast::server::planted::VARIABLE;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
+use bugs::Bug;
 use catches::Ladder;
 use report::Row;
 
+/// The checkout.
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The directory for the report and the output of failing tests.
 const OUT: &str = "target/ladder";
 
@@ -41,12 +50,15 @@ struct Options {
     /// Only these faults, separated by commas (see --list).
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<String>,
-    /// Only this many faults, whose known tests share one unoptimised build. They never climb.
+    /// Only this many hooks, whose known tests share one unoptimised build. They never climb.
     #[arg(long, value_name = "N", conflicts_with_all = ["only", "climb"])]
     sample: Option<NonZeroUsize>,
     /// The seed that chooses the sample.
     #[arg(long, default_value_t = 0, requires = "sample")]
     seed: u64,
+    /// Leave out the patches, each of which needs a build of its own.
+    #[arg(long, conflicts_with = "only")]
+    no_patches: bool,
     /// The first rung.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
     from: u8,
@@ -102,32 +114,39 @@ impl Progress {
     }
 }
 
-fn chosen(names: &[String]) -> Result<Vec<Fault>, String> {
+fn chosen(bugs: &[Bug], names: &[String]) -> Result<Vec<Bug>, String> {
     if names.is_empty() {
-        return Ok(Fault::ALL.to_vec());
+        return Ok(bugs.to_vec());
     }
     let find = |name: &String| {
-        let found = Fault::ALL.iter().copied().find(|fault| fault.name() == name);
+        let found = bugs.iter().copied().find(|fault| fault.name == name);
         found.ok_or_else(|| format!("`{name}` is not a fault; --list names them"))
     };
     names.iter().map(find).collect()
 }
 
-fn list() {
+fn list(bugs: &[Bug]) {
     for suite in rungs::SUITES {
         println!("rung {}  {:16} {}", suite.rung, suite.name, suite.args);
     }
-    for fault in Fault::ALL {
-        println!("{:24} {}", fault.name(), fault.rule());
+    for fault in bugs {
+        let kind = if fault.patch.is_some() { "patch" } else { "hook" };
+        println!("{:25} {kind:5} {}", fault.name, fault.rule);
     }
 }
 
 fn run(options: &Options) -> Result<bool, String> {
-    let mut known = known::tests()?;
+    let mut bugs = bugs::all()?;
+    if options.list {
+        list(&bugs);
+        return Ok(true);
+    }
+    let mut known = known::tests(&bugs)?;
+    bugs.retain(|bug| bug.patch.is_none() || !options.no_patches);
     known.retain(|test| options.has_rung_of(test.suite) && !options.climb);
     let faults = match options.sample {
-        Some(count) => known::sample(&known, count.get(), options.seed),
-        None => chosen(&options.only)?,
+        Some(count) => known::sample(&bugs, &known, count.get(), options.seed),
+        None => chosen(&bugs, &options.only)?,
     };
     if faults.is_empty() {
         return Err("these rungs have no known test in an unoptimised build".to_owned());
@@ -164,12 +183,7 @@ fn run(options: &Options) -> Result<bool, String> {
 }
 
 fn main() -> ExitCode {
-    let options = Options::parse();
-    if options.list {
-        list();
-        return ExitCode::SUCCESS;
-    }
-    match run(&options) {
+    match run(&Options::parse()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(why) => {

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use comfy_table::{ContentArrangement, Table};
-use holdfast::server::planted::Fault;
 use serde_json::{Value, json};
+
+use crate::bugs::Bug;
 
 /// The test that caught a fault.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ pub(crate) struct Catch {
 /// The result for one fault.
 #[derive(Debug)]
 pub(crate) struct Row {
-    pub(crate) fault: Fault,
+    pub(crate) fault: Bug,
     pub(crate) catch: Option<Catch>,
     /// The time spent on this fault, including builds and baselines.
     pub(crate) took: Duration,
@@ -75,7 +76,7 @@ pub(crate) fn json(rows: &[Row], broken: &[(String, String)]) -> Value {
             })
         });
         json!({
-            "fault": row.fault.name(), "rule": row.fault.rule(), "caught": catch,
+            "fault": row.fault.name, "rule": row.fault.rule, "caught": catch,
             "took_s": row.took.as_secs_f64(),
         })
     };

@@ -7,10 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-use holdfast::server::planted::{Fault, VARIABLE};
+use holdfast::server::planted::VARIABLE;
 
 use crate::OUT;
+use crate::bugs::Bug;
 use crate::rungs::{Build, Suite};
+use crate::tree::Tree;
 
 /// The time that a test binary gets after its first failure, to print the reason.
 const REPORT_MAX: Duration = Duration::from_secs(45);
@@ -44,7 +46,7 @@ pub(crate) struct Runner {
     old_binary: Option<PathBuf>,
     /// Only the latest build is usable: the simulator's replaces the `holdfast` executable that
     /// other tests start, and cargo puts it back at their next build.
-    latest: Option<(Build, PathBuf)>,
+    latest: Option<((Build, Tree), PathBuf)>,
 }
 
 impl Runner {
@@ -52,23 +54,27 @@ impl Runner {
         Runner { old_binary, latest: None }
     }
 
-    fn build(&mut self, build: Build) -> Result<PathBuf, String> {
-        if let Some((_, path)) = self.latest.as_ref().filter(|(latest, _)| *latest == build) {
+    fn build(&mut self, build: Build, tree: Tree) -> Result<PathBuf, String> {
+        if let Some((_, path)) = self.latest.as_ref().filter(|(latest, _)| *latest == (build, tree))
+        {
             return Ok(path.clone());
         }
+        tree.prepare()?;
         let test = "test --no-run --package holdfast --features planted";
         let path = match build {
-            Build::Units(name) => cargo(&format!("{test} --package holdfast-client --lib"), name),
-            Build::Test(name) => cargo(&format!("{test} --test {name}"), name),
+            Build::Units(name) => {
+                cargo(tree, &format!("{test} --package holdfast-client --lib"), name)
+            }
+            Build::Test(name) => cargo(tree, &format!("{test} --test {name}"), name),
             Build::Simulated => {
                 let profile = "--config tests/simulation/profile.toml";
-                cargo(&format!("{test},sim --test simulation {profile}"), "simulation")
+                cargo(tree, &format!("{test},sim --test simulation {profile}"), "simulation")
             }
             Build::Partition | Build::Mixed => {
-                cargo("build --package holdfast-jepsen", "holdfast-jepsen")
+                cargo(tree, "build --package holdfast-jepsen", "holdfast-jepsen")
             }
         }?;
-        self.latest = Some((build, path.clone()));
+        self.latest = Some(((build, tree), path.clone()));
         Ok(path)
     }
 
@@ -76,22 +82,24 @@ impl Runner {
     pub(crate) fn run(
         &mut self,
         suite: Suite,
-        fault: Option<Fault>,
+        tree: Tree,
+        fault: Option<Bug>,
         only: Option<&str>,
         within: Duration,
     ) -> Result<Outcome, String> {
         if suite.build == Build::Mixed && self.old_binary.is_none() {
             return Ok(Outcome::Skipped("it needs --old-binary".to_owned()));
         }
-        let mut command = Command::new(self.build(suite.build)?);
-        command.env("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR"));
-        command.envs(fault.map(|fault| (VARIABLE, fault.name()))).stdin(Stdio::null());
+        let mut command = Command::new(self.build(suite.build, tree)?);
+        command.env("CARGO_MANIFEST_DIR", tree.path());
+        let hook = fault.filter(|fault| fault.patch.is_none());
+        command.envs(hook.map(|hook| (VARIABLE, hook.name))).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         if !suite.is_partition() {
-            command.args(only.unwrap_or(suite.args).split_whitespace());
+            command.current_dir(tree.path()).args(only.unwrap_or(suite.args).split_whitespace());
             return watch(command, within);
         }
-        let out = format!("{OUT}/{}-{}", suite.name, fault.map_or("none", Fault::name));
+        let out = format!("{OUT}/{}-{}", suite.name, fault.map_or("none", |it| it.name));
         command
             .args(["run", "--quiet", "--json", "--seed", "1", "--out", &out])
             .args(suite.args.split_whitespace());
@@ -99,19 +107,23 @@ impl Runner {
             command.arg("--binary").args(&self.old_binary);
         }
         let planted =
-            cargo("build --package holdfast --features planted --bin holdfast", "holdfast")?;
+            cargo(tree, "build --package holdfast --features planted --bin holdfast", "holdfast")?;
         command.arg("--binary").arg(planted);
         judge_partitions(command, within)
     }
 }
 
 /// Runs cargo and returns the executable that it built for the target of this name.
-fn cargo(args: &str, target: &str) -> Result<PathBuf, String> {
+fn cargo(tree: Tree, args: &str, target: &str) -> Result<PathBuf, String> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in std::env::vars_os() {
         if SET_BY_CARGO_RUN.iter().any(|start| name.to_string_lossy().starts_with(start)) {
             command.env_remove(name);
         }
+    }
+    if tree != Tree::Checkout {
+        // In a shared directory, cargo could take a patched build for the checkout's.
+        command.current_dir(tree.path()).env("CARGO_TARGET_DIR", tree.path().join("target"));
     }
     command.args(args.split(' ')).args(["--quiet", "--message-format=json-render-diagnostics"]);
     let output =

@@ -39,7 +39,6 @@ use crate::server::access::{InFlightPermit, Priority};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
-use crate::server::planted::{Fault, planted};
 use crate::server::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::server::runtime::Instant;
 use crate::server::service::{StockRequest, needs_parts};
@@ -82,9 +81,7 @@ pub(super) fn charge(
     };
     let is_urgent = batch.is_some_and(|batch| batch.parsed.iter().all(is_finish));
     let calls = match batch {
-        None if planted(Fault::MalformedBatchIsFree) => return Ok(None),
         None => 1,
-        Some(batch) if !batch.is_plain && planted(Fault::GeneralBatchIsOneCall) => 1,
         Some(batch) => batch.parsed.len(),
     };
     state.charge(call, calls, if is_urgent { Priority::Urgent } else { Priority::Ordinary })
@@ -223,7 +220,6 @@ async fn prepare(state: &HttpState, requests: &mut Vec<Request>) -> Failed {
     for (at, Request { statement, deadline, .. }) in requests.iter_mut().enumerate() {
         if let Statement::Command(command) = statement
             && !state.is_prepared(command)
-            && !(planted(Fault::BatchSkipsSchema) && keys::is_ready(state, command))
         {
             work.push(async move { Some((at, state.prepare(command, *deadline).await.err()?)) });
         }

@@ -112,9 +112,8 @@ impl CartOrder {
     /// line's item if it is refused. It avoids the caller's key, which may have a receipt there.
     pub(crate) fn attempt(&self, line: usize) -> Command {
         let request = self.hash();
-        let own = format!("attempt-{request:016x}");
-        let key = if planted(Fault::KnownKeyPolls) { &self.cart.key } else { &own };
-        self.lines[line].command(key, CartRole::Probe { request })
+        let key = format!("attempt-{request:016x}");
+        self.lines[line].command(&key, CartRole::Probe { request })
     }
 }
 

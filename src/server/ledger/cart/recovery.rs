@@ -11,7 +11,6 @@ use crate::server::ledger::{
     Answer, Batch, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger, LogIndex,
     Precheck, Release,
 };
-use crate::server::planted::{Fault, planted};
 
 /// The key and the note of the operations that a recovery performs.
 pub(crate) const RECOVERY_NOTE: &str = "holdfast recover";
@@ -84,7 +83,6 @@ impl Ledger {
     fn unfinished_records(&self) -> Vec<RecordAddress> {
         let mut keys: Vec<_> = self.context.carts.unfinished.keys().map(|(key, _)| *key).collect();
         keys.dedup();
-        keys.retain(|key| key.home == self.context.shard || !planted(Fault::RecoverySkipsCopies));
         let buckets = keys.iter().filter_map(|key| self.buckets.get(key));
         let records = buckets.flat_map(|bucket| bucket.records());
         records.filter(|(_, it)| CartShare::of(it) != CartShare::default()).map(|it| it.0).collect()

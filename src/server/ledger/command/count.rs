@@ -138,10 +138,7 @@ impl ShelfReport {
                 let rule = format!("must be at most {most}: send the item's figure, as read");
                 return invalid("shipped", &rule);
             }
-            Some(CountedUnits { on_hand, shipped }) => {
-                let shipped = if planted(Fault::CountUsesPresent) { most } else { shipped };
-                on_hand.saturating_add_unsigned(shipped)
-            }
+            Some(CountedUnits { on_hand, shipped }) => on_hand.saturating_add_unsigned(shipped),
         };
         let allowance = self.allowance.unwrap_or(bucket.shelf_allowance());
         Ok(ShelfChange { item, wanted: real_units.saturating_add(allowance), allowance })

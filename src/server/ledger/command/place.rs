@@ -5,7 +5,6 @@
 
 use super::prelude::*;
 use crate::server::ledger::bucket::HOUR_MS;
-use crate::server::ledger::cart::is_line_key;
 use crate::server::ledger::hold::buyer_limit::check_buyer;
 use crate::server::ledger::hold::grant::{KeyLocation, new_hold};
 use crate::server::ledger::hold::replace::Succession;
@@ -212,9 +211,7 @@ impl Ledger {
         }
         item.check_expanded(place, bucket)?;
         self.check_on_sale(item, location.region)?;
-        if !(planted(Fault::CartSkipsWindow) && cart.is_some() && !is_line_key(place.key)) {
-            self.check_sale_window(item)?;
-        }
+        self.check_sale_window(item)?;
         if wait_ms.is_some() {
             self.check_counted(location.item)?;
         }
@@ -222,9 +219,7 @@ impl Ledger {
         if let Some(wait_ms) = *wait_ms {
             return self.plan_wait(place, wait_ms, (location, item, bucket));
         }
-        let skips_limit = planted(Fault::LineSkipsLimit) && is_line_key(place.key);
-        let limit = item.rules.limit.filter(|_| !skips_limit);
-        let demand = self.grant(location, bucket, buyer, limit, place.quantity)?;
+        let demand = self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         let mut plan = PlacePlan::new(location, demand);
         match units {
             UnitPlan::Counted => {}

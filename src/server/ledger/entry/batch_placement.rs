@@ -147,11 +147,8 @@ impl Ledger {
                     let answer = command.execute(self);
                     answers.push(self.settled(answer));
                 }
-                let is_late = planted(Fault::OfferEntryLate) && batch.placing(at).is_none();
                 (at, prefetched) = (at.saturating_add(1), rest);
-                if !is_late {
-                    self.serve_changed_lists(at);
-                }
+                self.serve_changed_lists(at);
             }
         }
         self.context.prefetched = prefetched;

@@ -301,9 +301,6 @@ impl Ledger {
             RecordStatus::Held => {
                 (HoldEffect::Release, Some((record.rules.hold, record.extends_used)))
             }
-            RecordStatus::Expired if planted(Fault::ReplacedStaysExpired) => {
-                (HoldEffect::Nothing, None)
-            }
             // The release is final, so a late `reacquire` cannot sell both holds.
             RecordStatus::Expired => (HoldEffect::Release, None),
             RecordStatus::Sold => return ReplaceObstacle::Sold.refuse(id),
@@ -348,8 +345,7 @@ impl Ledger {
     /// Returns the units that the predecessor gives back. A due hold's units count as free
     /// already, and must not count twice.
     fn credit(&self, old: &HoldRef<'_>, options: &PlaceOptions) -> u64 {
-        let now = if planted(Fault::DueHoldCredited) { 0 } else { self.context.now.0 };
-        match (old.record.status_at(now), &options.returns) {
+        match (old.record.status_at(self.context.now.0), &options.returns) {
             (RecordStatus::Held, None) => old.record.quantity,
             (RecordStatus::Sold, Some(returned)) if !returned.write_off => {
                 returned.quantity.min(old.record.sold)
@@ -414,9 +410,6 @@ impl Ledger {
                 record.revision = revision;
             }
         });
-        if planted(Fault::ListServedHalfway) {
-            self.serve_changed_lists(1);
-        }
     }
 
     /// Returns what a placement would give back now: nothing, unless it is a valid replacement.

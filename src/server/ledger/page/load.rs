@@ -151,9 +151,6 @@ impl PageLoader {
             self.ledger.names.remove(&record.name);
         }
         let mut item = StoredItem::new(record);
-        if planted(Fault::CopyLosesLimit) && item.record.home.is_none() {
-            std::sync::Arc::make_mut(&mut item.rules).limit = None;
-        }
         let context = &mut self.ledger.context;
         item.digest_share = context.hash(page, |out| item.record.encode(out));
         context.digest.replace(0, item.digest_share);
@@ -186,10 +183,8 @@ impl PageLoader {
             let name = PageId::of_item(PageKind::Adjustments, key, number);
             context.add_to_digest(name, |out| out.extend_from_slice(bytes));
             let beyond = next.is_some_and(|next| number >= next);
-            let is_lost = planted(Fault::CopyLosesMoveKeys) && next.is_none();
-            let is_duplicate = receipt.is_receipt()
-                && !is_lost
-                && item.keys.insert(receipt.index_key(), number).is_some();
+            let is_duplicate =
+                receipt.is_receipt() && item.keys.insert(receipt.index_key(), number).is_some();
             if beyond || is_duplicate {
                 return None;
             }
@@ -315,9 +310,6 @@ impl PageLoader {
         }
         ledger.context.now = meta.now;
         ledger.context.carts.owing.values_mut().for_each(|since| *since = meta.now);
-        if planted(Fault::CopyLosesCartDebts) {
-            ledger.context.carts.owing.retain(|at, _| at.0.home == meta.shard);
-        }
         ledger.context.index = meta.index;
         ledger.next_item = meta.next_item;
         let hash = ledger.context.hash(PageId::META, |out| value::encode(&meta, out));
@@ -331,15 +323,10 @@ impl PageLoader {
                 return error(format!("the record of item {} contradicts its home shard", key.1));
             }
         }
-        let is_lost = |item: &StoredItem| planted(Fault::ErasureDutyLost) && item.record.retired;
-        let items_with_duties =
-            ledger.items.iter().filter(|(_, item)| item.has_duties() && !is_lost(item));
+        let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
         ledger.context.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
         let keys: Vec<ItemKey> = ledger.items.iter().map(|(key, _)| key).collect();
         for key in keys {
-            if planted(Fault::CopyLosesWindowTimer) && key.0 != ledger.context.shard {
-                continue;
-            }
             ledger.schedule_window_event(key);
         }
         earmark(ledger);
@@ -366,15 +353,11 @@ fn earmark(ledger: &mut Ledger) {
     for bucket in buckets.values_mut() {
         let key = bucket.key;
         let Some(item) = items.get(&(key.home, key.item)) else { continue };
-        let is_lost = planted(Fault::CopyLosesDeliveries) && item.record.home.is_none();
-        if !item.record.retired && in_transit(bucket) > 0 && !is_lost {
+        if !item.record.retired && in_transit(bucket) > 0 {
             context.unsettled.insert(key);
         }
         let Some(home) = item.record.home.as_ref().filter(|_| key.bucket.0 == 0) else { continue };
         bucket.earmark = home.lowering.as_ref().map_or(0, |lowering| lowering.units);
-        if planted(Fault::LoweringEarmarkLost) {
-            bucket.earmark = 0;
-        }
     }
 }
 

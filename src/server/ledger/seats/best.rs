@@ -116,9 +116,7 @@ impl UnitSearch<'_> {
         let section = self.section.map(|_| UnitSearch { row: None, category: None, ..*self });
         let row = self.row.map(|_| UnitSearch { category: None, ..*self });
         let category = self.category.map(|_| UnitSearch { section: None, row: None, ..*self });
-        if category.is_some_and(|it| it.least_access() != RowAccess::Open)
-            || (planted(Fault::FilterOpensOnRequest) && section.is_some())
-        {
+        if category.is_some_and(|it| it.least_access() != RowAccess::Open) {
             return RowAccess::ByRow;
         }
         let named = section.into_iter().chain(row);

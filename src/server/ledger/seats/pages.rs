@@ -171,7 +171,7 @@ fn load_hall(
             }
         }
     }
-    bucket.earmark = if planted(Fault::BlocksUncounted) { 0 } else { hall.blocked() };
+    bucket.earmark = hall.blocked();
     bucket.hall = Some(Box::new(hall));
     Some(())
 }

@@ -22,7 +22,6 @@ use super::item::ItemKey;
 use super::item::lookup::first_bucket;
 use super::validate::{Checked, infeasible, require};
 use super::{Ledger, Obstacle, QUANTITY_MAX};
-use crate::server::planted::{Fault, planted};
 
 /// The most units that count as lost. Any total can be added to it.
 const LOST_MAX: u64 = u64::MAX - QUANTITY_MAX;
@@ -190,7 +189,7 @@ impl Ledger {
         let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
         let (old, promised) = (bucket.units(), bucket.stock.held.saturating_add(bucket.stock.sold));
         let total = signed(promised).max(wanted);
-        let excess = if planted(Fault::ShortfallForgotten) { 0 } else { total.abs_diff(wanted) };
+        let excess = total.abs_diff(wanted);
         bucket.touch(&mut self.context);
         let lost = counts_losses.then(|| bucket.lost_after(change));
         bucket.stock.shelf = Some(TrackedShelf { allowance, lost });

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::tickets::TicketSet;
 use super::{HoldWait, WaitingTotals};
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
-use crate::server::planted::{Fault, planted};
 
 /// The largest quantity that may wait. It bounds the queues that one offer compares.
 pub(super) const WAITING_UNITS_MAX: u8 = 100;
@@ -78,8 +77,7 @@ impl WaitList {
     /// Returns the hold that has waited longest among those that `units` cover.
     pub(super) fn first_covered_by(&self, units: u64) -> Option<WaitListEntry> {
         let covered = self.queues.range(..=u8::try_from(units).unwrap_or(u8::MAX));
-        let mut heads = covered.filter_map(|(_, queue)| queue.first());
-        if planted(Fault::SmallWaitFirst) { heads.next() } else { heads.min() }.copied()
+        covered.filter_map(|(_, queue)| queue.first()).min().copied()
     }
 
     /// Iterates over the holds that most offers go to, in their order.

@@ -121,9 +121,6 @@ impl Ledger {
             && (self.check_sale_window(item).is_ok() || planted(Fault::OfferSkipsWindow))
         {
             let is_live = hold.ends_at > now || planted(Fault::LapsedWaitServed);
-            if !is_live && planted(Fault::LapsedWaitBlocks) {
-                return None;
-            }
             return Some(if is_live { ListStep::Offer(hold) } else { ListStep::End(hold) });
         }
         list.first_to_end().filter(|hold| hold.ends_at <= now).map(ListStep::End)
