@@ -25,6 +25,8 @@ mod planted;
 mod project;
 #[path = "tidy/reads.rs"]
 mod reads;
+#[path = "tidy/released.rs"]
+mod released;
 #[path = "tidy/sizes.rs"]
 mod sizes;
 #[path = "tidy/source.rs"]

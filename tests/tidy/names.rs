@@ -111,7 +111,7 @@ fn case_code_is_noticed() {
 fn doubled_names(files: &[&Source]) -> Vec<String> {
     let mut owners: BTreeMap<&str, BTreeMap<&str, bool>> = BTreeMap::new();
     for file in files.iter().filter(|file| !file.is_test && !file.path.contains("/sim/")) {
-        for name in &file.types {
+        for (_, name) in &file.types {
             owners.entry(name).or_default().insert(&file.path, file.is_in(&PROMISED));
         }
     }

@@ -26,7 +26,7 @@ pub(super) struct Source {
     pub(super) module: Vec<String>,
     pub(super) tokens: Tokens,
     /// The shipped types of the file's modules. Associated and local types are left out.
-    pub(super) types: Vec<String>,
+    pub(super) types: Vec<(LineColumn, String)>,
     /// The shipped `&self` methods that the whole crate can call, as (position, type, method).
     pub(super) getters: Vec<(LineColumn, String, String)>,
     /// Whether the whole file is test code.
@@ -112,7 +112,7 @@ impl Source {
 
     fn add_type(&mut self, name: &Ident) {
         if self.is_shipped(name.span().start()) {
-            self.types.push(name.to_string());
+            self.types.push((name.span().start(), name.to_string()));
         }
     }
 

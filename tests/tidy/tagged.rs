@@ -169,7 +169,7 @@ fn shapes<'a>(files: impl IntoIterator<Item = &'a Source>) -> BTreeMap<String, S
             shapes.entry(name).or_insert(shape);
         }
         // The remaining types are the numbers that `number!` defines.
-        for name in &file.types {
+        for (_, name) in &file.types {
             shapes.entry(name.clone()).or_default();
         }
     }

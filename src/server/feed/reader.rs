@@ -38,6 +38,7 @@ const FRUITLESS_SCANS_MAX: usize = 32;
 
 /// A node's reader of events. It has no public methods; use `GET /v1/events`.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct EventFeed {
     pub(crate) readers: Arc<ReaderLimit>,
     scanner: EventScanner,

@@ -34,6 +34,7 @@ use crate::server::trace::{Recorder, TraceParent, TracedCall, Tracer};
 use crate::server::webhook::NodeWebhooks;
 
 /// The state that all requests to one node share.
+// Released: its public shape is fixed.
 pub struct HttpState {
     /// For response bodies that outlive their handler.
     pub(super) this: Weak<HttpState>,

@@ -98,6 +98,7 @@ pub enum Answer {
 
 /// The details of a new hold that are not already in the command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Placed {
     /// The id.
     pub id: HoldId,
@@ -107,6 +108,7 @@ pub struct Placed {
 
 /// The terms shared by holds that one entry placed with the same lifetime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct HoldTerms {
     /// The region's name.
     pub region: Arc<str>,

@@ -127,6 +127,7 @@ use self::webhooks::WebhookPages;
 
 /// Settings that are fixed at the cluster's creation and equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Settings {
     /// How many shards the cluster has.
     pub shards: u16,
@@ -148,6 +149,7 @@ pub struct Settings {
 /// Invariants: `names` has every item that is not deleted; every bucket's item is in `items`;
 /// derived state (indexes, sums, deadlines, digest) agrees with the records.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct Ledger {
     items: ItemMap<StoredItem>,
     names: ItemNames,
@@ -204,6 +206,7 @@ impl From<Checked<Demand>> for Precheck {
 
 /// The stock that a command would take. The gate compares it with the commands in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+// Released: its public shape is fixed.
 pub struct Demand {
     /// The bucket that supplies the units; `None` if the command takes none.
     pub bucket: Option<BucketRef>,
@@ -218,10 +221,12 @@ pub struct Demand {
 
 /// A page's stable name. Ordered, opaque, ≤ 64 bytes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+// Released: its public shape is fixed.
 pub struct PageKey(pub Vec<u8>);
 
 /// One of the two databases that checkpoints are written to in turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub enum Turn {
     /// The first database.
     A,
@@ -232,6 +237,7 @@ pub enum Turn {
 /// The pages are damaged or inconsistent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot load the ledger from its pages: {0}")]
+// Released: its public shape is fixed.
 pub struct LoadError(pub String);
 
 impl Ledger {
@@ -308,6 +314,7 @@ impl Ledger {
 
 /// Counts for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Figures {
     /// Items that exist.
     pub items: u64,

@@ -26,6 +26,7 @@ use super::Ledger;
 
 /// A version of the log and page formats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct SchemaVersion(pub u16);
 
 impl SchemaVersion {
@@ -85,6 +86,7 @@ impl fmt::Display for SchemaVersion {
 
 /// The versions that a node reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct SchemaRange {
     /// The oldest.
     pub oldest: SchemaVersion,

@@ -10,6 +10,7 @@ pub(super) const ATTEMPTS_MAX: usize = 8;
 
 /// An operator's request to change the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub enum Order {
     /// Issues a join token for a new machine.
     Add {
@@ -124,6 +125,7 @@ impl Order {
 
 /// The result of an accepted order.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub enum OrderOutcome {
     /// The plan of a dry run.
     Planned(OrderPlan),
@@ -135,6 +137,7 @@ pub enum OrderOutcome {
 
 /// An operation that is recorded in the roster.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct StartedOperation {
     /// The operation.
     pub id: u64,
@@ -148,6 +151,7 @@ pub struct StartedOperation {
 
 /// The failure of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub enum OrderError {
     /// The order would break a rule. Nothing was changed.
     Rule(RuleViolation),
@@ -174,6 +178,7 @@ impl From<RuleViolation> for OrderError {
 
 /// The expected effects of an order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct OrderPlan {
     /// A description of each step.
     pub steps: Vec<String>,
@@ -183,6 +188,7 @@ pub struct OrderPlan {
 
 /// A rule that an order would break.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct RuleViolation {
     /// The rule's name.
     pub name: &'static str,

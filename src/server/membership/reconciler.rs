@@ -54,6 +54,7 @@ const OFFER_MAX: Duration = Duration::from_secs(5);
 type ReadersCheck = Box<dyn Fn(u64, NodeId) -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// The task that reconciles one shard's membership. Every node runs one per shard.
+// Released: its public shape is fixed.
 pub struct Reconciler {
     shard: ShardHandle,
     coordinator: Arc<Coordinator>,

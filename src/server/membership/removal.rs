@@ -8,6 +8,7 @@ use crate::server::peer::PeerId;
 
 /// A node's membership, as another node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub enum MemberStatus {
     /// The node is not known to have left.
     Member,

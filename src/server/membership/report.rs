@@ -11,6 +11,7 @@ use crate::server::ledger::{
 
 /// One node's report on its replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct NodeReport {
     /// Whether the node stands for election.
     pub stands: bool,
@@ -20,6 +21,7 @@ pub struct NodeReport {
 
 /// The state of one replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct ReplicaReport {
     /// The shard.
     pub shard: ShardId,
@@ -44,6 +46,7 @@ pub struct ReplicaReport {
 
 /// The input to membership decisions: the roster and the nodes' reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct ClusterView {
     /// The roster.
     pub roster: Roster,

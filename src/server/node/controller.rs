@@ -68,6 +68,7 @@ impl StoppedNode {
 
 /// The reason a node stopped without being asked to.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct StopReason {
     /// A message for the operator.
     pub why: String,
@@ -77,6 +78,7 @@ pub struct StopReason {
 }
 
 /// Owns a node's phase and performs its transitions. Shared by all threads.
+// Released: its public shape is fixed.
 pub struct NodeController {
     pub(super) config: NodeConfig,
     pub(super) parts: Parts,

@@ -37,6 +37,7 @@ const TIMER_MARGIN: Duration = Duration::from_millis(1);
 
 /// The HTTP layer's handle to a node.
 #[derive(Debug, Clone)]
+// Released: its public shape is fixed.
 pub struct NodeHandle(pub Arc<NodeController>);
 
 impl NodeHandle {

@@ -6,6 +6,7 @@ use super::hello::Lane;
 
 /// The largest body of one frame on each lane, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct LaneBytes {
     /// Votes and heartbeats.
     pub vote: usize,
@@ -31,6 +32,7 @@ impl LaneBytes {
 
 /// The limits on a node's peer connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct PeerLimits {
     /// The largest body of a frame, by lane. Below 4 GiB.
     pub frame_bytes_max: LaneBytes,

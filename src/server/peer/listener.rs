@@ -26,6 +26,7 @@ use crate::server::runtime;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A listening socket for peers. Dropping it calls [`Listener::close`].
+// Released: its public shape is fixed.
 pub struct Listener {
     shared: Arc<ListenerShared>,
     local: String,

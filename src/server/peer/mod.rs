@@ -52,6 +52,7 @@ use counters::Counters;
 
 /// One node's network endpoint. Clones share their counters.
 #[derive(Clone)]
+// Released: its public shape is fixed.
 pub struct Network {
     inner: Arc<NetworkShared>,
 }

@@ -94,6 +94,7 @@ pub(crate) enum BucketResponse {
 /// The priority of a dry bucket within its item; lower goes first. The bucket reports it, so it is
 /// the same on every node and stable during the wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Rank {
     /// The shard's ledger time when the oldest waiter arrived.
     pub since: UnixMs,
@@ -103,6 +104,7 @@ pub struct Rank {
 
 /// The amount of stock that a bucket requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct TransferRequest {
     /// The units requested.
     pub wanted: u64,

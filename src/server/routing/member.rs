@@ -6,6 +6,7 @@ use crate::server::ledger::NodeId;
 
 /// A member of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct MemberSpec {
     /// The node's id.
     pub node: NodeId,

@@ -28,6 +28,7 @@ use crate::server::transfer::{Balancer, Delivery, StockExchange, StockPolicy, Tr
 
 /// The entrance for all requests to a running node. Shared by all threads.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct Service {
     pub(crate) router: Arc<Router>,
     pub(crate) exchange: Arc<StockExchange>,

@@ -181,6 +181,7 @@ pub(crate) const NO_NODES: &str = "this node belongs to no cluster";
 
 /// Everything that an admitted machine needs to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct JoinGrant {
     /// The cluster.
     pub cluster_id: [u8; 16],
@@ -192,6 +193,7 @@ pub struct JoinGrant {
 
 /// The identity that `cluster init` gives to an empty node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Adopt {
     /// The cluster, 16 random bytes in hex.
     pub cluster_id: String,
@@ -203,6 +205,7 @@ pub struct Adopt {
 
 /// An empty node's response to [`Adopt`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Adopted {
     /// The new log's UUID: 16 random bytes in hex.
     pub log_uuid: String,

@@ -24,6 +24,7 @@ use crate::server::trace::Recorder;
 const STATEMENTS_MAX: usize = 1024;
 
 /// The serving side of a forwarding connection.
+// Released: its public shape is fixed.
 pub struct ForwardConversation {
     service: Arc<Service>,
 }

@@ -29,6 +29,7 @@ const SIZE_AGE_MAX: Duration = Duration::from_millis(250);
 
 /// A shared handle to an open shard.
 #[derive(Debug, Clone)]
+// Released: its public shape is fixed.
 pub struct ShardHandle {
     pub(crate) group: Group,
     pub(crate) replica: Arc<Replica>,
@@ -242,6 +243,7 @@ impl ShardHandle {
 /// The members that report not standing for election, because of a wrong clock, a hung disk or a
 /// shutdown. Leadership is never handed to them.
 #[derive(Debug, Clone, Default)]
+// Released: its public shape is fixed.
 pub struct Abstaining(Arc<RwLock<BTreeSet<NodeId>>>);
 
 impl Abstaining {

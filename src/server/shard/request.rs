@@ -66,6 +66,7 @@ impl From<Command> for Statement {
 
 /// The required freshness of a query's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub enum Consistency {
     /// This node's replica, which may be stale.
     Local,
@@ -77,6 +78,7 @@ pub enum Consistency {
 
 /// The action to take if another node leads a statement's shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub enum Hop {
     /// Forward the statement to the leader, once.
     Forward,

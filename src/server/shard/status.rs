@@ -8,6 +8,7 @@ pub use crate::server::raft::Role;
 
 /// One shard on this node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct ShardStatus {
     /// The shard.
     pub shard: ShardId,
@@ -63,6 +64,7 @@ pub struct ShardStatus {
 
 /// The results of digest comparisons on this node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct DigestStatus {
     /// The number of successful comparisons that this node ran as leader.
     pub compared: u64,
@@ -78,6 +80,7 @@ pub struct DigestStatus {
 
 /// One shard's request metrics on this node since startup.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Traffic {
     /// Holds granted.
     pub granted: u64,
@@ -115,6 +118,7 @@ pub struct Traffic {
 
 /// A histogram with fixed bounds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Histogram {
     /// Ascending upper bounds. A last, infinite bound is implied.
     pub bounds: Vec<f64>,

@@ -32,6 +32,7 @@ const IDENTITY_BYTES_MAX: u64 = 16 << 10;
 
 /// The owner of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Identity {
     /// The cluster's random id, assigned by `cluster init`.
     pub cluster_id: [u8; 16],
@@ -49,6 +50,7 @@ pub struct Identity {
 
 /// A failure to read or write the identity.
 #[derive(Debug, thiserror::Error)]
+// Released: its public shape is fixed.
 pub enum IdentityError {
     /// The directory has neither an identity nor data.
     #[error("this node is not initialised: there is no identity in its data directory")]

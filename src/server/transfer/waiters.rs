@@ -19,6 +19,7 @@ use crate::server::shard::time_between;
 
 /// Limits on waiting for stock, sold-out verdicts and units in transit.
 #[derive(Debug, Clone, Copy)]
+// Released: its public shape is fixed.
 pub struct TransferLimits {
     /// The maximum time that a request waits for stock. The timeouts of transfers grow with it.
     pub wait_max: Duration,

@@ -9,6 +9,7 @@ use crate::server::access::AccessControl;
 
 /// The connections that are open, over all HTTP threads of a node. Cheap to clone.
 #[derive(Debug, Clone, Default)]
+// Released: its public shape is fixed.
 pub struct Connections {
     inner: Arc<ConnectionCounts>,
 }

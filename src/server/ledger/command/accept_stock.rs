@@ -5,6 +5,7 @@ use crate::server::ledger::bucket::escrow::{refuse_transfer, refuse_transfer_if}
 
 /// Accepts stock up to the donor's cumulative counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct AcceptStock {
     /// The receiver.
     pub to: BucketRef,

@@ -4,6 +4,7 @@ use super::prelude::*;
 
 /// Reports a copy's state (home shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct CopyAnswered {
     /// The item.
     pub item: ItemRef,
@@ -15,6 +16,7 @@ pub struct CopyAnswered {
 
 /// The state of a shard's copy of an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub enum CopyState {
     /// The copy exists.
     Applied {

@@ -6,6 +6,7 @@ use crate::server::ledger::record::{EXTENSIONS_MAX, HoldOperation, RecordStatus}
 
 /// Moves a hold's deadline to now + ttl (never earlier than it was), within its budget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Extend {
     /// The hold.
     pub hold: HoldId,

@@ -7,6 +7,7 @@ use crate::server::ledger::item::lowering::{adjust_of, receipt_of};
 /// Starts a lowering: bucket 0 earmarks free and arriving units, up to the number needed (home
 /// shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct LowerBegin {
     /// The item.
     pub name: ItemName,

@@ -7,6 +7,7 @@ use crate::server::ledger::item::lowering::adjust_of;
 
 /// Identifies the lowering to commit or abort (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct LowerEnd {
     /// The item.
     pub name: ItemName,

@@ -7,6 +7,7 @@ use crate::server::ledger::record::{HoldOperation, RecordStatus};
 
 /// Gives a hold's units back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Release {
     /// The hold.
     pub hold: HoldId,

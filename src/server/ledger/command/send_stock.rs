@@ -6,6 +6,7 @@ use crate::server::ledger::bucket::{Bucket, shift};
 
 /// Sends stock to another bucket of the item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct SendStock {
     /// The donor.
     pub from: BucketRef,

@@ -9,6 +9,7 @@ use crate::server::ledger::item::layout::{
 
 /// Changes quotas and floors, adds regions, closes and reopens them (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct SetLayout {
     /// The item.
     pub name: ItemName,

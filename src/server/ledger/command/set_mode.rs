@@ -8,6 +8,7 @@ use crate::server::ledger::entry::finish::is_conserved;
 
 /// Pauses, resumes or closes an item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct SetMode {
     /// The item.
     pub name: ItemName,

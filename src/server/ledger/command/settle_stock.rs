@@ -5,6 +5,7 @@ use crate::server::ledger::bucket::escrow::refuse_transfer_if;
 
 /// Records how many units the receiver has accepted (the donor's shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct SettleStock {
     /// The donor.
     pub from: BucketRef,

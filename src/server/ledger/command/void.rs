@@ -8,6 +8,7 @@ use crate::server::ledger::record::{HoldRecord, RecordStatus};
 
 /// Voids a placement key, so later placements with it are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Void {
     /// The key's scope.
     pub scope: KeyScope,

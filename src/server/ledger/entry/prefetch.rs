@@ -18,10 +18,12 @@ pub const PREFETCH_MAX: usize = 64;
 
 /// The hashes computed for a command by [`Ledger::prefetch_places`].
 #[derive(Debug, Clone, Copy, Default)]
+// Released: its public shape is fixed.
 pub struct Prefetched(pub(in crate::server::ledger) Option<KeyHashes>);
 
 /// Hashes scoped placement keys. An omitted region hashes like the default region.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct KeyHasher<'l, 'p> {
     ledger: &'l Ledger,
     /// Caches the hash of the last item and region, which consecutive placements usually share.

@@ -18,6 +18,7 @@ pub(crate) const DEFAULT_REGION: &str = "default";
 
 /// Rules that a hold gets at its placement and keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct HoldRules {
     /// The default lifetime in ms, from 1 to `ttl_ms_max`.
     pub ttl_ms: u64,
@@ -58,6 +59,7 @@ impl HoldRules {
 
 /// A region of an item at its creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct RegionPlan {
     /// Units of the total that the region starts with; the quotas of all regions sum to the total.
     pub quota: u64,
@@ -136,6 +138,7 @@ impl StoredDefinition {
 
 /// Determines which operations an item allows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub enum Mode {
     /// Holds are placed, extended, confirmed and released.
     #[default]

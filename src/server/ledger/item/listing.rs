@@ -9,6 +9,7 @@ use crate::server::ledger::{
 
 /// The state of one item on this shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct ItemSummary {
     /// The name.
     pub name: ItemName,
@@ -73,4 +74,5 @@ impl Ledger {
 
 /// A position in a scan of a shard's items.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+// Released: its public shape is fixed.
 pub struct ItemCursor(Option<ItemKey>);

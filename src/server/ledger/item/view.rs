@@ -105,6 +105,7 @@ pub(in crate::server::ledger) fn owner_in(
 
 /// A region of an item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct RegionInfo {
     /// The position in the item's list of regions. Never reused.
     pub ordinal: RegionOrdinal,
@@ -121,6 +122,7 @@ pub struct RegionInfo {
 
 /// The last state that a copy reported to the home shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct CopyView {
     /// The copy's shard.
     pub shard: ShardId,
@@ -134,6 +136,7 @@ pub struct CopyView {
 
 /// The location of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct BucketPlacement {
     /// The bucket.
     pub bucket: BucketId,

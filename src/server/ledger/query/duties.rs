@@ -20,6 +20,7 @@ const DUTIES_MAX: usize = 1_000;
 
 /// A position in the lists of buckets and items with duties. Each list wraps around independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+// Released: its public shape is fixed.
 pub struct DutyCursor {
     bucket: Option<BucketRef>,
     item: Option<ItemKey>,

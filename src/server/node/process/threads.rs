@@ -38,6 +38,7 @@ use crate::server::tls::port::PortTls;
 use crate::server::trace::Tracer;
 
 /// A running node of this process.
+// Released: its public shape is fixed.
 pub struct Node {
     controller: Arc<NodeController>,
     state: Arc<http::HttpState>,

@@ -11,6 +11,7 @@ use crate::server::storage::identity::UNFINISHED_FILE;
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
+// Released: its public shape is fixed.
 pub enum Severity {
     /// Informational: the next start repairs it.
     Note,
@@ -22,6 +23,7 @@ pub enum Severity {
 
 /// One problem in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+// Released: its public shape is fixed.
 pub struct Finding {
     /// The severity.
     pub severity: Severity,

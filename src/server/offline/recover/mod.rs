@@ -63,6 +63,7 @@ use crate::server::storage::{DataDirError, Identity, RealDisk};
 
 /// The reason a recovery failed.
 #[derive(Debug, thiserror::Error)]
+// Released: its public shape is fixed.
 pub enum RecoverError {
     /// A directory cannot be read, or a node is running in it.
     #[error(transparent)]
@@ -77,6 +78,7 @@ fn refusal(what: impl Into<String>) -> RecoverError {
 }
 
 /// The state of every shard, with every item paused, ready to be written.
+// Released: its public shape is fixed.
 pub struct ClusterRecovery {
     left: RecoveryPlan,
     found: Reconciliation,

@@ -33,6 +33,7 @@ pub(super) use socket::{
 
 /// The delays and losses of a simulated network, apart from injected faults.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct SimDefaults {
     /// The shortest delay of a packet.
     pub delay_min: Duration,
@@ -60,6 +61,7 @@ impl Default for SimDefaults {
 
 /// The counters of a simulated network. Tests use them to check that a fault took effect.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct SimCounters {
     /// Packets that arrived.
     pub delivered: u64,
@@ -84,6 +86,7 @@ const KEEPALIVE: Duration = Duration::from_secs(7);
 
 /// A network for all the simulated nodes of one run. Clones are the same network.
 #[derive(Clone)]
+// Released: its public shape is fixed.
 pub struct SimNetwork {
     state: Arc<Mutex<SimState>>,
 }

@@ -31,6 +31,7 @@ openraft::declare_raft_types!(
 
 /// An encoded command batch: a tag byte that names the format, then the commands.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Payload(pub Bytes);
 
 impl fmt::Debug for Payload {
@@ -66,6 +67,7 @@ impl Payload {
 /// A member as recorded in membership entries. Peers accept votes and appends only from a recorded
 /// pair of node id and log uuid.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Member {
     /// The uuid of the member's log.
     pub log_uuid: [u8; 16],

@@ -27,6 +27,7 @@ use crate::server::storage::LogPosition;
 
 /// A group's latest membership entry, committed or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct Membership {
     /// The entry's position.
     pub at: Option<LogPosition>,
@@ -52,6 +53,7 @@ impl Membership {
 
 /// A change of a group's members.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub enum MemberChange {
     /// Adds learners.
     Learners(BTreeMap<NodeId, Member>),

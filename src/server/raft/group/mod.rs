@@ -40,6 +40,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// One shard's Raft group on this node. Clones share it.
 #[derive(Clone)]
+// Released: its public shape is fixed.
 pub struct Group {
     pub(super) raft: Arc<Raft>,
     pub(super) replica: Arc<Replica>,
@@ -66,6 +67,7 @@ pub(super) struct GroupContext {
 
 /// A leadership that this node believes it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub struct Leadership {
     /// Term and node.
     pub id: LeaderId,
@@ -75,6 +77,7 @@ pub struct Leadership {
 
 /// The reason a proposal was not applied on this node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+// Released: its public shape is fixed.
 pub enum ProposeError {
     /// The entry was definitely not appended.
     #[error("not appended: this node does not lead (the leader is {leader:?})")]
@@ -110,6 +113,7 @@ impl Future for Proposal {
 
 /// A replica's Raft role.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub enum Role {
     /// Leads the group.
     Leader,
@@ -126,6 +130,7 @@ pub enum Role {
 
 /// A group's state, for monitoring.
 #[derive(Debug, Clone, Default)]
+// Released: its public shape is fixed.
 pub struct GroupState {
     /// The Raft term.
     pub term: u64,

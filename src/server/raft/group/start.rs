@@ -37,6 +37,7 @@ use crate::server::storage::{
 
 /// Options for [`start_group`].
 #[derive(Debug, Clone)]
+// Released: its public shape is fixed.
 pub struct StartOptions {
     /// This node.
     pub node: NodeId,
@@ -68,6 +69,7 @@ pub struct StartOptions {
 
 /// The reason a shard failed to start.
 #[derive(Debug, thiserror::Error)]
+// Released: its public shape is fixed.
 pub enum StartError {
     /// Local or fetched data could not be read or written.
     #[error("shard {shard}: {error}")]

@@ -42,6 +42,7 @@ const DIGEST_MARKS_KEPT: usize = 16;
 
 /// The ledger and how far it has been applied.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct AppliedState {
     /// The ledger.
     pub ledger: Ledger,
@@ -76,10 +77,12 @@ impl DigestMarks {
 }
 
 /// A callback that receives the time taken to apply each entry.
+// Released: its public shape is fixed.
 pub type EntryTimer = Box<dyn Fn(Duration) + Send + Sync>;
 
 /// A notice that this replica's digest differs from the majority's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct DigestMismatch {
     /// The index.
     pub index: LogIndex,
@@ -88,6 +91,7 @@ pub struct DigestMismatch {
 }
 
 /// One shard's state on this node.
+// Released: its public shape is fixed.
 pub struct Replica {
     shard: ShardId,
     settings: Settings,

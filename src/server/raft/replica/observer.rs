@@ -10,6 +10,7 @@ use crate::server::storage::LogPosition;
 
 /// A callback that receives a shard's position and ledger after each entry, on every replica.
 /// [`Life::present`](crate::server::runtime::life::Life::present) identifies the node.
+// Released: its public shape is fixed.
 pub type ApplyObserver = Rc<dyn Fn(ShardId, LogPosition, &Ledger)>;
 
 thread_local! {

@@ -26,6 +26,7 @@ impl Checkpoints {
 
 /// A checkpoint that is being received. Dropping it leaves its database empty.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct CheckpointReceiver {
     open: OpenDatabase,
     last: Option<PageKey>,
@@ -109,6 +110,7 @@ impl CheckpointReceiver {
 
 /// A received checkpoint that is durable but not yet current. Dropping it empties its database.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct ReceivedCheckpoint {
     open: OpenDatabase,
     header: Arc<CheckpointHeader>,

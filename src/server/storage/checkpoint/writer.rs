@@ -17,6 +17,7 @@ use crate::server::storage::pages::{
 
 /// The progress of a checkpoint.
 #[derive(Debug, Clone, Copy)]
+// Released: its public shape is fixed.
 pub struct CheckpointProgress {
     /// The target database.
     pub turn: Turn,
@@ -60,6 +61,7 @@ fn signed(count: u64) -> i64 {
 
 /// A checkpoint that is being written. Dropping it leaves its database damaged.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct CheckpointWriter {
     open: OpenDatabase,
     pages: i64,

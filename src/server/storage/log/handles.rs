@@ -27,6 +27,7 @@ use crate::server::storage::disk::Disk;
 
 /// A node's write-ahead log with its running driver. After a drop, the driver finishes its queue in
 /// the background. Use [`NodeLog::close`] if the log will be reopened.
+// Released: its public shape is fixed.
 pub struct NodeLog {
     shared: Arc<LogShared>,
     end: oneshot::Receiver<io::Result<()>>,
@@ -114,6 +115,7 @@ impl Drop for NodeLog {
 
 /// One shard's log. Clones share their state.
 #[derive(Clone)]
+// Released: its public shape is fixed.
 pub struct ShardLog {
     shard: ShardId,
     shared: Arc<LogShared>,

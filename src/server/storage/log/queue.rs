@@ -13,6 +13,7 @@ use crate::server::ledger::ShardId;
 use crate::server::runtime::{self, Instant};
 
 /// Called once with the result of a record's sync. Runs on the log's thread and must not block.
+// Released: its public shape is fixed.
 pub type SyncCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 pub(super) struct LogRequest {

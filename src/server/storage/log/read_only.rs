@@ -17,6 +17,7 @@ use crate::server::storage::disk::{Disk, DiskFile};
 
 /// The scanned log of a stopped node.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct ReadOnlyLog {
     scanned: ScannedLog,
     files: SegmentFiles,

@@ -30,6 +30,7 @@ use crate::server::storage::disk::Disk;
 
 /// A change to one shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// Released: its public shape is fixed.
 pub enum LogRecord {
     /// Entries, in order, without a gap.
     Entries(Vec<LogEntry>),
@@ -61,6 +62,7 @@ pub(super) fn first_removed(after: Option<LogIndex>) -> u64 {
 
 /// A node's log, open for appending. It has one owner and uses no threads or clocks.
 #[derive(Debug)]
+// Released: its public shape is fixed.
 pub struct Log {
     uuid: [u8; 16],
     pub(super) spares: Arc<Spares>,

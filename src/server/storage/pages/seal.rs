@@ -29,6 +29,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// The manifest of a closed database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Seal {
     /// The header of the checkpoint, as its owner encoded it.
     pub header: Vec<u8>,

@@ -55,6 +55,7 @@ const COPY_ROOM_BYTES_MIN: u64 = 2 * SEGMENT_BYTES as u64;
 
 /// The two page databases of one shard in a directory.
 #[derive(Debug, Clone)]
+// Released: its public shape is fixed.
 pub struct SledPages {
     dir: PathBuf,
     /// The directory for private copies: `dir`, unless the store is read-only.
