@@ -23,7 +23,6 @@ use crate::cli::output::{Console, escape_controls, progress, rows};
 use crate::cli::request::{edit, item_path, read_as, send};
 use crate::client::{CallError, Client, Section};
 use crate::server::http::HallDraft;
-use crate::server::planted::{Fault, planted};
 
 /// Checking stops after the section that reaches this many errors.
 const ERRORS_MAX: usize = 100;
@@ -113,11 +112,6 @@ impl SectionsArgs {
             let path = section_path(&self.item, name);
             let known = before.iter().find(|(live, _)| live == name).map(|(_, body)| body);
             let result = match known {
-                None if planted(Fault::BlocksFollowSeats) => {
-                    send(client, Method::PUT, &path, Some(&json!({"rows": section["rows"]})))
-                        .await?;
-                    edit(client, &path, &|_| Ok(section.clone())).await
-                }
                 None => send(client, Method::PUT, &path, Some(section)).await,
                 Some(_) => edit(client, &path, &|live| keep_blocked(section, live)).await,
             };

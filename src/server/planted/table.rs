@@ -147,12 +147,9 @@ faults! {
     ReacquireSkipsWindow "reacquire-skips-window" "2: a reacquire ignores the sale window",
 
     // The states between the writes of one command.
-    ImportCreatesBare "import-creates-bare" "4: an import creates stock first and rules second",
     ImportRaisesFirst "import-raises-first" "4: an import sells new units under the old rules",
     ImportLowersLast "import-lowers-last" "2: an import sells removed units under the new rules",
     ImportOutrunsCopies "import-outruns-copies" "4: an import adds units while a copy is behind",
-    BlocksFollowSeats "blocks-follow-seats" "2: a new section is on sale before its blocks",
-    LimitFollowsStock "limit-follows-stock" "4: a node creates an item first, its limit second",
 
     // Waiting lists, draws and webhooks under faults.
     BacklogForgotten "backlog-forgotten" "13: offers beyond one entry's budget are not resumed",

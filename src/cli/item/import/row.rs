@@ -242,10 +242,6 @@ fn has_excess(stock: &StockOutline) -> bool {
 
 async fn create(client: &Client, item: &str, wanted: Value) -> Result<(), CallError> {
     let (path, body) = (item_path(item, ""), without_nulls(wanted));
-    if planted(Fault::ImportCreatesBare) {
-        let bare = without_nulls(json!({"total": body["total"], "buckets": body["buckets"]}));
-        client.send(Method::PUT, &path, Some(&bare), None, client.deadline()).await?;
-    }
     client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await.map(drop)
 }
 

@@ -36,7 +36,6 @@ use crate::server::ledger::{
     Answer, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
     Mode, Query, RegionPlan, SchemaVersion, SetMode,
 };
-use crate::server::planted::{Fault, planted};
 use crate::server::shard::Consistency;
 
 /// The size limit of an item's metadata, keys included.
@@ -100,12 +99,6 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Box::pin(bundles::check_parts(state, call, &name, parts)).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
-    if planted(Fault::LimitFollowsStock) && total.is_some() && define.definition.settings.is_empty()
-    {
-        let mut bare = define.clone();
-        (bare.definition.limit_per_buyer, bare.definition.buyer_required) = (None, false);
-        state.change(call, spread::define(state, bare)?).await?;
-    }
     let name = define.name.clone();
     let definition = state.prepared(call, spread::define(state, define)?).await?;
     let (item, created, origin) = state.item_steps(call)?.define(&name, definition).await?;
