@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use super::item::outline::ListedName;
 use super::output::format::counted;
 use super::output::{Console, list_in, members, rows, table};
-use super::request::{for_each_listed, item_path, read_as};
+use super::request::{for_each_listed, item_path};
+use super::response::decode;
 use super::{CliError, GlobalArgs};
 use crate::client::Client;
 
@@ -113,7 +114,7 @@ fn by_region(buckets: &[Value]) -> Result<Vec<(String, usize, [u64; 4])>, CliErr
     }
     let mut regions: Vec<(String, usize, [u64; 4])> = Vec::new();
     for bucket in buckets {
-        let AuditedUnits { region: name, available, held, sold, written_off } = read_as(bucket)?;
+        let AuditedUnits { region: name, available, held, sold, written_off } = decode(bucket)?;
         let units = [available, held, sold, written_off];
         match regions.iter_mut().find(|(region, ..)| *region == name) {
             Some((_, count, sums)) => {
@@ -131,7 +132,7 @@ fn by_region(buckets: &[Value]) -> Result<Vec<(String, usize, [u64; 4])>, CliErr
 async fn show_all(client: &Client, console: Console) -> Result<(), CliError> {
     let mut audits = Vec::new();
     let visit = async |item: &Value| {
-        let ListedName { item } = read_as(item)?;
+        let ListedName { item } = decode(item)?;
         let audit = read(client, &item).await?;
         audits.push((item, audit));
         Ok(())

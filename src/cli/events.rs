@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use super::item::includes::spelled;
 use super::order::view::{ORDER_LABEL, as_order, as_row};
 use super::output::{Console, cell};
-use super::request::{note_unknown_item, read_as};
+use super::request::note_unknown_item;
+use super::response::decode;
 use super::serve::stop_signal;
 use super::{CliError, GlobalArgs, members};
 use crate::client::{BundlePart, CallError, Client, StockCause, path_segment};
@@ -112,7 +113,7 @@ impl EventsArgs {
                     sleep(RETRY_PAUSE).await;
                     continue;
                 }
-                page => read_as::<PrintedEvents>(&page?.body)?,
+                page => decode::<PrintedEvents>(&page?.body)?,
             };
             if let Some(item) = self.item.as_ref().filter(|_| !has_connected)
                 && page.events.is_empty()
@@ -170,7 +171,7 @@ fn line(event: &Value) -> String {
     let data = &as_row(data);
     let members =
         LINE_MEMBERS.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
-    let PrintedLists { includes, adjustments } = read_as(data).unwrap_or_default();
+    let PrintedLists { includes, adjustments } = decode(data).unwrap_or_default();
     let parts = includes.map(|parts| format!(" includes={}", spelled(&parts).join(",")));
     let causes =
         adjustments.iter().map(|it| format!(" adjustment={}:{}", it.cause, json!(it.units)));

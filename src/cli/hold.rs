@@ -17,7 +17,8 @@ use super::order::view::{as_order, print_hold};
 use super::output::advice::shell_quote;
 use super::output::{Console, cell, list_in, rows};
 use super::parse::{quantity, total_units, whole_ms};
-use super::request::{KeyArg, read_as, repeatable, with_key};
+use super::request::{KeyArg, repeatable, with_key};
+use super::response::decode;
 use super::{CliError, GlobalArgs};
 use crate::client::{
     CallError, ChangeCall, Changed, Client, Hold, Placing, Problem, ReturnOrder, Step, is_cart,
@@ -280,7 +281,7 @@ impl HoldArgs {
         if !replayed && !moved_deadline(&step, hold.expires_in_ms) {
             console.message("(deadline unchanged: the hold already lasts longer)");
         }
-        let HoldOutline { state, confirm_reference, .. } = read_as(&body)?;
+        let HoldOutline { state, confirm_reference, .. } = decode(&body)?;
         if let Step::Confirm { reference: Some(own), .. } = &step
             && let Some(first) = confirm_reference.filter(|it| replayed && it != own)
         {
@@ -304,7 +305,7 @@ impl HoldArgs {
         let returning = send_change(client, &self.id, ChangeCall::of_return(order, &key));
         let (body, changed) = with_key(&key, returning).await?;
         show_change(console, &body, changed)?;
-        let hold: HoldOutline = read_as(&body)?;
+        let hold: HoldOutline = decode(&body)?;
         let was_for_all = order.quantity.is_none() && order.units.is_none();
         if hold.returning {
             let read = format!("holdfast hold get {}", hold.id);
@@ -328,7 +329,7 @@ pub(super) async fn ship(
         return Err(CallError::Unknown { key: None, last }.into());
     }
     show_change(console, &body, changed)?;
-    if let HoldOutline { id, lines_not_shipped: true, .. } = read_as(&body)? {
+    if let HoldOutline { id, lines_not_shipped: true, .. } = decode(&body)? {
         let whole = format!("holdfast hold ship {id} --lines");
         let advice = match shipped {
             None => format!("To ship them too: {whole}"),
@@ -384,7 +385,7 @@ async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Cli
     console.data(&answer, || {
         rows(&results.iter().map(with_full_detail).collect::<Vec<_>>(), &columns)
     });
-    let results = results.iter().map(read_as).collect::<Result<Vec<ResultOutline>, _>>()?;
+    let results = results.iter().map(decode).collect::<Result<Vec<ResultOutline>, _>>()?;
     let failed = results.iter().filter(|result| result.status >= 400);
     // After an unanswered attempt no refusal is definite: that attempt may still commit.
     let unknown = failed.clone().filter(|result| in_doubt || result.is_undecided()).count();

@@ -1,5 +1,5 @@
-//! Lenient access to JSON responses. Nodes of other versions may omit fields, so a missing or
-//! mistyped field reads as empty or zero.
+//! Users' files, and lenient access to JSON for `bench` and `demo`, where a missing or mistyped
+//! field reads as empty or zero. Other commands use [`super::response`].
 
 use std::io::Read;
 use std::path::Path;

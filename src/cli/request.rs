@@ -8,25 +8,19 @@ use serde_json::{Value, json};
 
 use super::CliError;
 use super::output::{Console, list_in};
+use super::response::decode;
 use crate::api::Layout;
 use crate::client::{Answered, CallError, Client, Problem, path_segment};
 
 /// The most attempts of an [`edit`] while concurrent changes conflict with it.
 const EDIT_TRIES: usize = 20;
 
-/// Reads a node's answer as `T`. The error names a member that is missing.
-pub(super) fn read_as<T: DeserializeOwned>(body: &Value) -> Result<T, CallError> {
-    T::deserialize(body).map_err(|cause| {
-        CallError::Invalid(format!("cannot read the node's answer: {cause}. Check --url"))
-    })
-}
-
 /// Reads a resource as `T`.
 pub(super) async fn fetch_as<T: DeserializeOwned>(
     client: &Client,
     path: &str,
 ) -> Result<T, CallError> {
-    read_as(&client.get(path).await?.body)
+    decode(&client.get(path).await?.body)
 }
 
 /// As [`fetch_as`], and returns `None` if the resource does not exist.
@@ -34,7 +28,7 @@ pub(super) async fn find_as<T: DeserializeOwned>(
     client: &Client,
     path: &str,
 ) -> Result<Option<T>, CallError> {
-    client.find(path).await?.as_ref().map(read_as).transpose()
+    client.find(path).await?.as_ref().map(decode).transpose()
 }
 
 /// Returns the revision of a resource, for a conditional write.
@@ -43,7 +37,7 @@ pub(super) fn revision_of(resource: &Value) -> Result<u64, CallError> {
     struct RevisedResource {
         revision: u64,
     }
-    read_as(resource).map(|RevisedResource { revision }| revision)
+    decode(resource).map(|RevisedResource { revision }| revision)
 }
 
 /// Returns the cursor of the next page of any list.
@@ -200,7 +194,7 @@ pub(super) async fn create_trial_item(
     });
     let (path, key) = (item_path(item, ""), client.fresh_key());
     let made = client.send(Method::PUT, &path, Some(&body), Some(&key), client.deadline()).await?;
-    let home_shard = read_as::<Layout>(&made.body["layout"])?.home_shard.into();
+    let home_shard = decode::<Layout>(&made.body["layout"])?.home_shard.into();
     Ok(TrialItem { home_shard, leader: made.commit.as_deref().and_then(leader_of_commit) })
 }
 

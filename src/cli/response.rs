@@ -1,8 +1,8 @@
 //! Reads responses into types.
 //!
-//! Where the client has no type for a response, a verb declares the members that it reads. They
-//! have defaults, because an older node may omit them. A misspelt member would thus read as absent,
-//! so a test compares each such type with the OpenAPI document.
+//! Where the client has no type for a response, a verb declares the members that it reads. A
+//! member has a default if an older node may omit it. A misspelt one would then read as absent, so
+//! `contract` lets a test compare a type with the OpenAPI document.
 
 #[cfg(test)]
 pub(super) mod contract;

@@ -10,6 +10,7 @@ use super::hall::{ChartRow, HallChart, SeatState, section_path};
 use super::output::format::counted;
 use super::output::{Console, list_in, rows};
 use super::request;
+use super::response::decode;
 use super::{CliError, GlobalArgs};
 use crate::client::{Client, Section};
 
@@ -129,7 +130,7 @@ impl BlockArgs {
         }
         for (section, places) in by_section {
             let edit = |live: &Value| {
-                let Section { blocked, .. } = request::read_as(live)?;
+                let Section { blocked, .. } = decode(live)?;
                 let old = BTreeSet::from_iter(blocked.iter().flatten().map(String::as_str));
                 let mut edited = live.clone();
                 edited["blocked"] = json!(if block { &old | &places } else { &old - &places });

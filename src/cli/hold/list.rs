@@ -12,7 +12,8 @@ use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::order::view::{as_order, as_row};
 use crate::cli::output::{Console, list_in, present, rows};
-use crate::cli::request::{next_cursor, read_as};
+use crate::cli::request::next_cursor;
+use crate::cli::response::decode;
 use crate::client::Client;
 
 #[derive(Debug, Args)]
@@ -79,7 +80,7 @@ impl HoldListArgs {
         let (mut holds, mut cursor, mut left) = (Vec::new(), self.cursor.clone(), self.limit);
         loop {
             let page = self.page(client, left.min(LIST_LIMIT_MAX), cursor).await?;
-            let page: PageOfHolds<Value> = read_as(&page)?;
+            let page: PageOfHolds<Value> = decode(&page)?;
             left = left.saturating_sub(page.holds.len() as u32);
             holds.extend(page.holds);
             cursor = page.next_cursor;
@@ -120,7 +121,7 @@ fn packing_list(sales: &[Value]) -> Result<Table, CliError> {
     }
     let mut sales = sales.to_vec();
     for sale in sales.iter_mut().filter(|sale| sale.is_object()) {
-        let PackedUnits { sold, shipped, came_back } = read_as(sale)?;
+        let PackedUnits { sold, shipped, came_back } = decode(sale)?;
         sale["unshipped"] = sold.saturating_add(came_back).saturating_sub(shipped).into();
     }
     let mut columns = vec!["id", "item", "unshipped", "sold", "buyer"];

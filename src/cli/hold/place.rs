@@ -9,7 +9,8 @@ use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::output::Console;
 use crate::cli::parse::{quantity, span_ms, whole_ms};
-use crate::cli::request::{KeyArg, read_as, with_key};
+use crate::cli::request::{KeyArg, with_key};
+use crate::cli::response::decode;
 use crate::client::{Client, HoldOrder, OrderLine, PlaceCall, Selection, SoldUnits};
 
 /// The flags that exclude `--returns`. Beside one of them, clap would waive a `requires`.
@@ -138,7 +139,7 @@ impl PlaceArgs {
             Err(failed) => return placed(*failed).map(drop),
         };
         let hold: Value = raw.parse().map_err(CliError::Usage)?;
-        let HoldOutline { id, state, .. } = read_as(&hold)?;
+        let HoldOutline { id, state, .. } = decode(&hold)?;
         let is_waiting = state == HoldStanding::Waiting;
         if !is_waiting {
             placed(raw.clone().into_placing())?;

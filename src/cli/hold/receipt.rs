@@ -8,7 +8,7 @@ use super::{CART_IS_PAID, RESTORED_IS_PAID, query, why_paid};
 use crate::cli::CliError;
 use crate::cli::order::view::{as_order, print_hold};
 use crate::cli::output::{Console, cell};
-use crate::cli::request::read_as;
+use crate::cli::response::decode;
 use crate::client::{Client, is_cart, is_exchanged, is_restored_alone, path_segment};
 
 /// A placement's idempotency key and its scope.
@@ -41,7 +41,7 @@ impl ReceiptArgs {
         ]);
         let path = format!("/v1/receipts/{}?{query}", path_segment(&self.key));
         let body = client.get(&path).await?.body;
-        let receipt: ReceiptOutline<Value> = read_as(&body)?;
+        let receipt: ReceiptOutline<Value> = decode(&body)?;
         if let Some(hold) = &receipt.hold
             && as_order(hold).is_some()
             && !console.is_json()
@@ -71,7 +71,7 @@ impl ReceiptArgs {
             return Ok(());
         };
         print_hold(console, &hold);
-        let HoldOutline { id, state, order: is_order, .. } = read_as(&hold)?;
+        let HoldOutline { id, state, order: is_order, .. } = decode(&hold)?;
         let noun = if is_order { "order" } else { "hold" };
         let kind = if is_cart(&hold) && !is_order { "cart" } else { noun };
         let release = format!("holdfast {noun} release {id}");

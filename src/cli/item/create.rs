@@ -23,7 +23,8 @@ use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::exact_span;
 use crate::cli::output::{Console, cell};
 use crate::cli::parse::total_units;
-use crate::cli::request::{fetch_as, item_path, read_as, repeatable};
+use crate::cli::request::{fetch_as, item_path, repeatable};
+use crate::cli::response::decode;
 use crate::client::{BundlePart, CallError, Client};
 
 /// The JSON pointer of each rule in a definition, and its flag.
@@ -90,7 +91,7 @@ async fn create(
             console.message(&format!("{item} is being deleted and will then be created again"));
         }
         Some(found) => {
-            let total_of = |item: &Value| read_as(item).map(|it: ComparedItem| it.total);
+            let total_of = |item: &Value| decode(item).map(|it: ComparedItem| it.total);
             let has_other_total = total_of(&requested)? != total_of(&found)?;
             let is_distinct = has_other_total && has_sections(client, item).await?;
             let mut compared = found.clone();
@@ -186,7 +187,7 @@ fn difference(
 ) -> Result<Option<String>, CallError> {
     let item = &shell_quote(item);
     let mut all = Difference::default();
-    let (wanted, has): (ComparedItem, ComparedItem) = (read_as(requested)?, read_as(found)?);
+    let (wanted, has): (ComparedItem, ComparedItem) = (decode(requested)?, decode(found)?);
     // A distinct item is created with a total of 0, which its sections then raise.
     let total = wanted.total.filter(|total| !is_distinct || *total > 0);
     if let Some((requested, is)) = total.zip(has.total).filter(|(requested, is)| requested != is) {

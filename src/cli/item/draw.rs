@@ -11,7 +11,8 @@ use crate::cli::CliError;
 use crate::cli::output::Console;
 use crate::cli::output::format::admitted_share;
 use crate::cli::output::stdout;
-use crate::cli::request::{item_path, read_as, send};
+use crate::cli::request::{item_path, send};
+use crate::cli::response::decode;
 use crate::client::{Client, path_segment};
 
 /// The words that programs print for a missing value, in lower case.
@@ -77,7 +78,7 @@ impl DrawArgs {
         let path = item_path(&self.item, "/draw");
         if self.key {
             let draw = send(client, Method::POST, &format!("{path}/key"), None).await?;
-            let RevealedDraw { key } = read_as(&draw)?;
+            let RevealedDraw { key } = decode(&draw)?;
             console.report(&draw, || key);
             stdout::warn_if_public(console, "the draw's key");
             return Ok(());
@@ -99,7 +100,7 @@ impl DrawArgs {
             client.get(&format!("{path}?consistency=leader{buyer}")).await?.body
         };
         console.object(&draw);
-        if let DrawOutline { value: Some(_), mark } = read_as(&draw)? {
+        if let DrawOutline { value: Some(_), mark } = decode(&draw)? {
             let share = admitted_share(mark);
             console.message(&format!("the mark admits {share} of all buyers"));
         } else {

@@ -19,8 +19,9 @@ use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::{counted, listed};
 use crate::cli::output::{Console, escape_controls, prompt};
 use crate::cli::request::{
-    availability_path, fetch_as, for_each_listed, item_path, read_as, repeatable, send,
+    availability_path, fetch_as, for_each_listed, item_path, repeatable, send,
 };
+use crate::cli::response::decode;
 use crate::cli::{CliError, GlobalArgs, with_wait_notice};
 use crate::client::{CallError, Client, path_segment};
 
@@ -231,7 +232,7 @@ async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, C
     let mut names = BTreeSet::new();
     let path = format!("/v1/stock?limit={LIST_LIMIT_MAX}&includes={}", path_segment(part));
     let listed = for_each_listed(client, &path, async |row| {
-        names.insert(read_as::<ListedName>(row)?.item);
+        names.insert(decode::<ListedName>(row)?.item);
         Ok(())
     });
     match listed.await {
@@ -241,7 +242,7 @@ async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, C
     }
     let part: String = part.nfc().collect();
     for_each_listed(client, &format!("/v1/items?limit={LIST_LIMIT_MAX}"), async |item| {
-        let ItemOutline { item, includes, .. } = read_as(item)?;
+        let ItemOutline { item, includes, .. } = decode(item)?;
         if includes.iter().any(|it| it.item == part) {
             names.insert(item);
         }

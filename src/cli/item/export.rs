@@ -20,7 +20,8 @@ use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, progress};
-use crate::cli::request::{availability_path, for_each_listed, read_as};
+use crate::cli::request::{availability_path, for_each_listed};
+use crate::cli::response::decode;
 use crate::client::{CallError, Client};
 use crate::server::whole_file::write_whole;
 
@@ -89,7 +90,7 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     let (mut bundles, mut stopped) = (0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        let outline: ItemOutline = read_as(item)?;
+        let outline: ItemOutline = decode(item)?;
         let item = with_buckets(item.clone(), &outline);
         has_regions |= outline.buckets().is_none() || outline.default_region != "default";
         has_settings |= outline.waiting.is_some() || outline.draw.is_some();
@@ -149,7 +150,7 @@ async fn read_row(
     rules: Vec<Value>,
 ) -> Result<Option<(Vec<Value>, bool)>, CallError> {
     let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
-    let StockOutline { total, on_hand, earmarked, named_units, .. } = read_as(&stock)?;
+    let StockOutline { total, on_hand, earmarked, named_units, .. } = decode(&stock)?;
     let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
     let first = [Value::from(item), total.into()];
     let details = DETAIL_COLUMNS.map(|name| match name {
@@ -167,7 +168,7 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
     let (mut items, mut left_out, mut bundles) = (Vec::new(), 0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        let ItemOutline { item, revision, includes, layout, .. } = read_as(item)?;
+        let ItemOutline { item, revision, includes, layout, .. } = decode(item)?;
         bundles += usize::from(!includes.is_empty());
         match layout.buckets.len() {
             1 => items.push((item, revision)),

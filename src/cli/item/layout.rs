@@ -15,7 +15,8 @@ use crate::cli::output::advice::shell_quote;
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, list_in, members, rows, table};
 use crate::cli::parse::quantity;
-use crate::cli::request::{fetch_as, item_path, read_as, repeatable, revision_of, with_key};
+use crate::cli::request::{fetch_as, item_path, repeatable, revision_of, with_key};
+use crate::cli::response::decode;
 use crate::client::Client;
 use crate::server::runtime::{now, sleep};
 
@@ -118,7 +119,7 @@ impl LayoutVerb {
         match self {
             LayoutVerb::Layout(ItemArg { item }) => {
                 let layout = read(client, &item).await?;
-                let ItemLayout { buckets, .. } = read_as(&layout)?;
+                let ItemLayout { buckets, .. } = decode(&layout)?;
                 console.data(&layout, || buckets_table(&buckets));
             }
             LayoutVerb::Transfer { item, from, to, quantity, key } => {
@@ -152,14 +153,14 @@ impl LayoutVerb {
             LayoutVerb::Regions { item, set, dry_run, if_match } => {
                 if set.is_empty() {
                     let regions = read(client, &item).await?["regions"].clone();
-                    let stock = read_as(&regions)?;
+                    let stock = decode(&regions)?;
                     console.data(&regions, || regions_table(stock));
                     return Ok(());
                 }
                 let response = repeatable(change(client, &item, set, dry_run, if_match)).await??;
                 let table = match dry_run {
                     true => members(&response),
-                    false => buckets_table(&read_as::<ItemLayout>(&response)?.buckets),
+                    false => buckets_table(&decode::<ItemLayout>(&response)?.buckets),
                 };
                 console.data(&response, || table);
             }
@@ -195,7 +196,7 @@ async fn change(
 
 /// Shows a change's progress until it completes, and returns the layout. Fails at the timeout.
 async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, CliError> {
-    let ItemLayout { number, version, .. } = read_as(layout)?;
+    let ItemLayout { number, version, .. } = decode(layout)?;
     let tail = item_path(item, &format!("/operations/{number}-{version}"));
     let indicator = spinner("applying the change to the item's shards");
     let until = client.deadline();

@@ -14,7 +14,8 @@ use crate::cli::item::outline::ListedName;
 use crate::cli::item::sheet::cells::is_digits;
 use crate::cli::item::sheet::encoding::windows_1252_byte;
 use crate::cli::item::sheet::list::SheetRow;
-use crate::cli::request::{for_each_listed, read_as};
+use crate::cli::request::for_each_listed;
+use crate::cli::response::decode;
 use crate::client::Client;
 
 /// Cyrillic and Greek letters and some signs, and the Latin letters that they resemble in either
@@ -56,7 +57,7 @@ impl<'a> Lookalikes<'a> {
         }
         let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
         for_each_listed(client, &path, async |item: &Value| {
-            let ListedName { item } = read_as(item)?;
+            let ListedName { item } = decode(item)?;
             let name = item.as_str();
             for spelling in damaged(name).iter().map(String::as_str).chain([name]) {
                 if let Some(similar) = names.get_mut(&skeleton(spelling)) {

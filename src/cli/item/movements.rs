@@ -8,7 +8,8 @@ use super::sheet::guard::text_cell;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use crate::cli::CliError;
 use crate::cli::output::{Console, cell, escape_controls, list_in, lost_output, present, rows};
-use crate::cli::request::{item_path, read_as};
+use crate::cli::request::item_path;
+use crate::cli::response::decode;
 use crate::client::{Client, Movement, MovementPage, path_segment};
 
 /// The columns of the CSV. New ones go last, because spreadsheets refer to columns by position.
@@ -52,7 +53,7 @@ impl MovementsArgs {
             }
         };
         let mut last = self.read_pages(client, take).await?;
-        let end: MovementPage = read_as(&last)?;
+        let end: MovementPage = decode(&last)?;
         if !self.csv {
             last["movements"] = all.into();
             console.data(&last, || table_of(list_in(&last["movements"]), &typed));
@@ -84,7 +85,7 @@ impl MovementsArgs {
                 let cause = "the answer is not a list of movements. Check --url";
                 return Err(CliError::Unavailable(cause.to_owned()));
             };
-            let mut typed: MovementPage = read_as(&page)?;
+            let mut typed: MovementPage = decode(&page)?;
             cursor = typed.next_cursor.take();
             take(movements, typed);
             left = left.saturating_sub(movements.len() as u64);

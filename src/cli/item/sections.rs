@@ -20,7 +20,8 @@ use crate::cli::json::read_input;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, escape_controls, progress, rows};
-use crate::cli::request::{edit, item_path, read_as, send};
+use crate::cli::request::{edit, item_path, send};
+use crate::cli::response::decode;
 use crate::client::{CallError, Client, Section};
 use crate::server::http::HallDraft;
 
@@ -75,10 +76,10 @@ impl SectionsArgs {
             self.apply(client, console, file).await?;
         }
         let plan = client.get(&item_path(&self.item, "/sections")).await?.body;
-        let PlannedSections::<Value> { mut sections } = read_as(&plan)?;
+        let PlannedSections::<Value> { mut sections } = decode(&plan)?;
         let mut has_requests = false;
         for row in &mut sections {
-            let (section, limits): (Section, SectionLimits) = (read_as(row)?, read_as(row)?);
+            let (section, limits): (Section, SectionLimits) = (decode(row)?, decode(row)?);
             has_requests |= limits.mentions_on_request();
             let marked = ChartRow::all_of(&section).filter(|row| row.is_on_request);
             row["on_request"] = marked.map(|row| row.places.len()).sum::<usize>().into();
@@ -100,8 +101,8 @@ impl SectionsArgs {
             console
                 .message(&format!("create the item first: holdfast item create {item} --total 0"));
         }
-        let PlannedSections { sections } = read_as(&before?.body)?;
-        let named = |live: Value| read_as(&live).map(|it: Section| (it.section, live));
+        let PlannedSections { sections } = decode(&before?.body)?;
+        let named = |live: Value| decode(&live).map(|it: Section| (it.section, live));
         let before = sections.into_iter().map(named).collect::<Result<Vec<_>, _>>()?;
         check(&wanted, &before, console)?;
         self.note_lookalikes(&wanted, &before, console);
@@ -123,8 +124,7 @@ impl SectionsArgs {
                     wanted.len()
                 ));
             })?;
-            let (sent, kept): (SectionLimits, SectionLimits) =
-                (read_as(section)?, read_as(&after)?);
+            let (sent, kept): (SectionLimits, SectionLimits) = (decode(section)?, decode(&after)?);
             if sent.blocked.is_some() && kept.blocks().len() > sent.blocks().len() {
                 let note = "keeps blocks that the file lacks: `holdfast unit unblock` lifts them";
                 indicator.suspend(|| console.message(&format!("section {name:?} {note}")));
@@ -235,7 +235,7 @@ fn check(
 /// Adds the live blocks to a file's section. A repeated file must not put a broken seat or a
 /// returned licence on sale again.
 fn keep_blocked(wanted: &Value, live: &Value) -> Result<Value, CallError> {
-    let (sent, kept): (SectionLimits, SectionLimits) = (read_as(wanted)?, read_as(live)?);
+    let (sent, kept): (SectionLimits, SectionLimits) = (decode(wanted)?, decode(live)?);
     let mut merged = wanted.clone();
     let mut blocked = [sent.blocks(), kept.blocks()].concat();
     blocked.sort_by_cached_key(Value::to_string);

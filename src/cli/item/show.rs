@@ -7,7 +7,8 @@ use super::outline::{ItemOutline, ListedName};
 use crate::cli::CliError;
 use crate::cli::output::format::exact_span;
 use crate::cli::output::{Console, list_in, present, rows};
-use crate::cli::request::{item_path, next_cursor, read_as};
+use crate::cli::request::{item_path, next_cursor};
+use crate::cli::response::decode;
 use crate::client::{CallError, Client};
 
 /// Reads one item.
@@ -26,7 +27,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     }
     let mut items = list_in(&list).to_vec();
     for item in &mut items {
-        let ItemOutline { includes, sold_retention_ms, .. } = read_as(item)?;
+        let ItemOutline { includes, sold_retention_ms, .. } = decode(item)?;
         if !includes.is_empty() {
             item["includes"] = json!(spelled(&includes));
         }
@@ -48,7 +49,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
 
 /// Adds the figures of each tracked item to its definition, and any other item's `short`.
 async fn add_shelves(client: &Client, items: &mut [Value]) -> Result<(), CallError> {
-    let names = items.iter().map(read_as).collect::<Result<Vec<ListedName>, _>>()?;
+    let names = items.iter().map(decode).collect::<Result<Vec<ListedName>, _>>()?;
     let stock = match client.stock(names.iter().map(|name| name.item.as_str())).await {
         // An older node cannot be asked for items by name, and tracks none.
         Err(CallError::Refused(problem)) if problem.status == 400 => return Ok(()),

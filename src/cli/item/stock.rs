@@ -10,7 +10,8 @@ use super::outline::ListedName;
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
 use crate::cli::output::{Console, present, rows};
-use crate::cli::request::{for_each_listed, read_as};
+use crate::cli::request::for_each_listed;
+use crate::cli::response::decode;
 use crate::client::{Client, path_segment};
 
 /// The names in one request. So many of the longest fit the 8 KiB that proxies allow a URL.
@@ -54,7 +55,7 @@ impl StockArgs {
         columns.extend(present(&items, &["limited_by"]));
         console.data(&json!({"items": items}), || rows(&items, &columns));
         for item in &items {
-            seen.remove(&read_as::<ListedName>(item)?.item);
+            seen.remove(&decode::<ListedName>(item)?.item);
         }
         names.retain(|name| seen.contains(name));
         if names.is_empty() {

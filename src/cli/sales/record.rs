@@ -25,7 +25,8 @@ use crate::cli::json::without_nulls;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, advice, escape_controls, progress};
 use crate::cli::recover::sales::{read_sales, unknown_predecessors};
-use crate::cli::request::{fetch_as, find_as, invalid_field, item_path, read_as, repeatable};
+use crate::cli::request::{fetch_as, find_as, invalid_field, item_path, repeatable};
+use crate::cli::response::decode;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Answered, CallError, Client, Problem, path_segment};
 use crate::server::ledger::{HoldId, ItemName, KeyScope, OrderBook, paid_line_key};
@@ -112,7 +113,7 @@ impl RecordArgs {
             let sale = PaidSale::new(0, scope, quantity, seats);
             let sold = repeatable(Box::pin(record_one(&client, &sale, further))).await??.body;
             console.object(&sold);
-            return warn_of_deficits(&client, items_of(&read_as(&sold)?).collect(), console).await;
+            return warn_of_deficits(&client, items_of(&decode(&sold)?).collect(), console).await;
         };
         let own = tenant_of(&client).await?;
         let tenant = global.tenant.as_deref().or(own.as_deref());
@@ -298,7 +299,7 @@ async fn record_successor(
         }
     }
     let answer = record(client, scope, rows, id.as_deref()).await?;
-    let sold: HoldOutline = read_as(&answer.body)?;
+    let sold: HoldOutline = decode(&answer.body)?;
     // An expired order has made its exchange already, so its substitute shows none.
     let has_predecessor = sold.replaces.is_some() || (id.is_some() && sold.order);
     Ok(RecordOutcome::Sold { answer, has_predecessor })
@@ -339,7 +340,7 @@ async fn record(
                 && hold.state == HoldStanding::Sold
                 && !hold.included
         };
-        let whole: HoldOutline = read_as(&sold.body)?;
+        let whole: HoldOutline = decode(&sold.body)?;
         let mut holds: Vec<_> =
             std::iter::once(&whole).chain(&whole.lines).filter(is_own).cloned().collect();
         if holds.is_empty() && (is_order || rows.len() > 1) {
@@ -437,7 +438,7 @@ impl RecordReport {
             Ok(RecordOutcome::Sold { answer, .. }) if answer.replayed => self.known += rows.len(),
             Ok(RecordOutcome::Sold { answer, has_predecessor }) => {
                 self.recorded += rows.len();
-                self.items.extend(items_of(&read_as(&answer.body)?));
+                self.items.extend(items_of(&decode(&answer.body)?));
                 if rows[0].predecessor.iter().any(|it| it.returned > 0) && !has_predecessor {
                     self.unknown_predecessors.push(rows[0].row);
                 }

@@ -15,7 +15,8 @@ use crate::cli::item::sheet::list::SheetRow;
 use crate::cli::item::{definition_of, find};
 use crate::cli::json::without_nulls;
 use crate::cli::link::regions::links_of;
-use crate::cli::request::{item_path, read_as, revision_of};
+use crate::cli::request::{item_path, revision_of};
+use crate::cli::response::decode;
 use crate::client::{CallError, Client};
 use crate::server::planted::{Fault, planted};
 
@@ -124,7 +125,7 @@ async fn plan(
     if found.is_none() && row.total().is_none() {
         return refuse("there is no such item, and a new one needs the column `total`".into());
     }
-    let outline: Option<ItemOutline> = found.as_ref().map(read_as).transpose()?;
+    let outline: Option<ItemOutline> = found.as_ref().map(decode).transpose()?;
     let current = found.zip(outline.as_ref());
     let current = current.map_or(Value::Null, |(item, it)| columns::with_buckets(item, it));
     let wanted = match columns::overlay(current.clone(), &row.cells) {
@@ -263,7 +264,7 @@ async fn update(
         (total.to.as_u64() > total.from.as_u64() && !planted(Fault::ImportRaisesFirst))
             || planted(Fault::ImportLowersLast)
     });
-    let ItemOutline { mut revision, layout, .. } = read_as(wanted)?;
+    let ItemOutline { mut revision, layout, .. } = decode(wanted)?;
     let mut definition = definition_of(wanted);
     if is_raise == Some(false) {
         // Lowering can take several entries, between which others may change the rules.

@@ -16,7 +16,7 @@ use super::report::CountOutcome;
 use crate::cli::CliError;
 use crate::cli::item::calls_per_second;
 use crate::cli::item::sheet::count::{CountBasis, CountRow};
-use crate::cli::request::read_as;
+use crate::cli::response::decode;
 use crate::client::{CallError, Client};
 use crate::server::runtime::{now, sleep};
 
@@ -121,7 +121,7 @@ async fn send(
         let body = Value::from_iter([("adjustments", adjustments)]);
         match client.send(Method::POST, PATH, Some(&body), None, client.deadline()).await {
             Ok(answer) => {
-                let answer: CountResults = read_as(&answer.body)?;
+                let answer: CountResults = decode(&answer.body)?;
                 for (at, result) in open.iter().zip(answer.results) {
                     results[*at] = result;
                 }
