@@ -17,8 +17,6 @@ pub(super) trait JsonFields {
     fn count(&self, name: &str) -> u64;
     fn float(&self, name: &str) -> f64;
     fn list(&self, name: &str) -> &[Value];
-    /// Returns whether the field is present and neither `null` nor `false`.
-    fn has(&self, name: &str) -> bool;
 }
 
 impl JsonFields for Value {
@@ -36,10 +34,6 @@ impl JsonFields for Value {
 
     fn list(&self, name: &str) -> &[Value] {
         self[name].as_array().map_or(&[], Vec::as_slice)
-    }
-
-    fn has(&self, name: &str) -> bool {
-        !matches!(self[name], Value::Null | Value::Bool(false))
     }
 }
 
