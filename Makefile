@@ -50,7 +50,7 @@ test: ## the everyday tests: every law, and real clusters whose leader is killed
 test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
 	$(call LISTING_PANICS,$(call COUNTING_SKIPS,$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG)))
 
-# More seeds: examples/simulate.
+# More seeds: tests/tools/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
 	$(SIM_TEST) --test simulation $(ARGS)
 
@@ -87,7 +87,7 @@ porcupine: ## build the Porcupine model and try it on two histories; needs Go 1.
 	$(CARGO) build --package holdfast-jepsen
 	jepsen/porcupine/check "$(or $(CARGO_TARGET_DIR),target)/debug/holdfast-jepsen"
 
-# Tries each bug's known test first: see examples/ladder. ARGS=--climb runs whole suites, for hours.
+# Tries known tests first: see tests/tools/ladder. ARGS=--climb runs whole suites, for hours.
 ladder: ## enable each planted bug and report the test that catches it; ARGS="…" is passed on
 	$(CARGO) run --package holdfast --example ladder -- $(ARGS)
 

@@ -17,10 +17,16 @@ mod keys;
 mod markers;
 #[path = "tidy/names.rs"]
 mod names;
+#[path = "tools/ladder/patch.rs"]
+mod patch;
+#[path = "tidy/planted.rs"]
+mod planted;
 #[path = "tidy/project.rs"]
 mod project;
 #[path = "tidy/reads.rs"]
 mod reads;
+#[path = "tidy/released.rs"]
+mod released;
 #[path = "tidy/sizes.rs"]
 mod sizes;
 #[path = "tidy/source.rs"]

@@ -14,6 +14,7 @@ mod lookalikes;
 mod mode;
 mod movements;
 mod moving;
+pub(super) mod outline;
 pub(super) mod resume;
 pub(super) mod rules;
 pub(super) mod sections;
@@ -24,6 +25,7 @@ mod stock;
 mod waiting;
 
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::output::advice::shell_quote;
@@ -114,21 +116,28 @@ hall.json:
   {"sections": [{"section": "104", "category": "gold",
                  "rows": [{"row": "12", "numbers": [1, 40]}, {"row": "W", "names": ["A"]}]}]}"#)]
     Sections(sections::SectionsArgs),
-    /// Change an item's total, report a count of its shelf, or set its allowance.
+    /// Change an item's total, or set its allowance.
     ///
-    /// For a count, first read `shipped` and `revision` with `item availability`, then count the
-    /// shelf, then send all three. Sales and shipments can go on meanwhile. The first count or
-    /// allowance makes the item tracked, for good.
+    /// The first allowance makes the item tracked, for good. With --on-hand, the command does the
+    /// same as `item count`.
     #[command(after_help = "Examples:
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'
   holdfast item adjust ticket-1 --delta -10 --reason damaged
   holdfast item adjust cup/lyon --delta -5 --only-free --reason 'van 12'
   holdfast item adjust ticket-1 --delta -10 --region eu        # an item with several regions
   holdfast item adjust ticket-1 --set-total 140 --if-match 7   # 7: from `item get`
-  holdfast item adjust mug --on-hand 3 --shipped 4 --if-match 7
   holdfast item adjust mug --allowance 50 --if-match 8         # pre-orders
   holdfast item adjust mug --allowance -2 --if-match 9         # safety stock")]
     Adjust(adjustments::AdjustArgs),
+    /// Report a count of an item's shelf.
+    ///
+    /// First read `shipped` and `revision` with `item availability`, then count the shelf, then
+    /// send all three. Sales and shipments can go on meanwhile. The first count makes the item
+    /// tracked, for good. For many items, use `item export --count` and `item import --count`.
+    #[command(after_help = "Example:
+  holdfast item availability mug    # shows shipped 4 and revision 7
+  holdfast item count mug --on-hand 3 --shipped 4 --if-match 7")]
+    Count(adjustments::ShelfCountArgs),
     /// Move free units from one item to another, in one step. Needs a cluster of one shard.
     #[command(after_help = "Example:
   holdfast item move mug/berlin mug/lyon --quantity 5 --reason 'van 12' --key van-12")]
@@ -264,8 +273,21 @@ async fn concurrency(client: &Client) -> usize {
 
 /// As [`concurrency`], from the response to `GET /v1/self`.
 pub(super) fn concurrency_of(caller: Option<Answered>) -> usize {
-    let rate = caller.and_then(|caller| caller.body["limits"]["calls_per_second"].as_u64());
-    rate.map_or(CALLS_AT_ONCE, |rate| (rate / 4).clamp(1, CALLS_AT_ONCE)) as usize
+    calls_per_second(caller).map_or(CALLS_AT_ONCE, |rate| (rate / 4).clamp(1, CALLS_AT_ONCE))
+        as usize
+}
+
+/// Returns the tenant's rate limit, if the response to `GET /v1/self` has one.
+fn calls_per_second(caller: Option<Answered>) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct LimitedCaller {
+        limits: CallerRate,
+    }
+    #[derive(Deserialize)]
+    struct CallerRate {
+        calls_per_second: u64,
+    }
+    Some(LimitedCaller::deserialize(&caller?.body).ok()?.limits.calls_per_second)
 }
 
 impl ItemVerb {
@@ -299,6 +321,7 @@ impl ItemVerb {
             ItemVerb::Import(import) => return import.run(&client, console).await,
             ItemVerb::Export(export) => return export.run(&client, console).await,
             ItemVerb::Adjust(adjust) => adjust.run(&client, console).await?,
+            ItemVerb::Count(count) => count.into_adjustment().run(&client, console).await?,
             ItemVerb::Move(args) => return Box::pin(args.run(&client, console)).await,
             ItemVerb::Receive(args) => return Box::pin(args.run(&client, console)).await,
             ItemVerb::Adjustments(list) => return list.run(&client, console).await,
@@ -334,7 +357,7 @@ async fn set(client: &Client, item: &str, rules: &RuleArgs) -> Result<Value, Cli
     let with_rules = |current: &Value| {
         let mut definition = definition_of(current);
         rules.write_into(&mut definition);
-        definition.into()
+        Ok(definition.into())
     };
     let path = item_path(item, "");
     let edit = async || edit_answered(client, &path, &with_rules).await;

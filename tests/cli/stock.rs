@@ -36,6 +36,22 @@ fn figures<const N: usize>(url: &str, item: &str, names: [&str; N]) -> Value {
 }
 
 #[test]
+fn count_is_the_same_request_in_both_spellings() {
+    let url = shop();
+    run(&url, "item create mug --total 9", 0);
+    run(&url, &format!("hold ship {}", sell(&url, "mug")), 0);
+    assert!(text(&url, "item count mug --on-hand 5", 2).contains("then count the shelf"));
+    text(&url, "item count mug --shipped 0 --if-match 1", 2);
+    let flags = "mug --on-hand 5 --shipped 0 --allowance -1 --if-match 1";
+    for verb in ["count", "adjust"] {
+        run(&url, &format!("item {verb} {flags} --key k"), 0);
+        assert_eq!(figures(&url, "mug", ["on_hand", "available", "revision"]), json!([4, 3, 2]));
+    }
+    let outdated = text(&url, "item count mug --on-hand 7 --shipped 0 --if-match 1", 1);
+    assert!(outdated.contains("count again"), "{outdated}");
+}
+
+#[test]
 fn only_free_leaves_the_promised_units() {
     let url = shop();
     run(&url, "item create cup --total 5", 0);
@@ -257,4 +273,24 @@ fn bundle_keeps_its_parts_through_other_changes() {
     assert!(text(&url, "item export", 0).contains("--includes"));
     assert_eq!(run(&url, "item set pass --includes sun", 0)["includes"][0]["item"], "sun");
     assert_eq!(run(&url, "item set pass --no-includes", 0)["includes"], Value::Null);
+}
+
+#[test]
+fn answer_without_a_revision_is_an_error_and_nothing_is_written() {
+    let node = Scripted::start(vec![answer(200, r#"{"item":"mug"}"#)]);
+    let message = text(&node.url(), "item set mug --max-extends 2", 2);
+    assert!(message.contains("missing field `revision`"), "{message}");
+    assert_eq!(node.got().len(), 1);
+}
+
+#[test]
+fn item_of_a_newer_node_may_have_unknown_members_and_words() {
+    let mut item = run(&shop(), "item create mug --total 5", 0);
+    (item["state"], item["paused_reason"]) = (json!("archived"), json!("age"));
+    (item["hold"]["grace_ms"], item["regions"]["default"]["cap"]) = (json!(1), json!(2));
+    let list = json!({"items": [item]});
+    let pages = [&list, &json!({"items": []}), &item];
+    let node = Scripted::start(pages.map(|page| answer(200, &page.to_string())).into());
+    assert_eq!(run(&node.url(), "item list", 0), list);
+    assert_eq!(run(&node.url(), "item create mug --total 5", 0), item);
 }

@@ -1,18 +1,19 @@
-//! `holdfast item adjust` and `adjustments`: changes or counts an item's stock, and lists the
-//! changes.
+//! `holdfast item adjust`, `count` and `adjustments`: changes or counts an item's stock, and lists
+//! the changes.
 
 use clap::{ArgGroup, Args};
 use http::Method;
 use serde_json::{Value, json};
 
 use super::barcodes::note_barcode;
+use super::outline::ItemOutline;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::cli::parse::{signed_units, total_units};
-use crate::cli::request::{KeyArg, item_path, with_key};
+use crate::cli::request::{KeyArg, fetch_as, invalid_field, item_path, next_cursor, with_key};
 use crate::client::{CallError, Client, Problem};
 
 #[derive(Debug, Args)]
@@ -58,6 +59,49 @@ pub(in crate::cli) struct AdjustArgs {
     reason: String,
     #[command(flatten)]
     key: KeyArg,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ShelfCountArgs {
+    /// The item's id.
+    item: String,
+    /// The units counted on the shelf, including those that are held or sold but not shipped.
+    #[arg(long, value_name = "UNITS", value_parser = signed_units, allow_negative_numbers = true)]
+    on_hand: i64,
+    // `check_shelf` requires the next two, because clap cannot say when to read them.
+    /// Required: the item's `shipped`, as `item availability` showed it BEFORE the count.
+    #[arg(long, value_name = "UNITS", value_parser = total_units, allow_negative_numbers = true)]
+    shipped: Option<u64>,
+    /// Required: the item's `revision`, read together with `shipped`.
+    #[arg(long, value_name = "REVISION", alias = "if-revision")]
+    if_match: Option<u64>,
+    /// Also set the units to sell beyond the shelf, or to keep back if negative.
+    #[arg(long, value_name = "UNITS", value_parser = signed_units, allow_negative_numbers = true)]
+    allowance: Option<i64>,
+    /// The reason to record; `item adjustments` shows it.
+    #[arg(long, default_value = "operator")]
+    reason: String,
+    #[command(flatten)]
+    key: KeyArg,
+}
+
+impl ShelfCountArgs {
+    pub(super) fn into_adjustment(self) -> AdjustArgs {
+        let ShelfCountArgs { item, on_hand, shipped, if_match, allowance, reason, key } = self;
+        AdjustArgs {
+            item,
+            delta: None,
+            only_free: false,
+            region: None,
+            set_total: None,
+            on_hand: Some(on_hand),
+            shipped,
+            allowance,
+            if_match,
+            reason,
+            key,
+        }
+    }
 }
 
 impl AdjustArgs {
@@ -136,13 +180,12 @@ fn with_recount_advice(problem: Problem, item: &str) -> Problem {
 }
 
 fn is_about_the_amount(problem: &Problem) -> bool {
-    let field = problem.members.get("errors").and_then(|errors| errors[0]["field"].as_str());
-    matches!(field, Some("delta" | "set_total"))
+    matches!(invalid_field(problem), Some("delta" | "set_total"))
 }
 
 async fn has_several_regions(client: &Client, item: &str) -> bool {
-    let found = client.get(&item_path(item, "")).await;
-    found.is_ok_and(|it| it.body["regions"].as_object().is_some_and(|regions| regions.len() > 1))
+    let found = fetch_as::<ItemOutline>(client, &item_path(item, "")).await;
+    found.is_ok_and(|item| item.regions.len() > 1)
 }
 
 /// Adds advice to a refusal of a total that would no longer cover the regions' quotas.
@@ -179,7 +222,7 @@ impl ListAdjustments {
         let counted = present(list_in(&page), &["on_hand", "shipped", "allowance"]);
         let columns = [&["at", "delta", "set_total"], &counted[..], &["region", "reason"]].concat();
         console.data(&page, || rows(list_in(&page), &columns));
-        if let Some(cursor) = page["next_cursor"].as_str() {
+        if let Some(cursor) = next_cursor(&page) {
             console.message(&format!("older adjustments follow: add --cursor {cursor}"));
         }
         Ok(())

@@ -10,16 +10,18 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value};
 
-use super::sheet::cells::{Delimiter, needs_apostrophe, quoted};
+use super::outline::{ItemOutline, StockOutline};
+use super::sheet::cells::Delimiter;
 use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
+use super::sheet::guard::{json_cell, name_cell};
 use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
-use crate::cli::json::JsonFields;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, progress};
 use crate::cli::request::{availability_path, for_each_listed};
+use crate::cli::response::decode;
 use crate::client::{CallError, Client};
 use crate::server::whole_file::write_whole;
 
@@ -88,13 +90,14 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     let (mut bundles, mut stopped) = (0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        let item = with_buckets(item.clone());
-        has_regions |= !item.has("buckets") || item["default_region"] != "default";
-        has_settings |= item.has("waiting") || item.has("draw");
-        bundles += usize::from(item.has("includes"));
-        stopped += usize::from(item["state"] != "open");
+        let outline: ItemOutline = decode(item)?;
+        let item = with_buckets(item.clone(), &outline);
+        has_regions |= outline.buckets().is_none() || outline.default_region != "default";
+        has_settings |= outline.waiting.is_some() || outline.draw.is_some();
+        bundles += usize::from(!outline.includes.is_empty());
+        stopped += usize::from(outline.state != "open");
         let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
-        items.push((item.text("item").to_owned(), rules));
+        items.push((outline.item, rules));
         bar.inc_length(1);
         Ok(())
     })
@@ -147,15 +150,16 @@ async fn read_row(
     rules: Vec<Value>,
 ) -> Result<Option<(Vec<Value>, bool)>, CallError> {
     let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
+    let StockOutline { total, on_hand, earmarked, named_units, .. } = decode(&stock)?;
     let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
-    let first = [Value::from(item), stock["total"].clone()];
+    let first = [Value::from(item), total.into()];
     let details = DETAIL_COLUMNS.map(|name| match name {
-        "shipped" if !stock.has("on_hand") => Value::Null,
-        "earmarked" if stock[name] == 0 => Value::Null,
+        "shipped" if on_hand.is_none() => Value::Null,
+        "earmarked" if earmarked == 0 => Value::Null,
         _ => stock[name].clone(),
     });
     let row = first.into_iter().chain(figures).chain(rules).chain(details).collect();
-    Ok(Some((row, stock.has("named_units"))))
+    Ok(Some((row, named_units)))
 }
 
 /// Reads the rows of a count sheet. An item that was never counted has no `on_hand`.
@@ -164,9 +168,10 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
     let (mut items, mut left_out, mut bundles) = (Vec::new(), 0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        bundles += usize::from(item.has("includes"));
-        match item["layout"].list("buckets").len() {
-            1 => items.push((item.text("item").to_owned(), item.count("revision"))),
+        let ItemOutline { item, revision, includes, layout, .. } = decode(item)?;
+        bundles += usize::from(!includes.is_empty());
+        match layout.buckets.len() {
+            1 => items.push((item, revision)),
             _ => left_out += 1,
         }
         Ok(())
@@ -230,28 +235,10 @@ fn to_csv(header: &[&str], rows: &[Vec<Value>], delimiter: Delimiter) -> String 
 
 /// Quotes by type, which `csv::Writer` cannot: the name `00123` is text, and a total is not.
 fn csv_cell(value: &Value) -> String {
-    let text = match value {
-        Value::Null => return String::new(),
-        Value::Bool(_) | Value::Number(_) => return value.to_string(),
-        Value::String(text) if needs_apostrophe(text) => format!("'{text}"),
-        Value::String(text) => text.clone(),
-        Value::Array(_) | Value::Object(_) => inert_json(value),
-    };
-    quoted(&text)
-}
-
-/// Serialises metadata without control characters, and so that no piece begins a formula if a
-/// spreadsheet splits the line at the wrong delimiter.
-fn inert_json(value: &Value) -> String {
-    let mut text = String::new();
-    for c in value.to_string().chars() {
-        let is_formula =
-            "=+-@".contains(c) && text.trim_end_matches([' ', '"']).ends_with([',', ';']);
-        if is_formula || c.is_control() {
-            text += &format!("\\u{:04x}", u32::from(c));
-        } else {
-            text.push(c);
-        }
+    match value {
+        Value::Null => String::new(),
+        Value::Bool(_) | Value::Number(_) => value.to_string(),
+        Value::String(text) => name_cell(text),
+        Value::Array(_) | Value::Object(_) => json_cell(value),
     }
-    text
 }

@@ -17,10 +17,9 @@ use super::agenda::{Agenda, BucketVisit, WorkLeft};
 use super::exchange::StockExchange;
 use super::spreading::Spreading;
 use crate::server::ledger::{BucketId, BucketRef, ItemCursor, LeaderId, ShardId};
-use crate::server::planted::Fault;
 use crate::server::routing::item_of;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{FirstLeadership, ShardHandle};
+use crate::server::shard::ShardHandle;
 
 /// The interval at which a leader checks its agenda.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -34,6 +33,7 @@ const FIRST_PASS_ITEMS: usize = VISITS_PER_POLL / 2;
 const SLOW_PASS: (usize, Duration) = (32, Duration::from_secs(1));
 
 /// The task that balances one shard's buckets. Every node runs one per shard.
+// Released: its public shape is fixed.
 pub struct Balancer {
     shard: ShardHandle,
     exchange: Arc<StockExchange>,
@@ -62,8 +62,7 @@ impl Balancer {
 
     /// Balances until the node stops.
     pub async fn run(mut self) {
-        let mut first = FirstLeadership::under(Fault::BalancingEnds);
-        while !*self.stop.borrow() && !first.has_ended(&self.shard) {
+        while !*self.stop.borrow() {
             self.poll(runtime::now());
             runtime::sleep(POLL_INTERVAL).await;
         }

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{self, Buying, Fleet, Plan, pass, rounds, seed};
+use crate::harness::{self, Buying, Fleet, Plan, pass, place_path, rounds, seed};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -113,21 +113,20 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
         .set("raft.pause_after_ms", 3_500);
     let mut fleet = Fleet::start(plan).await;
     fleet.put_units("ticket", 100).await;
-    let path = "/v1/items/ticket/holds";
     let body = serde_json::json!({"quantity": 1, "buyer": "b"});
     for (twice, key) in [(false, "once"), (true, "twice")] {
         let leader = fleet.leader_of("ticket").await;
         for follower in fleet.others(leader) {
             fleet.freeze(follower);
         }
-        let said = fleet.stderr_of(leader).len();
+        let logged = fleet.stderr_of(leader).len();
         let mut caller = fleet.caller(leader);
         let headers = [("Idempotency-Key", key), ("Holdfast-Deadline-Ms", "24000")];
-        caller.write("POST", path, &headers, Some(&body)).await.expect("sent");
+        caller.write("POST", &place_path("ticket"), &headers, Some(&body)).await.expect("sent");
         in_flight(&fleet, leader).await;
         fleet.terminate(leader);
         harness::wait_for("it says that it stops", harness::SOON, async || {
-            let output = fleet.stderr_of(leader)[said..].to_owned();
+            let output = fleet.stderr_of(leader)[logged..].to_owned();
             if output.contains("stopping") { Ok(()) } else { Err(output) }
         })
         .await;
@@ -137,7 +136,7 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
             let status = fleet.wait_exit(leader, Duration::from_secs(10)).await;
             println!("ended {:?} after the second", from.elapsed());
             assert_eq!(status.code(), Some(130), "{}", fleet.stderr_of(leader));
-            assert!(fleet.stderr_of(leader)[said..].contains("stopping at once"));
+            assert!(fleet.stderr_of(leader)[logged..].contains("stopping at once"));
             assert!(caller.read().await.is_err(), "nobody was there to answer");
         }
         for follower in fleet.others(leader) {
@@ -148,11 +147,11 @@ async fn first_sigterm_answers_what_is_under_way_and_the_second_stops_at_once() 
             assert_eq!(answer.status, 201, "{answer:?}");
             let status = fleet.wait_exit(leader, Duration::from_secs(10)).await;
             assert_eq!(status.code(), Some(0), "{}", fleet.stderr_of(leader));
-            assert!(!fleet.stderr_of(leader)[said..].contains("stopping at once"));
+            assert!(!fleet.stderr_of(leader)[logged..].contains("stopping at once"));
         }
         fleet.start_node(leader);
         fleet.wait_ready().await;
-        let again = fleet.insist(leader, path, key, &body).await;
+        let again = fleet.place(leader, "ticket", key, &body).await;
         assert!(again.status == 201 || again.status == 200, "{key}: {again:?}");
     }
     fleet.settle().await;

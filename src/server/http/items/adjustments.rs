@@ -2,21 +2,26 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
+use utoipa::openapi::Required;
 
+use super::bodies::ItemBody;
 use super::conditions::{self, IfMatch};
-use super::multi_step::{self, Adjusted};
 use super::{item_response, spread};
 use crate::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::{HttpError, map_answer, not_found};
 use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
     Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, ItemName, SchemaVersion,
     ShelfReport,
 };
+use crate::server::service::Adjusted;
 use crate::server::shard::{Consistency, Reply, Statement};
 
 /// `GET /v1/items/{item}/adjustments`
@@ -42,6 +47,12 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
     list.adjustments = views.into_iter().map(adjustment).collect();
     Ok(response::json(StatusCode::OK, &list, &origin))
+}
+
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::read("items", "Lists the changes of an item's total, newest first")
+        .paged()
+        .returns::<AdjustmentList>(200, "A page.")
 }
 
 fn adjustment(view: AdjustmentView) -> ItemAdjustment {
@@ -109,6 +120,21 @@ pub(crate) async fn adjust(state: &HttpState, call: &HttpCall) -> HandlerResult 
     Ok(response)
 }
 
+pub(crate) fn adjust_doc() -> RouteDoc {
+    RouteDoc::change("items", "Changes an item's total, counts it or sets its allowance")
+        .keyed()
+        .conditional()
+        .or(&[UNITS_ARE_NAMED])
+        .body::<AdjustRequest>(Required::True)
+        .example(json!({"delta": 50, "reason": "second batch"}))
+        .returns::<ItemBody>(200, "Changed.")
+        .or(&[
+            ProblemKind::StockCommitted,
+            ProblemKind::PreconditionRequired,
+            ProblemKind::NotImplemented,
+        ])
+}
+
 /// The details of the problems with a request's revision.
 #[derive(Clone, Copy)]
 pub(super) struct RevisionAdvice {
@@ -148,10 +174,15 @@ impl ParsedAdjustment {
         let required = |detail: &'static str| {
             revision.ok_or_else(|| HttpError::new(ProblemKind::PreconditionRequired, detail))
         };
-        if ["on_hand", "shipped", "allowance"].into_iter().any(|field| fields.has(field)) {
+        let of_report = ["on_hand", "shipped", "allowance"];
+        if of_report.into_iter().any(|field| fields.has(field)) {
             let (report, reason) = read_report(fields)?;
             let if_revision = required(advice.missing_for_count)?;
             return Ok(ParsedAdjustment::Count(Count { name, key, if_revision, report, reason }));
+        }
+        // Each is absent or `null` here. An unread `null` would count as an unknown member.
+        for field in of_report {
+            fields.signed(field);
         }
         let region = fields.id("region");
         let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
@@ -226,7 +257,7 @@ pub(super) async fn complete(
     reply: Reply,
 ) -> Result<Adjusted, HttpError> {
     if let Command::Adjust(adjust) = command {
-        return Box::pin(multi_step::adjust(state, call, adjust, reply)).await;
+        return Ok(Box::pin(state.item_steps(call)?.complete_adjustment(adjust, reply)).await?);
     }
     match map_answer(reply)? {
         (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),

@@ -10,7 +10,6 @@ pub(super) mod draw;
 pub(super) mod joint_adjustment;
 pub(super) mod layout;
 pub(super) mod links;
-mod multi_step;
 pub(super) mod operation;
 pub(super) mod overview;
 mod region_change;
@@ -21,19 +20,22 @@ pub(super) mod transfers;
 
 use axum::http::{StatusCode, header};
 use axum::response::Response;
+use serde_json::json;
+use utoipa::openapi::Required;
 
-use self::bodies::{ItemBody, ItemPage};
+use self::bodies::{ItemBody, ItemPage, ItemRequest};
+use super::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
 use super::response::{self, HandlerResult};
+use super::seats::problems::UNITS_ARE_NAMED;
 use super::state::HttpState;
 use crate::api::{self, ProblemKind, UNITS_MAX};
 use crate::server::ledger::{
-    Answer, Command, Define, Definition, Found, HoldRules, ItemName, ItemView, Mode, Query,
-    RegionPlan, SchemaVersion, SetMode,
+    Answer, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
+    Mode, Query, RegionPlan, SchemaVersion, SetMode,
 };
-use crate::server::planted::{Fault, planted};
 use crate::server::shard::Consistency;
 
 /// The size limit of an item's metadata, keys included.
@@ -43,6 +45,7 @@ pub(crate) const METADATA_BYTES_MAX: usize = 4_096;
 const ITEMS_AT_ONCE: usize = 200;
 /// How many extensions a definition may allow.
 pub(crate) const EXTENDS_MAX: u32 = 10_000;
+const PROPAGATING: &str = "Applied on the home shard; still propagating to the other shards.";
 
 /// `PUT /v1/items/{item}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -76,7 +79,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
             fields.reject("total", "is required with `buckets`");
         }
         let plan = RegionPlan { quota: total.unwrap_or(0), floor: 0, buckets };
-        regions.insert(spread::DEFAULT_REGION.to_owned(), plan);
+        regions.insert(DEFAULT_REGION.to_owned(), plan);
     }
     let definition = read_definition(&mut fields);
     fields.finish()?;
@@ -96,25 +99,9 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Box::pin(bundles::check_parts(state, call, &name, parts)).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
-    if planted(Fault::LimitFollowsStock) && total.is_some() && define.definition.settings.is_empty()
-    {
-        let mut bare = define.clone();
-        (bare.definition.limit_per_buyer, bare.definition.buyer_required) = (None, false);
-        state.change(call, spread::define(state, bare)?).await?;
-    }
-    let (item, created, origin) = loop {
-        // A definition applied during a deletion would vanish. Wait, then create the item again.
-        let deleted = match state.change(call, spread::define(state, define.clone())?).await {
-            Ok((Answer::Item { item, .. }, _)) if item.deleting => item,
-            Ok((Answer::Item { item, created, .. }, origin)) => break (item, created, origin),
-            Ok((other, _)) => return Err(HttpError::unexpected(&other)),
-            Err(refused) => match spread::read(state, call, &define.name).await {
-                Ok(Some(item)) if item.deleting => item,
-                Ok(_) | Err(_) => return Err(refused),
-            },
-        };
-        multi_step::await_deletion(state, call, &deleted).await?;
-    };
+    let name = define.name.clone();
+    let definition = state.prepared(call, spread::define(state, define)?).await?;
+    let (item, created, origin) = state.item_steps(call)?.define(&name, definition).await?;
     let (item, status) = spread::await_propagation(state, call, item).await?;
     let status = if created && status == StatusCode::OK { StatusCode::CREATED } else { status };
     let location = format!("/v1/items/{}", percent_encode(&item.name.item));
@@ -123,6 +110,21 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         response::set_location(&mut response, location);
     }
     Ok(response)
+}
+
+pub(crate) fn put_doc() -> RouteDoc {
+    let summary = "Creates an item or replaces its definition; omitted rules get their defaults, \
+                   and the total is kept";
+    RouteDoc::change("items", summary)
+        .conditional()
+        .or(&[UNITS_ARE_NAMED])
+        .body::<ItemRequest>(Required::False)
+        .example(json!({"total": 100, "limit_per_buyer": 2, "buyer_required": true,
+            "hold": {"ttl_ms": 600_000}}))
+        .returns::<ItemBody>(200, "Updated or unchanged.")
+        .returns::<ItemBody>(201, "Created.")
+        .returns::<ItemBody>(202, PROPAGATING)
+        .or(&[ProblemKind::UseAdjustments, ProblemKind::NotImplemented])
 }
 
 fn read_region(region: &mut Fields<'_>) -> RegionPlan {
@@ -198,6 +200,10 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     Ok(response)
 }
 
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::lookup::<ItemBody>("items", "Reads an item").returns_text(304, NOT_MODIFIED)
+}
+
 /// Reads a cursor that is an item's name. A raw `+` in it is a plus if such an item exists. A
 /// space sorts first, so the other reading can repeat items but never skips one.
 pub(super) async fn cursor(
@@ -246,6 +252,10 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&page)
 }
 
+pub(crate) fn list_doc() -> RouteDoc {
+    RouteDoc::read("items", "Lists items by name").paged().returns::<ItemPage>(200, "A page.")
+}
+
 /// `POST /v1/items/{item}/pause`, `/resume`, `/close`
 pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> HandlerResult {
     call.query(&[])?;
@@ -257,6 +267,25 @@ pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> 
     Ok(item_response(status, *item, &origin))
 }
 
+pub(crate) fn pause_doc() -> RouteDoc {
+    set_mode_doc("Pauses an item, so that it grants nothing")
+}
+
+pub(crate) fn resume_doc() -> RouteDoc {
+    set_mode_doc("Resumes a paused item")
+}
+
+pub(crate) fn close_doc() -> RouteDoc {
+    set_mode_doc("Closes an item permanently to new holds")
+}
+
+fn set_mode_doc(summary: &'static str) -> RouteDoc {
+    RouteDoc::change("items", summary)
+        .returns::<ItemBody>(200, "The updated item.")
+        .returns::<ItemBody>(202, PROPAGATING)
+        .or(&[ProblemKind::ItemClosed, ProblemKind::Validation])
+}
+
 /// `DELETE /v1/items/{item}`
 pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
@@ -265,7 +294,21 @@ pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let item = name.item.clone();
     state.gateway.wait_before_deletion(name.borrowed(), call.deadline()?).await;
     let if_revision = conditions::revision(state, call).await?;
-    let (number, origin) = multi_step::delete(state, call, name, if_revision).await?;
+    let steps = state.item_steps(call)?;
+    let (number, origin) = if let Some(revision) = if_revision
+        && state.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await?
+    {
+        steps.delete_at_revision(name, revision).await?
+    } else {
+        steps.delete(name, if_revision).await?
+    };
     let gone = api::DeletedItem { item, number: number.0 };
     Ok(response::json(StatusCode::OK, &gone, &origin))
+}
+
+pub(crate) fn delete_doc() -> RouteDoc {
+    RouteDoc::change("items", "Deletes an item that has no open holds")
+        .conditional()
+        .returns::<api::DeletedItem>(200, "Deleted.")
+        .or(&[ProblemKind::StockCommitted, ProblemKind::Validation])
 }

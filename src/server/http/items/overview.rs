@@ -5,10 +5,13 @@
 
 use serde::Serialize;
 use utoipa::ToSchema;
+use utoipa::openapi::schema::ArrayBuilder;
 
 use super::bodies::StockBody;
 use super::bundles::LocalParts;
 use super::stock::sum_stock;
+use crate::server::http::openapi::parameter::{cursor, limit, one_of, query, unicode_name};
+use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::readings::NameReadings;
 use crate::server::http::request::{HttpCall, Parameters};
@@ -78,6 +81,23 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     response::ok(&StockList { items: items.collect(), next_cursor })
 }
 
+pub(crate) fn list_doc() -> RouteDoc {
+    let order = "`name` by default. `busy` lists the items whose holds changed most recently, on \
+                 one page and without `cursor` or `prefix`.";
+    let names = ArrayBuilder::new().items(unicode_name()).max_items(Some(NAMED_ITEMS_MAX));
+    let named = "Only these items, each once, in this order. Unknown items are omitted. Takes no \
+                 other parameter.";
+    let includes = "Only the bundles that have this item as a part. Not with `order=busy`.";
+    RouteDoc::read("items", "Lists items with their stock, from this node's replicas")
+        .with(query("item", names.into(), named))
+        .with(limit())
+        .with(cursor())
+        .with(query("prefix", unicode_name(), "Filters by the beginning of the name."))
+        .with(query("includes", unicode_name(), includes))
+        .with(query("order", one_of(&["name", "busy"]), order))
+        .returns::<StockList>(200, "A page.")
+}
+
 /// Refuses too many names, and names beside the parameters of a page.
 fn check_named(parameters: &Parameters, count: usize) -> Result<(), HttpError> {
     if let Some(other) = PAGE_PARAMETERS.into_iter().find(|it| parameters.text(it).is_some()) {
@@ -117,9 +137,9 @@ pub(super) fn own_stock(
     name: NameRef<'_>,
     shards: &[ShardId],
 ) -> Option<(StockBody, Vec<BundlePart>)> {
-    let LocalStock { at_home, parts, facts, waiting, mark, has_named_units, includes } =
+    let LocalStock { at_home, parts, waiting, mark, has_named_units, includes } =
         state.gateway.local_stock(name, shards)?;
-    let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false).with_facts(facts);
+    let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false);
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));

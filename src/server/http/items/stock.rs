@@ -8,6 +8,8 @@ use super::bodies::StockBody;
 use super::bundles::{self, LocalParts};
 use crate::api::{self, ProblemKind, SaleState};
 use crate::server::http::items;
+use crate::server::http::openapi::parameter::{cursor, integer, one_of, query};
+use crate::server::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
 use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
@@ -37,6 +39,14 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
     Ok(response::json(StatusCode::OK, &stock, &origin))
 }
 
+pub(crate) fn availability_doc() -> RouteDoc {
+    RouteDoc::lookup::<StockBody>(
+        "items",
+        "Reads an item's stock, from the local replica by default",
+    )
+    .with(query("detail", one_of(&["buckets"]), "Adds the stock of each region and bucket."))
+}
+
 /// Reads an item's own stock, and its parts if it is a bundle.
 pub(super) async fn read_own(
     state: &HttpState,
@@ -48,14 +58,11 @@ pub(super) async fn read_own(
     let (item, _) = state.find_item(call, &name, consistency).await?;
     let shards = shards_of(&item);
     let found = find_stock(state, call, &name, &shards, consistency).await?;
-    let (mut read, mut facts) = (Vec::with_capacity(found.len()), Vec::new());
+    let mut read = Vec::with_capacity(found.len());
     let (home, mut home_origin) = (shards[0], found[0].1);
     for (&shard, (found, _)) in shards.iter().zip(found) {
         if let Found::Availability(stock) = found {
             read.push((shard, *stock));
-        } else if let Found::Stock(stock, more) = found {
-            read.push((shard, *stock));
-            facts.push(more);
         } else if found != Found::NotFound {
             return Err(HttpError::unexpected(&found));
         }
@@ -77,10 +84,7 @@ pub(super) async fn read_own(
     }
     let mut answer = sum_stock(name.item, at_home.clone(), &read, detail).with_list(list);
     answer.named_units = state.gateway.is_distinct(&item);
-    let answer = match facts.into_iter().reduce(StockFacts::with_copy) {
-        Some(facts) => answer.with_facts(facts),
-        None => StockBody { revision: Some(item.revision), ..answer },
-    };
+    answer.revision.get_or_insert(item.revision);
     Ok((answer, item.definition.settings.includes.unwrap_or_default(), home_origin))
 }
 
@@ -139,7 +143,7 @@ pub(super) fn sum_stock(
     // arrival is acknowledged.
     let in_transit = total.saturating_sub(in_buckets);
     let (state, paused_reason) = sale_state(&home, sum.available.saturating_add(in_transit));
-    StockBody {
+    let body = StockBody {
         item,
         state,
         paused_reason,
@@ -163,7 +167,10 @@ pub(super) fn sum_stock(
         on_hand: None,
         allowance: None,
         short: None,
-    }
+    };
+    let Some(facts) = home.facts else { return body };
+    let shipped = read.iter().filter_map(|(_, stock)| Some(stock.facts?.shipped));
+    body.with_facts(StockFacts { shipped: shipped.fold(0, u64::saturating_add), ..facts })
 }
 
 /// Returns an item's sale state. `within_reach` counts available units and units in transit.
@@ -213,4 +220,12 @@ pub(crate) async fn sold_out(state: &HttpState, call: &HttpCall) -> HandlerResul
     let mut response = response::tagged(call, &tag, || body);
     response::cache_for_a_second(&mut response, call);
     Ok(response)
+}
+
+pub(crate) fn sold_out_doc() -> RouteDoc {
+    RouteDoc::read("items", "Lists the items that cannot be reserved, from this node's replicas")
+        .with(query("limit", integer(1, api::SOLD_OUT_LIMIT_MAX.into()), "The page size."))
+        .with(cursor())
+        .returns::<api::SoldOut>(200, "A page.")
+        .returns_text(304, NOT_MODIFIED)
 }

@@ -94,7 +94,7 @@ pub enum Query {
     },
     /// The roster of nodes (shard 0).
     Roster,
-    /// `Availability`, and the figures that schema version 6 adds.
+    /// Like `Availability`, with [`Availability::facts`]. Needs schema version 6.
     Stock(ItemName),
     /// An item's links to other clusters (home shard).
     Links(ItemName),
@@ -142,7 +142,6 @@ pub enum Found {
         /// Ledger time.
         now: UnixMs,
     },
-    Stock(Box<Availability>, StockFacts),
     Links(Box<ItemLinks>),
 }
 
@@ -194,6 +193,7 @@ pub enum Duty {
 
 /// An item's buckets on one shard, read at once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Levels {
     /// The item.
     pub item: ItemRef,
@@ -217,6 +217,7 @@ pub struct Levels {
 
 /// A bucket's stock level and counters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct Level {
     /// The bucket.
     pub bucket: BucketId,
@@ -258,6 +259,7 @@ impl Level {
 
 /// The cumulative transfer counters between a bucket and one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct PairLevel {
     /// The other bucket.
     pub peer: BucketId,
@@ -286,6 +288,7 @@ pub enum Receipt {
 
 /// An item that cannot be reserved, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct SoldOutItem {
     /// The item's name within its tenant.
     pub item: String,
@@ -316,9 +319,13 @@ pub struct Availability {
     pub buckets: Vec<BucketStock>,
     /// Ledger time of this answer.
     pub as_of: UnixMs,
+    /// Absent in the answer to [`Query::Availability`], which older nodes must be able to read.
+    /// The codec writes the facts after the other fields.
+    #[serde(skip)]
+    pub facts: Option<StockFacts>,
 }
 
-/// The figures of an item on one shard that [`Availability`] lacks.
+/// The part of [`Availability`] that nodes report from schema version 6 on. New figures go here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StockFacts {
     /// The item's revision, or its copy's.
@@ -334,15 +341,9 @@ pub struct StockFacts {
     pub untracked_short: Option<u64>,
 }
 
-impl StockFacts {
-    /// Adds the shipments of another shard to the facts of the home shard.
-    pub(crate) fn with_copy(self, copy: StockFacts) -> StockFacts {
-        StockFacts { shipped: self.shipped.saturating_add(copy.shipped), ..self }
-    }
-}
-
 /// One bucket's stock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
 pub struct BucketStock {
     /// The bucket.
     pub bucket: BucketId,
