@@ -44,7 +44,9 @@ impl Year {
             let read = self.link.enforce(&stock).await;
             let items = read.body["items"].as_array().expect("a list");
             goods.iter().try_for_each(|&good| {
-                let shown = items.iter().find(|it| it["item"] == good.name()).expect("the item");
+                // A restarted follower has no items until it has replayed its log.
+                let shown = items.iter().find(|it| it["item"] == good.name());
+                let shown = shown.ok_or_else(|| format!("{good:?} is not in {}", read.text))?;
                 let truth = self.true_figures(good);
                 let mut figures = truth.as_object().into_iter().flatten();
                 let is_true = figures.all(|(name, figure)| shown[name] == *figure);
