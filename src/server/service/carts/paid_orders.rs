@@ -123,16 +123,18 @@ impl Gateway {
             let known = CartDecision::Replayed { cart: Box::new(sale.clone()), lines: None };
             return Ok(missing_from(sales.iter().collect(), order).or(Some(known)));
         };
-        if own.sells_lines() != Some(false) || own.replaced_by().is_some() {
+        if own.sells_lines() == Some(true) || own.replaced_by().is_some() {
             return Ok(None);
         }
-        name_seats(&mut order.lines, &lines);
+        if own.sells_lines().is_some() {
+            name_seats(&mut order.lines, &lines);
+        }
         let lacks_units = |line: &HoldView| {
             let had = lines.iter().filter(|it| it.name == line.name).map(|it| it.quantity);
             let has = order.lines.iter().filter(|it| it.name == line.name).map(|it| it.quantity);
             has.sum::<u64>() < had.sum()
         };
-        let lacking = lines.iter().find(|it| own.state == HoldState::Expired && lacks_units(it));
+        let lacking = lines.iter().find(|it| own.state != HoldState::Released && lacks_units(it));
         Ok(lacking.map(|HoldView { name: ItemName { item, .. }, .. }| {
             let rule = format!("must have all units of the key's order, also those of `{item}`");
             CartDecision::Refused(Refusal::invalid("lines", &rule))
