@@ -216,11 +216,21 @@ def test_multipart_base_survives_a_fault_in_each_step(
     proxy.faults = {
         "begin": [error(503, "SlowDown")],
         "part": [cut_request, Request.forward, flip_bit, lose_response],
-        "complete": [error(200, "InternalError"), lose_response],
+        "complete": [error(200, "InternalError"), error(200, "ServiceUnavailable"), lose_response],
     }
     assert site.back_up(f"--url {large_node}")["bytes"] > PART_BYTES
     assert site.verify()["bases"] == len(site.objects()) == 1
     assert not site.s3.list_keys(".uploads")
+
+
+def test_conflict_at_the_end_begins_a_new_upload(
+    site: Site, proxy: FaultProxy, large_node: str
+) -> None:
+    conflict = error(409, "ConditionalRequestConflict")
+    proxy.faults = {"begin": [Request.forward] * 2, "complete": [conflict]}
+    site.back_up(f"--url {large_node}")
+    assert not proxy.faults["begin"] and not site.s3.list_keys(".uploads")
+    assert site.verify("--no-decrypt")["bases"] == len(site.objects()) == 1
 
 
 def test_completed_upload_counts_although_the_service_has_forgotten_its_id(

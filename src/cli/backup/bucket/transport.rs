@@ -37,11 +37,11 @@ const SIGNED_FOR: Duration = Duration::from_secs(900);
 /// Errors that S3's documentation asks to retry, although their status is 200, 400 or 409.
 const PASSING: [&str; 7] = [
     "BadDigest",
-    "ConditionalRequestConflict",
     "IncompleteBody",
     "InternalError",
     "OperationAborted",
     "RequestTimeout",
+    "ServiceUnavailable",
     "SlowDown",
 ];
 

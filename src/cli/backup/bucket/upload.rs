@@ -22,6 +22,8 @@ const PART_BYTES_MIN: u64 = 8 << 20;
 const PARTS_MAX: u64 = 9_000;
 /// The bytes that are read back. They have the last mark, or a tag of the encryption.
 const TAIL_BYTES: usize = 4 << 10;
+/// The most uploads of an object whose last request meets another job's write.
+const UPLOADS_MAX: u32 = 4;
 
 pub(super) struct ObjectUpload<'a> {
     bucket: &'a S3Bucket,
@@ -33,18 +35,31 @@ pub(super) struct ObjectUpload<'a> {
     /// The id of a multipart upload that is not complete.
     id: Option<String>,
     etags: Vec<String>,
+    /// Whether the service has asked for a new upload, with all its parts.
+    has_conflict: bool,
 }
 
 impl<'a> ObjectUpload<'a> {
     pub(super) fn new(bucket: &'a S3Bucket, path: &'a Path, expected_bytes: u64) -> Self {
         let part_bytes = PART_BYTES_MIN.max(expected_bytes / PARTS_MAX) as usize;
-        let (part, id, etags) = Default::default();
-        ObjectUpload { bucket, path, expected_bytes, part_bytes, part, id, etags }
+        let (part, id, etags, has_conflict) = Default::default();
+        ObjectUpload { bucket, path, expected_bytes, part_bytes, part, id, etags, has_conflict }
     }
 
     /// Does the work of [`RemoteFiles::create`].
     pub(super) fn run(mut self, content: ObjectContent<'_>) -> Result<Option<u64>, FileFault> {
-        let stored = content(&mut self).map_err(FileFault::from).and_then(|()| self.finish());
+        for _ in 1..UPLOADS_MAX {
+            let stored = self.attempt(content);
+            if !self.has_conflict {
+                return stored;
+            }
+            self = ObjectUpload::new(self.bucket, self.path, self.expected_bytes);
+        }
+        self.attempt(content)
+    }
+
+    fn attempt(&mut self, content: ObjectContent<'_>) -> Result<Option<u64>, FileFault> {
+        let stored = content(self).map_err(FileFault::from).and_then(|()| self.finish());
         if let Some(id) = &self.id {
             let (S3Bucket { address, transport, .. }, key) = (self.bucket, key_of(self.path));
             // If this fails too, only a lifecycle rule of the bucket removes the parts.
@@ -92,6 +107,7 @@ impl<'a> ObjectUpload<'a> {
         let response = self.publish(&last)?;
         let is_taken = response.as_ref().is_none_or(|response| response.status == 412);
         if let Some(response) = response.filter(|it| !is_taken && it.code() != "NoSuchUpload") {
+            self.has_conflict = response.code() == "ConditionalRequestConflict";
             self.bucket.transport.accept("write", response)?;
             self.id = None;
         }
@@ -99,9 +115,9 @@ impl<'a> ObjectUpload<'a> {
         match self.bucket.read(self.path, bytes - tail.len() as u64..bytes) {
             Ok(found) if found == (tail, bytes) => Ok(Some(bytes)),
             Ok(_) if is_taken => Ok(None),
-            Ok(_) | Err(FileFault::Absent) => {
-                // A cut object would stop every restore.
-                if !is_taken {
+            found @ (Ok(_) | Err(FileFault::Absent)) => {
+                // A cut object would stop every restore. Another job may take an absent name.
+                if found.is_ok() {
                     drop(self.bucket.delete(self.path));
                 }
                 Err(FileFault::Unreachable(format!(
