@@ -110,6 +110,9 @@ pub(super) struct ChangeOptions {
     /// How long to wait for completion, in ms. The operation continues after a timeout.
     #[arg(long, default_value_t = 600_000, value_name = "MS")]
     wait_ms: u64,
+    /// Whether another change follows, which outdates the notes on the number of voters.
+    #[arg(skip)]
+    is_interim: bool,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -233,7 +236,8 @@ pub(super) async fn add_machines(global: &GlobalArgs, urls: &[String]) -> Result
             };
             NodeVerb::Wait { operation: open.id, wait_ms }
         } else {
-            let options = ChangeOptions { wait_ms, ..ChangeOptions::default() };
+            let is_interim = Some(url) != urls.last();
+            let options = ChangeOptions { wait_ms, is_interim, ..ChangeOptions::default() };
             let invite = InviteArgs { valid_ms: wait_ms, machine: Some(url.clone()), options };
             NodeVerb::Add { learner: false, region: None, invite }
         };
@@ -271,7 +275,9 @@ async fn begin(
     }
     let NodeChange { operation: NodeOperation { id: operation, .. }, warnings, token } =
         decode(&response)?;
-    show_warnings(console, &warnings);
+    if !change.options.is_interim {
+        show_warnings(console, &warnings);
+    }
     if let Some(machine) = machine {
         Box::pin(machine.bring_in(client, operation, &token.unwrap_or_default())).await?;
         // The token is spent, so the output omits it.
