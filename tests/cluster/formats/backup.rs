@@ -22,6 +22,8 @@ const SHARDS: u16 = 2;
 /// The records of the first round are pages, those of the second are entries of the base, and those
 /// of the third are entries of the log file.
 const ROUNDS: u32 = 3;
+/// The private key of `backup-v7-age`, after its prefix.
+const SAMPLE_KEY: &str = "1CCTC4QQTK9GUX79CZXFYWUX2SY495RDRXNU5NAWQSK5AP99TZ3XQ37925Q";
 
 /// Writes a spread item with regions, a transfer, a cart across shards and another tenant's sale.
 async fn add_spread_records(fleet: &Fleet, round: u32) {
@@ -152,4 +154,18 @@ async fn is_restored(name: &str) {
         assert_eq!(rights(&fleet, &token).await, kept["rights"], "{name}");
     }
     exits(&fleet, "audit", 0);
+}
+
+/// The sample is a base and a log of one item with two sold units. Their labels are stored data.
+#[test]
+fn encrypted_backup_is_checked_by_its_labels_and_restored_with_its_key() {
+    let fleet = Fleet::prepare(Plan::new(1, 1));
+    let sample = formats().join("backup-v7-age");
+    std::os::unix::fs::symlink(sample, fleet.dir().join("backup")).expect("a link");
+    fs::write(fleet.dir().join("key"), format!("AGE-SECRET-KEY-{SAMPLE_KEY}")).expect("written");
+    let labels = report_of(&fleet, "backup verify backup --no-decrypt", 0);
+    assert_eq!([&labels["bases"], &labels["logs"]], [1, 1], "{labels}");
+    let contents = report_of(&fleet, "backup verify backup --identity key", 0);
+    assert_eq!(contents["restores"]["sold"], 2, "{contents}");
+    exits(&fleet, "restore backup --identity key --to new --closed", 0);
 }
