@@ -99,9 +99,8 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Box::pin(bundles::check_parts(state, call, &name, parts)).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
-    let name = define.name.clone();
-    let definition = state.prepared(call, spread::define(state, define)?).await?;
-    let (item, created, origin) = state.item_steps(call)?.define(&name, definition).await?;
+    let definition = || spread::prepared_definition(state, call, &define);
+    let (item, created, origin) = state.item_steps(call)?.define(&define.name, definition).await?;
     let (item, status) = spread::await_propagation(state, call, item).await?;
     let status = if created && status == StatusCode::OK { StatusCode::CREATED } else { status };
     let location = format!("/v1/items/{}", percent_encode(&item.name.item));

@@ -7,7 +7,7 @@ use crate::server::http::request::HttpCall;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{Command, Define, ItemName, ItemView, ShardId};
 use crate::server::service::home_among;
-use crate::server::shard::Consistency;
+use crate::server::shard::{Consistency, Statement};
 
 /// Builds the command that creates or configures an item. A single bucket needs no layout.
 pub(crate) fn define(state: &HttpState, define: Define) -> Result<Command, HttpError> {
@@ -17,6 +17,16 @@ pub(crate) fn define(state: &HttpState, define: Define) -> Result<Command, HttpE
     }
     let home = home_among(define.name.borrowed(), &state.all_shards()?);
     Ok(Command::DefineSpread(state.gateway.spread_definition(define, home)))
+}
+
+/// Builds and checks the command for one attempt to define an item.
+pub(super) async fn prepared_definition(
+    state: &HttpState,
+    call: &HttpCall,
+    wanted: &Define,
+) -> Result<Statement, HttpError> {
+    let command = define(state, wanted.clone())?;
+    state.prepared(call, command).await
 }
 
 /// Waits for an item's last change to reach all its shards. Returns the item with 200, or with 202

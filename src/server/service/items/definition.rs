@@ -7,23 +7,27 @@ use crate::server::shard::Statement;
 
 impl ItemSteps<'_> {
     /// Proposes the definition of the item `name`. Returns the item and whether it is new.
-    pub(crate) async fn define(
+    ///
+    /// Each attempt calls `definition`, because the choice of shards depends on their leaders, and
+    /// those may change while a deletion is awaited.
+    pub(crate) async fn define<E: From<ItemError>, F: Future<Output = Result<Statement, E>>>(
         &self,
         name: &ItemName,
-        definition: Statement,
-    ) -> Result<(Box<ItemView>, bool, Origin), ItemError> {
+        definition: impl Fn() -> F,
+    ) -> Result<(Box<ItemView>, bool, Origin), E> {
         loop {
-            let reply = FailedReply::check(self.ask(definition.clone()).await);
+            let statement = definition().await?;
+            let reply = FailedReply::check(self.ask(statement).await);
             // A definition applied during a deletion would vanish. Wait, then create the item anew.
             let deleted = match reply.map_err(ItemError::Command).and_then(answer_in) {
                 Ok((Answer::Item { item, .. }, _)) if item.deleting => item,
                 Ok((Answer::Item { item, created, .. }, origin)) => {
                     return Ok((item, created, origin));
                 }
-                Ok(other) => return Err(ItemError::of_answer(other)),
+                Ok(other) => return Err(ItemError::of_answer(other).into()),
                 Err(refused) => match self.read(name).await {
                     Ok(Some(item)) if item.deleting => item,
-                    Ok(_) | Err(_) => return Err(refused),
+                    Ok(_) | Err(_) => return Err(refused.into()),
                 },
             };
             self.await_deletion(&deleted).await?;
