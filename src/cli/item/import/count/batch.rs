@@ -48,7 +48,9 @@ struct CountResult {
     item: Option<WrittenShelf>,
 }
 
-#[derive(Clone, Copy, Deserialize)]
+/// Both members are optional in the API.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default)]
 struct WrittenShelf {
     shipped: u64,
     short: u64,
@@ -163,5 +165,16 @@ impl PlannedCount<'_> {
             }
         }
         (missed == 0 || self.row.basis.is_some()).then_some(self.outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepted_count_needs_no_shelf_figures() {
+        let result = json!({"status": 200, "item": {"item": "mug"}});
+        assert!(decode::<CountResult>(&result).expect("a result").item.is_some());
     }
 }
