@@ -126,7 +126,7 @@ impl LayoutVerb {
                 let Some(((from, to), quantity)) = from.zip(to).zip(quantity) else {
                     let done = client.get(&item_path(&item, "/transfers")).await?.body;
                     let columns = ["from", "to", "sent", "accepted"];
-                    console.data(&done, || rows(list_in(&done), &columns));
+                    console.data(&done, || rows(list_in(&done["transfers"]), &columns));
                     return Ok(());
                 };
                 let key = key.unwrap_or_else(|| client.fresh_key());
