@@ -392,7 +392,7 @@ async fn upgrade_when_led(client: &Client) -> Result<(), CliError> {
     loop {
         match send(client, Method::POST, UPGRADE, None).await {
             Err(CliError::Refused(problem))
-                if rule_of(&problem) == Some("every-shard-has-a-leader") && now() < until =>
+                if problem.reason_code() == Some("every-shard-has-a-leader") && now() < until =>
             {
                 sleep(POLL_INTERVAL).await;
             }
@@ -403,12 +403,7 @@ async fn upgrade_when_led(client: &Client) -> Result<(), CliError> {
 
 /// Returns whether an upgrade was refused because a node does not support the version.
 fn is_held_back(problem: &Problem) -> bool {
-    rule_of(problem) == Some("every-node-reads-it")
-}
-
-/// Returns the rule that refused an order.
-fn rule_of(problem: &Problem) -> Option<&str> {
-    problem.members.get("reason").and_then(Value::as_str)
+    problem.reason_code() == Some("every-node-reads-it")
 }
 
 fn decode<T: serde::de::DeserializeOwned>(url: &str, body: Value) -> Result<T, CliError> {

@@ -317,8 +317,7 @@ fn show_warnings(console: Console, warnings: &[String]) {
 
 /// Returns whether a drain or undrain was refused because the node is already in that state.
 fn is_already_done(path: &str, problem: &Problem) -> bool {
-    let rule = problem.members.get("reason").and_then(Value::as_str);
-    match rule {
+    match problem.reason_code() {
         Some("node-leads") => path.ends_with("/drain"),
         Some("node-is-drained") => path.ends_with("/undrain"),
         Some(_) | None => false,

@@ -3,12 +3,12 @@
 //! An existing item that matches the request is a success, so scripts can repeat the command. `PUT`
 //! both creates and updates: if two commands race, the later one sets the rules and prints a note.
 
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
 use clap::Args;
 use http::Method;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
 use super::barcodes::note_barcode;

@@ -15,13 +15,13 @@ use crate::client::{BundlePart, CallError, Client};
 
 /// An item, as `GET /v1/items/{item}` shows it.
 #[derive(Default, Deserialize)]
-pub(super) struct ItemOutline {
+pub(in crate::cli) struct ItemOutline {
     pub(super) item: String,
     pub(super) state: String,
     pub(super) total: u64,
     pub(super) revision: u64,
     pub(super) default_region: String,
-    pub(super) regions: BTreeMap<String, IgnoredAny>,
+    pub(in crate::cli) regions: BTreeMap<String, IgnoredAny>,
     pub(super) layout: Layout,
     #[serde(default)]
     pub(super) includes: Vec<BundlePart>,

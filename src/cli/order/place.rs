@@ -9,9 +9,10 @@ use super::view::print_hold;
 use crate::cli::CliError;
 use crate::cli::hold::place::{line, sold_units_of, units_of};
 use crate::cli::hold::{placed, why_paid};
+use crate::cli::item::outline::ItemOutline;
 use crate::cli::output::Console;
 use crate::cli::parse::whole_ms;
-use crate::cli::request::{KeyArg, item_path, with_key};
+use crate::cli::request::{KeyArg, find_as, item_path, with_key};
 use crate::client::{
     Client, OrderLine, PlaceCall, Purchase, PurchaseLine, Reservation, ReservationState,
 };
@@ -95,8 +96,8 @@ impl PlaceOrderArgs {
         order.ttl_ms = self.ttl_ms;
         for line in order.lines.iter_mut().filter(|_| self.region.is_some()) {
             let Some(item) = &line.item else { continue };
-            let item = client.find(&item_path(item, "")).await?.unwrap_or_default();
-            let has_regions = item["regions"].as_object().is_some_and(|all| all.len() > 1);
+            let item = find_as::<ItemOutline>(client, &item_path(item, "")).await?;
+            let has_regions = item.is_some_and(|item| item.regions.len() > 1);
             line.region = self.region.clone().filter(|_| has_regions);
         }
         self.new.send(client, console, &order).await
