@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use super::outline::{ItemOutline, StockOutline};
 use super::sheet::cells::Delimiter;
 use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
-use super::sheet::guard::{json_cell, name_cell};
+use super::sheet::guard::UserCell;
 use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
 use crate::api::LIST_LIMIT_MAX;
@@ -238,7 +238,7 @@ fn csv_cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
-        Value::String(text) => name_cell(text),
-        Value::Array(_) | Value::Object(_) => json_cell(value),
+        Value::String(text) => UserCell::Name(text).guarded(),
+        Value::Array(_) | Value::Object(_) => UserCell::Json(value).guarded(),
     }
 }

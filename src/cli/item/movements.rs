@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::sheet::cells::{Delimiter, quoted};
-use super::sheet::guard::text_cell;
+use super::sheet::guard::UserCell;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use crate::cli::CliError;
 use crate::cli::output::{Console, cell, escape_controls, list_in, lost_output, present, rows};
@@ -112,7 +112,7 @@ fn gap_of(last: &MovementPage, lacks_units: bool) -> Option<String> {
 fn csv_line(movement: &Value, delimiter: Delimiter) -> String {
     let cells = COLUMNS.split(' ').map(|column| match movement[column].as_str() {
         Some(time) if column == "at" => quoted(time),
-        Some(text) => text_cell(text),
+        Some(text) => UserCell::Text(text).guarded(),
         None if movement[column] == true => quoted("yes"),
         None => cell(&movement[column]),
     });

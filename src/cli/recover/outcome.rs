@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use crate::api::Timestamp;
-use crate::cli::item::sheet::guard::name_cell;
+use crate::cli::item::sheet::guard::UserCell;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::counted;
 use crate::cli::output::{escape_controls, progress};
@@ -216,8 +216,8 @@ fn print_made(
 
 /// Returns the file for `holdfast item resume --from`.
 fn resume_text(items: &[ItemName]) -> String {
-    let rows =
-        items.iter().map(|name| format!("{},{}\n", name_cell(&name.tenant), name_cell(&name.item)));
+    let cell = |name: &str| UserCell::Name(name).guarded();
+    let rows = items.iter().map(|name| format!("{},{}\n", cell(&name.tenant), cell(&name.item)));
     let text: String = std::iter::once("tenant,item\n".to_owned()).chain(rows).collect();
     // Without a byte order mark, Excel assumes the system's code page.
     if text.is_ascii() { text } else { format!("\u{feff}{text}") }

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use super::row::{COLUMNS, header};
 use crate::api::Timestamp;
 use crate::cli::item::sheet::cells::{Delimiter, quoted};
-use crate::cli::item::sheet::guard::text_cell;
+use crate::cli::item::sheet::guard::UserCell;
 use crate::server::ledger::{Found, HoldView, Ledger, Query};
 
 /// Writes a row for each remembered sale, and one for the forgotten sales of each bucket.
@@ -24,17 +24,17 @@ pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Resu
             let order = hold.as_ref().and_then(|line| order_of(line, ledgers));
             let cells = COLUMNS.map(|column| match column {
                 "time" => time.clone(),
-                "event" => text_cell(&format!("opening_{now}_{number}")),
+                "event" => UserCell::Text(&format!("opening_{now}_{number}")).guarded(),
                 "type" => quoted("opening"),
-                "item" => text_cell(&name.item),
+                "item" => UserCell::Text(&name.item).guarded(),
                 "units" | "units_kept" => units.to_string(),
                 _ => {
                     let own = hold.as_ref().and_then(|it| text_of(it, column));
                     let text = own.or_else(|| inherited_text(order.as_ref()?, column));
-                    text_cell(&text.unwrap_or_default())
+                    UserCell::Text(&text.unwrap_or_default()).guarded()
                 }
             });
-            writeln!(out, "{},{}", cells.join(","), text_cell(&name.tenant))?;
+            writeln!(out, "{},{}", cells.join(","), UserCell::Text(&name.tenant).guarded())?;
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use crate::cli::item::sheet::cells::{Delimiter, quoted};
-use crate::cli::item::sheet::guard::text_cell;
+use crate::cli::item::sheet::guard::UserCell;
 use crate::server::ledger::events::EventPosition;
 
 /// New columns go last, because spreadsheets refer to columns by position.
@@ -111,25 +111,27 @@ impl SaleEvent {
             SaleEventKind::Return => ("return", if is_whole { seats.as_str() } else { "" }),
         };
         let cart = hold.cart.as_ref().or(hold.line_count.map(|_| &hold.id));
-        let optional = |text: Option<&String>| text.map_or_else(String::new, |it| text_cell(it));
+        let optional = |text: Option<&String>| {
+            text.map_or_else(String::new, |it| UserCell::Text(it).guarded())
+        };
         let cells: [String; COLUMNS.len()] = [
             quoted(&self.time),
             // Ids repeat after a restore, and a spreadsheet would read `1-12-3` as a date.
-            text_cell(&format!("evt_{cluster:08x}_{}", self.id)),
+            UserCell::Text(&format!("evt_{cluster:08x}_{}", self.id)).guarded(),
             quoted(kind),
-            text_cell(&hold.item),
-            text_cell(&hold.region),
+            UserCell::Text(&hold.item).guarded(),
+            UserCell::Text(&hold.region).guarded(),
             self.units().map_or_else(String::new, |units| units.to_string()),
-            text_cell(&hold.id),
+            UserCell::Text(&hold.id).guarded(),
             optional(cart),
             optional(hold.buyer.as_ref()),
             optional(hold.reference.as_ref()),
             optional(hold.confirm_reference.as_ref()),
-            text_cell(changed_seats),
+            UserCell::Text(changed_seats).guarded(),
             hold.sold.to_string(),
-            text_cell(if hold.sold == 0 { "" } else { &seats }),
+            UserCell::Text(if hold.sold == 0 { "" } else { &seats }).guarded(),
             optional(hold.replaces.as_ref()),
-            text_cell(if hold.included { "yes" } else { "" }),
+            UserCell::Text(if hold.included { "yes" } else { "" }).guarded(),
         ];
         out.push_str(&cells.join(delimiter.as_str()));
         out.push('\n');

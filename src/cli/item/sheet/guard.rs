@@ -23,15 +23,34 @@ const DATE_WORDS: &str = "january february march april may june july august sept
 const NUMBER_WORDS: [&str; 15] =
     ["e", "t", "z", "a", "p", "am", "pm", "年", "月", "日", "eur", "usd", "chf", "kr", "zł"];
 
-/// Returns the cell for a name that a command reads back. It has only the apostrophe that
-/// [`super::cells::unescape`] removes.
-pub(in crate::cli) fn name_cell(name: &str) -> String {
-    if needs_apostrophe(name) { quoted(&format!("'{name}")) } else { quoted(name) }
+/// Users' content for a CSV cell. Its reader determines which escapes it may have.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum UserCell<'a> {
+    /// A name that a command reads back. It has only the apostrophe that
+    /// [`super::cells::unescape`] removes.
+    Name(&'a str),
+    /// Metadata, which must stay valid JSON.
+    Json(&'a Value),
+    /// A text in a report. An empty text has no quotes.
+    Text(&'a str),
+}
+
+impl UserCell<'_> {
+    /// Returns the cell, escaped and quoted.
+    pub(in crate::cli) fn guarded(self) -> String {
+        match self {
+            UserCell::Name(name) if needs_apostrophe(name) => quoted(&format!("'{name}")),
+            UserCell::Name(name) => quoted(name),
+            UserCell::Json(value) => quoted(&inert_json(value)),
+            UserCell::Text("") => String::new(),
+            UserCell::Text(text) => quoted(&inert_text(text)),
+        }
+    }
 }
 
 /// Serialises metadata without control characters, and so that no piece begins a formula if a
 /// spreadsheet splits the line at the wrong delimiter.
-pub(in crate::cli) fn json_cell(value: &Value) -> String {
+fn inert_json(value: &Value) -> String {
     let mut text = String::new();
     for c in value.to_string().chars() {
         let is_formula =
@@ -42,14 +61,11 @@ pub(in crate::cli) fn json_cell(value: &Value) -> String {
             text.push(c);
         }
     }
-    quoted(&text)
+    text
 }
 
-/// Returns the cell for a text in a report. An empty text has no quotes.
-pub(in crate::cli) fn text_cell(text: &str) -> String {
-    if text.is_empty() {
-        return String::new();
-    }
+/// Adds an apostrophe wherever a spreadsheet would evaluate or convert the text.
+fn inert_text(text: &str) -> String {
     let text = escape_controls(text);
     let mut cell = String::with_capacity(text.len() + 1);
     if text.starts_with('\'') || needs_apostrophe(&text) || is_convertible(&text) {
@@ -64,7 +80,7 @@ pub(in crate::cli) fn text_cell(text: &str) -> String {
             cell.push('\'');
         }
     }
-    quoted(&cell)
+    cell
 }
 
 /// Returns whether a spreadsheet may read the text as a number, date, time, truth value or error.
