@@ -18,6 +18,7 @@ use super::sale::FormerCommand;
 use super::stock::FormerFound;
 use super::{Freeze, LAST};
 use crate::server::ledger as engine;
+use crate::server::ledger::page::tagged::read_tagged;
 
 /// The variant number of a tagged value. No old enum has it.
 const TAGGED: u32 = u32::MAX;
@@ -84,21 +85,6 @@ fn is_new_placement(command: &engine::Command) -> bool {
 
 fn is_new_hold(answer: &engine::Answer) -> bool {
     matches!(answer, engine::Answer::Hold { hold, .. } if hold.since() > LAST)
-}
-
-type TaggedReader<'a> = rmp_serde::Deserializer<rmp_serde::decode::ReadRefReader<'a, [u8]>>;
-
-/// Decodes a tagged value from exactly these bytes.
-fn read_tagged<T>(
-    bytes: &[u8],
-    read: fn(&mut TaggedReader<'_>) -> Result<T, rmp_serde::decode::Error>,
-) -> Result<T, String> {
-    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-    let value = read(&mut reader).map_err(|error| error.to_string())?;
-    // This reader does not show its position.
-    let next = u8::deserialize(&mut reader);
-    let is_at_end = matches!(next, Err(rmp_serde::decode::Error::InvalidMarkerRead(_)));
-    if is_at_end { Ok(value) } else { Err("bytes follow the value".to_owned()) }
 }
 
 type WriteResult<T> = Result<T, rmp_serde::encode::Error>;

@@ -33,9 +33,24 @@ pub(crate) fn encode<T: Serialize>(value: &T, out: &mut Vec<u8>) {
 }
 
 /// Decodes a value from exactly these bytes.
-pub(crate) fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Option<T> {
-    let value = rmp_serde::decode::from_read(&mut bytes).ok()?;
-    bytes.is_empty().then_some(value)
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    read_tagged(bytes, |reader| T::deserialize(reader)).ok()
+}
+
+/// The only reader: each further one would compile the decoders of all types again.
+type TaggedReader<'a> = rmp_serde::Deserializer<rmp_serde::decode::ReadRefReader<'a, [u8]>>;
+
+/// As [`decode`], with the given decoder and the cause of a failure.
+pub(crate) fn read_tagged<T>(
+    bytes: &[u8],
+    read: fn(&mut TaggedReader<'_>) -> Result<T, rmp_serde::decode::Error>,
+) -> Result<T, String> {
+    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
+    let value = read(&mut reader).map_err(|error| error.to_string())?;
+    // This reader does not show its position.
+    let next = u8::deserialize(&mut reader);
+    let is_at_end = matches!(next, Err(rmp_serde::decode::Error::InvalidMarkerRead(_)));
+    if is_at_end { Ok(value) } else { Err("bytes follow the value".to_owned()) }
 }
 
 /// For `skip_serializing_if` on a field that a later version has added.
