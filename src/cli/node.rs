@@ -22,6 +22,7 @@ use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
 use crate::api::{NodeChange, NodeList, NodeOperation, NodePlan};
 use crate::client::{CallError, Client, Problem};
+use crate::server::runtime::{now, sleep};
 use follow::OperationWatcher;
 use machine::EmptyMachine;
 
@@ -225,12 +226,20 @@ pub(super) async fn add_machines(global: &GlobalArgs, urls: &[String]) -> Result
     let (client, wait_ms) = (global.client()?, 600_000);
     let cluster = NodeView::fetch(&client).await?;
     for url in urls {
-        let view = NodeView::fetch(&global.client_for(std::slice::from_ref(url))?).await?;
-        let verb = if view.cluster_id == cluster.cluster_id && view.stopped.is_none() {
+        let (machine, deadline) =
+            (global.client_for(std::slice::from_ref(url))?, client.deadline());
+        let (view, open) = loop {
             let nodes: NodeList = decode(&client.get("/admin/v1/nodes").await?.body)?;
-            let mut own = nodes.operations.iter().filter(|it| it.node == view.node);
-            let Some(open) = own.find(|it| matches!(it.state.as_str(), "queued" | "running"))
-            else {
+            let (view, mut open) = (NodeView::fetch(&machine).await?, nodes.operations);
+            open.retain(|it| matches!(it.state.as_str(), "queued" | "running"));
+            // A machine that an interrupted run has admitted looks empty until its shards start.
+            if view.cluster_id.is_some() || open.is_empty() || now() >= deadline {
+                break (view, open);
+            }
+            sleep(Duration::from_millis(200)).await;
+        };
+        let verb = if view.cluster_id == cluster.cluster_id && view.stopped.is_none() {
+            let Some(open) = open.iter().find(|it| it.node == view.node) else {
                 global.console().message(&format!("{url} is node {} already", view.node));
                 continue;
             };
@@ -241,7 +250,8 @@ pub(super) async fn add_machines(global: &GlobalArgs, urls: &[String]) -> Result
             let invite = InviteArgs { valid_ms: wait_ms, machine: Some(url.clone()), options };
             NodeVerb::Add { learner: false, region: None, invite }
         };
-        Box::pin(verb.run(global.clone())).await?;
+        let added = Box::pin(verb.run(global.clone())).await;
+        added.inspect_err(|_| global.console().message(&format!("{url} is no voter yet")))?;
     }
     Ok(())
 }

@@ -3,11 +3,14 @@
 //! The nodes come first, so that no sale rests on one disk. Each step skips what is done, so a
 //! second run completes an interrupted one.
 
-use std::path::PathBuf;
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use super::item::resume::ResumeFile;
+use super::output::Console;
 use super::status::view::NodeView;
 use super::{CliError, GlobalArgs, node, token, webhook};
 
@@ -38,16 +41,26 @@ pub(super) struct ReopenArgs {
 impl ReopenArgs {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let (global, console) = (&global, global.console());
-        let items = self.from.map(|file| ResumeFile::read(&file, global)).transpose()?;
+        let items = self.from.as_ref().map(|file| ResumeFile::read(file, global)).transpose()?;
         let client = global.client()?;
         // Only the leader answers this, so the node has loaded its data afterwards.
         client.get("/admin/v1/nodes").await?;
-        let Some(restore) = NodeView::fetch(&client).await?.restore else {
+        let NodeView { restore: Some(restore), cluster_id: Some(cluster), .. } =
+            NodeView::fetch(&client).await?
+        else {
             let cause = "no restore or recovery has made this cluster, or its nodes are older than \
                          this command. Give --url the restored node; nothing was changed";
             return Err(CliError::Broken(cause.to_owned()));
         };
-        if let Some(items) = &items {
+        let mut items =
+            items.zip(self.from).map(|(it, file)| (ResumeMark::of(&it, &file, &cluster), it));
+        if items.take_if(|(mark, _)| mark.is_set()).is_some() {
+            console.message(
+                "these items were resumed already, so a later pause stands. `holdfast item resume \
+                 --from FILE` resumes them again",
+            );
+        }
+        if let Some((_, items)) = &items {
             Box::pin(items.audit(global)).await?;
         }
         Box::pin(node::add_machines(global, &self.machines)).await.inspect_err(|_| {
@@ -55,10 +68,10 @@ impl ReopenArgs {
         })?;
         // One item or receiver must not keep the whole shop closed.
         let mut failures = Vec::new();
-        if let Some(items) = items {
+        if let Some((mark, items)) = items {
             match Box::pin(items.resume(global)).await {
                 Err(refusals @ CliError::Broken(_)) => failures.push(refusals),
-                done => done?,
+                done => done.map(|()| mark.set(console))?,
             }
         }
         let mut hooks = restore.webhooks;
@@ -84,5 +97,33 @@ impl ReopenArgs {
         failures.iter().for_each(|failure| console.message(&failure.to_string()));
         console.message("`holdfast status` lists what is still open");
         last.map_or(Ok(()), Err)
+    }
+}
+
+/// A line in `FILE.done`, which says that a cluster has resumed all chosen items of `FILE`. The
+/// cluster cannot tell an operator's later pause from that of the restore.
+struct ResumeMark {
+    /// `None` for a pipe.
+    path: Option<PathBuf>,
+    line: String,
+}
+
+impl ResumeMark {
+    fn of(items: &ResumeFile, file: &Path, cluster: &str) -> ResumeMark {
+        let path = file.is_file().then(|| file.with_added_extension("done"));
+        ResumeMark { path, line: format!("{cluster} {:016x}\n", items.fingerprint()) }
+    }
+
+    fn is_set(&self) -> bool {
+        self.path.iter().flat_map(fs::read_to_string).any(|text| text.contains(&self.line))
+    }
+
+    fn set(&self, console: Console) {
+        let append = |path| {
+            OpenOptions::new().create(true).append(true).open(path)?.write_all(self.line.as_bytes())
+        };
+        if self.path.as_ref().is_none_or(|path| append(path).is_err()) {
+            console.message("note: leave --from out of a repeat, or it ends any later pause too");
+        }
     }
 }

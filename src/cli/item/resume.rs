@@ -140,6 +140,11 @@ impl ResumeFile {
         Ok(ResumeFile { rows, skipped, notes })
     }
 
+    /// Returns a hash of the chosen rows.
+    pub(in crate::cli) fn fingerprint(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(&self.rows).expect("all keys are strings"))
+    }
+
     /// Audits every item. Fails if the units of one do not add up.
     pub(in crate::cli) async fn audit(&self, global: &GlobalArgs) -> Result<(), CliError> {
         let bar = progress::bar(self.rows.len() as u64, "audits");

@@ -202,8 +202,8 @@ fn print_made(
         Some(file) => format!(
             "  2. start empty nodes on the other machines\n  \
              3. holdfast reopen --machines URL,URL --from {} --webhooks --tokens\n  \
-             4. holdfast sales export --to DIR --accept-gap, if you keep books\n  \
-             5. holdfast backup --to NEW_PLACE --follow\n\
+             4. holdfast sales export --tenant NAME --to DIR --accept-gap, if you keep books\n  \
+             5. holdfast backup --to NEW_PLACE --follow --encrypt-to PUBLIC_KEY\n\
              The opening balance for the books is in {}.\n\
              {tokens}\n\
              Never start a node of the old cluster {old_cluster} again.",

@@ -7,9 +7,14 @@ use super::view::NodeView;
 /// The notes end a week after the restore.
 const AGE_MS_MAX: u64 = 7 * 86_400_000;
 
+/// Returns whether a recent restore or recovery has made the cluster.
+pub(super) fn is_recent(cluster: &NodeView) -> bool {
+    cluster.restore.as_ref().is_some_and(|restore| restore.age_ms <= AGE_MS_MAX)
+}
+
 pub(super) fn notes(cluster: &NodeView, views: &[NodeView]) -> Vec<StatusAlert> {
     let mut open = Vec::new();
-    if cluster.restore.as_ref().is_none_or(|restore| restore.age_ms > AGE_MS_MAX) {
+    if !is_recent(cluster) {
         return open;
     }
     if cluster.shards.iter().any(|shard| shard.voters.len() < 3) {
@@ -23,12 +28,12 @@ pub(super) fn notes(cluster: &NodeView, views: &[NodeView]) -> Vec<StatusAlert> 
         open.push(warning(
             "the books may not go on yet",
             "an export stops at a restore, and the cluster cannot see whether it has passed that",
-            "once for each tenant with books: holdfast sales export --to DIR --accept-gap",
+            "if you keep books: holdfast sales export --tenant NAME --to DIR --accept-gap",
         ));
         open.push(warning(
             "the restored cluster has no backup",
             "the old directory or prefix refuses a new cluster",
-            "holdfast backup --to NEW_PLACE --follow, with your --encrypt-to",
+            "holdfast backup --to NEW_PLACE --follow --encrypt-to PUBLIC_KEY",
         ));
     }
     open.into_iter().map(as_note).collect()

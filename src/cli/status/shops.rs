@@ -101,7 +101,9 @@ pub(super) async fn findings(
     let sells_nothing = !is_partial && shops.iter().all(TenantSale::is_stopped);
     let of = |shop: &TenantSale| {
         let counts = shop.is_own || sells_nothing;
-        shop.findings().into_iter().map(move |one| if counts { one } else { as_note(one) })
+        shop.findings(super::restore::is_recent(cluster))
+            .into_iter()
+            .map(move |one| if counts { one } else { as_note(one) })
     };
     let mut found: Vec<StatusAlert> = shops.iter().flat_map(of).collect();
     if is_partial {
@@ -143,7 +145,7 @@ impl TenantSale {
         self.has_nothing_on_sale() || self.health.at_holds_limit
     }
 
-    fn findings(&self) -> Vec<StatusAlert> {
+    fn findings(&self, is_restored: bool) -> Vec<StatusAlert> {
         let flag = format!("--tenant {}", shell_quote(&self.name));
         let finding = |what: &str, why: &str, act: &str| {
             warning(&escape_controls(&format!("tenant {}: {what}", self.name)), why, act)
@@ -156,7 +158,8 @@ impl TenantSale {
         }
         if self.health.lacks_seller {
             let why = "tokens are required, so only an operator token can place holds";
-            let act = format!("holdfast token create {flag} --scope sell --name NAME");
+            let resume = if is_restored { "holdfast reopen --tokens, or " } else { "" };
+            let act = format!("{resume}holdfast token create {flag} --scope sell --name NAME");
             found.push(as_note(finding("no valid token has the scope `sell`", why, &act)));
         }
         let list = format!("holdfast item list {flag}");

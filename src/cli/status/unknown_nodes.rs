@@ -170,7 +170,10 @@ pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
             (None, None) => found.push(warning(
                 &format!("the node at {at} is empty: it does not belong to this cluster"),
                 "requests sent to it fail",
-                &format!("to add it: holdfast node add --url http://{own}"),
+                &match super::restore::is_recent(cluster) {
+                    true => format!("to add it: holdfast reopen --url {own} --machines {at}"),
+                    false => format!("to add it: holdfast node add --url http://{own}"),
+                },
             )),
         }
     }

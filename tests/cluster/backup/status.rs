@@ -52,6 +52,10 @@ async fn status_names_each_step_from_a_restore_to_the_first_sale() {
     exits(&fleet, &format!("reopen --from new.resume.csv {operator}"), 0);
     let open = ["reopen --machines", "--accept-gap", "has no backup"];
     assert!(!status(&fleet, operator, 0, &open).contains("items paused"));
+    exits(&fleet, "item pause flyer --token-file seller", 0);
+    exits(&fleet, &format!("reopen --from new.resume.csv {operator}"), 0);
+    status(&fleet, operator, 0, &["tenant shop: 1 of 3 items paused: flyer"]);
+    exits(&fleet, "item resume flyer --token-file seller", 0);
     exits(&fleet, &format!("backup --to second {operator}"), 0);
     assert!(!status(&fleet, operator, 0, &open[..1]).contains(open[2]));
 

@@ -106,7 +106,9 @@ impl S3Response {
         let region = self.header("x-amz-bucket-region").or(self.error("Region"));
         String::from(match (self.code(), self.status, region) {
             ("NoSuchBucket", ..) => "Create the bucket, or check its name and AWS_ENDPOINT_URL",
-            ("InvalidAccessKeyId", ..) => "Check AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL",
+            ("InvalidAccessKeyId", ..) => {
+                "Check AWS_ACCESS_KEY_ID, any AWS_SESSION_TOKEN, and AWS_ENDPOINT_URL"
+            }
             ("SignatureDoesNotMatch", ..) => "Check AWS_SECRET_ACCESS_KEY and AWS_REGION",
             ("ExpiredToken" | "InvalidToken", ..) => "Renew the credentials",
             ("InvalidObjectState", ..) => "Bring the object back from its archive first",

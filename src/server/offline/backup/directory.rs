@@ -115,7 +115,9 @@ impl BackupDirectory {
             (None, None) if self.store.path.join(IDENTITY_FILE).exists() => {
                 "this is a node's data directory, not a backup: use `holdfast recover`".to_owned()
             }
-            (None, None) if self.logs.is_empty() => "there is no file *.base".to_owned(),
+            (None, None) if self.logs.is_empty() => {
+                "there is no file *.base: check the spelling of this place".to_owned()
+            }
             (None, None) if self.store.is_one_file() == Ok(false) => {
                 "there are logs, but no file *.base".to_owned()
             }
