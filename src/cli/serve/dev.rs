@@ -91,6 +91,7 @@ async fn serve(
             }
         }
         console.message(&format!("the data in {} is deleted when this stops", data.0.display()));
+        console.message(&format!("the API reference is at {url}/docs"));
         console.report(&json!({"url": url, "data_dir": data.0.to_string_lossy()}), || url.clone());
         tokio::select! {
             () = stop => Ok(()),

@@ -20,6 +20,7 @@ mod dashboard;
 mod events;
 mod health;
 mod holds;
+mod html;
 mod items;
 mod metrics;
 mod openapi;

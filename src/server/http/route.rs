@@ -232,6 +232,7 @@ routes! {
         => orders::book::{put, put_doc};
     AdjustItems POST "/v1/adjustments" adjust_items Tenant(CONFIGURE)
         => items::joint_adjustment::{run, run_doc};
+    Docs GET "/docs" docs Public => openapi::page::{read, read_doc};
 }
 
 impl Route {

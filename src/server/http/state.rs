@@ -88,17 +88,17 @@ pub fn router(state: &Arc<HttpState>) -> Router {
             no_path.counts.unrouted(404);
             let detail = if request.uri().path().ends_with('/') {
                 "There is no such path: it ends with a trailing slash. Remove the slash, or add \
-                 the name that is missing after it. All calls are in /openapi.json."
+                 the name that is missing after it. All calls are in /docs and /openapi.json."
             } else {
                 "There is no such path. A slash within a name or key must be written %2F. All \
-                 calls are in /openapi.json."
+                 calls are in /docs and /openapi.json."
             };
             let failure = HttpError::new(ProblemKind::NotFound, detail);
             std::future::ready(failure.into_response(request.uri()))
         })
         .method_not_allowed_fallback(move |request: Request| {
             let detail = format!(
-                "`{}` does not support {}. See the Allow header and /openapi.json.",
+                "`{}` does not support {}. See the Allow header, /docs or /openapi.json.",
                 request.uri().path(),
                 request.method()
             );

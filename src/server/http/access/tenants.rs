@@ -2,7 +2,6 @@
 
 use std::num::NonZero;
 
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::bodies::{LimitsBody, TenantBody, TenantList};
@@ -61,5 +60,4 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 pub(crate) fn put_doc() -> RouteDoc {
     access_change_doc("Replaces a tenant's limits; `{}` removes them")
         .body::<LimitsBody>(Required::True)
-        .example(json!({"calls_per_second": 5_000, "buyer_attempts_per_minute": 30}))
 }

@@ -1,7 +1,6 @@
 //! Token routes: create, list, revoke, resume, and a caller's view of itself.
 
 use axum::http::StatusCode;
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::audit::AuditDetail;
@@ -58,7 +57,6 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
 pub(crate) fn create_doc() -> RouteDoc {
     RouteDoc::change("access", "Creates a token; each call creates another")
         .body::<TokenRequest>(Required::True)
-        .example(json!({"name": "checkout", "tenant": "shop", "scopes": ["sell"]}))
         .returns::<CreatedToken>(201, "Created.")
 }
 

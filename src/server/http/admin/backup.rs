@@ -8,7 +8,6 @@ use axum::body::Body;
 use axum::http::header::{self, HeaderValue};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -189,11 +188,8 @@ pub(crate) async fn note_stored(state: &HttpState, call: &HttpCall) -> HandlerRe
 }
 
 pub(crate) fn note_stored_doc() -> RouteDoc {
-    let example =
-        json!({"cluster_id": "5f0c9e41b7a2d8365f0c9e41b7a2d836", "from": "2026-12-23T02:00:00Z"});
     RouteDoc::new("backup", "Tells this node that a backup is stored, for its metric")
         .body::<StoredBackup>(Required::True)
-        .example(example)
         .returns::<BackupAge>(200, "Noted. An earlier time than the known one changes nothing.")
         .or(&[BACKUP_GAP])
         .or(&[ProblemKind::BodyTimeout, ProblemKind::TooLarge, ProblemKind::NotServing])

@@ -2,7 +2,6 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -70,7 +69,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
 
 pub(crate) fn read_doc() -> RouteDoc {
     RouteDoc::new(
-        "admin",
+        "cluster",
         "Reads each shard's limits on items and sales, from this node's replicas",
     )
     .returns::<ClusterLimits>(200, "The limits and their use.")
@@ -115,7 +114,6 @@ pub(crate) fn put_doc() -> RouteDoc {
     RouteDoc::change("cluster", "Changes the limits of every shard; the call is safe to repeat")
         .with(dry_run())
         .body::<PutLimits>(Required::True)
-        .example(json!({"items_per_shard": 1_000_000}))
         .returns::<ClusterLimits>(200, "Every shard has the limits, or would have after a dry run.")
         .returns::<ClusterLimits>(202, "The `missing` shards may lack them. Repeat the request.")
 }

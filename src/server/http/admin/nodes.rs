@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 use utoipa::openapi::path::Parameter;
@@ -124,7 +123,6 @@ pub(crate) async fn add(state: &HttpState, call: &HttpCall) -> HandlerResult {
 pub(crate) fn add_doc() -> RouteDoc {
     membership_change_doc("Issues a join token for one new machine")
         .body::<api::AddNode>(Required::False)
-        .example(json!({"learner": false, "valid_ms": 3_600_000}))
 }
 
 /// `POST /admin/v1/nodes/{id}/replace`
@@ -138,7 +136,6 @@ pub(crate) async fn replace(state: &HttpState, call: &HttpCall) -> HandlerResult
 pub(crate) fn replace_doc() -> RouteDoc {
     membership_change_doc("Issues a join token for a machine that replaces a node")
         .body::<api::ReplaceNode>(Required::False)
-        .example(json!({"valid_ms": 3_600_000}))
 }
 
 /// `POST /admin/v1/nodes/{id}/promote`, `/demote`, `/drain`, `/undrain`, `DELETE …/{id}`
@@ -231,7 +228,6 @@ pub(crate) async fn move_leader(state: &HttpState, call: &HttpCall) -> HandlerRe
 pub(crate) fn move_leader_doc() -> RouteDoc {
     immediate_change_doc("Transfers a shard's leadership to an up-to-date voter")
         .body::<api::MoveLeader>(Required::False)
-        .example(json!({"node": 2}))
 }
 
 /// `POST /admin/v1/shards/{shard}/checkpoint`

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use futures_util::future::join_all;
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use self::bodies::{BatchBody, ResultBody};
@@ -52,12 +51,8 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn run_doc() -> RouteDoc {
-    let place =
-        json!({"op": "place", "key": "order-81", "item": "ticket", "quantity": 2, "buyer": "ann"});
-    let confirm = json!({"op": "confirm", "key": "pay-80", "hold": "hld_..."});
     RouteDoc::new("holds", "Runs up to 1,000 independent operations")
         .body::<BatchRequest>(Required::True)
-        .example(json!({"operations": [place, confirm]}))
         .returns::<BatchBody>(200, "One result for each operation, in order.")
         .or(&[ProblemKind::BodyTimeout, ProblemKind::TooLarge, ProblemKind::Internal])
 }

@@ -1,16 +1,10 @@
-//! The dashboard: one HTML document with its style and script inside.
-//!
-//! Separate files could come from two builds behind a load balancer. The document is the same for
-//! every caller and holds no data; its script reads the ordinary API.
+//! The dashboard: one HTML page whose script reads the ordinary API.
 
 use std::sync::LazyLock;
 
-use axum::body::Body;
 use axum::http::header::{self, HeaderMap, HeaderValue};
-use axum::response::Response;
-use base64::prelude::{BASE64_STANDARD, Engine};
-use ring::digest::{SHA256, digest};
 
+use super::html::{HtmlPage, sha256};
 use super::openapi::route_doc::RouteDoc;
 use super::problem::pages;
 use super::request::HttpCall;
@@ -41,21 +35,16 @@ const MODULES: [&str; 18] = [
     include_str!("main.js"),
 ];
 
-/// The document and its content security policy.
-static PAGE: LazyLock<(String, HeaderValue)> = LazyLock::new(|| {
-    let (style, script) = (join(&[include_str!("style.css")]), join(&MODULES));
-    let hash = |text: &str| BASE64_STANDARD.encode(digest(&SHA256, text.as_bytes()));
-    let policy = format!(
-        "default-src 'none'; connect-src 'self'; style-src 'sha256-{}'; script-src 'sha256-{}'; \
-         img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-         require-trusted-types-for 'script'; trusted-types 'none'",
-        hash(&style),
-        hash(&script)
+static PAGE: LazyLock<HtmlPage> = LazyLock::new(|| {
+    let style = join(&[include_str!("style.css")]);
+    let directives = format!(
+        "connect-src 'self'; style-src 'sha256-{}'; require-trusted-types-for 'script'; \
+         trusted-types 'none'",
+        sha256(&style)
     );
-    let html = include_str!("index.html")
-        .replace("<!-- style -->", &format!("<style>{style}</style>"))
-        .replace("<!-- script -->", &format!("<script type=\"module\">{script}</script>"));
-    (html, HeaderValue::try_from(policy).expect("the policy is ASCII"))
+    let template =
+        include_str!("index.html").replace("<!-- style -->", &format!("<style>{style}</style>"));
+    HtmlPage::new(&template, &join(&MODULES), &directives)
 });
 
 /// Joins files with LF line ends, which is the form that browsers hash.
@@ -66,8 +55,11 @@ fn join(files: &[&str]) -> String {
 
 /// `GET /`: the dashboard for browsers, and the index of the API for programs.
 pub(crate) async fn root(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let mut response =
-        if wants_html(&call.parts.headers) { page() } else { pages::root(state, call).await? };
+    let mut response = if wants_html(&call.parts.headers) {
+        PAGE.respond(call)
+    } else {
+        pages::root(state, call).await?
+    };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
     Ok(response)
 }
@@ -85,20 +77,4 @@ fn wants_html(headers: &HeaderMap) -> bool {
     let mut types = accept.split(',').map(str::trim);
     types.next() == Some("text/html")
         && !types.any(|kind| matches!(kind, "application/json" | "image/gif"))
-}
-
-fn page() -> Response {
-    let (html, policy) = &*PAGE;
-    let mut response = Response::new(Body::from(html.as_str()));
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_SECURITY_POLICY, policy.clone());
-    for (name, value) in [
-        (header::CONTENT_TYPE, "text/html; charset=utf-8"),
-        (header::CACHE_CONTROL, "no-cache"),
-        (header::REFERRER_POLICY, "no-referrer"),
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-    ] {
-        headers.insert(name, HeaderValue::from_static(value));
-    }
-    response
 }

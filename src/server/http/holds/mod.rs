@@ -13,7 +13,6 @@ pub(super) mod transitions;
 use std::borrow::Cow;
 
 use axum::http::StatusCode;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -272,7 +271,6 @@ pub(crate) fn place_doc() -> RouteDoc {
     RouteDoc::change("holds", "Places a hold")
         .keyed()
         .body::<PlaceRequest>(Required::True)
-        .example(json!({"quantity": 2, "buyer": "ann", "reference": "cart-81"}))
         .returns::<HoldBody>(201, "Placed.")
         .returns::<HoldBody>(200, "A replay: the hold that this key placed.")
         .returns::<HoldBody>(202, "With `wait_ms`: the hold is `waiting` and has no units yet.")
@@ -316,7 +314,6 @@ pub(crate) async fn transition(
 
 pub(crate) fn extend_doc() -> RouteDoc {
     transition_doc::<api::ExtendHold>("Extends a hold within its budget")
-        .example(json!({"ttl_ms": 300_000}))
         .or(&ENDED)
         .or(&[ProblemKind::ExtendBudgetSpent])
         .or(&[HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
@@ -324,7 +321,6 @@ pub(crate) fn extend_doc() -> RouteDoc {
 
 pub(crate) fn confirm_doc() -> RouteDoc {
     transition_doc::<ConfirmRequest>("Sells a hold's units")
-        .example(json!({"reference": "payment-81"}))
         .or(&[UNITS_TAKEN, NOT_ADMITTED, HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
         .or(&ENDED)
         .or(&NO_STOCK)
@@ -332,14 +328,12 @@ pub(crate) fn confirm_doc() -> RouteDoc {
 
 pub(crate) fn release_doc() -> RouteDoc {
     transition_doc::<api::ReleaseHold>("Releases a hold's units")
-        .example(json!({"reason": "cart emptied"}))
         .or(&[PART_OF_CART])
         .or(&[ProblemKind::HoldConfirmed, ProblemKind::HoldReleased])
 }
 
 pub(crate) fn return_doc() -> RouteDoc {
     transition_doc::<ReturnRequest>("Returns sold units to stock")
-        .example(json!({"quantity": 1}))
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])
         .or(&[HOLD_WAITING, HOLD_SHIPPED, PART_OF_CART])
@@ -348,7 +342,6 @@ pub(crate) fn return_doc() -> RouteDoc {
 pub(crate) fn ship_doc() -> RouteDoc {
     RouteDoc::change("holds", "Records that sold units have left")
         .body::<ShipRequest>(Required::False)
-        .example(json!({"shipped": 1}))
         .returns::<HoldBody>(200, "The hold's current state.")
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])

@@ -2,7 +2,6 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::bodies::{HoldBody, ReceiptBody};
@@ -149,7 +148,6 @@ pub(crate) async fn void(state: &HttpState, call: &HttpCall) -> HandlerResult {
 pub(crate) fn void_doc() -> RouteDoc {
     RouteDoc::change("holds", "Voids a placing key permanently")
         .body::<VoidRequest>(Required::True)
-        .example(json!({"item": "ticket", "buyer": "ann"}))
         .returns::<ReceiptBody>(200, "Voided, or the hold that the key had already made.")
         .or(&[ProblemKind::KeyReused])
 }

@@ -1,6 +1,5 @@
 //! Records a paid sale that the cluster has lost. `service/carts/sales.rs` does the work.
 
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::bodies::HoldBody;
@@ -38,7 +37,6 @@ pub(crate) fn record_doc() -> RouteDoc {
     RouteDoc::change("holds", summary)
         .keyed()
         .body::<PlaceRequest>(Required::True)
-        .example(json!({"quantity": 2, "buyer": "ann", "reference": "cart-81"}))
         .returns::<HoldBody>(201, "Sold. A counted item of one bucket shows a deficit as `short`.")
         .returns::<HoldBody>(200, "A replay: the sale that this key has made.")
         .or(&[ProblemKind::KeyVoided, ProblemKind::HoldReleased, ProblemKind::HoldExpired])
@@ -56,11 +54,9 @@ pub(crate) async fn record_order(state: &HttpState, call: &HttpCall) -> HandlerR
 }
 
 pub(crate) fn record_order_doc() -> RouteDoc {
-    let lines = json!([{"item": "ticket", "quantity": 2}]);
-    RouteDoc::change("holds", "Records a paid order on paused items, from its key and body")
+    RouteDoc::change("orders", "Records a paid order on paused items, from its key and body")
         .keyed()
         .body::<OrderRequest>(Required::True)
-        .example(json!({"buyer": "ann", "reference": "order-81", "lines": lines}))
         .returns::<HoldBody>(201, "Sold. A counted item of one bucket shows a deficit as `short`.")
         .returns::<HoldBody>(200, "A replay: the order of this key, or one of its separate sales.")
         .or(&[

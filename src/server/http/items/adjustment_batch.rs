@@ -5,7 +5,6 @@
 
 use futures_util::future::join_all;
 use serde::Serialize;
-use serde_json::json;
 use utoipa::openapi::schema::{ArrayBuilder, Schema};
 use utoipa::openapi::{RefOr, Required};
 use utoipa::{PartialSchema, ToSchema};
@@ -122,11 +121,8 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn run_doc() -> RouteDoc {
-    let delivery = json!({"item": "ticket", "key": "note-47", "delta": 5, "reason": "delivery"});
-    let count = json!({"item": "mug", "key": "may", "on_hand": 12, "shipped": 2, "revision": 3});
     RouteDoc::new("items", "Runs up to 1,000 independent adjustments")
         .body::<AdjustmentBatchRequest>(Required::True)
-        .example(json!({"adjustments": [delivery, count]}))
         .returns::<AdjustmentBatchBody>(200, "One result for each adjustment, in order.")
         .or(&[ProblemKind::BodyTimeout, ProblemKind::TooLarge, ProblemKind::Internal])
 }

@@ -2,7 +2,6 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -126,7 +125,6 @@ pub(crate) fn adjust_doc() -> RouteDoc {
         .conditional()
         .or(&[UNITS_ARE_NAMED])
         .body::<AdjustRequest>(Required::True)
-        .example(json!({"delta": 50, "reason": "second batch"}))
         .returns::<ItemBody>(200, "Changed.")
         .or(&[
             ProblemKind::StockCommitted,

@@ -2,7 +2,6 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -181,7 +180,6 @@ pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResu
 pub(crate) fn set_value_doc() -> RouteDoc {
     RouteDoc::change("draw", "Sets the public random value, once; nothing is sold without it")
         .body::<SetDrawValue>(Required::True)
-        .example(json!({"value": "5f0c9e41b7a2d836"}))
         .returns::<Draw>(200, "The draw has this value. The call is safe to repeat.")
         .or(&[ALREADY_DRAWN])
 }

@@ -2,7 +2,6 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -104,11 +103,9 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn run_doc() -> RouteDoc {
-    let changes = json!([{"item": "mug/berlin", "delta": -5}, {"item": "mug/lyon", "delta": 5}]);
     RouteDoc::change("items", "Changes the stock of up to 250 items, all or none; needs one shard")
         .keyed()
         .body::<JointAdjustmentRequest>(Required::True)
-        .example(json!({"reason": "van 12", "changes": changes}))
         .returns::<JointAdjustmentBody>(200, "Changed.")
         .or(&[ProblemKind::NotFound, ProblemKind::StockCommitted])
         .or(&[UNITS_ARE_NAMED])

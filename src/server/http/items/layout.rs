@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use axum::http::{StatusCode, header};
 use axum::response::Response;
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::{conditions, operation, region_change, spread};
@@ -244,12 +243,10 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn put_doc() -> RouteDoc {
-    let regions = json!({"eu": {"quota": 60, "floor": 10, "buckets": 2}, "us": {"quota": 40}});
     RouteDoc::change("layout", "Changes quotas and floors, opens and closes regions")
         .conditional()
         .or(&[UNITS_ARE_NAMED])
         .body::<api::PutLayout>(Required::True)
-        .example(json!({"regions": regions}))
         .returns_or_plans::<api::ItemLayout, api::LayoutPlan>()
         .returns::<api::ItemLayout>(202, "Still propagating; `Location` names the operation.")
         .or(&[ProblemKind::PreconditionRequired, ProblemKind::StockCommitted])

@@ -2,7 +2,6 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -119,7 +118,6 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 pub(crate) fn put_doc() -> RouteDoc {
     RouteDoc::change("items", "Sends units to another cluster or accepts its units; needs no key")
         .body::<LinkRequest>(Required::True)
-        .example(json!({"stock_id": "5f0c9e41b7a2d836", "sent": 350}))
         .returns::<LinksBody>(200, "The running total has at least this value.")
         .or(&[ProblemKind::StockCommitted, ProblemKind::ItemClosed])
         .or(&[OTHER_STOCK, UNITS_ARE_NAMED])

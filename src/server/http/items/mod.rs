@@ -20,7 +20,6 @@ pub(super) mod transfers;
 
 use axum::http::{StatusCode, header};
 use axum::response::Response;
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use self::bodies::{ItemBody, ItemPage, ItemRequest};
@@ -119,8 +118,6 @@ pub(crate) fn put_doc() -> RouteDoc {
         .conditional()
         .or(&[UNITS_ARE_NAMED])
         .body::<ItemRequest>(Required::False)
-        .example(json!({"total": 100, "limit_per_buyer": 2, "buyer_required": true,
-            "hold": {"ttl_ms": 600_000}}))
         .returns::<ItemBody>(200, "Updated or unchanged.")
         .returns::<ItemBody>(201, "Created.")
         .returns::<ItemBody>(202, PROPAGATING)

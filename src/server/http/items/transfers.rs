@@ -1,7 +1,6 @@
 //! Transfers between an item's buckets: their running totals, and manual moves.
 
 use axum::http::StatusCode;
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::layout::ItemLevels;
@@ -118,7 +117,6 @@ pub(crate) fn create_doc() -> RouteDoc {
         .keyed()
         .or(&[UNITS_ARE_NAMED])
         .body::<api::MoveStock>(Required::True)
-        .example(json!({"from": 0, "to": 1, "quantity": 5}))
         .returns::<api::MovedStock>(200, "Moved.")
         .returns::<api::MovedStock>(202, "Sent; the transfer completes automatically.")
         .or(&[ProblemKind::StockCommitted])

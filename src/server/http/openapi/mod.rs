@@ -4,9 +4,12 @@
 //! `docs/openapi.json` equal to the generated document.
 
 mod access;
+mod examples;
+pub(super) mod page;
 pub(super) mod parameter;
 pub(super) mod route_doc;
 mod schemas;
+mod tags;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +23,7 @@ use utoipa::openapi::{
     OpenApiBuilder, Ref, RefOr, ResponseBuilder, Server, ServerBuilder, ServerVariableBuilder,
 };
 
+use self::examples::CallExample;
 use self::parameter::{id, integer, key, parameter, text, unicode_name};
 use self::route_doc::RouteDoc;
 pub(super) use self::schemas::nullable;
@@ -74,9 +78,10 @@ pub fn document() -> OpenApi {
         .build();
     let spdx = "Apache-2.0 OR MIT";
     let license = LicenseBuilder::new().name(spdx).identifier(Some(spdx)).build();
-    let info = InfoBuilder::new().title("Holdfast").version("1").description(Some(CONVENTIONS));
+    let info = InfoBuilder::new().title("Holdfast").version("1").description(Some(INTRODUCTION));
     let info = info.license(Some(license));
-    let document = OpenApiBuilder::new().info(info).servers(Some(servers()));
+    let document =
+        OpenApiBuilder::new().info(info).servers(Some(servers())).tags(Some(tags::all()));
     document.paths(paths).components(Some(components)).build()
 }
 
@@ -94,25 +99,7 @@ fn servers() -> [Server; 2] {
     [origin.build(), any.build()]
 }
 
-const CONVENTIONS: &str = "Sells the last unit exactly once.\n\n\
-Names and keys are 1 to 128 bytes, without control characters and without a space at either \
-end. Items and buyers are UTF-8, normalised to NFC; keys are ASCII, and one pair of double quotes \
-around a key does not count; tenants and regions are ASCII without `/`. Unicode and `/` need \
-schema version 4. Paths and queries are percent-decoded exactly once. In a query `+` is a space \
-and `%2B` a plus; a raw `+` still finds a name that has a plus there. Quantities are whole JSON \
-numbers from 1 to 2^53 - 1 (`2.0` is 2). `null` for an optional field means absent. Times are \
-RFC 3339 with any offset, cut to milliseconds; durations are integers of milliseconds. Unknown \
-fields, unknown query parameters, and anything given twice are refused.\n\n\
-Every change of holds or stock carries an idempotency key: the same one on every retry of a \
-decision. The key of a placement counts within (tenant, item, region, buyer), any other within \
-(tenant, resource). A replay carries `Idempotent-Replayed: true`; the key of a hold that has \
-ended answers 409 or 410. After `504 outcome-unknown` repeat the call with the same key. Only a \
-placement can be given up, by a void. Repeat a confirm until 200, 409 or 410, and refund nothing \
-before that.\n\n\
-Every answer that comes from one shard carries `Holdfast-Commit: shard:term.node:index` and \
-`Holdfast-Leader`. Any node takes any call and forwards it once; `Prefer: redirect` asks for a \
-307 to the leader instead (not for batches and lists). Errors are RFC 9457 \
-`application/problem+json`; each `type` is a path that serves its page.";
+const INTRODUCTION: &str = include_str!("introduction.md");
 
 fn method(route: Route) -> HttpMethod {
     match route.method() {
@@ -145,6 +132,7 @@ impl SchemaRegistry {
             self.schemas.insert(name, schema);
         }
         let advice = advice::action_of(route).map(|action| advice::advice(action).1);
+        let example = CallExample::of(route);
         let v1 = route.path().starts_with("/v1/");
         let mut operation = OperationBuilder::new()
             .operation_id(Some(route.word()))
@@ -153,7 +141,7 @@ impl SchemaRegistry {
             .securities(Some(access::requirements(route)))
             .tag(doc.tag);
         for name in route.path().split('/').filter_map(|s| s.strip_prefix('{')?.strip_suffix('}')) {
-            operation = operation.parameter(path_parameter(name, v1));
+            operation = operation.parameter(example.fill(path_parameter(name, v1)));
         }
         let mut parameters = doc.parameters;
         let header = |name, schema, text| parameter(name, ParameterIn::Header, false, schema, text);
@@ -168,20 +156,25 @@ impl SchemaRegistry {
             let about = "The ETag that the caller read, a list of ETags, or `*` for any revision.";
             parameters.push(header("If-Match", text(), about));
         }
-        operation = parameters.into_iter().fold(operation, OperationBuilder::parameter);
+        let parameters = parameters.into_iter().map(|parameter| example.fill(parameter));
+        operation = parameters.fold(operation, OperationBuilder::parameter);
         if let Some((schema, required)) = doc.body {
             self.bodies.push(schema.clone());
-            let content = ContentBuilder::new().schema(Some(schema)).example(doc.example).build();
+            let content =
+                ContentBuilder::new().schema(Some(schema)).example(example.request.clone()).build();
             let body = RequestBodyBuilder::new().content("application/json", content);
             operation = operation.request_body(Some(body.required(Some(required)).build()));
         }
         for (status, description, schema) in doc.successes {
             let mut response = ResponseBuilder::new().description(description);
+            let content = ContentBuilder::new().example(example.response(status));
             response = match schema {
-                Some(schema) => response.content("application/json", Content::new(Some(schema))),
+                Some(schema) => {
+                    response.content("application/json", content.schema(Some(schema)).build())
+                }
                 None if status < 300 || status == 503 => match doc.media_type {
-                    Some(media_type) => response.content(media_type, Content::default()),
-                    None => response.content("text/plain", Content::new(Some(text()))),
+                    Some(media_type) => response.content(media_type, content.build()),
+                    None => response.content("text/plain", content.schema(Some(text())).build()),
                 },
                 None => response,
             };
@@ -203,7 +196,7 @@ impl SchemaRegistry {
 
 fn path_parameter(name: &str, is_v1: bool) -> Parameter {
     let (schema, description) = match name {
-        "id" if is_v1 => (text(), "The hold's id, as returned by the server."),
+        "id" if is_v1 => (text(), "The id of a hold or an order, as returned by the server."),
         "id" => (text(), "The number of a node or an operation."),
         "item" => (unicode_name(), "The item's name."),
         "section" => (unicode_name(), "The section's name: up to 32 bytes, without a dot."),

@@ -1,6 +1,5 @@
 //! A builder for the OpenAPI description of one route.
 
-use serde_json::Value;
 use utoipa::ToSchema;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 use utoipa::openapi::schema::Schema;
@@ -23,7 +22,6 @@ pub(crate) struct RouteDoc {
     pub(super) parameters: Vec<Parameter>,
     pub(super) takes_if_match: bool,
     pub(super) body: Option<(RefOr<Schema>, Required)>,
-    pub(super) example: Option<Value>,
     pub(super) successes: Vec<(u16, &'static str, Option<RefOr<Schema>>)>,
     /// The media type of a success without a schema, unless it is plain text.
     pub(super) media_type: Option<&'static str>,
@@ -83,10 +81,6 @@ impl RouteDoc {
         self.or(&[K::Validation])
     }
 
-    pub(crate) fn example(self, body: Value) -> Self {
-        RouteDoc { example: Some(body), ..self }
-    }
-
     pub(crate) fn returns<T: ToSchema>(mut self, status: u16, description: &'static str) -> Self {
         let schema = self.reference::<T>();
         self.successes.push((status, description, Some(schema)));
@@ -106,7 +100,7 @@ impl RouteDoc {
         self
     }
 
-    /// Adds a 200 with a binary body.
+    /// Adds a 200 whose body is neither JSON nor plain text.
     pub(crate) fn returns_bytes(self, media_type: &'static str, description: &'static str) -> Self {
         RouteDoc { media_type: Some(media_type), ..self }.returns_text(200, description)
     }

@@ -2,7 +2,6 @@
 
 use axum::http::StatusCode;
 use serde::Serialize;
-use serde_json::json;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -62,7 +61,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn read_doc() -> RouteDoc {
-    RouteDoc::read("holds", "Reads the rules of the tenant's orders")
+    RouteDoc::read("orders", "Reads the rules of the tenant's orders")
         .with(consistency())
         .returns::<OrderBookBody>(200, "The rules.")
 }
@@ -81,8 +80,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn put_doc() -> RouteDoc {
-    RouteDoc::change("holds", "Changes the rules of the tenant's orders")
+    RouteDoc::change("orders", "Changes the rules of the tenant's orders")
         .body::<OrderBookRequest>(Required::True)
-        .example(json!({"hold": {"ttl_ms": 900_000}}))
         .returns::<OrderBookBody>(200, "The rules.")
 }

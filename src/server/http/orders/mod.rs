@@ -3,7 +3,6 @@
 pub(super) mod book;
 pub(super) mod search;
 
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::carts::{self, order};
@@ -37,11 +36,9 @@ pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn place_doc() -> RouteDoc {
-    let lines = json!([{"item": "ticket", "quantity": 2}]);
-    RouteDoc::change("holds", "Places, edits or exchanges an order")
+    RouteDoc::change("orders", "Places, edits or exchanges an order")
         .keyed()
         .body::<OrderRequest>(Required::True)
-        .example(json!({"buyer": "ann", "reference": "order-81", "lines": lines}))
         .returns::<HoldBody>(201, "Placed. The routes of holds confirm, ship and end the order.")
         .returns::<HoldBody>(200, "A replay: the order that this key placed for this buyer.")
         .or(&[ProblemKind::NotFound, ProblemKind::KeyVoided, ProblemKind::SaleNotOpen])

@@ -67,7 +67,7 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
 
 pub(crate) fn list_doc() -> RouteDoc {
     let reference = "The exact `reference` of the order, or of its confirm.";
-    RouteDoc::read("holds", "Finds orders by their reference, newest first")
+    RouteDoc::read("orders", "Finds orders by their reference, newest first")
         .with(parameter("reference", ParameterIn::Query, true, text(), reference))
         .with(query("limit", integer(1, PAGE_ORDERS_MAX.into()), "The page size; 100 by default."))
         .with(cursor())

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use axum::http::{StatusCode, header};
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use super::bodies::{SectionBody, SectionList};
@@ -73,7 +72,6 @@ pub(crate) fn put_doc() -> RouteDoc {
     RouteDoc::change("seats", "Adds a section of named units to an item, or changes one")
         .conditional()
         .body::<SectionBody>(Required::True)
-        .example(json!({"category": "gold", "rows": [{"row": "A", "numbers": [1, 40]}]}))
         .returns::<SectionBody>(201, "Created.")
         .returns::<SectionBody>(200, "Changed, or already as requested.")
         .or(&[ProblemKind::PreconditionRequired])

@@ -5,7 +5,6 @@ pub(super) mod bodies;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use serde_json::json;
 use utoipa::openapi::Required;
 
 use self::bodies::{RemovedWebhook, WebhookBody, WebhookList, WebhookRequest, WebhookWithSecret};
@@ -61,7 +60,6 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 pub(crate) fn put_doc() -> RouteDoc {
     RouteDoc::change("webhooks", "Creates or changes a webhook, and returns its secret")
         .body::<WebhookRequest>(Required::True)
-        .example(json!({"url": "https://shop.example.com/holdfast", "type": "hold.confirmed"}))
         .returns::<WebhookWithSecret>(200, "Changed. A failed delivery is retried at once.")
         .returns::<WebhookWithSecret>(201, "Created.")
         .or(&[CURSOR_EXPIRED])

@@ -1,0 +1,21 @@
+// Starts Scalar without any feature that calls a server or takes a token.
+
+/** Shows the OpenAPI document `content`, with its operations in the `order` of their ids. */
+export function showReference(content, order) {
+  const rank = ({ path, method }) => order.indexOf(content.paths[path][method].operationId);
+  globalThis.Scalar.createApiReference("#reference", {
+    content,
+    operationsSorter: (a, b) => rank(a) - rank(b),
+    defaultHttpClient: { targetKey: "shell", clientKey: "curl" },
+    documentDownloadType: "json",
+    maxVisibleRequestBodyProperties: 100,
+    agent: { disabled: true },
+    mcp: { disabled: true },
+    hideClientButton: true,
+    hideTestRequestButton: true,
+    persistAuth: false,
+    showDeveloperTools: "never",
+    telemetry: false,
+    withDefaultFonts: false,
+  });
+}

@@ -1,0 +1,47 @@
+//! `/docs`: the OpenAPI document as a page, rendered in the browser by Scalar.
+//!
+//! The page contains the renderer and the document. Its policy forbids every request, even to the
+//! node, so it needs no token and cannot change any stock.
+
+use std::sync::LazyLock;
+
+use serde_json::json;
+
+use super::route_doc::{NOT_MODIFIED, RouteDoc};
+use super::{document, examples};
+use crate::api::ProblemKind;
+use crate::server::http::html::HtmlPage;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::HandlerResult;
+use crate::server::http::state::HttpState;
+
+/// Keeps Scalar's validator from probing for `eval`, which would violate the policy.
+const PRELUDE: &str = "globalThis.__zod_globalConfig = { jitless: true };";
+
+/// `None` in a debug build without Cargo's sources: only a release build embeds the renderer.
+static PAGE: LazyLock<Option<HtmlPage>> = LazyLock::new(|| {
+    let renderer = String::from_utf8(scalar_api_reference::get_asset("scalar.js")?).ok()?;
+    // The node does not serve the source map.
+    let renderer = renderer.trim_end_matches("//# sourceMappingURL=standalone.js.map");
+    let (content, order) = (json!(document()), json!(examples::operations()));
+    let start = include_str!("page.js");
+    let script = format!("{PRELUDE}\n{renderer}\n{start}\nshowReference({content}, {order});");
+    // Scalar writes its styles at run time, so they have no fixed hash.
+    Some(HtmlPage::new(include_str!("page.html"), &script, "style-src 'unsafe-inline'"))
+});
+
+/// `GET /docs`
+pub(crate) async fn read(_: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let detail = "This debug build reads the page's renderer from Cargo's sources, which are \
+                  missing. Use a release build, or read /openapi.json.";
+    let page = PAGE.as_ref().ok_or_else(|| HttpError::new(ProblemKind::NotFound, detail))?;
+    Ok(page.respond(call))
+}
+
+pub(crate) fn read_doc() -> RouteDoc {
+    RouteDoc::new("node", "Shows the API reference in a browser")
+        .returns_bytes("text/html", "One page that loads nothing else.")
+        .returns_text(304, NOT_MODIFIED)
+}
