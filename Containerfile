@@ -21,7 +21,7 @@ RUN if command -v apt-get >/dev/null; then \
     fi
 RUN install -d -o 65532 -g 65532 -m 0700 /var/lib/holdfast
 COPY --from=build /src/target/dist/holdfast /usr/local/bin/holdfast
-COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/holdfast/
+COPY LICENSE-APACHE LICENSE-MIT packaging/scalar-license /usr/share/doc/holdfast/
 COPY packaging/container.toml /etc/holdfast/node.toml
 ENV HOLDFAST_CONFIG=/etc/holdfast/node.toml \
     HOLDFAST_TOKEN_FILE=/var/lib/holdfast/operator-token

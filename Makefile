@@ -263,6 +263,11 @@ demo: ## start three nodes on this machine and run a small sale; ARGS="…" is p
 bench: ## measure this machine with the load generator; ARGS="…" is passed on
 	$(CARGO) run --release -- bench $(ARGS)
 
+.PHONY: api-examples
+api-examples: ## record the examples of the API reference from temporary nodes
+	$(CARGO) build --bin holdfast
+	PYTHONPATH=examples/strategies tests/tools/record_examples.py "$(DEBUG_BINARY)"
+
 generated: ## regenerate: config, docs/openapi.json
 	REGENERATE=1 $(CARGO) test --package holdfast --test node shipped_file
 	REGENERATE=1 $(CARGO) test --package holdfast --test http checked_in

@@ -12,6 +12,7 @@ mod messages;
 mod names_and_keys;
 mod openapi;
 mod orders;
+mod reference;
 mod replacements;
 mod routes;
 mod schemas;

@@ -102,7 +102,7 @@ async fn what_is_not_built_answers_404_and_another_method_405_with_allow() {
         let read = shop.get(path).await;
         assert_eq!(read.status, StatusCode::NOT_FOUND, "{path}");
         assert_eq!(read.slug(), "not-found");
-        assert!(read.text.contains("/openapi.json"), "{}", read.text);
+        assert!(read.text.contains("/docs and /openapi.json"), "{}", read.text);
     }
     let read = shop.call("PATCH", "/v1/items/a", &[], "").await;
     assert_eq!(read.slug(), "method-not-allowed");
@@ -134,23 +134,6 @@ async fn the_root_says_where_to_begin_and_the_problems_are_listed() {
         for kind in holdfast::api::ProblemKind::ALL {
             assert!(list.text.contains(kind.uri()), "{}", list.text);
         }
-    }
-}
-
-#[test]
-fn the_main_bodies_have_examples_that_the_document_shows() {
-    let document = document();
-    for (path, method) in [
-        ("/v1/items/{item}", "put"),
-        ("/v1/items/{item}/holds", "post"),
-        ("/v1/items/{item}/adjustments", "post"),
-        ("/v1/holds/{id}/confirm", "post"),
-        ("/v1/holds:batch", "post"),
-        ("/v1/adjustments:batch", "post"),
-        ("/v1/receipts/{key}/void", "post"),
-    ] {
-        let body = &document["paths"][path][method]["requestBody"]["content"]["application/json"];
-        assert!(body["example"].is_object(), "{method} {path}: {body}");
     }
 }
 

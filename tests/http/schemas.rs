@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::backend::{JSON, Shop};
 
-static DOCUMENT: LazyLock<Value> =
+pub(crate) static DOCUMENT: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(&document_json()).expect("the document is JSON"));
 
 /// A name in no schema. Every request has it, so none changes anything.
@@ -137,7 +137,7 @@ async fn accepted(
     accepted
 }
 
-fn operation(route: Route) -> &'static Value {
+pub(crate) fn operation(route: Route) -> &'static Value {
     &DOCUMENT["paths"][route.path()][route.method().to_lowercase()]
 }
 

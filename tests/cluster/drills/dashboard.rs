@@ -36,7 +36,7 @@ async fn open(browser: &Browser, fleet: &Fleet, address: &str) {
 }
 
 /// Waits until a script returns a value.
-async fn finds(browser: &Browser, script: &str, expected: Value) {
+pub(super) async fn finds(browser: &Browser, script: &str, expected: Value) {
     wait_for(script, SOON, async || {
         let found = browser.run(script).await;
         if found == expected { Ok(()) } else { Err(found.to_string()) }

@@ -29,6 +29,7 @@ mod orders;
 mod power_cuts;
 mod quorum;
 mod recover;
+mod reference;
 mod restart;
 mod resume;
 mod sales;

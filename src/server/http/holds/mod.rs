@@ -320,7 +320,7 @@ pub(crate) fn extend_doc() -> RouteDoc {
 }
 
 pub(crate) fn confirm_doc() -> RouteDoc {
-    transition_doc::<ConfirmRequest>("Sells a hold's units")
+    transition_doc::<ConfirmRequest>("Confirms a hold, and sells its units")
         .or(&[UNITS_TAKEN, NOT_ADMITTED, HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
         .or(&ENDED)
         .or(&NO_STOCK)

@@ -13,7 +13,7 @@ static EXAMPLES: LazyLock<Vec<CallExample>> = LazyLock::new(|| {
     serde_json::from_str(include_str!("examples.json")).expect("a test parses the examples")
 });
 
-/// A request and its successful response.
+/// A request and its successful responses.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct CallExample {
@@ -21,8 +21,8 @@ pub(super) struct CallExample {
     /// The values in the path, the query and the headers, by name.
     parameters: BTreeMap<String, Value>,
     pub(super) request: Option<Value>,
-    status: u16,
-    response: Option<Value>,
+    /// The bodies by status. Beside a 201 or 202, the 200 is that of a replay or a dry run.
+    responses: BTreeMap<u16, Value>,
 }
 
 impl CallExample {
@@ -37,9 +37,9 @@ impl CallExample {
         ParameterBuilder::from(parameter).example(value).build()
     }
 
-    /// Returns the response's body, if the response had this status.
+    /// Returns the body that was recorded with this status.
     pub(super) fn response(&self, status: u16) -> Option<Value> {
-        if status == self.status { self.response.clone() } else { None }
+        self.responses.get(&status).cloned()
     }
 }
 

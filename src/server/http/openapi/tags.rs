@@ -11,7 +11,7 @@ const TAGS: [(&str, &str); 13] = [
     (
         "holds",
         "A hold reserves units until it is confirmed, is released or expires. The calls that take \
-         a hold's id also take an order's.",
+         a hold's id also take an order's, or a line's to ship or return a part.",
     ),
     ("items", "An item is one thing to sell, with its stock and the rules of its sale."),
     ("seats", "Sections give names to an item's units, such as seats, so that buyers can choose."),
