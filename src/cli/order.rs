@@ -46,7 +46,7 @@ pub(super) enum OrderVerb {
 
 For a buyer's orders, use `holdfast hold list --buyer`.")]
     Find(OrderArg),
-    /// Extend an order's deadline, within the limits of the order book and its items.
+    /// Extend an order's deadline, within the limits of `order rules` and of its items.
     #[command(after_help = "Example:
   holdfast order extend o7 --ttl-ms 300000")]
     Extend {
@@ -86,7 +86,9 @@ For a buyer's orders, use `holdfast hold list --buyer`.")]
 
 For a part, use `holdfast hold ship` with a line's id.")]
     Ship(OrderArg),
-    /// Take a whole paid order back. Exits 4 if some units are still sold or were exchanged.
+    /// Take a whole paid order back; `hold return LINE_ID` takes a part.
+    ///
+    /// Exits 4 if some units are still sold or were exchanged.
     #[command(after_help = "Examples:
   holdfast order return o7
   holdfast order return o7 --after-shipment    # the parcel came back
@@ -102,7 +104,7 @@ For a part, use `holdfast hold return` with a line's id.")]
         #[command(flatten)]
         order: KeyedOrderArgs,
     },
-    /// Show the rules of the tenant's order book, or change the given ones.
+    /// Show the rules for all orders of the tenant, or change the given ones.
     #[command(after_help = "Examples:
   holdfast order rules
   holdfast order rules --ttl-ms 900000 --sold-retention 400d")]
