@@ -84,7 +84,12 @@ impl Ledger {
     /// Returns whether this replica would take an expanded order by one command.
     pub(crate) fn is_local(&self, order: &CartOrder) -> bool {
         let mut items = LocalItems::of(self);
+        // A lagging replica may lack the hall. The steps of another node may have chosen the cart's
+        // own seats, and one command would then be refused as another request with that key.
+        let may_be_seated = !matches!(order.cart.options.choice, Some(UnitChoice::Named(_)))
+            && order.contested_items().contains(&order.cart.name);
         self.has_v7_rules()
+            && !may_be_seated
             && (!order.cart.options.paid || order.is_order())
             && (1..=LINES_MAX).contains(&order.lines.len())
             && order.parts().all(|(line, it)| {

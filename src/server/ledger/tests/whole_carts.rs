@@ -9,6 +9,7 @@ use super::*;
 use crate::server::ledger::HoldState::{Expired, Held, Released, Sold, Waiting};
 use crate::server::ledger::cart::{CartOrder, CartOutcome, LINES_MAX};
 use crate::server::ledger::draw::DrawRules;
+use crate::server::ledger::seats::{UnitChoice, UnitIds};
 
 /// Further items on the shard of tickets and shirts.
 const CAP: usize = 4;
@@ -149,6 +150,15 @@ fn line_whose_item_has_gained_a_draw_needs_the_steps() {
     drawn.settings.draw = Some(DrawRules { source: "dice".into() });
     assert!(matches!(local.send(create(SHIRT, 9, drawn)), Answer::Item { .. }));
     assert_eq!(local.send(order.whole()), Answer::Refused(Refusal::NotLocal));
+}
+
+/// A node that lacked a new hall sent a retry whole, which was refused as a reused key.
+#[test]
+fn cart_that_competes_with_its_line_for_seats_needs_the_steps_without_the_hall_too() {
+    let (local, mut order) = (LocalShop::plain(9), order("ann", &[TICKET, TICKET]));
+    assert!(local.ledger().is_local(&order));
+    order.lines[0].options.choice = Some(UnitChoice::Named(UnitIds("s.1".into())));
+    assert!(!local.ledger().is_local(&order));
 }
 
 #[test]
