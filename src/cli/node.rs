@@ -433,7 +433,7 @@ mod tests {
 
     #[test]
     fn flags_become_query_parameters() {
-        let options = ChangeOptions { dry_run: true, no_wait: false, wait_ms: 1 };
+        let options = ChangeOptions { dry_run: true, wait_ms: 1, ..ChangeOptions::default() };
         let change = ChangeRequest { fewer: true, ..ChangeRequest::post("/x".to_owned(), options) };
         assert_eq!(change.url(), "/x?dry_run=true&allow_fewer=true");
     }

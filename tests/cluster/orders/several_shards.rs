@@ -134,7 +134,8 @@ async fn draw_decides_on_the_whole_order(fleet: &Fleet, item: &str) {
 async fn tenants_have_their_own_order_books_and_limits(fleet: &Fleet) {
     for (tenant, limits, reason) in [
         ("north", json!({"buyer_attempts_per_minute": 1}), "buyer"),
-        ("south", json!({"holds": 3}), "holds"),
+        // The lines fill their shard. With room for one, both could pass while they are in flight.
+        ("south", json!({"holds": 2}), "holds"),
     ] {
         let own = |request: Call| request.header("Holdfast-Tenant", tenant);
         let place = |key| own(order(key, basket("long", &["cap", "cap"])));
