@@ -12,6 +12,9 @@ RELEASED = 437d39d
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
 LONG = checkpoint_power:: targets:: drills::
+# `make test` leaves these to FULL=1: further states of laws that it checks, and the self-tests of
+# the partition suite's checker. It also runs only a share of the ledger's random sequences.
+FURTHER = selftest:: in_every_pair_of_states other_regions_trade_while
 # Many tests wait for timers or for other processes, so twice as many run as there are cores.
 RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
 TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_THREADS)
@@ -44,8 +47,8 @@ lint: ## clippy, for the real and for the simulated build
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation --test api -- -D warnings
 
-test: ## the everyday tests: every law, and real clusters whose leader is killed
-	$(call LISTING_PANICS,$(TEST) $(addprefix --skip ,escrow:: $(LONG)))
+test: ## the everyday tests: every law, and real clusters whose leader is killed; FULL=1 adds further cases
+	$(call LISTING_PANICS,LAWS_PERCENT=$(if $(FULL),100,25) $(TEST) $(addprefix --skip ,escrow:: $(LONG) $(if $(FULL),,$(FURTHER))))
 
 test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
 	$(call LISTING_PANICS,$(call COUNTING_SKIPS,$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG)))
@@ -57,6 +60,7 @@ sim: ## the simulator's tests; ARGS="…" is passed on
 escrow: ## the exhaustive model check of transfers, in the simulator's build; ARGS="…" is passed on
 	$(SIM_TEST) --test ledger escrow:: $(ARGS)
 
+test-all: FULL = 1
 test-all: test test-long sim escrow ## every test
 
 api: ## compile a program that uses the whole public API of every release; part of `make test`
@@ -232,6 +236,8 @@ target/released/holdfast: | released-source
 	SOURCE_COMMIT=$(RELEASED) $(CARGO) build --locked --manifest-path target/released/source/Cargo.toml \
 		--workspace --bin holdfast --example client_driver --target-dir target/released \
 		--config 'build.build-dir="$(abspath $(or $(CARGO_TARGET_DIR),target))"' \
+		--config profile.dev.debug-assertions=false \
+		$(foreach package,clap_builder openraft,--config profile.dev.package.$(package).debug-assertions=true) \
 		$(foreach package,holdfast holdfast-client holdfast-jepsen, \
 			--config profile.dev.package.$(package).codegen-units=17 \
 			--config profile.dev.package.$(package).incremental=false)

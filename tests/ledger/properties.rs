@@ -27,10 +27,16 @@ fn number_from_environment(name: &str, otherwise: u64) -> u64 {
     std::env::var(name).map_or(otherwise, |text| text.parse().expect("a number"))
 }
 
+/// Returns how many of a property's `cases` run. `make test` sets `LAWS_PERCENT`.
+fn chosen_of(cases: u64) -> u64 {
+    let share = cases * number_from_environment("LAWS_PERCENT", 100) / 100;
+    number_from_environment("LAWS_CASES", share)
+}
+
 /// Runs `cases` sequences from one seed; at least `floor` commands must have been answered.
 fn prove<S: Strategy>(cases: u64, floor: u64, strategy: S, run: impl Fn(&S::Value) -> u64) {
     let seed = number_from_environment("LAWS_SEED", 20_260_101);
-    let chosen = number_from_environment("LAWS_CASES", cases);
+    let chosen = chosen_of(cases);
     println!("LAWS_SEED={seed} LAWS_CASES={chosen}");
     let mut bytes = [0_u8; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
@@ -76,7 +82,7 @@ fn prove_all_kinds<S: Strategy<Value = Vec<T>>, T>(
     println!("{tally:?}");
     let rare = |kind: &&&str| tally.get(**kind).is_none_or(|n| *n < 5);
     let rare: Vec<_> = must.iter().filter(rare).collect();
-    assert!(number_from_environment("LAWS_CASES", cases) < cases || rare.is_empty(), "{rare:?}");
+    assert!(chosen_of(cases) < cases || rare.is_empty(), "{rare:?}");
 }
 
 /// Kinds of answers that the random sequences must have given often, or they prove little.

@@ -19,7 +19,7 @@ use crate::server::http::state::HttpState;
 /// Keeps Scalar's validator from probing for `eval`, which would violate the policy.
 const PRELUDE: &str = "globalThis.__zod_globalConfig = { jitless: true };";
 
-/// `None` in a debug build without Cargo's sources: only a release build embeds the renderer.
+/// `None` in a build with debug assertions, which embeds no renderer, without Cargo's sources.
 static PAGE: LazyLock<Option<HtmlPage>> = LazyLock::new(|| {
     let renderer = String::from_utf8(scalar_api_reference::get_asset("scalar.js")?).ok()?;
     // The node does not serve the source map.

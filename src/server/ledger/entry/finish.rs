@@ -102,6 +102,8 @@ impl Ledger {
         let hash = self.context.hash(PageId::META, |out| value::encode(&meta, out));
         self.context.digest.replace_other(old, hash);
         self.meta_digest_share = hash;
-        debug_assert!(self.totals_are_exact(), "a bucket changed without `touch`");
+        if cfg!(dev_profile) {
+            assert!(self.totals_are_exact(), "a bucket changed without `touch`");
+        }
     }
 }
