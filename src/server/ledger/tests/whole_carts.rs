@@ -155,7 +155,7 @@ fn line_whose_item_has_gained_a_draw_needs_the_steps() {
 /// A node that lacked a new hall sent a retry whole, which was refused as a reused key.
 #[test]
 fn cart_that_competes_with_its_line_for_seats_needs_the_steps_without_the_hall_too() {
-    let (local, mut order) = (LocalShop::plain(9), order("ann", &[TICKET, TICKET]));
+    let (mut local, mut order) = (LocalShop::plain(9), order("ann", &[TICKET, TICKET]));
     assert!(local.ledger().is_local(&order));
     order.lines[0].options.choice = Some(UnitChoice::Named(UnitIds("s.1".into())));
     assert!(!local.ledger().is_local(&order));
