@@ -76,11 +76,15 @@ def test_checkout_resumes_from_every_state(one_shard, language, purchase):
 
 
 @each_implementation
-def test_checkout_gives_no_paid_unit_back_and_sees_returned_lines(one_shard, language):
+def test_checkout_gives_no_paid_unit_back_and_sees_returned_lines(one_shard, language, capfd):
     shop = Shop(one_shard, 2)
     [line] = place(shop.client, "o", ORDER, "confirm").lines
     exchange = ORDER | {"returns": {"hold": line.id, "quantity": 1}}
-    assert "surcharge" in str(run(shop, language, checkout("swap", exchange, charge=False)))
+    try:
+        refusal = str(run(shop, language, checkout("swap", exchange, charge=False)))
+    except subprocess.CalledProcessError:
+        refusal = capfd.readouterr().err
+    assert "surcharge" in refusal
     assert shop.figures() == {"held": 0, "sold": 1}
     shop.client.return_units(line.id, key="back")
     check(shop, language, [(checkout("o", ORDER), "not-sold returned")])
