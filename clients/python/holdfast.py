@@ -1962,7 +1962,7 @@ class _BaseClient(ABC):
             if call.if_match is not None:
                 headers["if-match"] = call.if_match
             while node in turn.avoid:
-                node = (node + 1) % len(self._nodes)
+                node = self._current = (node + 1) % len(self._nodes)
             return self._leave_if_failing(node, await self._transmit(node, call, headers, until))
 
     def _leave_if_failing(self, node: int, attempt: _Attempt) -> _Attempt:

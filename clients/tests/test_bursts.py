@@ -131,6 +131,12 @@ def test_call_goes_on_after_a_node_that_lost_its_tokens(nodes, wiped, language):
     read = {"call": "get", "target": "/admin/v1/cluster", "options": {}}
     assert shop.run(language, [empty, *urls], [place], token=token)[0]["outcome"] == "held"
     assert len(shop.run(language, [empty, *urls], [read], token=token)[0]["nodes"]) == 3
+    with ExitStack() as stack:
+        # The second round skips the empty node, and once stayed at the dead one for ever.
+        script = ["503 not-serving", "pass"]
+        busy = stack.enter_context(Proxy(urls[0].removeprefix("http://"), [], read_script=script))
+        some = [empty, f"http://{bound(stack)}", busy.url]
+        assert "nodes" in shop.run(language, some, [read], 20_000, token)[0]
     wrong = token[:-8] + "0" * 8
     with ExitStack() as stack:
         # Neither a node that is down nor an empty one hides that the token is wrong.

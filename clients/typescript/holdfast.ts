@@ -1993,7 +1993,7 @@ export class Client {
     }
     try {
       let node = this.#current;
-      while (turn.avoid.has(node)) node = (node + 1) % this.#nodes.length;
+      while (turn.avoid.has(node)) node = this.#current = (node + 1) % this.#nodes.length;
       return await this.#transmit(node, call, turn.deadline);
     } finally {
       slots.release();
