@@ -65,7 +65,8 @@ pub(in crate::cli) struct AdjustArgs {
 pub(in crate::cli) struct ShelfCountArgs {
     /// The item's id.
     item: String,
-    /// The units counted on the shelf, including those that are held or sold but not shipped.
+    /// The units counted on the shelf, including those that are held or sold but not shipped. A
+    /// negative count is a debt that deliveries cover first, not a change; see `item adjust`.
     #[arg(long, value_name = "UNITS", value_parser = signed_units, allow_negative_numbers = true)]
     on_hand: i64,
     // `check_shelf` requires the next two, because clap cannot say when to read them.

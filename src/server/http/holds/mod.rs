@@ -333,14 +333,14 @@ pub(crate) fn release_doc() -> RouteDoc {
 }
 
 pub(crate) fn return_doc() -> RouteDoc {
-    transition_doc::<ReturnRequest>("Returns sold units to stock")
+    transition_doc::<ReturnRequest>("Cancels sold units, or takes a parcel back")
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])
         .or(&[HOLD_WAITING, HOLD_SHIPPED, PART_OF_CART])
 }
 
 pub(crate) fn ship_doc() -> RouteDoc {
-    RouteDoc::change("holds", "Records that sold units have left")
+    RouteDoc::change("holds", "Ships a parcel: records that sold units have left")
         .body::<ShipRequest>(Required::False)
         .returns::<HoldBody>(200, "The hold's current state.")
         .or(&ENDED)
