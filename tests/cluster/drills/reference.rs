@@ -26,7 +26,7 @@ async fn reference_finds_a_call_with_its_fields_and_example_and_loads_nothing() 
 
     browser.run(OPEN_SEARCH).await;
     finds(&browser, "return document.activeElement.tagName", json!("INPUT")).await;
-    browser.press("Returns sold units").await;
+    browser.press("takes a parcel back").await;
     finds(&browser, FINDS_RETURN, json!(true)).await;
     browser.press(&format!("{ARROW_DOWN}\n")).await;
     // A field that the example lacks, the request, and the response.
