@@ -344,7 +344,9 @@ fn cut_off_leader_posts_nothing_to_a_removed_webhook() {
 
 #[test]
 fn backup_restores_at_every_mark_all_that_was_acknowledged_before_it() {
-    let runs = play_seeds("backup", number("SIM_BACKUP_SEEDS").unwrap_or(7));
+    let runs = play_seeds("backup", number("SIM_BACKUP_SEEDS").unwrap_or(10));
+    // Carts that waited for one replica once woke in a random order.
+    assert_eq!(runs[0].hash, play_seeds("backup", 1)[0].hash, "the same seed again");
     let counted = [
         ("restored marks", "with an unconfirmed shard"),
         ("items at confirmed marks", "listed"),

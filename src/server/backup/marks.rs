@@ -16,7 +16,6 @@ use crate::server::ledger::{LogIndex, Query, SchemaVersion, UnixMs};
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{Consistency, Outcome, ShardHandle, Statement};
-use crate::server::storage::LogPosition;
 
 /// The time for steps 2 and 3. It outlasts an election, and is below a client's timeout.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -89,12 +88,10 @@ async fn confirm(source: &BackupSource, shard: &ShardHandle, deadline: Instant) 
         }
         runtime::sleep(RETRY_INTERVAL).await;
     };
-    let is_reached = |at: &Option<LogPosition>| at.is_some_and(|at| at.index >= commit.index);
-    let mut progress = shard.replica().progress();
-    if is_reached(&progress.borrow()) || planted(Fault::MarkSkipsReplica) {
+    let applied = shard.replica().applied_index();
+    if applied.has_reached(commit.index) || planted(Fault::MarkSkipsReplica) {
         return true;
     }
     shard.replica().awaited.notify_one();
-    let reached = async { progress.wait_for(is_reached).await.is_ok() };
-    runtime::timeout_at(deadline, reached).await == Ok(true)
+    runtime::timeout_at(deadline, applied.reach(commit.index)).await.is_ok()
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::sync::watch;
 
 use super::controller::{NodeController, NodePhase};
 use super::health::full_disk::floor_bytes;
@@ -19,6 +18,7 @@ use crate::server::backup::BackupSource;
 use crate::server::feed::EventFeed;
 use crate::server::ledger::{CommitPoint, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
 use crate::server::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
+use crate::server::raft::AppliedIndex;
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::{
@@ -26,7 +26,6 @@ use crate::server::service::{
     Service, Timers, ask_members,
 };
 use crate::server::shard::{Histogram, Reply, Request};
-use crate::server::storage::LogPosition;
 
 /// The interval at which a wait for a replica asks the leader for its held append again. One
 /// request frees one append, which may lack the entry, and is lost if the leader changes.
@@ -46,9 +45,9 @@ impl NodeHandle {
         self.0.running().map(|running| Arc::clone(&running.service))
     }
 
-    /// Returns a channel with a replica's applied position. It does not delay the node's shutdown.
-    fn progress(&self, shard: ShardId) -> Option<watch::Receiver<Option<LogPosition>>> {
-        Some(self.0.running()?.service.router.shard(shard)?.replica.progress())
+    /// Returns a view of a replica's applied index. It does not delay the node's shutdown.
+    fn applied_index(&self, shard: ShardId) -> Option<AppliedIndex> {
+        Some(self.0.running()?.service.router.shard(shard)?.replica.applied_index())
     }
 
     /// Runs a phase change in its own task, so that a disconnecting client cannot cancel it
@@ -169,12 +168,10 @@ impl NodeApi for NodeHandle {
     }
 
     fn wait_for_replica(&self, commit: CommitPoint, deadline: Instant) -> BoxFuture<'_, bool> {
-        let is_reached =
-            move |at: &Option<LogPosition>| at.map_or(LogIndex(0), |at| at.index) >= commit.index;
         Box::pin(async move {
-            // Each round looks the replica up again: its channel may outlive a node that stops.
-            while let Some(mut progress) = self.progress(commit.shard) {
-                if is_reached(&progress.borrow()) {
+            // Each round looks the replica up again: its view may outlive a node that stops.
+            while let Some(applied) = self.applied_index(commit.shard) {
+                if applied.has_reached(commit.index) {
                     return true;
                 }
                 let now = runtime::now();
@@ -183,9 +180,8 @@ impl NodeApi for NodeHandle {
                 }
                 self.hasten_replica(commit.shard);
                 let until = (now + HASTEN_INTERVAL).min(deadline - TIMER_MARGIN);
-                let reached = async { progress.wait_for(is_reached).await.is_ok() };
-                if let Ok(has_applied) = runtime::timeout_at(until, reached).await {
-                    return has_applied;
+                if runtime::timeout_at(until, applied.reach(commit.index)).await.is_ok() {
+                    return true;
                 }
             }
             false

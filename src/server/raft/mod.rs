@@ -27,6 +27,7 @@ pub use group::{Group, GroupState, Leadership, Proposal, ProposeError, Role};
 pub use network::directory::PeerDirectory;
 pub use network::server::{RaftConversation, SnapshotConversation};
 pub use recovery::{bootstrap_recovered, replay};
+pub(crate) use replica::applied::AppliedIndex;
 #[cfg(feature = "sim")]
 pub use replica::observer::{ApplyObserver, set_apply_observer};
 pub use replica::{AppliedState, DigestMismatch, EntryTimer, Replica};

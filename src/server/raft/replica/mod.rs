@@ -5,6 +5,7 @@
 //! its leadership in between.
 
 pub(super) mod active_schema;
+pub(super) mod applied;
 pub(super) mod digest;
 pub(super) mod leader_contact;
 #[cfg(feature = "sim")]
@@ -97,6 +98,7 @@ pub struct Replica {
     settings: Settings,
     state: RwLock<AppliedState>,
     progress: watch::Sender<Option<LogPosition>>,
+    advanced: Arc<Notify>,
     /// Notified when a request waits for an entry that this replica has not applied.
     pub(crate) awaited: Notify,
     /// Commands applied since the start, for the rule that makes checkpoints due.
@@ -154,6 +156,7 @@ impl Replica {
             settings,
             state: RwLock::new(state),
             progress: watch::Sender::new(applied),
+            advanced: Arc::default(),
             awaited: Notify::new(),
             commands: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
@@ -299,7 +302,8 @@ impl Replica {
         self.state.try_read()
     }
 
-    /// Returns a channel that carries the last applied position.
+    /// Returns a channel that carries the last applied position. Requests wait with
+    /// `applied_index` instead.
     pub fn progress(&self) -> watch::Receiver<Option<LogPosition>> {
         self.progress.subscribe()
     }
@@ -414,7 +418,7 @@ impl Replica {
 
     /// Publishes the applied position.
     pub(super) fn announce(&self, position: LogPosition) {
-        self.progress.send_replace(Some(position));
+        self.announce_applied(Some(position));
     }
 
     /// Replaces the state with a received checkpoint.
@@ -440,7 +444,7 @@ impl Replica {
         drop(state);
         *self.checkpoint_made.lock() = Some(runtime::now());
         self.set_suspect(false);
-        self.progress.send_replace(applied);
+        self.announce_applied(applied);
     }
 
     /// Installs a rebuilt ledger if `position` is still the applied position. Otherwise returns it.

@@ -1,0 +1,46 @@
+//! Lets requests wait until a replica has applied an entry.
+//!
+//! A `watch` channel wakes several waiters in a random order, which the simulator cannot replay. A
+//! `Notify` wakes them in a fixed one.
+
+use std::sync::Arc;
+
+use tokio::sync::{Notify, watch};
+
+use super::Replica;
+use crate::server::ledger::LogIndex;
+use crate::server::storage::LogPosition;
+
+/// A view of a replica's applied index. It does not keep the replica alive.
+pub(crate) struct AppliedIndex {
+    position: watch::Receiver<Option<LogPosition>>,
+    advanced: Arc<Notify>,
+}
+
+impl AppliedIndex {
+    pub(crate) fn has_reached(&self, index: LogIndex) -> bool {
+        self.position.borrow().map_or(LogIndex(0), |at| at.index) >= index
+    }
+
+    /// Waits for `index`. That never ends if the replica stops, so the caller needs a timeout.
+    pub(crate) async fn reach(&self, index: LogIndex) {
+        loop {
+            let advanced = self.advanced.notified();
+            if self.has_reached(index) {
+                return;
+            }
+            advanced.await;
+        }
+    }
+}
+
+impl Replica {
+    pub(crate) fn applied_index(&self) -> AppliedIndex {
+        AppliedIndex { position: self.progress(), advanced: Arc::clone(&self.advanced) }
+    }
+
+    pub(super) fn announce_applied(&self, position: Option<LogPosition>) {
+        self.progress.send_replace(position);
+        self.advanced.notify_waiters();
+    }
+}
