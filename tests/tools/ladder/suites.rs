@@ -124,6 +124,8 @@ fn cargo(tree: Tree, args: &str, target: &str) -> Result<PathBuf, String> {
     if tree != Tree::Checkout {
         // In a shared directory, cargo could take a patched build for the checkout's.
         command.current_dir(tree.path()).env("CARGO_TARGET_DIR", tree.path().join("target"));
+        // Each patch changes a few lines.
+        command.env("CARGO_INCREMENTAL", "1");
     }
     command.args(args.split(' ')).args(["--quiet", "--message-format=json-render-diagnostics"]);
     let output =
