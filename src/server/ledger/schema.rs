@@ -17,6 +17,7 @@
 //! | 5 | tokens and tenants, webhooks, seats, carts, waiting lists, draws |
 //! | 6 | tagged values; shipments, counts, replacements, bundles, seats on request |
 //! | 7 | lasting keys of returns, returns after shipment, successors, paid sales, movements |
+//! | 8 | lasting verdicts, renewals, deadlines of payments, orders that are forgotten whole |
 
 use std::fmt;
 
@@ -33,7 +34,7 @@ impl SchemaVersion {
     /// The active version until the first upgrade.
     pub const FIRST: SchemaVersion = SchemaVersion(1);
     /// The newest that this build reads and writes.
-    pub const NEWEST: SchemaVersion = SchemaVersion(7);
+    pub const NEWEST: SchemaVersion = SchemaVersion(8);
     /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
     pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
     /// The first in which an invitation may be for one region.
@@ -56,6 +57,8 @@ impl SchemaVersion {
     pub(crate) const SIXTH: SchemaVersion = SchemaVersion(6);
     /// The first with returns after shipment, an item's retention, and paid sales.
     pub(crate) const SEVENTH: SchemaVersion = SchemaVersion(7);
+    /// The first in which the key of an order keeps its verdict as long as a sale.
+    pub(crate) const EIGHTH: SchemaVersion = SchemaVersion(8);
 
     /// Returns the message for a feature `what` that needs a newer version than this active one.
     /// `since` describes the consequence of using the feature too early.

@@ -103,7 +103,11 @@ impl Ledger {
         let has_from = lines.iter().any(|line| line.has_from());
         let ability = cart.sole_command_for(lines.len(), has_from);
         require(!has_from || cart.is_order(), "from", "can only be used in a line of an order")?;
-        require(ability.is_none() || self.is_sole_shard(), "lines", "need a cluster of one shard")?;
+        require(
+            ability.is_none() || self.keeps_tenants_whole(),
+            "lines",
+            "need a cluster of one shard",
+        )?;
         let (mut items, mut sites) = (LocalItems::of(self), Vec::with_capacity(lines.len()));
         if items.add(cart.name, cart.options.choice.as_ref(), false).is_err()
             || (cart.options.paid && !cart.is_order())

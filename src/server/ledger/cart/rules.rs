@@ -168,7 +168,7 @@ impl Ledger {
             return refuse(Refusal::Gathering);
         }
         let may_reacquire =
-            (hold.bucket.is_book && self.is_sole_shard()) || planted(Fault::CartReacquired);
+            (hold.bucket.is_book && self.keeps_tenants_whole()) || planted(Fault::CartReacquired);
         if record.status_at(now) == RecordStatus::Expired && !may_reacquire {
             return self.ended(hold);
         }

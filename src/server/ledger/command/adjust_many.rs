@@ -55,7 +55,7 @@ impl Handler for AdjustMany {
     }
 
     fn check(many: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        require(ledger.is_sole_shard(), "changes", "needs a cluster of one shard")?;
+        require(ledger.keeps_tenants_whole(), "changes", "needs a cluster of one shard")?;
         let fits = (1..=JOINT_ITEMS_MAX).contains(&many.changes.len());
         require(fits, "changes", "must have 1 to 250 elements")?;
         many.check_key(ledger)?;

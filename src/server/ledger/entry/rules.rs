@@ -93,6 +93,12 @@ impl Ledger {
         *self.rules_version.get() >= SchemaVersion::SEVENTH
     }
 
+    /// Returns whether this shard has switched to the rules of schema version 8.
+    #[inline]
+    pub(crate) fn has_v8_rules(&self) -> bool {
+        *self.rules_version.get() >= SchemaVersion::EIGHTH
+    }
+
     /// Sets the rules and the budget for the entry that is about to be applied.
     pub(in crate::server::ledger) fn begin_entry(&mut self, entry: &impl Commands) {
         let carried = entry.budget();

@@ -35,7 +35,7 @@ impl Ledger {
             let book = self.buckets.get(&first_bucket((cart.home, cart.item)));
             book.filter(|it| it.is_book)?.record(cart.slot, cart.sequence)
         };
-        self.is_sole_shard()
+        self.keeps_tenants_whole()
             && order().is_some_and(|it| it.status_at(self.now().0) == RecordStatus::Expired)
     }
 

@@ -113,13 +113,14 @@ impl OrderHash {
 impl Ledger {
     /// Returns whether this shard has every item. Items that share one of several shards do so by
     /// chance, and a shop must not come to rely on that.
-    pub(crate) fn is_sole_shard(&self) -> bool {
+    pub(crate) fn keeps_tenants_whole(&self) -> bool {
         self.context.settings.shards == 1
     }
 
     /// Returns whether a sold order has shipped: as a whole or, on one shard, line by line.
     pub(super) fn has_order_shipped(&self, order: &HoldRef<'_>) -> bool {
-        let lines = if self.is_sole_shard() { self.full_view(order).lines() } else { Vec::new() };
+        let lines =
+            if self.keeps_tenants_whole() { self.full_view(order).lines() } else { Vec::new() };
         let lines = || lines.iter().filter_map(|line| self.line_hold(line)).map(|it| it.record);
         order.record.shipped() > 0
             || (lines().all(|it| it.unshipped() == 0 && it.open() == 0)

@@ -83,7 +83,7 @@ impl Twins {
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
         self.agree("spread items", |it| it.spread_from(ItemCursor::default(), 100));
         self.agree("items", |it| (it.roll(), Vec::from_iter(it.stock_items())));
-        self.agree("origin", |it| (it.is_recovered(), it.recovered_at(), it.is_sole_shard()));
+        self.agree("origin", |it| (it.is_recovered(), it.recovered_at(), it.keeps_tenants_whole()));
         self.agree("figures", |it| Figures { expired: 0, pages_dirty: 0, ..it.figures() });
         self.agree("waiting holds", |it| it.waiting_figures().totals);
         self.agree("debts", |it| (it.cart_backlog().0, Vec::from_iter(it.owing_carts(None))));
