@@ -22,7 +22,7 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_fo
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u16 = 7;
+const NEWEST: u16 = 8;
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
