@@ -8,7 +8,7 @@ CARGO ?= cargo
 .NOTPARALLEL:
 
 # The last released commit. Its API, data and clients must keep working.
-RELEASED = 437d39d
+RELEASED = d02c0df
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
 LONG = checkpoint_power:: targets:: drills::
@@ -189,6 +189,8 @@ VENDURE_NODE = BINARY="$(abspath $(DEBUG_BINARY))" VENDURE_DISABLE_TELEMETRY=tru
 VENDURE_TEST = $(VENDURE_NODE) --test-reporter=spec $(if $(ONLY),--test-name-pattern='$(ONLY)')
 # The lock file has the oldest version that the plugin supports.
 VENDURE_NEWEST = 3.8.2
+# The last release whose plugin has other tables or rows than today's.
+VENDURE_RELEASED = 437d39d
 
 $(VENDURE)/node_modules/.package-lock.json: $(VENDURE)/package-lock.json
 	cd $(VENDURE) && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
@@ -208,11 +210,13 @@ example-vendure: vendure ## race 20 buyers for 3 units in Vendure, without and w
 	$(VENDURE_NODE) $(VENDURE)/dist/example/race.js
 
 # The released plugin, whose rows the tests upgrade. It may start on any version of Vendure.
-$(VENDURE)/dist/released/index.js: | released-source vendure
+$(VENDURE)/dist/released/index.js: | vendure
+	rm -rf target/released-plugin && mkdir -p target/released-plugin
+	git archive $(VENDURE_RELEASED) $(VENDURE) | tar -x -C target/released-plugin
 	$(VENDURE)/node_modules/.bin/tsc --noCheck --target es2022 --module nodenext --strict \
 		--experimentalDecorators --emitDecoratorMetadata --useDefineForClassFields false \
-		--outDir $(@D) target/released/source/$(VENDURE)/src/index.ts
-	sed -i 's/compatibility: "/&>=/' $(@D)/plugin.js
+		--outDir $(@D) target/released-plugin/$(VENDURE)/src/index.ts
+	sed -i 's/compatibility: "[>=]*/compatibility: ">=/' $(@D)/plugin.js
 
 test-vendure: lint-vendure $(VENDURE)/dist/released/index.js ## test the plugin in two Vendure servers, with kills; needs PostgreSQL
 	$(if $(BINARY),,$(CARGO) build)
@@ -236,8 +240,6 @@ target/released/holdfast: | released-source
 	SOURCE_COMMIT=$(RELEASED) $(CARGO) build --locked --manifest-path target/released/source/Cargo.toml \
 		--workspace --bin holdfast --example client_driver --target-dir target/released \
 		--config 'build.build-dir="$(abspath $(or $(CARGO_TARGET_DIR),target))"' \
-		--config profile.dev.debug-assertions=false \
-		$(foreach package,clap_builder openraft,--config profile.dev.package.$(package).debug-assertions=true) \
 		$(foreach package,holdfast holdfast-client holdfast-jepsen, \
 			--config profile.dev.package.$(package).codegen-units=17 \
 			--config profile.dev.package.$(package).incremental=false)

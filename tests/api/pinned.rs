@@ -35,3 +35,4 @@ fn is_send(_: impl Send) {}
 
 include!("pins/c3fe07b.pin");
 include!("pins/437d39d.pin");
+include!("pins/d02c0df.pin");

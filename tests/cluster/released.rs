@@ -4,6 +4,7 @@
 //! `make test-released` builds the released binary and names it in `HOLDFAST_RELEASED_BINARY`.
 
 mod checkout;
+mod orders;
 
 use std::fs;
 use std::path::PathBuf;
@@ -25,6 +26,7 @@ const SALES: &[&str] = &[
     "hold with a draw",
     "hold with a bundle",
     "successor",
+    "order across shards",
     "ship",
 ];
 const VERBS_PER_ROUND: usize = 2;
@@ -106,12 +108,25 @@ async fn released_and_todays_nodes_compact_and_forget_the_same_records() {
     fleet.ids().for_each(|node| clock.drive(&mut fleet, node));
     let builds = [Build::Released, Build::Released, Build::Today];
     let mut cluster = Box::pin(MixedCluster::found(fleet, builds)).await;
-    let changes = ["return", "return of a line", "successor of a sale", "ship", "count"];
+    let changes = [
+        "order across shards",
+        "return",
+        "return of a line",
+        "successor of a sale",
+        "ship",
+        "count",
+    ];
     cluster.workload.reach(VERBS_PER_ROUND, &changes).await;
     for days in [3, 93] {
         clock.restart_at(&mut cluster.fleet, days * 86_400).await;
-        cluster.compare().await;
+        compare(&cluster.fleet).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn released_and_todays_nodes_agree_on_a_hundred_days_of_orders() {
+    Box::pin(orders::trade_for_a_hundred_days()).await;
 }
 
 #[tokio::test]
@@ -128,6 +143,7 @@ impl MixedCluster {
         fleet.unite().await;
         let mut workload = Box::pin(Workload::start(fleet.all_http())).await;
         workload.keep_stock().await;
+        workload.use_order_book();
         let first_indexes = std::array::from_fn(|_| vec![0; SHARDS.into()]);
         MixedCluster { fleet, workload, builds, first_indexes }
     }
@@ -140,9 +156,9 @@ impl MixedCluster {
         for &leader in &leaders {
             println!("{:?}: node {leader} leads", self.builds);
             self.sell_under(leader).await;
-            self.compare().await;
+            compare(&self.fleet).await;
             if leaders.len() > 1 {
-                self.lead_all(leader).await;
+                lead_all(&self.fleet, leader).await;
                 let MixedCluster { fleet, workload, .. } = self;
                 workload.round_with(1, async { fleet.kill(leader) }).await;
                 self.restart(leader).await;
@@ -153,47 +169,13 @@ impl MixedCluster {
     /// Reaches all of [`SALES`] within one leadership of `node` on every shard.
     async fn sell_under(&mut self, node: usize) {
         for _ in 0..ATTEMPTS_MAX {
-            let terms = self.lead_all(node).await;
+            let terms = lead_all(&self.fleet, node).await;
             self.workload.reach(VERBS_PER_ROUND, SALES).await;
-            if self.terms_led_by(node).await == Ok(terms) {
+            if terms_led_by(&self.fleet, node).await == Ok(terms) {
                 return;
             }
         }
         panic!("node {node} loses a leadership in every attempt");
-    }
-
-    /// Hands every shard to `node`. Returns the terms.
-    async fn lead_all(&self, node: usize) -> Vec<u64> {
-        wait_for(&format!("node {node} leads every shard"), SOON, async || {
-            for shard in 0..SHARDS {
-                let path = format!("/admin/v1/shards/{shard}/leader");
-                self.fleet.order("POST", &path, &json!({"node": node})).await;
-            }
-            self.terms_led_by(node).await
-        })
-        .await
-    }
-
-    async fn terms_led_by(&self, node: usize) -> Result<Vec<u64>, String> {
-        let shards = self.fleet.view(node).await?.shards;
-        if shards.iter().any(|shard| shard.role != "leader") {
-            return Err(format!("{shards:?}"));
-        }
-        Ok(shards.iter().map(|shard| shard.term).collect())
-    }
-
-    /// Checks that all replicas have equal digests, and that none had to be mended.
-    async fn compare(&self) {
-        self.assert_none_differed();
-        self.fleet.settle().await;
-        self.assert_none_differed();
-    }
-
-    fn assert_none_differed(&self) {
-        for node in self.fleet.ids() {
-            let output = self.fleet.stderr_of(node);
-            assert_eq!(output.lines().find(|line| line.contains(DIFFERS)), None, "node {node}");
-        }
     }
 
     /// Restarts a node as another build, which loads the old build's checkpoints and log.
@@ -253,7 +235,7 @@ impl MixedCluster {
     async fn restart(&mut self, node: usize) {
         self.fleet.start_node(node);
         self.fleet.wait_ready().await;
-        self.compare().await;
+        compare(&self.fleet).await;
     }
 
     async fn schema(&self) -> Value {
@@ -270,5 +252,39 @@ impl MixedCluster {
             if answer.status == 200 && is_newest { Ok(()) } else { Err(answer.text) }
         })
         .await;
+    }
+}
+
+/// Hands every shard to `node`. Returns the terms.
+async fn lead_all(fleet: &Fleet, node: usize) -> Vec<u64> {
+    wait_for(&format!("node {node} leads every shard"), SOON, async || {
+        for shard in 0..fleet.view(node).await?.shards.len() {
+            let path = format!("/admin/v1/shards/{shard}/leader");
+            fleet.order("POST", &path, &json!({"node": node})).await;
+        }
+        terms_led_by(fleet, node).await
+    })
+    .await
+}
+
+async fn terms_led_by(fleet: &Fleet, node: usize) -> Result<Vec<u64>, String> {
+    let shards = fleet.view(node).await?.shards;
+    if shards.iter().any(|shard| shard.role != "leader") {
+        return Err(format!("{shards:?}"));
+    }
+    Ok(shards.iter().map(|shard| shard.term).collect())
+}
+
+/// Checks that all replicas have equal digests, and that none had to be mended.
+async fn compare(fleet: &Fleet) {
+    assert_none_differed(fleet);
+    fleet.settle().await;
+    assert_none_differed(fleet);
+}
+
+fn assert_none_differed(fleet: &Fleet) {
+    for node in fleet.ids() {
+        let output = fleet.stderr_of(node);
+        assert_eq!(output.lines().find(|line| line.contains(DIFFERS)), None, "node {node}");
     }
 }

@@ -11,16 +11,15 @@ use crate::cart_rules::hall;
 use crate::harness::{Fleet, Plan, finish};
 use crate::sales::{place, post};
 
-/// The checkout orders one plain unit, so its client adds the further terms of each order.
 const SHOP: &str = r#"
-import functools, json, sys
-from checkout import checkout
-from holdfast import Client
+import json, sys
+from checkout import charge, refund
+from holdfast import Client, Sold
 for item, who, terms in json.loads(sys.argv[2]):
+    purchase, is_first = {"item": item, "buyer": who, **terms}, sys.argv[3] == "false"
     client = Client(sys.argv[1])
-    place = client.place_or_wait if "wait_ms" in terms else client.place
-    client.place = functools.partial(place, **terms)
-    print(checkout(client, item, who, who, again=sys.argv[3] == "true"))
+    result = client.checkout(purchase, key=who, charge=charge, refund=refund, first_try=is_first)
+    print("sold" if isinstance(result, Sold) else result)
 "#;
 const ITEMS: [&str; 4] = ["gig", "hall", "mug", "cup"];
 
