@@ -86,6 +86,7 @@ struct Options {
     from: Vec<String>,
     paid: bool,
     first_try: bool,
+    pay_within_ms: Option<u64>,
     /// Whether the buyer of a checkout pays; `None` while that is open.
     charge: Option<bool>,
     /// The callback of a checkout that fails: `charge` or `refund`.

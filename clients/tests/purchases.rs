@@ -4,8 +4,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use holdfast::client::{
-    CallError, Checkout, CheckoutOutcome, Client, ConfirmOptions, HoldFilter, JointAdjustment,
-    OrderRules, Payment, Purchase, PurchaseLine, Reservation, ReservationState, Selection,
+    CallError, Checkout, CheckoutCause, CheckoutOutcome, Client, ConfirmOptions, HoldFilter,
+    JointAdjustment, OrderRules, Payment, Purchase, PurchaseLine, Reservation, ReservationState,
+    Selection,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -113,6 +114,8 @@ async fn checkout(client: Client, Call { target, options, .. }: &Call) -> Value 
         Checkout::new(purchase(terms.item.as_deref(), &terms.lines, &terms), &options.key);
     let checkout = if options.paid { checkout.paid() } else { checkout };
     let checkout = if options.first_try { checkout.first_try() } else { checkout };
+    let pay_within = options.pay_within_ms.map(Duration::from_millis);
+    let checkout = pay_within.into_iter().fold(checkout, Checkout::pay_within);
     let payment = match options.charge {
         Some(true) => Payment::Paid,
         Some(false) => Payment::Declined,
@@ -131,11 +134,20 @@ async fn checkout(client: Client, Call { target, options, .. }: &Call) -> Value 
     let mut result = match task.await.expect("no panic") {
         Ok(CheckoutOutcome::Sold(hold)) => json!({"outcome": "sold", "hold": members(&hold)}),
         Ok(CheckoutOutcome::NotSold(why)) => json!({"outcome": "not-sold", "reason": why.reason()}),
-        Ok(CheckoutOutcome::Pending(why)) => json!({"outcome": "pending", "reason": why.reason()}),
+        Ok(CheckoutOutcome::Pending(why)) => pending(&why),
         Err(error) => json!({"outcome": "error", "detail": error.to_string()}),
     };
     result["payments"] = payments.try_iter().collect();
     result
+}
+
+fn pending(why: &CheckoutCause) -> Value {
+    let mut shown =
+        json!({"outcome": "pending", "reason": why.reason(), "detail": why.to_string()});
+    if let CheckoutCause::PaymentDue { expires_at, pay_by, .. } = why {
+        (shown["expires_at"], shown["pay_by"]) = (json!(expires_at), json!(pay_by));
+    }
+    shown
 }
 
 fn shown(outcome: &str, result: Result<Reservation, CallError>) -> Value {

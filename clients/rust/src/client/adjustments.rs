@@ -2,6 +2,7 @@
 
 use http::Method;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::encoding::{not_a, resource};
 use super::request::ClientRequest;
@@ -19,7 +20,7 @@ pub struct AdjustOptions {
     /// The region whose quota changes with the total; only for [`Client::adjust`].
     pub region: Option<String>,
     /// Whether an earlier call with this key had an unknown outcome. A failure is then `Unknown`
-    /// too, unless it rules out that call as well.
+    /// too, unless it rules out that call as well. A lack of stock does, and uses up the key.
     pub again: bool,
     /// Whether a removal takes only units that are on the shelf and promised to nobody.
     pub only_free: bool,
@@ -143,22 +144,45 @@ impl Client {
     ) -> Result<Answered, CallError> {
         let mut outcome = self.retry(&request, deadline).await;
         outcome.unanswered |= again;
-        judge_adjustment(request, outcome)
+        self.judge_adjustment(request, outcome, deadline).await
+    }
+
+    /// Returns an adjustment's result, which is `Unknown` while an unanswered attempt may take
+    /// effect. If stock refuses such a change, a `final` repeat stores that refusal under the key.
+    pub(super) async fn judge_adjustment(
+        &self,
+        request: ClientRequest,
+        mut outcome: RetryOutcome,
+        deadline: Instant,
+    ) -> Result<Answered, CallError> {
+        let (key, is_in_doubt) = (request.key.clone(), outcome.unanswered);
+        // A revision never comes back.
+        let settles = |problem: &Problem| problem.settles() || problem.slug == "revision-mismatch";
+        if let Err(CallError::Refused(problem)) = &outcome.result
+            && is_in_doubt
+            && matches!(problem.status, 409 | 422)
+            && !settles(problem)
+        {
+            let repeat = made_final(&request)?;
+            match Box::pin(self.retry(&repeat, deadline)).await.result {
+                // An older cluster stores no refusal, so the outcome stays unknown.
+                Err(CallError::Refused(problem)) if problem.lacks("final") => {}
+                result => outcome.result = result,
+            }
+        }
+        match judge(request, outcome, settles) {
+            Err(CallError::Unavailable(last)) if is_in_doubt => {
+                Err(CallError::Unknown { key, last })
+            }
+            result => result,
+        }
     }
 }
 
-/// Returns an adjustment's result, which is `Unknown` while an unanswered attempt may take effect.
-pub(super) fn judge_adjustment(
-    request: ClientRequest,
-    outcome: RetryOutcome,
-) -> Result<Answered, CallError> {
-    let (key, is_in_doubt) = (request.key.clone(), outcome.unanswered);
-    // A revision never comes back.
-    let settles = |problem: &Problem| problem.settles() || problem.slug == "revision-mismatch";
-    match judge(request, outcome, settles) {
-        Err(CallError::Unavailable(last)) if is_in_doubt => Err(CallError::Unknown { key, last }),
-        result => result,
-    }
+fn made_final(request: &ClientRequest) -> Result<ClientRequest, CallError> {
+    let mut body: Value = serde_json::from_slice(&request.body).expect("the client wrote the body");
+    body["final"] = true.into();
+    Ok(ClientRequest { body: to_json(&body)?, ..request.clone() })
 }
 
 /// Builds the request of an adjustment or a count.

@@ -113,6 +113,11 @@ impl<'a> ChangeCall<'a> {
         ChangeCall { is_confirm, ..ChangeCall::new(verb, body, Some(key)) }
     }
 
+    /// A final release is remembered as long as a sale.
+    pub(super) fn of_release(is_final: bool, key: &'a str) -> ChangeCall<'a> {
+        ChangeCall::new("release", json!({"final": is_final.then_some(true)}), Some(key))
+    }
+
     pub fn of_return(order: &ReturnOrder, key: &'a str) -> ChangeCall<'a> {
         let body = json!({
             "quantity": order.quantity,

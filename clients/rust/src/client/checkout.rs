@@ -2,11 +2,25 @@
 //!
 //! The key's hold is the only record of earlier runs. A run charges only for held units. It refunds
 //! only after the key is void or its hold is released: both are final, so neither a request in
-//! transit nor another run can sell afterwards. An expiry is not final, because of late confirms.
+//! transit nor another run can sell afterwards. An expiry is not final, because of renewals and
+//! late confirms. The cluster remembers an ended key as long as a sale: that of an order always,
+//! and that of a single hold because the run's release or void is `final`.
+
+mod placement;
+
+use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::{CallError, Client, ConfirmOptions, Problem, Purchase, Reservation, ReservationState};
+use super::{
+    CallError, ChangeCall, Client, ConfirmOptions, Problem, Purchase, RawHold, Reservation,
+    ReservationState,
+};
+use crate::api::Timestamp;
+use placement::CheckoutRun;
+
+/// The longest time for a payment that a node accepts: 60 days.
+const PAY_WITHIN_MAX: Duration = Duration::from_secs(60 * 86_400);
 
 /// An error of the shop's `charge` or `refund`, or a [`CallError::Invalid`].
 pub type CheckoutError = Box<dyn std::error::Error + Send + Sync>;
@@ -18,13 +32,30 @@ pub struct Checkout {
     key: String,
     is_paid: bool,
     is_first_try: bool,
+    pay_within: Option<Duration>,
 }
 
 impl Checkout {
     /// Pairs a purchase with the key of its placement and its payment.
     pub fn new(purchase: Purchase, key: impl Into<String>) -> Checkout {
         let purchase = Purchase { again: false, ..purchase };
-        Checkout { purchase, key: key.into(), is_paid: false, is_first_try: false }
+        Checkout {
+            purchase,
+            key: key.into(),
+            is_paid: false,
+            is_first_try: false,
+            pay_within: None,
+        }
+    }
+
+    /// Gives the buyer of an order this long to pay, at most 60 days. Zero means until the order's
+    /// own deadline. Needs schema version 8.
+    ///
+    /// The time begins with the first such call, which also takes an expired order's units again.
+    /// Until it is over, an unpaid checkout is `Pending`, even if the order expires.
+    #[must_use]
+    pub fn pay_within(self, time: Duration) -> Checkout {
+        Checkout { pay_within: Some(time), ..self }
     }
 
     /// Says that the payment has arrived. `charge` is skipped, and an expired hold is sold if it
@@ -39,6 +70,26 @@ impl Checkout {
     #[must_use]
     pub fn first_try(self) -> Checkout {
         Checkout { is_first_try: true, ..self }
+    }
+
+    fn is_order(&self) -> bool {
+        self.purchase.item.is_none()
+    }
+
+    fn check(&self) -> Result<(), CallError> {
+        let rule = if self.purchase.confirm {
+            "a checkout confirms after the payment: leave out `confirmed`"
+        } else if self.purchase.returns.is_some() {
+            "a checkout takes no `returns`, because a declined payment would lose the old units: \
+             take any surcharge first, then exchange with `confirmed`"
+        } else if self.pay_within.is_some() && !self.is_order() {
+            "`pay_within` needs an order: use `Purchase::order`, or give the hold a `ttl_ms`"
+        } else if self.pay_within.is_some_and(|time| time > PAY_WITHIN_MAX) {
+            "`pay_within` must be at most 60 days"
+        } else {
+            return Ok(());
+        };
+        Err(CallError::Invalid(rule.into()))
     }
 }
 
@@ -58,7 +109,7 @@ pub enum Payment {
 #[derive(Debug, Clone)]
 #[must_use = "a pending checkout must be repeated"]
 pub enum CheckoutOutcome {
-    /// The hold or order is sold. Keep the payment.
+    /// The hold or order is sold. Keep the payment, and store this id: a renewal changes it.
     Sold(Box<Reservation>),
     /// The checkout has ended without a sale.
     NotSold(CheckoutCause),
@@ -73,7 +124,7 @@ pub enum CheckoutCause {
     /// `charge` answered [`Payment::Declined`].
     #[error("the payment was declined")]
     Declined,
-    /// `charge` answered [`Payment::Open`].
+    /// `charge` answered [`Payment::Open`], and the payment has no deadline.
     #[error("the payment has no result yet")]
     PaymentOpen,
     /// The hold has no units yet.
@@ -85,6 +136,18 @@ pub enum CheckoutCause {
     /// A call to the cluster failed.
     #[error(transparent)]
     Failed(#[from] CallError),
+    /// The payment has no result yet, and the time of [`Checkout::pay_within`] is not over.
+    #[error("the payment is due by {pay_by}; the deadline of its units is {expires_at}")]
+    #[non_exhaustive]
+    PaymentDue {
+        /// The time until which the units are set aside. It may have passed.
+        expires_at: Timestamp,
+        /// The time after which an unpaid checkout cancels the order.
+        pay_by: Timestamp,
+    },
+    /// The time of [`Checkout::pay_within`] ended while the order was still held.
+    #[error("the time for the payment is over")]
+    Overdue,
 }
 
 impl CheckoutCause {
@@ -92,7 +155,8 @@ impl CheckoutCause {
     pub fn reason(&self) -> &str {
         match self {
             CheckoutCause::Declined => "declined",
-            CheckoutCause::PaymentOpen => "payment",
+            CheckoutCause::PaymentOpen | CheckoutCause::PaymentDue { .. } => "payment",
+            CheckoutCause::Overdue => "overdue",
             CheckoutCause::Waiting => "waiting",
             CheckoutCause::Returned => "returned",
             CheckoutCause::Failed(CallError::Refused(problem)) => &problem.slug,
@@ -101,10 +165,16 @@ impl CheckoutCause {
             CheckoutCause::Failed(CallError::Invalid(_)) => "invalid",
         }
     }
+
+    fn awaiting(hold: &Reservation) -> CheckoutCause {
+        let due = |pay_by| CheckoutCause::PaymentDue { expires_at: hold.expires_at, pay_by };
+        hold.pay_by.map_or(CheckoutCause::PaymentOpen, due)
+    }
 }
 
-/// The next step of a run. A step leads only to a later one.
+/// The next step of a run. Only `CheckoutRun` lets a step lead back to the placement.
 enum CheckoutStep {
+    Place,
     Charge(Box<Reservation>),
     Confirm { id: String },
     Release { id: String, cause: CheckoutCause },
@@ -123,7 +193,8 @@ impl Client {
     ///
     /// The error of `charge` or `refund`, or [`CallError::Invalid`]. A purchase that is
     /// [`Purchase::confirmed`] is invalid, because it would be sold before its payment. So is an
-    /// exchange, because a declined payment would lose its old units.
+    /// exchange, because a declined payment would lose its old units, and
+    /// [`Checkout::pay_within`] for anything but an order.
     pub async fn checkout<C, R>(
         &self,
         checkout: Checkout,
@@ -134,32 +205,26 @@ impl Client {
         C: Future<Output = Result<Payment, CheckoutError>>,
         R: Future<Output = Result<(), CheckoutError>>,
     {
-        if checkout.purchase.confirm {
-            let rule = "a checkout confirms after the payment: leave out `confirmed`";
-            return Err(CallError::Invalid(rule.into()).into());
-        } else if checkout.purchase.returns.is_some() {
-            let rule = "a checkout takes no `returns`, because a declined payment would lose the \
-                        old units: take any surcharge first, then exchange with `confirmed`";
-            return Err(CallError::Invalid(rule.into()).into());
-        }
-        let mut step = Box::pin(self.begin_checkout(&checkout)).await?;
-        if let CheckoutStep::Charge(hold) = step {
-            let id = hold.id.clone();
-            step = match charge(checkout.key.clone(), *hold).await? {
-                Payment::Paid => CheckoutStep::Confirm { id },
-                Payment::Declined => CheckoutStep::Release { id, cause: CheckoutCause::Declined },
-                Payment::Open => return Ok(CheckoutOutcome::Pending(CheckoutCause::PaymentOpen)),
-            };
-        }
+        checkout.check()?;
+        let (mut run, mut charge) = (CheckoutRun::new(checkout), Some(charge));
+        let mut step = CheckoutStep::Place;
         loop {
             step = match step {
-                CheckoutStep::Charge(_) => unreachable!("only the placement leads to the charge"),
-                CheckoutStep::Confirm { id } => Box::pin(self.confirm_checkout(id)).await?,
+                CheckoutStep::Place => Box::pin(self.place_checkout(&mut run)).await?,
+                CheckoutStep::Charge(hold) => {
+                    let charge = charge.take().expect("only a paid run places after its charge");
+                    let payment = charge(run.checkout.key.clone(), (*hold).clone()).await?;
+                    run.checkout.is_paid = payment == Payment::Paid;
+                    after_charge(*hold, payment)
+                }
+                CheckoutStep::Confirm { id } => {
+                    Box::pin(self.confirm_checkout(&mut run, id)).await?
+                }
                 CheckoutStep::Release { id, cause } => {
-                    Box::pin(self.cancel_checkout(&id, cause)).await?
+                    Box::pin(self.cancel_checkout(&run.checkout, &id, cause)).await?
                 }
                 CheckoutStep::Refund(cause) => {
-                    refund(checkout.key).await?;
+                    refund(run.checkout.key).await?;
                     return Ok(CheckoutOutcome::NotSold(cause));
                 }
                 CheckoutStep::End(outcome) => return Ok(outcome),
@@ -167,90 +232,38 @@ impl Client {
         }
     }
 
-    /// Places the purchase, or finds how far an earlier run came.
-    async fn begin_checkout(&self, checkout: &Checkout) -> Result<CheckoutStep, CallError> {
-        let Checkout { purchase, key, is_paid, is_first_try } = checkout;
-        let placed = match self.reserve(purchase, key, self.deadline()).await {
-            Err(error @ (CallError::Refused(_) | CallError::Unavailable(_)))
-                if own_hold(&error).is_none() =>
-            {
-                if *is_first_try && !is_paid {
-                    return Ok(CheckoutStep::End(CheckoutOutcome::NotSold(error.into())));
-                }
-                // A pause keeps the key: after a restore, its sale may yet be recorded.
-                if !refusal(&error).is_some_and(is_lasting) {
-                    return pending(error);
-                }
-                self.settle_key(checkout, error).await
-            }
-            placed => placed,
-        };
-        match placed {
-            Ok(hold) => Ok(match hold.state {
-                ReservationState::Waiting => {
-                    CheckoutStep::End(CheckoutOutcome::Pending(CheckoutCause::Waiting))
-                }
-                ReservationState::Held if *is_paid => CheckoutStep::Confirm { id: hold.id },
-                ReservationState::Held => CheckoutStep::Charge(Box::new(hold)),
-                // A placement shows a returned sale only if it still counts as paid.
-                ReservationState::Sold | ReservationState::Returned => sold(hold),
-                ReservationState::Released | ReservationState::Expired => {
-                    return pending(CallError::Unavailable(format!("{} has just ended", hold.id)));
-                }
-            }),
-            Err(error) => self.after_placement_failed(error, *is_paid).await,
-        }
-    }
-
-    /// Rules out the attempts of earlier runs after a refusal, or finds the hold of one.
-    async fn settle_key(
+    async fn confirm_checkout(
         &self,
-        checkout: &Checkout,
-        refused: CallError,
-    ) -> Result<Reservation, CallError> {
-        if refusal(&refused).is_some_and(Problem::settles) {
-            return Err(refused);
-        }
-        let again = checkout.purchase.clone().again();
-        let placed = self.reserve(&again, &checkout.key, self.deadline()).await;
-        placed.map_err(|error| if slug(&error) == Some("key-voided") { refused } else { error })
-    }
-
-    /// Continues after a failure. A refusal without the key's hold means that it never has one.
-    async fn after_placement_failed(
-        &self,
-        error: CallError,
-        is_paid: bool,
+        run: &mut CheckoutRun,
+        id: String,
     ) -> Result<CheckoutStep, CallError> {
-        Ok(match (slug(&error), own_hold(&error)) {
-            (Some("hold-confirmed"), Some(hold)) => self.sold_earlier(hold).await,
-            (Some("hold-expired"), Some(hold)) if is_paid => CheckoutStep::Confirm { id: hold.id },
-            (_, Some(hold)) => CheckoutStep::Release { id: hold.id, cause: error.into() },
-            // The key's payment may belong to a sale, perhaps one with other terms.
-            (None | Some("idempotency-key-reused" | "hold-confirmed" | "hold-expired"), None) => {
-                return pending(error);
-            }
-            (Some(_), None) => CheckoutStep::Refund(error.into()),
-        })
-    }
-
-    async fn confirm_checkout(&self, id: String) -> Result<CheckoutStep, CallError> {
         let late = ConfirmOptions::default().reacquire();
         match self.confirm(&id, &late, &format!("{id}-confirm"), self.deadline()).await {
             Ok(hold) => Ok(sold(hold)),
-            Err(error) if refusal(&error).is_some_and(is_lasting) => {
-                Ok(CheckoutStep::Release { id, cause: error.into() })
+            Err(error) if !refusal(&error).is_some_and(is_lasting) => pending(error),
+            // A renewal may still get the units, or another run has renewed the order already.
+            Err(error) if run.checkout.is_order() && run.refused_confirm.is_none() => {
+                run.refused_confirm = Some(error);
+                Ok(CheckoutStep::Place)
             }
-            Err(error) => pending(error),
+            Err(error) => Ok(CheckoutStep::Release { id, cause: error.into() }),
         }
     }
 
     async fn cancel_checkout(
         &self,
+        checkout: &Checkout,
         id: &str,
         cause: CheckoutCause,
     ) -> Result<CheckoutStep, CallError> {
-        let hold = match self.release(id, None, &format!("{id}-release"), self.deadline()).await {
+        let (key, is_final) = (format!("{id}-release"), !checkout.is_order());
+        let release =
+            |is_final| self.run_change(id, ChangeCall::of_release(is_final, &key), self.deadline());
+        let mut released = release(is_final).await;
+        if is_final && released.as_ref().is_err_and(|error| lacks(error, "final")) {
+            released = release(false).await;
+        }
+        let hold = match released.and_then(RawHold::into_reservation) {
             Ok(hold) => hold,
             Err(error) => match (slug(&error), own_hold(&error)) {
                 (Some("hold-confirmed"), Some(hold)) => return Ok(self.sold_earlier(hold).await),
@@ -277,6 +290,19 @@ impl Client {
     }
 }
 
+fn after_charge(hold: Reservation, payment: Payment) -> CheckoutStep {
+    match payment {
+        Payment::Paid => CheckoutStep::Confirm { id: hold.id },
+        Payment::Declined => CheckoutStep::Release { id: hold.id, cause: CheckoutCause::Declined },
+        Payment::Open if hold.pay_in_ms == Some(0) => {
+            CheckoutStep::Release { id: hold.id, cause: CheckoutCause::Overdue }
+        }
+        Payment::Open => {
+            CheckoutStep::End(CheckoutOutcome::Pending(CheckoutCause::awaiting(&hold)))
+        }
+    }
+}
+
 fn sold(hold: Reservation) -> CheckoutStep {
     CheckoutStep::End(CheckoutOutcome::Sold(Box::new(hold)))
 }
@@ -297,10 +323,19 @@ fn slug(error: &CallError) -> Option<&str> {
     refusal(error).map(|problem| problem.slug.as_str())
 }
 
+fn lacks(error: &CallError, member: &str) -> bool {
+    refusal(error).is_some_and(|problem| problem.lacks(member))
+}
+
 /// Returns the key's hold. Other refusals can show the hold in `replaces` or `returns`.
 fn own_hold(error: &CallError) -> Option<Reservation> {
     let is_own = matches!(slug(error)?, "hold-confirmed" | "hold-released" | "hold-expired");
-    Reservation::deserialize(refusal(error)?.members.get("hold").filter(|_| is_own)?).ok()
+    let members = &refusal(error).filter(|_| is_own)?.members;
+    let mut hold = members.get("hold")?.as_object()?.clone();
+    let payment =
+        members.iter().filter(|(name, _)| matches!(name.as_str(), "pay_by" | "pay_in_ms"));
+    hold.extend(payment.map(|(name, value)| (name.clone(), value.clone())));
+    Reservation::deserialize(serde_json::Value::Object(hold)).ok()
 }
 
 /// Returns whether a node has judged the request itself. A proxy's page, a pause, a limit, a token

@@ -16,7 +16,6 @@ use serde_json::{Value, json};
 use super::batcher::BatchOperation;
 use super::request::ClientRequest;
 use super::retry::RetryOutcome;
-use super::returned::{is_cart, is_exchanged, is_restored_alone, may_be_sold};
 use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
 use crate::planted::{FORGETS_DOUBT, planted};
 use crate::runtime::{Instant, now};
@@ -214,6 +213,15 @@ struct VoidBody<'a> {
     buyer: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     region: Option<&'a str>,
+    #[serde(rename = "final", skip_serializing_if = "std::ops::Not::not")]
+    is_final: bool,
+}
+
+/// The last answer to a placement, before any void.
+pub(super) struct PlacementAnswer {
+    pub(super) result: Result<RawHold, CallError>,
+    /// Whether an attempt may still take effect.
+    pub(super) unanswered: bool,
 }
 
 impl Client {
@@ -254,30 +262,12 @@ impl Client {
         body: &impl Serialize,
         deadline: Instant,
     ) -> Result<RawHold, Box<Placing>> {
-        let PlaceCall { item, key, key_was_used, .. } = call;
-        let path = match item {
-            Some(item) => ["/v1/items/", &path_segment(item), "/holds"].concat(),
-            None => "/v1/orders".to_owned(),
-        };
-        let body = to_json(body).map_err(|e| Placing::Invalid(e.to_string()))?;
-        let started = now();
-        let left = if deadline > started { deadline - started } else { Duration::ZERO };
-        let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
-        let request = ClientRequest::new(Method::POST, &path, Some(key), body);
-        let operation = Some(BatchOperation::place(call, &request.body));
-        let RetryOutcome { result, unanswered, problem } =
-            self.retry_batched(&request, operation, until).await;
-        let limit = problem.filter(|problem| problem.status == 429);
-        // A limit says nothing about the key, so an earlier call may have a hold.
-        let is_in_doubt = unanswered || call.settles_key || (key_was_used && limit.is_some());
-        let result = limit.map_or(result, |problem| Err(CallError::Refused(*problem)));
+        let PlaceCall { key, key_was_used, .. } = call;
+        let PlacementAnswer { result, unanswered } =
+            self.send_placement(call, body, deadline).await;
         let gave_up = |last| Placing::GaveUp { key: key.to_owned(), last };
         let (last, voided) = match result {
-            Ok(answer) => {
-                let is_old = answer.status == http::StatusCode::OK;
-                let raw = RawHold::of(answer);
-                return Ok(RawHold { replayed: raw.replayed || is_old, ..raw });
-            }
+            Ok(hold) => return Ok(hold),
             Err(CallError::Refused(problem)) => {
                 if call.confirms
                     && problem.slug == "hold-confirmed"
@@ -286,12 +276,9 @@ impl Client {
                     let whole = self.read_whole(hold, deadline).await;
                     return Ok(RawHold::found(whole.as_ref().unwrap_or(hold)));
                 }
-                let problem = match call.is_cart {
-                    true => {
-                        Box::pin(self.review_refusal(problem, true, deadline)).await.into_problem()
-                    }
-                    false => problem,
-                };
+                // A limit says nothing about the key, so an earlier call may have a hold.
+                let is_limit = problem.status == 429 && problem.nothing_taken_yet();
+                let is_in_doubt = unanswered || call.settles_key || (key_was_used && is_limit);
                 if !is_in_doubt || settles_placement(&problem) || planted(FORGETS_DOUBT) {
                     return Err(Box::new(Placing::Refused(problem)));
                 }
@@ -306,6 +293,44 @@ impl Client {
         Box::pin(self.resolve(call, deadline, unanswered, last, voided)).await
     }
 
+    /// Repeats a placement until it is answered, and leaves time for a void before `deadline`.
+    pub(super) async fn send_placement(
+        &self,
+        call: PlaceCall<'_>,
+        body: &impl Serialize,
+        deadline: Instant,
+    ) -> PlacementAnswer {
+        let path = match call.item {
+            Some(item) => ["/v1/items/", &path_segment(item), "/holds"].concat(),
+            None => "/v1/orders".to_owned(),
+        };
+        let body = match to_json(body) {
+            Ok(body) => body,
+            Err(invalid) => return PlacementAnswer { result: Err(invalid), unanswered: false },
+        };
+        let started = now();
+        let left = if deadline > started { deadline - started } else { Duration::ZERO };
+        let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
+        let request = ClientRequest::new(Method::POST, &path, Some(call.key), body);
+        let operation = Some(BatchOperation::place(call, &request.body));
+        let RetryOutcome { result, unanswered, problem } =
+            self.retry_batched(&request, operation, until).await;
+        let limit = problem.filter(|problem| problem.status == 429);
+        let result = match limit.map_or(result, |problem| Err(CallError::Refused(*problem))) {
+            Ok(answer) => {
+                let is_old = answer.status == http::StatusCode::OK;
+                let raw = RawHold::of(answer);
+                Ok(RawHold { replayed: raw.replayed || is_old, ..raw })
+            }
+            Err(CallError::Refused(problem)) if call.is_cart => {
+                let reviewed = Box::pin(self.review_refusal(problem, true, deadline)).await;
+                Err(CallError::Refused(reviewed.into_problem()))
+            }
+            Err(error) => Err(error),
+        };
+        PlacementAnswer { result, unanswered }
+    }
+
     /// Voids the key after an unanswered attempt, made by this call or an earlier one. `last` is
     /// the failure of the last attempt. Returns `voided` if the key created no hold.
     async fn resolve(
@@ -316,22 +341,13 @@ impl Client {
         last: String,
         voided: Placing,
     ) -> Result<RawHold, Box<Placing>> {
-        let PlaceCall { item, buyer, region, key, .. } = call;
-        let failed = match self.void_raw(item, buyer, region, key, deadline).await {
+        let key = call.key;
+        let failed = match self.send_void(call, false, deadline).await {
             Ok(None) => with_key_voided(voided),
             Ok(Some(hold)) => {
                 let id = hold["id"].as_str().unwrap_or_default();
-                let has_lines = call.is_cart || is_cart(&hold);
-                if !matches!(hold["state"].as_str(), Some("released" | "expired")) {
-                    let whole =
-                        if has_lines { self.read_whole(&hold, deadline).await } else { None };
-                    let whole = whole.as_ref().unwrap_or(&hold);
-                    let is_paid = is_exchanged(whole)
-                        || is_restored_alone(whole)
-                        || (has_lines && may_be_sold(whole));
-                    if hold["state"] != "returned" || is_paid {
-                        return Ok(RawHold::found(whole));
-                    }
+                if let Some(live) = self.live_hold(&hold, call.is_cart, deadline).await {
+                    return Ok(live);
                 }
                 // The refusal of a line is the reason that its cart has ended.
                 let lost_line =
@@ -396,8 +412,19 @@ impl Client {
         key: &str,
         deadline: Instant,
     ) -> Result<Option<Value>, CallError> {
+        let call = PlaceCall { item, buyer, region, key, ..PlaceCall::default() };
+        self.send_void(call, false, deadline).await
+    }
+
+    /// Voids the call's key. A final void is remembered as long as a sale.
+    pub(super) async fn send_void(
+        &self,
+        PlaceCall { item, buyer, region, key, .. }: PlaceCall<'_>,
+        is_final: bool,
+        deadline: Instant,
+    ) -> Result<Option<Value>, CallError> {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
-        let body = VoidBody { item, order: item.is_none(), buyer, region };
+        let body = VoidBody { item, order: item.is_none(), buyer, region, is_final };
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
         let request = ClientRequest { is_void: true, ..request };
         // A void is idempotent, so the first response is final.
@@ -416,7 +443,7 @@ fn settles_placement(problem: &Problem) -> bool {
 }
 
 /// Returns the refusal that a node gives to the retry of a placement whose hold has ended.
-fn ended(hold: &Value) -> Problem {
+pub(super) fn ended(hold: &Value) -> Problem {
     let [id, state] = ["id", "state"].map(|name| hold[name].as_str().unwrap_or_default());
     let (status, slug) =
         if state == "expired" { (410, "hold-expired") } else { (409, "hold-released") };

@@ -17,7 +17,7 @@ pub struct JointAdjustment {
     /// The changes. A refusal has the index of one as `line`.
     pub changes: Vec<ItemDelta>,
     /// Whether an earlier call with this key had an unknown outcome. A failure is then `Unknown`
-    /// too, unless it rules out that call as well.
+    /// too, unless it rules out that call as well. A lack of stock does, and uses up the key.
     #[serde(skip)]
     pub again: bool,
 }

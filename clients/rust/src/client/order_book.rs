@@ -21,6 +21,10 @@ pub struct OrderRules {
     /// The least time for which sold orders are remembered, in ms; 0 for that of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sold_retention_ms: Option<u64>,
+    /// The longest time for which an order keeps its units while its payment is open, in ms. It
+    /// overrides every `max_lifetime_ms`; 0 removes it. Needs schema version 8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold_for_payment_ms: Option<u64>,
 }
 
 impl Client {

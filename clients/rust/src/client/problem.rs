@@ -109,6 +109,12 @@ impl Problem {
         self.slug == "unauthenticated" && self.reason_code() == Some("unknown")
     }
 
+    /// Returns whether the node, or the cluster's schema, is too old for a valid member.
+    pub(super) fn lacks(&self, member: &str) -> bool {
+        let mut errors = self.members.get("errors").and_then(Value::as_array).into_iter().flatten();
+        self.reason_code() == Some("schema-version") || errors.any(|it| it["field"] == member)
+    }
+
     /// Returns whether a 429 names a limit that another node would apply too.
     pub(super) fn limits_every_node(&self) -> bool {
         self.slug == "too-many-requests"
@@ -145,15 +151,15 @@ impl Problem {
     }
 
     /// Returns whether the refusal applies to every attempt with this key: the key is void, belongs
-    /// to another request, its hold has ended permanently, or the units that it gives back are
-    /// gone for good.
+    /// to another request, its hold has ended permanently, the units that it gives back are gone
+    /// for good, or the refusal is stored under the key.
     pub fn settles(&self) -> bool {
         match self.slug.as_str() {
             "key-voided" | "idempotency-key-reused" => true,
             "hold-confirmed" | "hold-released" | "hold-shipped" => true,
             // A waiting hold can still get its units, and an unsold one can still be sold.
             "not-replaceable" => !matches!(self.reason_code(), Some("waiting" | "not-sold")),
-            _ => false,
+            _ => self.members.get("final") == Some(&Value::Bool(true)),
         }
     }
 }

@@ -46,6 +46,12 @@ pub struct Reservation {
     pub expires_at: Timestamp,
     /// The time until `expires_at`, in ms; 0 unless the hold is held or waiting.
     pub expires_in_ms: u64,
+    /// For an unpaid order, the end of the time that its checkout has given for the payment.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pay_by: Option<Timestamp>,
+    /// The time until `pay_by`, in ms; 0 once it has passed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pay_in_ms: Option<u64>,
     /// The number of extensions that are left.
     pub extends_left: u32,
     /// The log index of the last change.

@@ -7,7 +7,7 @@
 use http::Method;
 use serde_json::Value;
 
-use super::{Client, Problem, path_segment};
+use super::{Client, Problem, RawHold, path_segment};
 use crate::runtime::Instant;
 
 /// The meaning of a refusal, once a returned hold in it has been read.
@@ -43,12 +43,15 @@ pub fn is_restored_alone(hold: &Value) -> bool {
     hold["confirm_reference"] == "holdfast --sales" && lines.all(|line| line["included"] == true)
 }
 
-/// Returns whether a returned cart may have a sold line. A held line is about to be sold.
-pub(super) fn may_be_sold(cart: &Value) -> bool {
+/// Returns whether a returned cart may have a sold line. A held line is about to be sold, and a
+/// forgotten one may never have come back. Only an order's return covers all its lines.
+fn may_be_sold(cart: &Value) -> bool {
     let is_sold = |line: &Value| {
         matches!(line["state"].as_str(), Some("sold" | "held")) || is_exchanged(line)
     };
-    cart["lines"].as_array().is_none_or(|lines| lines.iter().any(is_sold))
+    let Some(lines) = cart["lines"].as_array() else { return true };
+    let lacks_line = cart["line_count"].as_u64().is_some_and(|count| count > lines.len() as u64);
+    lines.iter().any(is_sold) || (lacks_line && cart["order"] != true)
 }
 
 /// Returns whether a hold shows that it is a cart.
@@ -63,6 +66,24 @@ impl Client {
         let path = format!("/v1/holds/{}", path_segment(hold["id"].as_str()?));
         let read = Box::pin(self.send::<()>(Method::GET, &path, None, None, deadline)).await;
         read.ok().map(|answer| answer.body)
+    }
+
+    /// Returns the hold that a void has found, with its lines, unless it has ended unpaid.
+    pub(super) async fn live_hold(
+        &self,
+        hold: &Value,
+        has_lines: bool,
+        deadline: Instant,
+    ) -> Option<RawHold> {
+        if matches!(hold["state"].as_str(), Some("released" | "expired")) {
+            return None;
+        }
+        let has_lines = has_lines || is_cart(hold);
+        let whole = if has_lines { self.read_whole(hold, deadline).await } else { None };
+        let whole = whole.as_ref().unwrap_or(hold);
+        let is_paid =
+            is_exchanged(whole) || is_restored_alone(whole) || (has_lines && may_be_sold(whole));
+        (hold["state"] != "returned" || is_paid).then(|| RawHold::found(whole))
     }
 
     /// Checks whether a `hold-released` concerns a paid cart. `has_lines` is true if the caller

@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::adjustments::{adjusted, adjustment, judge_adjustment};
+use super::adjustments::{adjusted, adjustment};
 use super::request::ClientRequest;
 use super::retry::RetryOutcome;
 use super::stock::counted;
@@ -163,6 +163,7 @@ impl Client {
             }
         };
         let problem = batch.problem.clone();
-        judge_adjustment(request, RetryOutcome { result: Err(error), unanswered, problem })
+        let outcome = RetryOutcome { result: Err(error), unanswered, problem };
+        self.judge_adjustment(request, outcome, deadline).await
     }
 }
