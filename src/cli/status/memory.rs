@@ -9,9 +9,14 @@ pub(super) fn fullest(views: &[NodeView]) -> Option<String> {
         let resident = view.memory_resident_bytes?;
         let limit = view.memory_limit_bytes?;
         let percent = resident.saturating_mul(100).checked_div(limit)?;
-        Some((percent, resident, limit, view.node))
+        Some((percent, resident, limit, view))
     });
-    let (percent, resident, limit, node) = figures.max_by_key(|it| (it.0, it.1))?;
+    let (percent, resident, limit, NodeView { node, retained_records, .. }) =
+        figures.max_by_key(|it| (it.0, it.1))?;
     let (resident, limit) = (size(resident), size(limit));
-    Some(format!("memory: {resident} of {limit} ({percent} %) on node {node}, the fullest"))
+    let retained = retained_records.map(|count| format!("; retained records: {count}"));
+    let retained = retained.unwrap_or_default();
+    Some(format!(
+        "memory: {resident} of {limit} ({percent} %) on node {node}, the fullest{retained}"
+    ))
 }

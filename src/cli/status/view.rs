@@ -34,6 +34,7 @@ pub(in crate::cli) struct NodeView {
     pub(in crate::cli) backup_age_ms: Option<u64>,
     pub(in crate::cli) memory_resident_bytes: Option<u64>,
     pub(in crate::cli) memory_limit_bytes: Option<u64>,
+    pub(in crate::cli) retained_records: Option<u64>,
     pub(in crate::cli) tenants: Vec<TenantView>,
     pub(in crate::cli) restore: Option<RestoreView>,
     pub(in crate::cli) open_on_public_address: bool,

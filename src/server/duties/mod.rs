@@ -1,5 +1,6 @@
 //! Background work of a shard: expiry, draws, checkpoints, leader placement and replica comparison.
 
+mod archive;
 mod carts;
 mod checkpoints;
 mod comparison;
@@ -7,6 +8,7 @@ mod config;
 mod draws;
 mod maintenance;
 
+pub(crate) use archive::Archiver;
 pub(crate) use carts::CartSettlement;
 pub use comparison::Comparison;
 pub use config::MaintenanceConfig;

@@ -208,6 +208,6 @@ impl HttpState {
 /// Returns the tenant if the command voids the key of an order.
 fn voided_book(command: &PackedCommand) -> Option<&str> {
     let PackedCommand::Other(other) = command else { return None };
-    let Command::Void(void) = &**other else { return None };
+    let (void, _) = other.voiding()?;
     OrderBook::is_named(&void.scope.name.item).then_some(&void.scope.name.tenant)
 }

@@ -164,6 +164,12 @@ pub enum Refusal {
     Line { line: usize, item: String, why: Box<Refusal> },
     /// The cart cannot be placed by one command. The node that took the call takes the steps.
     NotLocal,
+    /// The key's order has expired, and `why` refuses its renewal.
+    NotRenewed { hold: Box<HoldView>, why: Box<Refusal> },
+    /// Answers a probe: the key's order has expired, and the request would renew it.
+    Renewable { hold: Box<HoldView> },
+    /// The key's order has expired, and can be renewed once its lines have ended.
+    LinesEnding,
 }
 
 impl Refusal {

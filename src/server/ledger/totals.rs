@@ -25,7 +25,7 @@ pub(crate) struct ActivityRank {
 #[derive(Debug, Default)]
 pub(super) struct TotalsShare {
     /// The [`counters`] after the first.
-    counters: [u64; 5],
+    counters: [u64; 6],
     /// The hash of the tenant, and the rank.
     ranked: Option<(u64, ActivityRank)>,
 }
@@ -33,7 +33,7 @@ pub(super) struct TotalsShare {
 #[derive(Debug, Default)]
 pub(super) struct RunningTotals {
     /// The sums of [`counters`]. 128 bits cannot overflow.
-    sums: [u128; 6],
+    sums: [u128; 7],
     /// Includes every item with a broken invariant, and may include erased items.
     broken: BTreeSet<ItemKey>,
     /// The items and copies that have a draw.
@@ -42,7 +42,7 @@ pub(super) struct RunningTotals {
     pub(super) spread: BTreeSet<ItemKey>,
     /// Bundles at home here that are not deleted.
     pub(super) bundles: BTreeSet<ItemKey>,
-    /// Remembered holds by tenant. Never zero.
+    /// Remembered holds by tenant, without the retained ones. Never zero.
     holds: BTreeMap<Box<str>, u64>,
     /// Buckets that have had holds, by the hash of their tenant and their rank.
     ranking: BTreeSet<((u64, ActivityRank), BucketRef)>,
@@ -50,19 +50,19 @@ pub(super) struct RunningTotals {
 }
 
 impl TotalsShare {
-    pub(super) const NONE: TotalsShare = TotalsShare { counters: [0; 5], ranked: None };
+    pub(super) const NONE: TotalsShare = TotalsShare { counters: [0; 6], ranked: None };
 }
 
-fn counters(bucket @ Bucket { stock, holds, .. }: &Bucket) -> [u64; 6] {
+fn counters(bucket @ Bucket { stock, holds, .. }: &Bucket) -> [u64; 7] {
     let (available, counts) = (stock.available.saturating_sub(bucket.excess()), holds.counts);
     let [available, held, sold] =
         if bucket.is_book { [0; 3] } else { [available, stock.held, stock.sold] };
-    [available, held, sold, counts.held, counts.sold, counts.ended]
+    [available, held, sold, counts.held, counts.sold, counts.ended, counts.retained]
 }
 
 /// Returns the [`counters`] with which a bucket is currently counted.
-fn counted(bucket: &Bucket) -> [u64; 6] {
-    let mut all = [bucket.counted_available; 6];
+fn counted(bucket: &Bucket) -> [u64; 7] {
+    let mut all = [bucket.counted_available; 7];
     all[1..].copy_from_slice(&bucket.holds.totals_share.counters);
     all
 }
@@ -111,8 +111,8 @@ impl RunningTotals {
     }
 
     pub(super) fn remove_bucket(&mut self, bucket: &Bucket, tenant: &str) {
-        self.replace(counted(bucket), [0; 6]);
-        self.count_tenant(tenant, counted(bucket), [0; 6]);
+        self.replace(counted(bucket), [0; 7]);
+        self.count_tenant(tenant, counted(bucket), [0; 7]);
         if let Some(ranked) = bucket.holds.totals_share.ranked {
             self.ranking.remove(&(ranked, bucket.key));
         }
@@ -140,8 +140,10 @@ impl RunningTotals {
         }
     }
 
-    fn count_tenant(&mut self, tenant: &str, old: [u64; 6], new: [u64; 6]) {
-        let holds = |[.., held, sold, ended]: [u64; 6]| held.wrapping_add(sold).wrapping_add(ended);
+    fn count_tenant(&mut self, tenant: &str, old: [u64; 7], new: [u64; 7]) {
+        let holds = |[.., held, sold, ended, retained]: [u64; 7]| {
+            held.wrapping_add(sold).wrapping_add(ended).wrapping_sub(retained)
+        };
         let added = holds(new).wrapping_sub(holds(old));
         if let Some(sum) = self.holds.get_mut(tenant) {
             *sum = sum.wrapping_add(added);
@@ -153,7 +155,7 @@ impl RunningTotals {
         }
     }
 
-    fn replace(&mut self, old: [u64; 6], new: [u64; 6]) {
+    fn replace(&mut self, old: [u64; 7], new: [u64; 7]) {
         for ((sum, old), new) in self.sums.iter_mut().zip(old).zip(new) {
             *sum = sum.wrapping_sub(old.into()).wrapping_add(new.into());
         }
@@ -164,7 +166,7 @@ impl Ledger {
     /// Returns counts for metrics, at a cost that grows with neither holds nor items.
     pub fn figures(&self) -> Figures {
         let totals = &self.context.totals;
-        let [units_available, units_held, units_sold, holds_held, holds_sold, holds_ended] =
+        let [units_available, units_held, units_sold, holds_held, holds_sold, holds_ended, _] =
             totals.sums.map(|sum| u64::try_from(sum).unwrap_or(u64::MAX));
         let broken = totals.broken.iter().filter(|key| self.items.contains_key(key));
         Figures {
@@ -184,6 +186,12 @@ impl Ledger {
     /// Counts the holds that this shard remembers for a tenant, including those of deleted items.
     pub(crate) fn remembered_holds(&self, tenant: &str) -> u64 {
         self.context.totals.holds.get(tenant).copied().unwrap_or(0)
+    }
+
+    /// Counts the retained records, which no tenant's limit bounds.
+    pub(crate) fn retained_records(&self) -> u64 {
+        let [.., retained] = self.context.totals.sums;
+        u64::try_from(retained).unwrap_or(u64::MAX)
     }
 
     /// Returns the names of up to `limit` of a tenant's items with holds here, the busiest first.
@@ -210,7 +218,7 @@ impl Ledger {
             totals.count_bucket(bucket, tenant, UnixMs(0));
         }
         self.items.iter().for_each(|(key, item)| totals.count_item(key, item));
-        let [.., holds_sold, holds_ended] = totals.sums;
+        let [.., holds_sold, holds_ended, _] = totals.sums;
         if holds_sold > 0 || holds_ended > 0 {
             totals.sales.complete_from = self.context.now;
         }
@@ -225,8 +233,8 @@ impl Ledger {
         let mut recount = RunningTotals::default();
         for (key, item) in self.items.iter() {
             for bucket in self.buckets_of(key) {
-                recount.replace([0; 6], counters(bucket));
-                recount.count_tenant(&item.record.name.tenant, [0; 6], counters(bucket));
+                recount.replace([0; 7], counters(bucket));
+                recount.count_tenant(&item.record.name.tenant, [0; 7], counters(bucket));
             }
         }
         recount.sums == self.context.totals.sums && recount.holds == self.context.totals.holds

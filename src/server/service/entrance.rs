@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::reports::ReportHook;
 use crate::server::access::AccessControl;
 use crate::server::duties::{
-    CartSettlement, Comparison, Maintenance, MaintenanceConfig, raise_marks,
+    Archiver, CartSettlement, Comparison, Maintenance, MaintenanceConfig, raise_marks,
 };
 use crate::server::feed::EventFeed;
 use crate::server::ledger::{Command, NodeId, ShardId};
@@ -61,7 +61,7 @@ impl Service {
         shard: &ShardHandle,
         config: MaintenanceConfig,
         stop: &watch::Receiver<bool>,
-    ) -> [BoxFuture<'static, ()>; 7] {
+    ) -> [BoxFuture<'static, ()>; 8] {
         let Service { router, exchange, coordinator, .. } = self;
         let (shard, stop) = (|| shard.clone(), || stop.clone());
         let mut reconciler = Reconciler::for_shard(shard(), Arc::clone(coordinator), stop());
@@ -76,6 +76,7 @@ impl Service {
             Box::pin(Comparison::for_shard(shard(), Arc::clone(router), config, stop()).run()),
             Box::pin(raise_marks(shard(), Arc::clone(router), stop())),
             Box::pin(CartSettlement::run(shard(), Arc::clone(router), stop())),
+            Box::pin(Archiver::run(shard(), Arc::clone(router), stop())),
             Box::pin(Delivery::for_shard(shard(), Arc::clone(exchange), stop()).run()),
             Box::pin(Balancer::for_shard(shard(), Arc::clone(exchange), stop()).run()),
             Box::pin(reconciler.run()),

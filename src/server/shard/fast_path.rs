@@ -79,7 +79,8 @@ impl ShardHandle {
             let precheck = command.precheck(&state.ledger);
             let excluded = self.admission.exclude(command, &precheck, &state);
             key.filter(|key| !self.filter.may_hold(*key))?;
-            AttemptedItems::after(&excluded.map_or(precheck, |it| Precheck::Answer(it.answer)))
+            let precheck = excluded.map_or(precheck, |it| Precheck::Answer(it.answer));
+            AttemptedItems::after(command.placing()?, &precheck)
                 .filter(|_| self.fence.may_answer(state.applied).is_ok())
         })
     }

@@ -83,8 +83,10 @@ pub(super) enum AttemptedItems {
 }
 
 impl AttemptedItems {
-    pub(super) fn after(precheck: &Precheck) -> Option<AttemptedItems> {
+    pub(super) fn after(place: PlaceRef<'_>, precheck: &Precheck) -> Option<AttemptedItems> {
         match precheck {
+            // The repeat of a held order only begins its payment.
+            Precheck::Admit(demand) if place.is_order() && demand.quantity == 0 => None,
             Precheck::Admit(_) => Some(AttemptedItems::All),
             Precheck::Answer(answer) => AttemptedItems::refused_by(answer),
         }
@@ -191,7 +193,7 @@ impl HoldEstimates {
         let first_line_over = quota.checked_sub(*holds + 1).map(|line| line as usize);
         let item =
             first_line_over.and_then(|at| place.whole_lines().get(at)).map_or("", |it| &it.item);
-        AttemptedItems::after(&command.precheck(ledger))
+        AttemptedItems::after(place, &command.precheck(ledger))
             .map(|_| refusal(throttled, first_line_over, item))
     }
 }

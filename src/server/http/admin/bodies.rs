@@ -74,6 +74,11 @@ pub(crate) struct ClusterBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub memory_limit_bytes: Option<u64>,
+    #[doc = "The records that are kept only for a verdict or a whole order; absent if there \
+             is none. They take memory, and count against no tenant's limit."]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub retained_records: Option<u64>,
     /// The first 32 tenants that have items, by name; absent if there is none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tenants: Vec<TenantHealth>,

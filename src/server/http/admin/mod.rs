@@ -105,6 +105,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         backup_age_ms: backup_age.map(|age| age.as_millis() as u64),
         memory_resident_bytes: memory.map(|memory| memory.resident_bytes),
         memory_limit_bytes: memory.map(|memory| memory.limit_bytes),
+        retained_records: Some(state.gateway.retained_records()).filter(|count| *count > 0),
         tenants: Vec::new(),
         restore: None,
         stopped: status.stopped.clone(),

@@ -37,7 +37,7 @@ use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind};
 use crate::server::access::{InFlightPermit, Priority};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::{Answer, Command, KeyScope, NameRef, PlaceRef, Void};
+use crate::server::ledger::{Answer, Command, NameRef, PlaceRef};
 use crate::server::raft::{PackedCommand, PackedPlaces, Packer, packed};
 use crate::server::runtime::Instant;
 use crate::server::service::{StockRequest, needs_parts};
@@ -149,8 +149,8 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
                 (PackedCommand::Place(place), PendingResult::Place)
             }
             ParsedOperation::Other(action, command, subject) => {
-                if let Command::Void(void) = &*command {
-                    voids.push((requests.len(), void.scope.clone()));
+                if action == HoldAction::Void {
+                    voids.push((requests.len(), Command::clone(&command)));
                 }
                 (packed(*command), PendingResult::Other(action, subject))
             }
@@ -229,17 +229,17 @@ async fn prepare(state: &HttpState, requests: &mut Vec<Request>) -> Failed {
 /// Runs [`keys::complete_void`] for each void that found no hold.
 async fn complete_voids(
     state: &HttpState,
-    voids: Vec<(usize, KeyScope)>,
+    voids: Vec<(usize, Command)>,
     replies: &mut [Reply],
     failed: &mut Failed,
     deadline: Instant,
 ) {
     let mut work = Vec::new();
-    for (at, scope) in voids {
+    for (at, void) in voids {
         if let Outcome::Answered(Answer::Voided { replayed }) = replies[at].outcome {
             let origin = Origin::of(&replies[at]);
             work.push(async move {
-                (at, keys::complete_void(state, &scope, &origin, replayed, deadline).await)
+                (at, keys::complete_void(state, &void, &origin, replayed, deadline).await)
             });
         }
     }
@@ -405,7 +405,7 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
     }
     let (tenant, key) = (tenant.to_owned(), key.into_owned());
     let command = if action == HoldAction::Void {
-        receipts::void_scope(&mut fields, tenant, key).map(|scope| Command::Void(Void { scope }))
+        receipts::read_void(&mut fields, tenant, key)
     } else if let Some(Ok(hold)) = fields.required().text("hold", 256).map(|text| text.parse()) {
         Some(transition_command(action, &mut fields, hold, tenant, key))
     } else if fields.is_valid() && has_key {

@@ -79,6 +79,18 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     replaced_by: Option<String>,
+    /// For a renewed order: the id that it had when it expired. That id is now unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    renews: Option<String>,
+    /// For a held or expired order: the deadline that `pay_within_ms` has given its payment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pay_by: Option<Timestamp>,
+    /// With `pay_by`: the ledger time left until then, in ms; 0 once it is over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pay_in_ms: Option<u64>,
     /// For a line: the id of its cart or order.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -148,8 +160,10 @@ pub(crate) struct HoldBody {
 
 impl HoldBody {
     pub(crate) fn new(mut view: HoldView, positions: Positions) -> HoldBody {
+        let (pay_by, pay_in_ms) = view.open_payment().unzip();
         let (note, facts) = (view.note.clone(), view.facts.take());
         let mut body = HoldBody::basic(view, facts.as_deref(), positions);
+        (body.pay_by, body.pay_in_ms) = (pay_by.map(time), pay_in_ms);
         if body.state == HoldStateName::Released {
             body.release_reason = note;
         } else {
@@ -158,6 +172,7 @@ impl HoldBody {
         if let Some(facts) = facts {
             body.cart = facts.line.map(|line| line.cart.to_string());
             body.gathering = facts.is_gathering;
+            body.renews = facts.renews.map(|id| id.to_string());
             body.line_count = facts.cart.as_ref().map(|cart| cart.terms.sites.len());
             body.wait_ms = facts.wait.map(|wait| wait.wait_ms);
             body.offered_at = facts.wait.and_then(|wait| wait.offered_at).map(Timestamp);
@@ -238,6 +253,9 @@ impl HoldBody {
             release_reason: None,
             replaces: facts.and_then(|it| it.replaces).map(|id| id.to_string()),
             replaced_by: facts.and_then(|it| it.replaced_by).map(|id| id.to_string()),
+            renews: None,
+            pay_by: None,
+            pay_in_ms: None,
             cart: None,
             kept_units: false,
             gathering: false,

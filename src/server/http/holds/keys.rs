@@ -123,11 +123,12 @@ pub(crate) fn other_spelling(scope: &KeyScope) -> Option<KeyScope> {
 /// could not be made in time.
 pub(crate) async fn complete_void(
     state: &HttpState,
-    scope: &KeyScope,
+    void: &Command,
     origin: &Origin,
     replayed: bool,
     deadline: Instant,
 ) -> Result<Option<Reply>, HttpError> {
+    let Some((Void { scope }, is_final)) = void.voiding() else { return Ok(None) };
     if let Some(other) = other_spelling(scope) {
         // From version 4 on, the void of a bare key also stops later copies in quotes.
         let is_covered = state.has_wide_names()
@@ -136,7 +137,7 @@ pub(crate) async fn complete_void(
                 &state.gateway.receipt(other.clone(), Consistency::Leader, deadline).await,
             ) <= KeyStatus::Voided;
         if !is_covered {
-            let void = Statement::from(Command::Void(Void { scope: other }));
+            let void = Statement::from(Void { scope: other }.command(is_final));
             let reply = state.gateway.forward(void, Consistency::Leader, deadline).await;
             if matches!(reply.outcome, Outcome::Answered(Answer::Hold { .. })) {
                 return Ok(Some(reply));

@@ -18,7 +18,7 @@ use utoipa::openapi::Required;
 
 use self::bodies::{HoldBody, HoldPage};
 use self::replacements::NOT_REPLACEABLE;
-use self::requests::{ConfirmRequest, PlaceRequest, ReturnRequest, ShipRequest};
+use self::requests::{ConfirmRequest, PlaceRequest, ReleaseRequest, ReturnRequest, ShipRequest};
 use self::transitions::{Conclusion, Subject};
 use super::carts;
 use super::items::spread;
@@ -175,6 +175,9 @@ impl<'a> PlaceFields<'a> {
             paid: false,
             confirm: false,
             alternatives: None,
+            pay_within_ms: None,
+            reacquire: false,
+            renews: None,
         };
         replacements::read(fields, &mut options);
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })
@@ -213,12 +216,11 @@ pub(crate) fn transition_command(
             let units = choice::units(fields, &mut quantity);
             Command::Confirm(Confirm { hold, tenant, key, quantity, reacquire, reference, units })
         }
-        HoldAction::Release => Command::Release(Release {
-            hold,
-            tenant,
-            key,
-            reason: fields.text("reason", NOTE_BYTES_MAX).map(Cow::into_owned),
-        }),
+        HoldAction::Release => {
+            let reason = fields.text("reason", NOTE_BYTES_MAX).map(Cow::into_owned);
+            let end = if fields.flag("final") { Command::FinalRelease } else { Command::Release };
+            end(Release { hold, tenant, key, reason })
+        }
         HoldAction::Return => {
             let mut quantity = fields.units("quantity");
             let options = ReturnOptions {
@@ -327,7 +329,7 @@ pub(crate) fn confirm_doc() -> RouteDoc {
 }
 
 pub(crate) fn release_doc() -> RouteDoc {
-    transition_doc::<api::ReleaseHold>("Releases a hold's units")
+    transition_doc::<ReleaseRequest>("Releases a hold's units")
         .or(&[PART_OF_CART])
         .or(&[ProblemKind::HoldConfirmed, ProblemKind::HoldReleased])
 }

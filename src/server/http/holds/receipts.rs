@@ -112,8 +112,13 @@ pub(crate) fn read_doc() -> RouteDoc {
         .returns::<ReceiptBody>(200, "The receipt.")
 }
 
-/// Reads the fields that identify a key's scope. The caller finishes `fields`.
-pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<KeyScope> {
+/// Reads a void. The caller finishes `fields`.
+pub(crate) fn read_void(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<Command> {
+    let (scope, is_final) = (void_scope(fields, tenant, key), fields.flag("final"));
+    Some(Void { scope: scope? }.command(is_final))
+}
+
+fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<KeyScope> {
     if fields.flag("order") {
         let (name, buyer) = (OrderBook::of(&tenant).owned(), fields.required().id("buyer"));
         return Some(KeyScope { name, region: None, buyer, key });
@@ -128,12 +133,11 @@ pub(crate) fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -
 pub(crate) async fn void(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (tenant, key) = (call.tenant()?.to_owned(), call.id_in_path(2, "key")?);
-    let scope = call.fields()?.parse(|fields| void_scope(fields, tenant, key))?;
-    let command = Command::Void(Void { scope: scope.clone() });
-    let (mut answer, mut origin) = state.change(call, command).await?;
+    let command = call.fields()?.parse(|fields| read_void(fields, tenant, key))?;
+    let (mut answer, mut origin) = state.change(call, command.clone()).await?;
     if let Answer::Voided { replayed } = answer
         && let Some(reply) =
-            keys::complete_void(state, &scope, &origin, replayed, call.deadline()?).await?
+            keys::complete_void(state, &command, &origin, replayed, call.deadline()?).await?
     {
         (answer, origin) = map_answer(reply)?;
     }

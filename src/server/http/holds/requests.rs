@@ -107,6 +107,14 @@ pub(crate) struct OrderRequest {
     returns: Option<ReturnedRequest>,
     /// True sells an order with `returns` in the same step.
     confirm: Option<bool>,
+    #[doc = "Begins the payment, which may take this many ms; 0 for the order's own deadline. \
+             The first call with it holds the units that long, as far as the rules allow, and \
+             renews an expired order. It may differ in a retry. Needs schema version 8."]
+    #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
+    pay_within_ms: Option<u64>,
+    #[doc = "True renews the key's order under a new id if it has expired and its units are \
+             free. It may differ in a retry. Needs schema version 8."]
+    reacquire: Option<bool>,
 }
 
 placement! {
@@ -136,6 +144,9 @@ pub(crate) struct VoidRequest {
     buyer: Option<String>,
     /// The region that the placement named.
     region: Option<String>,
+    /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
+    #[serde(rename = "final")]
+    is_final: Option<bool>,
 }
 
 /// The sold units that a placement gives back. Needs `quantity` or `units`.
@@ -181,6 +192,19 @@ pub(crate) struct ConfirmRequest {
     /// The named units to act on; all when absent.
     #[schema(nullable = false, min_items = 1, max_items = 64)]
     units: Option<Vec<String>>,
+}
+
+/// Gives a hold's units back (`POST /v1/holds/{id}/release`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ReleaseHold)]
+pub(crate) struct ReleaseRequest {
+    /// The reason, at most 128 bytes.
+    #[schema(min_length = 1, max_length = 128)]
+    reason: Option<String>,
+    /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
+    #[serde(rename = "final")]
+    is_final: Option<bool>,
 }
 
 /// Brings sold units back to stock (`POST /v1/holds/{id}/return`).
@@ -330,6 +354,9 @@ operations! {
         hold: String,
         /// The reason, at most 128 bytes.
         reason: Option<String>,
+        /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
+        #[serde(rename = "final")]
+        is_final: Option<bool>,
     },
     /// Brings sold units back to stock.
     Return {
@@ -362,6 +389,9 @@ operations! {
         buyer: Option<String>,
         /// The region that the placement named.
         region: Option<String>,
+        /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
+        #[serde(rename = "final")]
+        is_final: Option<bool>,
     },
     /// Places an order.
     Order {
@@ -385,6 +415,14 @@ operations! {
         returns: Option<ReturnedRequest>,
         /// True sells an order with `returns` in the same step.
         confirm: Option<bool>,
+        #[doc = "Begins the payment, which may take this many ms; 0 for the order's own deadline. \
+                 The first call with it holds the units that long, as far as the rules allow, and \
+                 renews an expired order. It may differ in a retry. Needs schema version 8."]
+        #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
+        pay_within_ms: Option<u64>,
+        #[doc = "True renews the key's order under a new id if it has expired and its units are \
+                 free. It may differ in a retry. Needs schema version 8."]
+        reacquire: Option<bool>,
     },
     /// Records that sold units have left. Needs no key.
     Ship {

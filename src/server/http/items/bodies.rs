@@ -155,7 +155,8 @@ impl From<ItemView> for ItemBody {
             (false, Mode::Closed) => (ItemState::Closed, None),
         };
         let definition = view.definition;
-        let ItemSettings { draw, waiting, includes, sold_retention_ms } = definition.settings;
+        let ItemSettings { draw, waiting, includes, sold_retention_ms, hold_for_payment_ms: _ } =
+            definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
                 (name, RegionSpec { quota, floor, buckets })

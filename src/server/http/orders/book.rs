@@ -15,6 +15,7 @@ use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
+use crate::server::ledger::order::PAYMENT_MS_MAX;
 use crate::server::ledger::{Answer, Command, Definition, Found, OrderBook, Query, SetOrderBook};
 
 /// Changes the rules of a tenant's orders (`PUT /v1/order-book`). An absent member keeps its value.
@@ -28,23 +29,35 @@ pub(crate) struct OrderBookRequest {
     /// The least time for which sold orders are remembered, in ms; 0 for that of the cluster.
     #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
     sold_retention_ms: Option<u64>,
+    #[doc = "The longest time for which `pay_within_ms` holds an order's units, in ms, whatever \
+             `max_lifetime_ms` says; 0 removes the rule. Needs one shard and schema version 8."]
+    #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
+    hold_for_payment_ms: Option<u64>,
 }
 
 /// The rules of a tenant's orders.
 #[derive(Serialize, ToSchema)]
 #[schema(as = OrderBook)]
 pub(crate) struct OrderBookBody {
-    /// The rules for orders placed from now on. No order lives longer than its items allow.
+    /// The rules for orders placed from now on. Each item's `max_lifetime_ms` binds them too.
     hold: HoldRules,
     /// The least time for which sold orders are remembered, in ms; the cluster's when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     sold_retention_ms: Option<u64>,
+    /// The longest time for which `pay_within_ms` holds an order's units, in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    hold_for_payment_ms: Option<u64>,
 }
 
 impl From<Definition> for OrderBookBody {
     fn from(Definition { rules, settings, .. }: Definition) -> OrderBookBody {
-        OrderBookBody { hold: rules_body(rules), sold_retention_ms: settings.sold_retention_ms }
+        OrderBookBody {
+            hold: rules_body(rules),
+            sold_retention_ms: settings.sold_retention_ms,
+            hold_for_payment_ms: settings.hold_for_payment_ms,
+        }
     }
 }
 
@@ -72,8 +85,14 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let tenant = call.tenant()?.to_owned();
     let set = call.fields()?.parse(|fields| {
         let sold_retention_ms = fields.integer("sold_retention_ms", 0, SOLD_RETENTION_MS_MAX);
-        Some(SetOrderBook { tenant, rules: fields.object("hold", read_rules), sold_retention_ms })
+        let hold_for_payment_ms = fields.integer("hold_for_payment_ms", 0, PAYMENT_MS_MAX);
+        let rules = fields.object("hold", read_rules);
+        Some(SetOrderBook { tenant, rules, sold_retention_ms, hold_for_payment_ms })
     })?;
+    if set.hold_for_payment_ms > Some(0) {
+        let instead = "Here, raise `max_lifetime_ms` for the orders and for each of their items.";
+        state.require_one_shard("`hold_for_payment_ms`", instead)?;
+    }
     let (answer, origin) = state.change(call, Command::SetOrderBook(set)).await?;
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     Ok(response::json(StatusCode::OK, &OrderBookBody::from(item.definition), &origin))

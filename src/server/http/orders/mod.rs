@@ -22,7 +22,7 @@ use super::seats::problems::{NOT_ADJACENT, UNITS_TAKEN};
 use super::state::HttpState;
 use crate::api::ProblemKind;
 use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::order::{LOCATIONS_MAX, ORDER_LINES_MAX};
+use crate::server::ledger::order::{LOCATIONS_MAX, ORDER_LINES_MAX, PAYMENT_MS_MAX};
 use crate::server::ledger::{NameRef, OrderBook, Place, SchemaVersion};
 use crate::server::runtime::Instant;
 
@@ -39,7 +39,7 @@ pub(crate) fn place_doc() -> RouteDoc {
     RouteDoc::change("orders", "Places, edits or exchanges an order")
         .keyed()
         .body::<OrderRequest>(Required::True)
-        .returns::<HoldBody>(201, "Placed. The routes of holds confirm, ship and end the order.")
+        .returns::<HoldBody>(201, "Placed or renewed. The routes of holds act on the order.")
         .returns::<HoldBody>(200, "A replay: the order that this key placed for this buyer.")
         .or(&[ProblemKind::NotFound, ProblemKind::KeyVoided, ProblemKind::SaleNotOpen])
         .or(&[UNITS_TAKEN, NOT_ADJACENT, NOT_ADMITTED])
@@ -70,6 +70,8 @@ pub(crate) fn read(
         ..Place::default()
     };
     replacements::read(fields, &mut cart.options);
+    cart.options.pay_within_ms = fields.integer("pay_within_ms", 0, PAYMENT_MS_MAX);
+    cart.options.reacquire = fields.flag("reacquire");
     let read_line = |line: &mut Fields<'_>| {
         let (item, alternatives) = read_items(line);
         let mut place =
@@ -120,6 +122,10 @@ pub(super) async fn prepare(
             "Here, place several orders with the same `reference`."
         };
         state.require_one_shard(&format!("An order with {ability}"), instead)?;
+    }
+    if order.cart.options.since() >= SchemaVersion::EIGHTH {
+        let feature = "an order with `pay_within_ms` or `reacquire`";
+        state.require_schema(feature, SchemaVersion::EIGHTH, deadline).await?;
     }
     require_book(state, &order.cart.name.tenant, deadline).await
 }

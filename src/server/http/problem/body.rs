@@ -9,6 +9,7 @@ use super::catalog::ProblemType;
 use crate::api::{self, FieldError, Timestamp};
 use crate::server::http::access::positions::Positions;
 use crate::server::http::holds::bodies::{HoldBody, HoldStateName};
+use crate::server::http::response::time;
 use crate::server::ledger::HoldView;
 
 /// `application/problem+json`.
@@ -78,6 +79,18 @@ pub(crate) struct ProblemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expired_at: Option<Timestamp>,
+    /// The deadline of the order's payment, if `pay_within_ms` has set one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub pay_by: Option<Timestamp>,
+    /// With `pay_by`: the ledger time left until then, in ms; 0 once it is over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub pay_in_ms: Option<u64>,
+    /// With `hold-expired`: the problem that has stopped the order's renewal, such as `sold-out`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub renewal_refused: Option<&'static str>,
     /// When the sale opens.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -158,8 +171,9 @@ impl ProblemBody {
 
     /// Adds a hold and its state. Its revision is hidden until [`ProblemBody::show`] is called.
     pub(crate) fn with_hold(self, hold: HoldView) -> ProblemBody {
+        let (pay_by, pay_in_ms) = hold.open_payment().map(|(at, ms)| (time(at), ms)).unzip();
         let hold = Box::new(HoldBody::in_problem(hold));
-        ProblemBody { state: Some(hold.state), hold: Some(hold), ..self }
+        ProblemBody { state: Some(hold.state), hold: Some(hold), pay_by, pay_in_ms, ..self }
     }
 
     /// Shows the log positions that the caller may see.

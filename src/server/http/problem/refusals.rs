@@ -82,7 +82,10 @@ fn failure_of(refused: Refusal) -> HttpError {
             );
             ProblemBody { field: Some(field), ..ProblemBody::new(K::KeyReused, detail) }
         }
-        Refusal::HoldExpired { hold } => hold_problem(K::HoldExpired, hold),
+        Refusal::HoldExpired { hold } | Refusal::Renewable { hold } => {
+            hold_problem(K::HoldExpired, hold)
+        }
+        Refusal::NotRenewed { hold, why } => not_renewed(hold, *why),
         Refusal::HoldConfirmed { hold } => hold_problem(K::HoldConfirmed, hold),
         Refusal::HoldReleased { hold } if hold.pays_for_others() => {
             hold_problem(K::HoldConfirmed, hold)
@@ -121,6 +124,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         }
         Refusal::NotOwner
         | Refusal::NotLocal
+        | Refusal::LinesEnding
         | Refusal::UnderWay { .. }
         | Refusal::NotAnswered { .. } => paused("moving"),
         Refusal::NotUnderWay | Refusal::LowerInSteps => {
@@ -149,6 +153,22 @@ pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str
         let may_return =
             *refused == Refusal::SoldOut { may_return: true } || *refused == with_empty_list;
         may_return.then_some(MAY_RETURN.into())
+    }
+}
+
+fn not_renewed(hold: Box<HoldView>, why: Refusal) -> ProblemBody {
+    let cause = refusal(why);
+    let detail = format!(
+        "The order has expired, and cannot take its units again. {} Release the order before you \
+         refund, because its key can still buy until then.",
+        cause.detail
+    );
+    ProblemBody {
+        detail: detail.into(),
+        renewal_refused: Some(cause.slug()),
+        item: cause.item,
+        line: cause.line,
+        ..hold_problem(K::HoldExpired, hold)
     }
 }
 
@@ -240,9 +260,9 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
             "The hold has left the waiting list. Place a new hold with a fresh key.".to_owned()
         }
         HoldState::Expired if hold.is_order() => format!(
-            "The order expired at {expired_at}. In a cluster of one shard, `\"reacquire\": true` \
-             confirms it late, unless an item was redefined, is spread or has a draw. Otherwise \
-             release it, and void the payment or place a new order with a fresh key."
+            "The order expired at {expired_at}. If it is paid, repeat its placement with \
+             `\"reacquire\": true`, and confirm the id in that answer. Release the order before \
+             you refund, because its key can still buy until then."
         ),
         HoldState::Released if hold.is_order() && hold.replaced_by().is_some() => {
             "The order was edited, and `replaced_by` names its successor. Confirm that only if the \
@@ -255,12 +275,12 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
                 .to_owned()
         }
         HoldState::Expired if hold.cart().is_some() => format!(
-            "The cart expired at {expired_at} and cannot be reacquired. Void the payment, or place \
-             a new cart with a fresh key."
+            "The cart expired at {expired_at} and cannot be reacquired. Release it with \
+             `\"final\": true` and refund, or place a new cart with a fresh key."
         ),
         HoldState::Expired => format!(
-            "The hold expired at {expired_at}. Void the payment, or confirm with \
-             `\"reacquire\": true` while units are left. A new hold needs a fresh key."
+            "The hold expired at {expired_at}. Confirm with `\"reacquire\": true` while units are \
+             left, or release it with `\"final\": true` and refund. A new hold needs a fresh key."
         ),
         HoldState::Sold if hold.is_recorded_sale() => format!(
             "The order is sold: keep the payment. After a restore it was recorded as {}, so ship \

@@ -11,6 +11,8 @@ pub(in crate::server::ledger) struct HoldCounts {
     pub(in crate::server::ledger) held: u64,
     pub(in crate::server::ledger) sold: u64,
     pub(in crate::server::ledger) ended: u64,
+    /// The retained records among the sold and ended ones. A retained void counts as ended.
+    pub(in crate::server::ledger) retained: u64,
 }
 
 #[derive(Debug, Default)]
@@ -43,7 +45,7 @@ impl Empty for BucketHolds {
         slots: Slots::new(),
         deadlines: Deadlines::new(),
         due_order: SmallMap::new(),
-        counts: HoldCounts { held: 0, sold: 0, ended: 0 },
+        counts: HoldCounts { held: 0, sold: 0, ended: 0, retained: 0 },
         generations: SmallMap::new(),
         sales: SmallMap::new(),
         unshipped: SmallMap::new(),

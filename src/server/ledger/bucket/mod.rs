@@ -12,6 +12,7 @@ pub(super) mod expiry;
 mod holds;
 pub(super) mod map;
 pub(super) mod pages;
+mod retained;
 pub(super) mod retention;
 mod slots;
 
@@ -127,25 +128,27 @@ pub(super) struct Contribution {
     waiting: u64,
     deadline: Option<u64>,
     counts: (u8, u8, u8),
+    is_retained: bool,
 }
 
 impl Contribution {
     /// Returns the contribution of a new hold.
     pub(super) fn of_hold(units: u64, expires_at: u64) -> Contribution {
         let deadline = Some(expires_at);
-        Contribution { held: units, sold: 0, waiting: 0, deadline, counts: (1, 0, 0) }
+        Contribution { held: units, deadline, counts: (1, 0, 0), ..Contribution::default() }
     }
 
     fn of(record: &HoldRecord<'_>) -> Contribution {
+        let (held, is_retained) = (record.open(), record.is_retained());
         let counts = match record.status {
             RecordStatus::Held | RecordStatus::Waiting => (1, 0, 0),
             RecordStatus::Sold => (0, 1, 0),
             RecordStatus::Released | RecordStatus::Expired | RecordStatus::Returned => (0, 0, 1),
-            RecordStatus::Voided => (0, 0, 0),
+            RecordStatus::Voided => (0, 0, is_retained.into()),
         };
         let deadline = (record.status == RecordStatus::Held).then_some(record.expires_at);
-        let waiting = record.claimed().saturating_sub(record.open());
-        Contribution { held: record.open(), sold: record.sold, waiting, deadline, counts }
+        let waiting = record.claimed().saturating_sub(held);
+        Contribution { held, sold: record.sold, waiting, deadline, counts, is_retained }
     }
 
     fn units(&self) -> u64 {
@@ -298,10 +301,9 @@ impl Bucket {
             let references = ReferenceShare::of(at, record, &context.hasher);
             context.references.replace(self.key, ReferenceShare::default(), references);
         }
-        let generations =
-            if record.compacted { &mut self.holds.sales } else { &mut self.holds.generations };
-        let records = generations.or_default(record.placed_at / HOUR_MS);
-        *records = records.saturating_add(1);
+        if !contribution.is_retained {
+            self.join_generation(record.compacted, record.placed_at / HOUR_MS);
+        }
         let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
         };
@@ -416,7 +418,9 @@ impl Bucket {
         records.remove_key(fragment, sequence);
         let newest = records.next == sequence.saturating_add(1);
         self.stock.sold_forgotten = self.stock.sold_forgotten.saturating_add(contribution.sold);
-        self.leave_generation(compacted, hour);
+        if !contribution.is_retained {
+            self.leave_generation(compacted, hour);
+        }
         self.count_shipments(slot, shipments, ShipShare::default());
         self.count(contribution, Contribution::default());
         self.update_slot(slot, sequence, buyer, contribution, Contribution::default(), context);
@@ -434,34 +438,6 @@ impl Bucket {
             self.raise_floor(slot, sequence.saturating_add(1), context);
         }
         self.holds.slots.free_if_empty(slot);
-    }
-
-    /// Forgets a sold hold's receipts and keeps its sale.
-    pub(super) fn compact(
-        &mut self,
-        slot: u16,
-        sequence: u64,
-        keeps_returns: bool,
-        context: &mut LedgerContext,
-    ) {
-        let Some(record) = self.record(slot, sequence) else { return };
-        let hour = record.placed_at / HOUR_MS;
-        self.update(slot, sequence, None, context, |record| record.compact(keeps_returns));
-        self.leave_generation(false, hour);
-        let records = self.holds.sales.or_default(hour);
-        *records = records.saturating_add(1);
-    }
-
-    fn leave_generation(&mut self, compacted: bool, hour: u64) {
-        let generations =
-            if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
-        if let Some(records) = generations.get_mut(&hour) {
-            *records = records.saturating_sub(1);
-            if *records == 0 {
-                generations.remove(&hour);
-                self.holds.forget_slot[usize::from(compacted)] = 0;
-            }
-        }
     }
 
     /// Stores a slot's next sequence after its newest record is forgotten, so ids are never reused.
@@ -496,6 +472,7 @@ impl Bucket {
         shift(&mut counts.held, a.into(), x.into(), fault);
         shift(&mut counts.sold, b.into(), y.into(), fault);
         shift(&mut counts.ended, c.into(), z.into(), fault);
+        shift(&mut counts.retained, after.is_retained.into(), before.is_retained.into(), fault);
         if before.deadline != after.deadline || before.held != after.held {
             if let Some(at) = before.deadline {
                 self.holds.deadlines.remove(at, before.held);

@@ -2,17 +2,22 @@
 //!
 //! Each entry does a bounded amount, oldest first, determined only by the state and the entry.
 //! Reads do not depend on the progress, except that forgotten keys become unknown.
+//! `retained.rs` has the records that outlive their hour.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
+use super::retained::RetainRule;
 use super::{Bucket, HOUR_MS};
+use crate::server::ledger::cart::RecordAddress;
+use crate::server::ledger::cart::index::CartShare;
 use crate::server::ledger::compact::SmallMap;
 use crate::server::ledger::context::{LedgerContext, reschedule};
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::item::ItemKey;
+use crate::server::ledger::order::payment::PayBy;
 use crate::server::ledger::page::{PageId, PageKind};
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
@@ -24,6 +29,8 @@ use crate::server::planted::{Fault, planted};
 struct Retention {
     receipts_ms: u64,
     sales_ms: u64,
+    /// As `sales_ms`, but finite in a hall too.
+    keys_ms: u64,
     /// The item is deleted: nothing is kept.
     retired: bool,
     /// The time until which a deleted item's empty buckets are kept.
@@ -34,8 +41,8 @@ struct Retention {
     keeps_returns: bool,
 }
 
-/// The record part of a sale that shipped or came back near the end of its retention. Its hour of
-/// placement is kept until this ledger time, so that a retry of the call still finds it.
+/// The record part with the ledger time until which a record is kept. A sale gets it when it ships
+/// or comes back near the end of its retention, and a key with a late or a final verdict.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(in crate::server::ledger) struct KeptUntil(pub(in crate::server::ledger) u64);
 
@@ -76,8 +83,9 @@ impl Ledger {
                 return;
             };
             let retention = self.retention((key.home, key.item));
+            let rule = self.retain_rule((key.home, key.item));
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
-            let done = bucket.forget_some(retention, budget, &mut self.context);
+            let done = bucket.forget_some((retention, rule), budget, &mut self.context);
             budget = budget.saturating_sub(done.max(1));
             let over = retention.retired && retention.erase_after <= self.context.now.0;
             if over && bucket.is_forgotten() {
@@ -114,7 +122,53 @@ impl Ledger {
     ) -> Option<KeptUntil> {
         let until = self.now().0.saturating_add(self.context.settings.receipt_retention_ms);
         let end = self.retention(hold.location.item).over(hold.record.placed_at / HOUR_MS, true);
+        let until = hold.record.parts.get().map_or(until, |KeptUntil(known)| known.max(until));
         (self.has_v7_rules() && end < until).then_some(KeptUntil(until))
+    }
+
+    /// Keeps a record whose key has just got its verdict for one retention of sales from now.
+    pub(in crate::server::ledger) fn keep_verdict(&mut self, at: RecordAddress) {
+        let Some(hold) = self.hold_at(at).filter(|_| self.has_v8_rules()) else { return };
+        let (item, record) = (hold.location.item, &hold.record);
+        let kept_ms =
+            self.retention(item).keys_ms.saturating_sub(hold.item.record.lifetime_ms_ever);
+        let until = self.now().0.saturating_add(kept_ms);
+        // A book keeps every key, and a sale with this part would keep its whole hour.
+        let is_late = self.end_of_key(item, record.placed_at) < until;
+        if !hold.bucket.is_book || (is_late && (record.confirmed == 0 || record.is_retained())) {
+            self.set_parts(at, Some(&record.parts.with(&KeptUntil(until))));
+        }
+    }
+
+    /// Returns the time until which an item keeps a lasting key from the ledger time `since`.
+    pub(in crate::server::ledger) fn end_of_key(&self, item: ItemKey, since: u64) -> u64 {
+        let retention = self.retention(item);
+        Retention { sales_ms: retention.keys_ms, ..retention }.over(since / HOUR_MS, true)
+    }
+
+    /// Returns whether nothing keeps a record at `now`, apart from the rest of its row.
+    pub(in crate::server::ledger) fn is_past_retention(
+        &self,
+        HoldRef { location, bucket, record, .. }: &HoldRef<'_>,
+        UnixMs(now): UnixMs,
+    ) -> bool {
+        let since =
+            record.parts.get().map_or(record.placed_at, |PayBy(at)| at.max(record.placed_at));
+        let is_needed = record.status.is_live()
+            || CartShare::of(record) != CartShare::default()
+            || (bucket.hall.is_some() && record.confirmed > 0)
+            || (bucket.is_tracked() && record.unshipped() > 0);
+        !is_needed
+            && self.end_of_key(location.item, since) <= now
+            && record.parts.get().is_none_or(|KeptUntil(until)| until <= now)
+    }
+
+    /// Forgets one record that is not live, whatever its hour.
+    pub(in crate::server::ledger) fn forget_at(&mut self, (key, slot, sequence): RecordAddress) {
+        if let Some(bucket) = self.buckets.get_mut(&key) {
+            bucket.forget(slot, sequence, &mut self.context);
+        }
+        self.schedule_forgetting(key);
     }
 
     fn retention(&self, item: ItemKey) -> Retention {
@@ -129,13 +183,14 @@ impl Ledger {
         // Only its hold says that a named unit is sold, so such a sale is never forgotten.
         let keeps_sales = self.hall(item).is_some() && !planted(Fault::SoldSeatsForgotten);
         let own_ms = record.and_then(|it| it.definition.terms.settings.sold_retention_ms);
-        let sold_ms = if keeps_sales { u64::MAX } else { sold_ms.max(own_ms.unwrap_or(0)) };
-        let longer = settings.receipt_retention_ms.max(sold_ms);
+        let longer = settings.receipt_retention_ms.max(sold_ms).max(own_ms.unwrap_or(0));
+        let keys_ms = lifetime_ms.saturating_add(longer);
         let kept_ms =
             if planted(Fault::ReceiptsForgotten) { 0 } else { settings.receipt_retention_ms };
         Retention {
             receipts_ms: lifetime_ms.saturating_add(kept_ms),
-            sales_ms: lifetime_ms.saturating_add(longer),
+            sales_ms: if keeps_sales { u64::MAX } else { keys_ms },
+            keys_ms,
             retired,
             erase_after,
             keeps_carts: self.has_v6_rules(),
@@ -224,7 +279,9 @@ impl Ledger {
 impl Bucket {
     /// Returns whether the bucket has no records.
     pub(crate) fn is_forgotten(&self) -> bool {
-        self.holds.generations.is_empty() && self.holds.sales.is_empty()
+        self.holds.generations.is_empty()
+            && self.holds.sales.is_empty()
+            && self.holds.counts.retained == 0
     }
 
     /// Returns the moment from which a generation is forgotten, unless it must be kept.
@@ -246,7 +303,7 @@ impl Bucket {
     /// Forgets up to `budget` records of generations that are over; returns how many.
     fn forget_some(
         &mut self,
-        retention: Retention,
+        (retention, rule): (Retention, Option<RetainRule>),
         budget: usize,
         context: &mut LedgerContext,
     ) -> usize {
@@ -270,9 +327,12 @@ impl Bucket {
                     self.holds.forget_slot[usize::from(compacted)] = 0;
                     continue;
                 };
-                self.forget_or_compact(slot, sequence, retention, context);
+                self.forget_or_compact(slot, sequence, (retention, rule), context);
                 done = done.saturating_add(1);
             }
+        }
+        if retention.retired {
+            done = done.saturating_add(self.forget_retained(budget.saturating_sub(done), context));
         }
         done
     }
@@ -293,12 +353,12 @@ impl Bucket {
         None
     }
 
-    /// Compacts a sold hold whose sale must be kept. Forgets any other record.
+    /// Compacts a sold hold whose sale must be kept. Retains or forgets any other record.
     fn forget_or_compact(
         &mut self,
         slot: u16,
         sequence: u64,
-        retention: Retention,
+        (retention, rule): (Retention, Option<RetainRule>),
         context: &mut LedgerContext,
     ) {
         let Some(summary) = self.slot(slot).and_then(|records| records.summary(sequence)) else {
@@ -321,9 +381,36 @@ impl Bucket {
             && !retention.retired
             && (status == RecordStatus::Sold || is_kept_return || concerns_sale())
         {
-            self.compact(slot, sequence, retention.keeps_returns, context);
+            let hour = summary.placed_at / HOUR_MS;
+            self.update(slot, sequence, None, context, |it| it.compact(retention.keeps_returns));
+            self.leave_generation(false, hour);
+            self.join_generation(true, hour);
+        } else if let Some(rule) = rule
+            && self.record(slot, sequence).is_some_and(|record| rule.covers(self, &record))
+        {
+            self.retain(slot, sequence, context);
         } else {
             self.forget(slot, sequence, context);
+        }
+    }
+
+    #[inline]
+    pub(super) fn join_generation(&mut self, compacted: bool, hour: u64) {
+        let generations =
+            if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
+        let records = generations.or_default(hour);
+        *records = records.saturating_add(1);
+    }
+
+    pub(super) fn leave_generation(&mut self, compacted: bool, hour: u64) {
+        let generations =
+            if compacted { &mut self.holds.sales } else { &mut self.holds.generations };
+        if let Some(records) = generations.get_mut(&hour) {
+            *records = records.saturating_sub(1);
+            if *records == 0 {
+                generations.remove(&hour);
+                self.holds.forget_slot[usize::from(compacted)] = 0;
+            }
         }
     }
 

@@ -268,10 +268,11 @@ impl<'a> CartDriver<'a> {
             {
                 *parts = cart.parts_of(Some(u8::try_from(at).ok()?));
             }
-            if let Command::Place(Place { reference: reference @ None, .. }) = &mut command
+            if let Command::Place(Place { reference, options, .. }) = &mut command
                 && cart.is_order()
             {
-                reference.clone_from(&cart.reference);
+                *reference = reference.take().or_else(|| cart.reference.clone());
+                options.renews = cart.facts.as_ref()?.renews.map(Box::new);
             }
             Some((CartStep::Line(at), command))
         };
@@ -317,6 +318,16 @@ impl<'a> CartDriver<'a> {
         Some(CartOutcome::LineRefused { refused: self.survey.refused.take()?, cart })
     }
 
+    /// Ends an attempt whose refused line leaves the key with an expired order.
+    fn not_renewed(&mut self, expired: Box<HoldView>) -> Option<CartOutcome> {
+        let Some((line, why)) = self.survey.refused.take_if(|(_, why)| why.stops_renewal()) else {
+            return self.line_refused(None);
+        };
+        let item = self.order.lines.get(line).map(|it| it.name.item.clone()).unwrap_or_default();
+        let why = Refusal::Line { line, item, why: Box::new(why) };
+        Some(CartOutcome::Refused(why.of_renewal(expired)))
+    }
+
     fn cart_answered(&mut self, answer: Answer) -> Option<CartOutcome> {
         use Refusal::{HoldConfirmed, HoldExpired, HoldReleased};
         if let Answer::Hold { hold, .. }
@@ -332,6 +343,8 @@ impl<'a> CartDriver<'a> {
             }
             (self.cart, self.survey.refused) = (Some(hold), None);
             None
+        } else if let Answer::Refused(Refusal::Renewable { hold }) = answer {
+            self.not_renewed(hold)
         } else if let Answer::Refused(refusal) = answer {
             Some(CartOutcome::Refused(refusal))
         } else if self.order.lines.is_empty() {
@@ -356,7 +369,8 @@ impl<'a> CartDriver<'a> {
         let has_cause =
             !matches!(self.survey.refused, None | Some((_, KeyVoided | HoldReleased { .. })));
         if has_cause && cart.cart().is_some_and(|part| !part.is_gathered) {
-            return self.line_refused(Some(cart));
+            let is_open = cart.state == HoldState::Expired && cart.facts.as_ref()?.renews.is_some();
+            return if is_open { self.not_renewed(cart) } else { self.line_refused(Some(cart)) };
         }
         Some(CartOutcome::Known(cart))
     }

@@ -164,7 +164,7 @@ pub(crate) struct LineRef {
     pub(super) key: String,
 }
 
-fn line_key(cart: &HoldId, number: usize) -> String {
+pub(super) fn line_key(cart: &HoldId, number: usize) -> String {
     // `format!` would grow the string twice.
     let mut key = String::with_capacity(LINE_KEY_BYTES_MAX);
     write!(key, "{cart}{KEY_SEPARATOR}{number}").expect("a String takes every write");

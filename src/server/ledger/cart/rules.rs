@@ -106,6 +106,9 @@ impl Ledger {
                 let terms = CartTerms { life_ms, ..terms.clone() };
                 plan.parts.set(&CartPart { terms, is_gathered: false, lines_ended: false });
                 plan.expires_at = Some(self.now().0.saturating_add(ttl_ms.min(GATHERING_MS_MAX)));
+                if let Some(end) = place.pay_by(self.now(), self.now().0.saturating_add(ttl_ms)) {
+                    plan.parts.set(&end);
+                }
             }
             CartRole::Line { part, .. } => {
                 plan.parts.set(part);
@@ -131,6 +134,7 @@ impl Ledger {
         let (rules, now) = (item.rules.hold, self.now().0);
         if let Some(life) = plan.inherited_life() {
             let latest = life.held_since.saturating_add(life.longest_ms.min(terms.life_ms));
+            let latest = if life.is_lengthened() { life.expires_at } else { latest };
             return (life.expires_at.saturating_sub(now), latest.saturating_sub(now));
         }
         let life_ms = terms.life_ms.min(rules.lifetime_ms_max);

@@ -187,6 +187,7 @@ impl Ledger {
             cart: role,
             bundle,
             paid: cart.options.paid,
+            renews: cart.options.renews.clone(),
             ..PlaceOptions::default()
         }
     }
@@ -253,7 +254,9 @@ impl Ledger {
             Ok(plan) => plan,
             Err(answer) => return *answer,
         };
-        if cart.options.paid {
+        if let Some(answer) = self.begin_payment(&plan) {
+            return answer;
+        } else if cart.options.paid {
             plan.needs().for_each(|need| self.cover_need(need));
         }
         let inherited = plan.handover.as_mut().and_then(|it| it.reference.take());
@@ -291,9 +294,10 @@ impl Ledger {
         plan.parts.set(&part);
         Some(match plan.inherited_life() {
             None => self.complete_cart(at, &plan.parts, part.terms.life_ms),
-            Some(life) => self.change_at(at, Some(&plan.parts), |record| {
+            Some(life) => self.change_deadline(at, &plan.parts, |record| {
                 record.expires_at = life.expires_at;
-                record.rules.hold.lifetime_ms_max = link.latest.0.saturating_sub(life.held_since);
+                record.rules.hold.lifetime_ms_max =
+                    link.latest.0.saturating_sub(life.held_since).min(life.longest_ms);
             }),
         })
     }

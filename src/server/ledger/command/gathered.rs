@@ -5,7 +5,7 @@ use crate::server::ledger::cart::{CartPart, RecordAddress};
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
 
-/// Gives a gathering cart its full lifetime if it `has_all` its lines, and releases it otherwise.
+/// Gives a gathering cart its full lifetime if it `has_all` its lines, and ends it otherwise.
 /// Answers with the cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gathered {
@@ -37,7 +37,7 @@ impl Handler for Gathered {
     }
 
     fn apply(_: &Self, (at, complete): Self::Plan, ledger: &mut Ledger) -> Answer {
-        let Some((parts, life_ms)) = complete else { return ledger.release_at(at) };
+        let Some((parts, life_ms)) = complete else { return ledger.give_up_gathering(at) };
         ledger.complete_cart(at, &parts, life_ms)
     }
 }
@@ -50,7 +50,7 @@ impl Ledger {
         parts: &OwnedParts,
         life_ms: u64,
     ) -> Answer {
-        self.change_at(at, Some(parts), |record| {
+        self.change_deadline(at, parts, |record| {
             let rules = &mut record.rules.hold;
             let ttl_ms =
                 if record.ttl_requested == 0 { rules.ttl_ms } else { record.ttl_requested };

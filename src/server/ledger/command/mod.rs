@@ -12,6 +12,7 @@ mod accept_stock;
 mod adjust;
 mod adjust_many;
 mod advance;
+mod archive;
 mod batch;
 mod configure;
 mod confirm;
@@ -29,6 +30,7 @@ mod erase_copy;
 #[cfg(test)]
 mod example;
 mod extend;
+mod final_end;
 mod gathered;
 mod irregular;
 mod lines_ended;
@@ -78,7 +80,7 @@ pub use self::{
     set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*, webhook_reached::*,
 };
 pub use self::{
-    adjust_many::*, lines_returned::*, return_line::*, set_limits::*, set_link::*,
+    adjust_many::*, archive::*, lines_returned::*, return_line::*, set_limits::*, set_link::*,
     set_order_book::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
@@ -86,6 +88,7 @@ pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_st
 use serde::{Deserialize, Serialize};
 
 use self::advance::Advance;
+use self::final_end::{FinalEnd as FinalRelease, FinalEnd as FinalVoid};
 use super::validate::Checked;
 use super::{Answer, Demand, Ledger, Precheck, SchemaVersion};
 
@@ -291,6 +294,12 @@ commands! {
     7 SetOrderBook(SetOrderBook),
     /// Changes the totals of several items together (the only shard).
     7 AdjustMany(AdjustMany),
+    /// Forgets orders and keys whose time is over. The leader proposes it.
+    8 Archive(Archive),
+    /// Releases a hold, and remembers that as long as a sale.
+    8 FinalRelease(Release),
+    /// Voids a placement key, and remembers that as long as a sale.
+    8 FinalVoid(Void),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

@@ -4,13 +4,14 @@
 //! similar placements take the faster path in `entry/batch_placement.rs`.
 
 use super::prelude::*;
-use crate::server::ledger::bucket::HOUR_MS;
+use crate::server::ledger::bucket::{Bucket, HOUR_MS};
 use crate::server::ledger::hold::buyer_limit::check_buyer;
 use crate::server::ledger::hold::grant::{KeyLocation, new_hold};
 use crate::server::ledger::hold::replace::Succession;
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::key::hashes::KeyHashes;
 use crate::server::ledger::order::handover::OrderHandover;
+use crate::server::ledger::order::renewal::OrderRepeat;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::seats::UnitPlan;
@@ -104,6 +105,8 @@ pub(crate) struct PlacePlan {
     pub(in crate::server::ledger) lines: Vec<PlacePlan>,
     /// The units and terms that an order takes over from its predecessor.
     pub(in crate::server::ledger) handover: Option<Box<OrderHandover>>,
+    /// Present if the key has an order already.
+    pub(in crate::server::ledger) repeat: Option<OrderRepeat>,
 }
 
 impl PlacePlan {
@@ -121,6 +124,7 @@ impl PlacePlan {
             succession: None,
             lines: Vec::new(),
             handover: None,
+            repeat: None,
         }
     }
 }
@@ -166,20 +170,24 @@ impl Ledger {
     ) -> Checked<PlacePlan> {
         let PlaceOptions {
             choice,
-            wait_ms,
-            cart,
+            wait_ms: _,
+            cart: _,
             replaces: _,
             returns,
             bundle: _,
             confirm,
             paid,
             alternatives,
+            pay_within_ms: _,
+            reacquire: _,
+            renews: _,
         } = place.options;
         require(alternatives.is_none(), "from", "can only be used in a line of an order")?;
         if *paid {
             return self.plan_paid(place).map(|paid| paid.plan);
         }
         require(!confirm || returns.is_some(), "confirm", "needs `returns`")?;
+        place.check_payment()?;
         validate::quantity("quantity", place.quantity)?;
         validate::reference("reference", place.reference)?;
         if place.ttl_ms == Some(0) {
@@ -198,6 +206,17 @@ impl Ledger {
         {
             return self.replay(place, &HoldRef { location, sequence, item, bucket, record });
         }
+        self.plan_new(place, (location, item, bucket))
+    }
+
+    /// Plans a well-formed placement under an unused key.
+    #[inline]
+    pub(in crate::server::ledger) fn plan_new(
+        &self,
+        place: PlaceRef<'_>,
+        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
+    ) -> Checked<PlacePlan> {
+        let (PlaceOptions { choice, wait_ms, cart, .. }, buyer) = (place.options, place.buyer);
         self.check_cart_role(place, location, item)?;
         let ttl_ms_max = item.rules.hold.ttl_ms_max;
         if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
@@ -215,7 +234,8 @@ impl Ledger {
         if wait_ms.is_some() {
             self.check_counted(location.item)?;
         }
-        let units = bucket.plan_units(choice.as_ref(), place.quantity, &self.context)?;
+        let choose = || bucket.plan_units(choice.as_ref(), place.quantity, &self.context);
+        let units = self.former_seats(place, bucket).unwrap_or_else(choose)?;
         if let Some(wait_ms) = *wait_ms {
             return self.plan_wait(place, wait_ms, (location, item, bucket));
         }
@@ -232,19 +252,8 @@ impl Ledger {
         Ok(plan)
     }
 
-    /// Answers a known key with the current state of its hold.
-    fn replay<T>(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<T> {
-        let PlaceOptions {
-            choice,
-            wait_ms,
-            cart,
-            replaces: _,
-            returns: _,
-            bundle: _,
-            confirm: _,
-            paid: _,
-            alternatives: _,
-        } = place.options;
+    /// Answers a known key with the current state of its hold, unless it changes an order.
+    fn replay(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
         let record = &hold.record;
         let status = record.status_at(self.context.now.0);
         if status == RecordStatus::Voided {
@@ -256,6 +265,32 @@ impl Ledger {
         {
             return self.ended(&sale);
         }
+        let compared = self.check_same_request(place, hold);
+        let is_undecided = matches!(status, RecordStatus::Held | RecordStatus::Expired);
+        if hold.bucket.is_book && is_undecided && self.has_v8_rules() {
+            return self.plan_repeat(place, hold, compared);
+        }
+        compared?;
+        if status.is_live() { self.already_done(hold) } else { self.ended(hold) }
+    }
+
+    /// Refuses a retry that differs from the request which has placed `hold`.
+    fn check_same_request(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<()> {
+        let PlaceOptions {
+            choice,
+            wait_ms,
+            cart,
+            replaces: _,
+            returns: _,
+            bundle: _,
+            confirm: _,
+            paid: _,
+            alternatives: _,
+            pay_within_ms: _,
+            reacquire: _,
+            renews: _,
+        } = place.options;
+        let record = &hold.record;
         record.check_same_predecessor(place.options)?;
         hold.check_same_choice(choice.as_ref())?;
         check_retry((place.quantity != record.quantity).then_some("quantity"))?;
@@ -270,8 +305,7 @@ impl Ledger {
         let reference = place.reference.or(record.reference.filter(|_| inherits));
         check_retry((reference != record.reference).then_some("reference"))?;
         let known_wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
-        check_retry((*wait_ms != known_wait_ms).then_some("wait_ms"))?;
-        if status.is_live() { self.already_done(hold) } else { self.ended(hold) }
+        check_retry((*wait_ms != known_wait_ms).then_some("wait_ms"))
     }
 
     pub(in crate::server::ledger) fn place(
@@ -292,7 +326,9 @@ impl Ledger {
             plan = self.check_place(place, hashes);
         }
         match plan {
-            Ok(plan) => self.apply_plan(place, hashes, &plan),
+            Ok(plan) => {
+                self.begin_payment(&plan).unwrap_or_else(|| self.apply_plan(place, hashes, &plan))
+            }
             Err(answer) => *answer,
         }
     }
@@ -347,6 +383,9 @@ impl Ledger {
         }
         if self.context.carts.keeps(location.bucket, self.context.now.0 / HOUR_MS) {
             self.schedule_forgetting(location.bucket);
+        }
+        if let Some(OrderRepeat::Renews(old)) = plan.repeat {
+            self.finish_renewal(old, (location.bucket, location.slot, sequence));
         }
         Some((sequence, expires_at))
     }

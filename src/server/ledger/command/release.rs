@@ -49,6 +49,11 @@ impl Handler for Release {
     }
 
     fn apply(release: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.transition(plan, release.reason.as_deref())
+        let (at, is_new) = (plan.at, !plan.replayed);
+        let answer = ledger.transition(plan, release.reason.as_deref());
+        if is_new && ledger.buckets.get(&at.0).is_some_and(|bucket| bucket.is_book) {
+            ledger.keep_verdict(at);
+        }
+        answer
     }
 }

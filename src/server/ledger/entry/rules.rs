@@ -30,6 +30,12 @@
 //! | `returns` of a line or a cart | refused | an exchange |
 //! | a predecessor | does not know its successor | names the latest one |
 //! | lines on their cart's shard | follow it by later commands | follow it in the same entry |
+//!
+//! | | up to version 7 | version 8 |
+//! |---|---|---|
+//! | an unsold order, or the void of its key | forgotten with the receipts | kept like a sale |
+//! | the repeat of an expired order | refused, or a new order | can renew it |
+//! | a paid order and its lines | forgotten by their own items | forgotten by `Archive` |
 
 use serde::{Deserialize, Serialize};
 

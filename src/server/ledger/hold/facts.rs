@@ -5,9 +5,11 @@ use serde::{Deserialize, Serialize};
 use super::replace::{Predecessor, Successor};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{AttachedLine, BundleFacts, CartPart, LinePart};
+use crate::server::ledger::order::payment::PayBy;
+use crate::server::ledger::order::renewal::Renews;
 use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::HoldRecord;
-use crate::server::ledger::{HoldId, HoldWait, Ledger, SchemaVersion};
+use crate::server::ledger::{HoldId, HoldWait, Ledger, SchemaVersion, UnixMs};
 
 /// The fields of a hold's view that only some holds have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +40,12 @@ pub struct HoldFacts {
     /// The lines of a cart, only in the answer to the command that has placed or settled them.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) lines: Option<Vec<AttachedLine>>,
+    /// The deadline of an order's payment.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) pay_by: Option<UnixMs>,
+    /// The id that an order had before its renewal.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) renews: Option<HoldId>,
 }
 
 impl HoldFacts {
@@ -58,8 +66,12 @@ impl HoldFacts {
             came_back,
             replaced_by,
             lines,
+            pay_by,
+            renews,
         } = self;
-        if *came_back > 0 || replaced_by.is_some() || lines.is_some() {
+        if pay_by.is_some() || renews.is_some() {
+            SchemaVersion::EIGHTH
+        } else if *came_back > 0 || replaced_by.is_some() || lines.is_some() {
             SchemaVersion::SEVENTH
         } else if *shipped > 0 || replaces.is_some() || bundle.is_some() {
             SchemaVersion::SIXTH
@@ -84,6 +96,10 @@ impl Ledger {
         facts.replaces = record.parts.get::<Predecessor>().map(|it| it.hold);
         facts.came_back = record.came_back();
         facts.replaced_by = record.parts.get().map(|Successor(id)| id);
+        if bucket.is_book {
+            facts.pay_by = record.parts.get().map(|PayBy(at)| UnixMs(at));
+            facts.renews = record.parts.get().map(|Renews(id)| id);
+        }
         facts.bundle = BundleFacts::of(record);
         bucket.describe_units(record, &mut facts);
         facts

@@ -31,6 +31,15 @@ pub struct PlaceOptions {
     /// The items that an order's line takes if its own cannot give the units (`locations.rs`).
     #[serde(skip_serializing_if = "is_default")]
     pub alternatives: Option<Box<[String]>>,
+    /// The time that an order's payment may take, in ms (`payment.rs`). Zero means the order's own.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pay_within_ms: Option<u64>,
+    /// Whether the key's order is renewed if it has expired (`renewal.rs`).
+    #[serde(skip_serializing_if = "is_default")]
+    pub reacquire: bool,
+    /// The expired order whose seats a line takes again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub renews: Option<Box<HoldId>>,
 }
 
 impl PlaceOptions {
@@ -47,6 +56,9 @@ impl PlaceOptions {
             confirm: false,
             paid: false,
             alternatives: None,
+            pay_within_ms: None,
+            reacquire: false,
+            renews: None,
         }
     }
 
@@ -75,9 +87,14 @@ impl PlaceOptions {
             confirm,
             paid,
             alternatives,
+            pay_within_ms,
+            reacquire,
+            renews,
         } = self;
         let is_whole = matches!(cart.as_deref(), Some(CartRole::Whole { .. }));
-        if *confirm
+        if pay_within_ms.is_some() || *reacquire || renews.is_some() {
+            SchemaVersion::EIGHTH
+        } else if *confirm
             || *paid
             || is_whole
             || alternatives.is_some()

@@ -61,7 +61,10 @@ impl HoldRef<'_> {
 
 impl Ledger {
     /// Finds the record of a placing key, which may be a void.
-    pub(super) fn hold_of_key(&self, scope: ScopeRef<'_>) -> Checked<Option<HoldRef<'_>>> {
+    pub(in crate::server::ledger) fn hold_of_key(
+        &self,
+        scope: ScopeRef<'_>,
+    ) -> Checked<Option<HoldRef<'_>>> {
         let (location, item, bucket) = self.locate(self.hashes(scope.buyer, scope.key), scope)?;
         Ok(location.sequence.and_then(|sequence| {
             let record = bucket.record(location.slot, sequence)?;
@@ -70,7 +73,11 @@ impl Ledger {
     }
 
     /// Finds the substitute of a placement, unless that has lapsed too or the key needs none.
-    pub(super) fn substitute_for(&self, scope: ScopeRef<'_>, units: u64) -> Option<HoldRef<'_>> {
+    pub(in crate::server::ledger) fn substitute_for(
+        &self,
+        scope: ScopeRef<'_>,
+        units: u64,
+    ) -> Option<HoldRef<'_>> {
         let (now, own) = (self.now().0, self.hold_of_key(scope).ok()?);
         if own.is_some_and(|own| !own.needs_substitute(now)) {
             return None;

@@ -110,6 +110,16 @@ impl Ledger {
         Ok(HoldRef { location, sequence: id.sequence, item, bucket, record })
     }
 
+    /// Finds a record, which may be a void, unless its item is deleted.
+    pub(in crate::server::ledger) fn hold_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
+        let ((key, slot, sequence), item_key) = (at, (at.0.home, at.0.item));
+        let (item, bucket) = (self.live_item(item_key)?, self.buckets.get(&key)?);
+        let (record, region) = (bucket.record(slot, sequence)?, bucket.stock.region);
+        let location =
+            KeyLocation { item: item_key, bucket: key, region, slot, sequence: Some(sequence) };
+        Some(HoldRef { location, sequence, item, bucket, record })
+    }
+
     /// Returns the view of a hold by its id.
     pub(in crate::server::ledger) fn hold_view(
         &self,

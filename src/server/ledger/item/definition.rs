@@ -98,10 +98,13 @@ impl Definition {
             buyer_required,
             opens_at: _,
             closes_at: _,
-            settings: ItemSettings { draw, waiting, includes, sold_retention_ms },
+            settings:
+                ItemSettings { draw, waiting, includes, sold_retention_ms, hold_for_payment_ms },
             metadata: _,
         } = self;
-        if sold_retention_ms.is_some() {
+        if hold_for_payment_ms.is_some() {
+            SchemaVersion::EIGHTH
+        } else if sold_retention_ms.is_some() {
             SchemaVersion::SEVENTH
         } else if includes.is_some() {
             SchemaVersion::SIXTH

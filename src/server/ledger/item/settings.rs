@@ -6,6 +6,7 @@ use super::{ItemKey, StoredItem};
 use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
 use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::draw::DrawRules;
+use crate::server::ledger::order::PAYMENT_MS_MAX;
 use crate::server::ledger::validate::{Checked, require};
 use crate::server::ledger::{Define, Ledger, WaitingRules};
 
@@ -22,6 +23,9 @@ pub struct ItemSettings {
     /// item's value. Zero removes that, and is not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sold_retention_ms: Option<u64>,
+    /// The longest time for which a payment holds an order's units, in ms. Only a book has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold_for_payment_ms: Option<u64>,
 }
 
 impl ItemSettings {
@@ -46,9 +50,12 @@ impl Ledger {
         buckets: usize,
     ) -> Checked<()> {
         let definition = &define.definition;
-        let ItemSettings { draw, waiting, includes: _, sold_retention_ms } = &definition.settings;
+        let ItemSettings { draw, waiting, includes: _, sold_retention_ms, hold_for_payment_ms } =
+            &definition.settings;
         let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
         require(fits, "sold_retention_ms", "must be at most 3,660 days")?;
+        let fits = hold_for_payment_ms.is_none_or(|ms| ms <= PAYMENT_MS_MAX);
+        require(fits, "hold_for_payment_ms", "must be at most 60 days")?;
         self.check_includes(define, existing)?;
         self.check_draw(draw.as_ref(), definition, existing)?;
         if let Some(waiting) = waiting {

@@ -54,7 +54,19 @@ pub(crate) struct OrderHandover {
     pub(in crate::server::ledger) life: Option<InheritedLife>,
 }
 
+impl InheritedLife {
+    /// Returns whether the book's `hold_for_payment_ms` has moved the deadline beyond the latest.
+    pub(in crate::server::ledger) fn is_lengthened(self) -> bool {
+        self.expires_at.saturating_sub(self.held_since) > self.longest_ms
+    }
+}
+
 impl OrderHandover {
+    /// Returns a handover of nothing but a record's reference.
+    pub(super) fn of_reference(old: &HoldRecord<'_>) -> OrderHandover {
+        OrderHandover { reference: old.reference.map(str::to_owned), ..OrderHandover::default() }
+    }
+
     fn add(
         &mut self,
         hold: &HoldRef<'_>,
@@ -95,8 +107,7 @@ impl Ledger {
         require(is_alone, "returns", "cannot be combined with `replaces`")?;
         // `NotOwner` would route the placement again.
         let old = self.hold(&id, order.name.tenant).or_else(|_| refuse(Refusal::HoldNotFound))?;
-        let reference = old.record.reference.map(str::to_owned);
-        let mut handover = OrderHandover { reference, ..OrderHandover::default() };
+        let mut handover = OrderHandover::of_reference(&old.record);
         let succession = match options.returns.as_deref() {
             Some(returned) => self.plan_exchange(order, &old, returned, &mut handover)?,
             None => self.plan_edit(order, (&old, id), &mut handover)?,
@@ -128,7 +139,9 @@ impl Ledger {
         if record.status_at(now) == RecordStatus::Held {
             let (held_since, longest_ms) = (record.held_since(), record.rules.hold.lifetime_ms_max);
             let life = InheritedLife { held_since, expires_at: record.expires_at, longest_ms };
-            self.check_inherited_life(order, life)?;
+            if !life.is_lengthened() {
+                self.check_inherited_life(order, life)?;
+            }
             handover.life = Some(life);
         }
         for line in self.full_view(old).lines() {
@@ -262,6 +275,9 @@ impl Ledger {
             insert(ledger)
         });
         self.settle_at_once(succession.at);
+        if order.options.replaces.is_some() {
+            self.keep_verdict(succession.at);
+        }
         if order.options.confirm {
             self.sell_at(at);
             self.settle_at_once(at);

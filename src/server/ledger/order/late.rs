@@ -60,7 +60,7 @@ impl Ledger {
     }
 
     /// Returns an order's lines if all exist, and their items would make the same local order.
-    fn unchanged_lines(&self, order: &HoldRef<'_>) -> Option<Vec<HoldRef<'_>>> {
+    pub(super) fn unchanged_lines(&self, order: &HoldRef<'_>) -> Option<Vec<HoldRef<'_>>> {
         order.record.parts.get::<CartPart>().filter(|cart| cart.is_gathered)?;
         let is_unchanged = |HoldRef { item, bucket, record, .. }: &HoldRef<'_>| {
             matches!(record.status, RecordStatus::Held | RecordStatus::Expired)
@@ -96,6 +96,7 @@ impl Ledger {
         }
         let order = change.at;
         self.transition(change, confirm.reference.as_deref());
+        self.keep_verdict(order);
         for (at, seats) in late.lines {
             if let Some((bucket, seats)) = self.buckets.get_mut(&at.0).zip(seats) {
                 bucket.reclaim_units(seats.borrowed(), &mut self.context);

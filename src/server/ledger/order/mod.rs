@@ -7,6 +7,9 @@
 //! | file | job | needs one shard |
 //! |---|---|---|
 //! | `references.rs` | the search by `reference` | no |
+//! | `payment.rs` | the deadline of a payment | no |
+//! | `renewal.rs` | the repeat of an expired order | no |
+//! | `rows.rs` | the records that are forgotten together | for the lines |
 //! | `handover.rs` | edits and exchanges | yes |
 //! | `late.rs` | the confirm of an expired order | yes |
 //! | `locations.rs` | a line's choice among items | yes |
@@ -14,7 +17,10 @@
 pub(super) mod handover;
 mod late;
 mod locations;
+pub(super) mod payment;
 pub(super) mod references;
+pub(super) mod renewal;
+mod rows;
 
 use super::cart::{CartRole, LINES_MAX};
 use super::hold::transitions::HoldRef;
@@ -22,7 +28,9 @@ use super::validate::{Checked, require};
 use super::{HoldView, Ledger, NameRef, PlaceRef};
 
 pub(crate) use self::locations::LOCATIONS_MAX;
+pub(crate) use self::payment::PAYMENT_MS_MAX;
 pub(crate) use self::references::{FoundOrders, OrderPosition};
+pub(crate) use self::rows::ArchiveCursor;
 
 /// The most lines of one order, parts included. A line's key has two digits.
 pub(crate) const ORDER_LINES_MAX: usize = 100;

@@ -375,6 +375,7 @@ fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
         held = held.saturating_add(slot.units.0);
         sold = sold.saturating_add(slot.units.1);
         slot.first_receipt();
+        slot.first_sale();
     }
     let counted = held == bucket.stock.held && sold == bucket.stock.sold && !bucket.fault;
     if !counted {

@@ -29,10 +29,13 @@ pub(crate) enum PartTag {
     KeptUntil = 10,
     CameBack = 11,
     Successor = 12,
+    PayBy = 13,
+    Renews = 14,
+    Retained = 15,
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 12;
+const TAG_MAX: u8 = 15;
 
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.
 pub(crate) trait RecordPart: Serialize + DeserializeOwned {

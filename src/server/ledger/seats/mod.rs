@@ -14,6 +14,7 @@ mod pages;
 pub(crate) mod plan;
 mod ranking;
 pub(crate) mod reads;
+mod renewal;
 mod rules;
 mod section;
 mod wishes;

@@ -82,6 +82,9 @@ impl ShipShare {
             return ShipShare::default();
         }
         let (shipped, hour) = (record.with_buyer(), record.placed_at / HOUR_MS);
+        if record.is_retained() {
+            return ShipShare { shipped, ..ShipShare::default() };
+        }
         let is_waiting = record.compacted && shipped < record.sold;
         let kept_until = record.parts.get().map(|KeptUntil(until)| (hour, until));
         ShipShare { shipped, unshipped_hour: is_waiting.then_some(hour), kept_until }

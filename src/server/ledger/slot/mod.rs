@@ -2,7 +2,7 @@
 //!
 //! Invariants: sequences start at 1 and are never reused, even after records are forgotten.
 //! Placement time never decreases with the sequence. Receipts are forgotten in sequence, so
-//! compacted sales precede all other records. `units` and the indexes agree with the records.
+//! compacted records precede all other records. `units` and the indexes agree with the records.
 //!
 //! A slot is small until it needs a second chunk. The form never affects a result: a replica that
 //! loads its pages may use the other one.
@@ -46,6 +46,8 @@ pub(super) struct HoldSlot {
     pub(super) operations: LazyBox<KeyIndex>,
     /// All records below this sequence are compacted. Only an optimisation.
     pub(super) forget_from: u64,
+    /// All records below this sequence are retained. Only an optimisation.
+    sales_from: u64,
     form: SlotForm,
 }
 
@@ -64,6 +66,7 @@ impl HoldSlot {
             shipped: 0,
             operations: LazyBox::default(),
             forget_from: 1,
+            sales_from: 1,
             form,
         }
     }
@@ -119,9 +122,11 @@ impl HoldSlot {
         first
     }
 
-    /// Returns the first record if it is a compacted sale.
-    pub(super) fn first_sale(&self) -> Option<(u64, RecordSummary)> {
-        self.summaries_from(0).next().filter(|(_, summary)| summary.compacted)
+    /// Returns the first record that is not retained if it is compacted, and remembers its position.
+    pub(super) fn first_sale(&mut self) -> Option<(u64, RecordSummary)> {
+        let first = self.records_from(self.sales_from).find(|(_, record)| !record.is_retained());
+        self.sales_from = first.map_or(self.next, |(sequence, _)| sequence);
+        Some((self.sales_from, self.summary(self.sales_from).filter(|it| it.compacted)?))
     }
 
     fn bytes_from(&self, from: u64) -> impl Iterator<Item = (u64, &[u8])> {
@@ -190,6 +195,14 @@ impl HoldSlot {
     pub(super) fn rewrite(&mut self, sequence: u64, record: &[u8]) {
         if let Some(chunk) = self.chunk_mut(sequence) {
             chunk::replace(chunk, position_in_chunk(sequence), record);
+        }
+    }
+
+    /// Frees the spare room of a chunk whose records will hardly change again.
+    pub(super) fn shrink_chunk(&mut self, sequence: u64) {
+        // An allocator may keep the whole block for a `shrink_to_fit`.
+        if let Some(chunk) = self.chunk_mut(sequence).filter(|it| it.capacity() > it.len()) {
+            *chunk = chunk.as_slice().to_vec();
         }
     }
 

@@ -3,7 +3,11 @@
 #[cfg(test)]
 mod model;
 #[cfg(test)]
+mod rows;
+#[cfg(test)]
 mod shop;
+#[cfg(test)]
+mod verdicts;
 
 use self::shop::*;
 use super::bundles::unlimited;
@@ -29,12 +33,17 @@ fn is_invalid(refusal: &Refusal, expected: &str) -> bool {
     matches!(refusal, Refusal::Invalid { field, .. } if field == expected)
 }
 
+/// Begins the steps of an order, which first probe the `doubtful` lines.
+fn driver<'a>(shop: &OrderShop, order: &'a CartOrder, doubtful: &[usize]) -> CartDriver<'a> {
+    let sites = order.lines.iter().map(|it| shop.ledger.site_of(it).expect("an item").0).collect();
+    let (doubtful, open_by) = (doubtful.to_vec(), UnixMs(0));
+    let survey = CartSurvey { sites, life_ms: 3_000, doubtful, refused: None, open_by };
+    CartDriver::new(order, survey)
+}
+
 /// Takes only the first step of an order.
 fn begin(shop: &mut OrderShop, order: &CartOrder) -> HoldView {
-    let sites = order.lines.iter().map(|it| shop.ledger.site_of(it).expect("an item").0).collect();
-    let (doubtful, open_by) = (Vec::new(), UnixMs(0));
-    let survey = CartSurvey { sites, life_ms: 3_000, doubtful, refused: None, open_by };
-    shop.grant(CartDriver::new(order, survey).pending().remove(0).1)
+    shop.grant(driver(shop, order, &[]).pending().remove(0).1)
 }
 
 #[test]
@@ -89,8 +98,8 @@ fn orders_are_found_newest_first_until_they_are_forgotten() {
     assert_eq!((ids, page(&shop, next)), (vec![third.id, second.id], (vec![first.id], None)));
     assert_eq!(shop.ledger.find_orders(("u", "o7"), None, 9).orders, []);
     shop.wait(AFTER_RETENTION, 99);
-    assert_eq!(page(&shop, None), (vec![third.id], None));
-    shop.wait(AFTER_RETENTION, 99);
+    assert_eq!(page(&shop, None), (vec![third.id, second.id], next));
+    shop.reach_day(1);
     assert_eq!(shop.ledger.context.references, Default::default());
 }
 

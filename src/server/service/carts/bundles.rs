@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{CartError, StepOrigins};
+use super::{CartError, StepOrigins, pause};
 use crate::server::ledger::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, LineSite};
 use crate::server::ledger::{Answer, HoldView, ItemName, ItemRef, NameRef, Query, Refusal};
 use crate::server::runtime::Instant;
@@ -53,6 +53,12 @@ impl Gateway {
             };
             if let CartOutcome::OtherParts(cart) = outcome {
                 return Box::pin(self.resume(order, cart, deadline)).await;
+            }
+            // The order's leader ends them within moments. The survey is repeated after that.
+            if matches!(outcome, CartOutcome::Refused(Refusal::LinesEnding))
+                && pause(deadline).await
+            {
+                continue;
             }
             // Each item is corrected once, which bounds the attempts.
             let Some((name, includes)) = order.outdated_by(&outcome) else {

@@ -88,6 +88,12 @@ impl Gateway {
         self.node.shards().into_iter().filter_map(|shard| self.read_local(shard, count)).sum()
     }
 
+    /// Counts the retained records of all shards.
+    pub(crate) fn retained_records(&self) -> u64 {
+        let shards = self.node.shards().into_iter();
+        shards.filter_map(|shard| self.read_local(shard, Ledger::retained_records)).sum()
+    }
+
     pub(crate) fn replica_figures(&self, shard: ShardId) -> ReplicaFigures {
         let read = |ledger: &Ledger| {
             let (placed_in_runs, waiting) = (ledger.placed_in_runs(), ledger.waiting_figures());

@@ -7,9 +7,12 @@ use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
 use crate::server::ledger::tests::whole_carts::RuledBatch;
 
+pub(super) const DAY: u64 = 86_400_000;
+
 pub(super) struct OrderShop {
     pub(super) ledger: Ledger,
     pub(super) now: u64,
+    pub(super) version: SchemaVersion,
     /// The budget of sweeps for an entry's commands.
     pub(super) sweeps: u32,
     keys: std::cell::Cell<u32>,
@@ -46,8 +49,20 @@ impl OrderShop {
     /// Has `total` units of `a`, `b` and `c`, and a `hall` with the seats `A.1` to `A.4`. An order
     /// lasts 500 ms, and 3,000 ms at most.
     pub(super) fn new(total: u64, rules: &Definition) -> OrderShop {
+        OrderShop::of_version(SchemaVersion::NEWEST, total, rules)
+    }
+
+    /// As [`OrderShop::new`], and keeps receipts for a day and sales for 90.
+    pub(super) fn with_usual_retention(total: u64) -> OrderShop {
+        let mut shop = OrderShop::new(total, &unlimited());
+        let settings = &mut shop.ledger.context.settings;
+        (settings.receipt_retention_ms, settings.sold_retention_ms) = (DAY, 90 * DAY);
+        shop
+    }
+
+    pub(super) fn of_version(version: SchemaVersion, total: u64, rules: &Definition) -> OrderShop {
         let ledger = Ledger::new(ShardId(0), Settings { sweep_max: 99, ..settings() });
-        let mut shop = OrderShop { ledger, now: START, sweeps: 99, keys: 0.into() };
+        let mut shop = OrderShop { ledger, now: START, version, sweeps: 99, keys: 0.into() };
         for item in ["a", "b", "c"] {
             shop.define(item, Some(total), rules.clone());
         }
@@ -63,7 +78,7 @@ impl OrderShop {
 
     pub(super) fn apply(&mut self, commands: Vec<Command>) -> Vec<Answer> {
         let batch = Batch { stamp: UnixMs(self.now), commands };
-        let entry = RuledBatch(batch, SchemaVersion::SEVENTH, self.sweeps);
+        let entry = RuledBatch(batch, self.version, self.sweeps);
         let (settings, pages) = (self.ledger.context.settings.clone(), whole(&mut self.ledger));
         let mut follower =
             Ledger::load(ShardId(0), settings, pages.into_iter()).expect("its pages");
@@ -120,6 +135,23 @@ impl OrderShop {
     pub(super) fn wait(&mut self, ms: u64, sweep_max: u32) {
         (self.now, self.ledger.context.settings.sweep_max) = (self.now + ms, sweep_max);
         self.send(Command::Advance);
+    }
+
+    /// Goes on to a day, and does the leader's clean-up and one search for due rows.
+    pub(super) fn reach_day(&mut self, day: u64) {
+        self.wait(START + day * DAY - self.now, 99);
+        while self.ledger.has_records_to_forget() {
+            self.send(Command::Advance);
+        }
+        let mut next = Some(Default::default());
+        while let Some((archive, after)) = next.map(|from| self.ledger.due_sales(from)) {
+            self.apply(archive.map(Command::Archive).into_iter().collect());
+            next = after;
+        }
+    }
+
+    pub(super) fn knows(&self, hold: &HoldView) -> bool {
+        self.ledger.hold(&hold.id, "t").is_ok()
     }
 
     pub(super) fn key(&self) -> String {
@@ -207,4 +239,9 @@ impl OrderShop {
 /// Confirms an order, late if need be.
 pub(super) fn pay(order: &HoldView) -> Command {
     confirm(order.id, "pay", None, true)
+}
+
+pub(super) fn cancel(order: &HoldView) -> Command {
+    let (tenant, key) = ("t".into(), "cancel".into());
+    Command::Release(Release { hold: order.id, tenant, key, reason: None })
 }

@@ -126,7 +126,13 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         touched: _,
     } = bucket;
     let hall = hall.as_ref().map(|hall| (hall.size(), hall.taken(), hall.blocked()));
-    let counts = (holds.counts.held, holds.counts.sold, holds.counts.ended, holds.shipped);
+    let counts = (
+        holds.counts.held,
+        holds.counts.sold,
+        holds.counts.ended,
+        holds.counts.retained,
+        holds.shipped,
+    );
     let hours = [&holds.generations, &holds.sales, &holds.unshipped]
         .map(|hours| Vec::from_iter(hours.iter()));
     let timers =

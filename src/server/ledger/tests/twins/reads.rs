@@ -78,6 +78,9 @@ impl Twins {
             let sales = it.sales_by_bucket().map(|(key, gone, kept)| (key, gone, kept.count()));
             (it.rules_version(), Vec::from_iter(sales))
         });
+        self.agree("rows", |it| {
+            (it.has_v8_rules(), it.retained_records(), it.due_sales(Default::default()))
+        });
         self.agree("last change", |it| it.last_change());
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
@@ -237,6 +240,12 @@ impl Twins {
         let extend = Extend { hold: id, tenant: tenant.clone(), key: "new".into(), ttl_ms: None };
         self.agree(id, |it| (it.is_cart(&id, tenant), it.lowered_extensions_max(&extend)));
         self.agree(id, |it| it.decides_extension_without_lines(&extend));
+        let at =
+            (BucketRef { home: id.home, item: id.item, bucket: id.bucket }, id.slot, id.sequence);
+        self.agree(id, |it| it.lines_elsewhere(at));
+        for line in hold.lines() {
+            self.agree(id, |it| it.keeps_line(&line, it.now()));
+        }
         for key in (0..3).map(|number| operation_key(hold, number)) {
             let scope = KeyScope { name: hold.name.clone(), region: None, buyer: None, key };
             self.agree(&scope, |it| it.key_use(&scope));

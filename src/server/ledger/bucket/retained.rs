@@ -1,0 +1,91 @@
+//! *Retained* records: those that the clean-up by hours has passed on to `Archive`.
+//!
+//! From schema version 8 on, `retention.rs` retains these records where it would forget them:
+//!
+//! | record | retained from | reason |
+//! |---|---|---|
+//! | an unsold record of a book | the end of its receipts | an absent key was never used |
+//! | a final release or void | the end of its receipts | a refunded key never buys |
+//! | a paid order, or its line on the only shard | the end of its sale | they go together |
+//!
+//! A retained record belongs to no hour, so it delays no other. It does not count against its
+//! tenant's limit on holds.
+
+use serde::{Deserialize, Serialize};
+
+use super::retention::KeptUntil;
+use super::{Bucket, HOUR_MS};
+use crate::server::ledger::cart::LinePart;
+use crate::server::ledger::context::LedgerContext;
+use crate::server::ledger::item::ItemKey;
+use crate::server::ledger::record::HoldRecord;
+use crate::server::ledger::record::parts::{PartTag, RecordPart};
+use crate::server::ledger::{Ledger, OrderBook};
+
+/// The record part of a retained record.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct Retained;
+
+impl RecordPart for Retained {
+    const TAG: PartTag = PartTag::Retained;
+}
+
+impl HoldRecord<'_> {
+    #[inline]
+    pub(in crate::server::ledger) fn is_retained(&self) -> bool {
+        self.compacted && self.parts.has::<Retained>()
+    }
+}
+
+/// Chooses the records of one item that are retained.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RetainRule {
+    /// The tenant's book, if its orders have all their lines on this shard.
+    book: Option<ItemKey>,
+}
+
+impl RetainRule {
+    /// Returns whether a record that would now be forgotten must be retained.
+    pub(super) fn covers(self, bucket: &Bucket, record: &HoldRecord<'_>) -> bool {
+        let is_ordered = |LinePart { cart, .. }| self.book == Some((cart.home, cart.item));
+        bucket.is_book
+            || match record.confirmed {
+                0 => record.parts.has::<KeptUntil>(),
+                1.. => record.parts.get().is_some_and(is_ordered),
+            }
+    }
+}
+
+impl Ledger {
+    /// Returns `None` if an item retains nothing: it is deleted, or the rules are too old.
+    pub(super) fn retain_rule(&self, item: ItemKey) -> Option<RetainRule> {
+        let item = self.live_item(item).filter(|_| self.has_v8_rules())?;
+        let book = self.named(OrderBook::of(&item.record.name.tenant)).map(|(key, _)| key);
+        Some(RetainRule { book: book.filter(|_| self.keeps_tenants_whole()) })
+    }
+}
+
+impl Bucket {
+    /// Takes a record out of its hour, and forgets its receipts other than those of returns.
+    pub(super) fn retain(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
+        let Some(record) = self.record(slot, sequence) else { return };
+        let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
+        let parts = record.parts.with(&Retained);
+        self.update_with(slot, sequence, None, Some(&parts), context, |it| it.compact(true));
+        self.leave_generation(compacted, hour);
+        if let Some(records) = self.holds.slots.get_mut(slot) {
+            records.shrink_chunk(sequence);
+        }
+    }
+
+    /// Forgets up to `budget` records of a deleted item that has only retained ones left. Returns
+    /// how many.
+    pub(super) fn forget_retained(&mut self, budget: usize, context: &mut LedgerContext) -> usize {
+        let retained = self.records().take(budget).filter(|(_, record)| record.is_retained());
+        let retained = Vec::from_iter(retained.map(|(at, _)| at));
+        for &(_, slot, sequence) in &retained {
+            self.forget(slot, sequence, context);
+        }
+        retained.len()
+    }
+}

@@ -1,0 +1,39 @@
+//! The seats of a renewed order (`order/renewal.rs`). The buyer has seen them, so a wish for the
+//! best ones gets those of its expired line or none, while that line is remembered.
+
+use super::holds::HoldUnits;
+use super::rules::fingerprint;
+use super::{UnitChoice, UnitPlan};
+use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::cart::line_key;
+use crate::server::ledger::order::ORDER_LINES_MAX;
+use crate::server::ledger::validate::Checked;
+use crate::server::ledger::{Ledger, PlaceRef};
+
+impl Ledger {
+    /// Plans the seats that a line had before its renewal. Returns `None` if it chooses anew.
+    #[inline]
+    pub(in crate::server::ledger) fn former_seats(
+        &self,
+        line: PlaceRef<'_>,
+        bucket: &Bucket,
+    ) -> Option<Checked<UnitPlan>> {
+        let (order, hall) = (line.options.renews.as_deref()?, bucket.hall.as_ref()?);
+        let choice = line.options.choice.as_ref();
+        if matches!(choice, Some(UnitChoice::Named(_))) {
+            return None;
+        }
+        // A repeat may have its lines in another sequence.
+        let had = (0..ORDER_LINES_MAX).filter_map(|number| {
+            let key = line_key(order, number);
+            let hashes = self.hashes(line.buyer, &key);
+            let (slot, sequence) = self.known_placement(bucket, hashes, line.buyer, &key)?;
+            let old = bucket.record(slot, sequence).filter(|it| it.quantity == line.quantity)?;
+            old.parts.get::<HoldUnits>().filter(|it| it.choice == fingerprint(choice))
+        });
+        let plans = had.map(|seats| {
+            bucket.check_free(hall, &seats.units, self.now().0).map(|()| UnitPlan::Chosen(seats))
+        });
+        plans.reduce(Result::or)
+    }
+}
