@@ -141,8 +141,10 @@ class Process:
     def __exit__(self, *_: object) -> None:
         self.kill()
 
-    def start(self) -> None:
-        self._child = subprocess.Popen(self._command, **self._options)
+    def start(self, **variables: str) -> None:
+        """Starts the program. If `variables` are given, they are its whole environment."""
+        options = self._options | ({"env": variables} if variables else {})
+        self._child = subprocess.Popen(self._command, **options)
 
     def resident_bytes(self) -> int:
         pages = Path(f"/proc/{self._child.pid}/statm").read_text().split()[1]

@@ -13,7 +13,8 @@ use crate::client::{Client, OrderRules};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OrderRuleArgs {
-    /// Default lifetime of an order, in ms. No order lives longer than its items allow.
+    /// Default lifetime of an order, in ms. Of an item's rules for holds, only its
+    /// max_lifetime_ms binds an order.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     ttl_ms: Option<u64>,
     /// Maximum lifetime that a request may ask for, in ms.
@@ -25,9 +26,9 @@ pub(in crate::cli) struct OrderRuleArgs {
     /// Maximum time from placement to expiry, including extensions and edits, in ms.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     max_lifetime_ms: Option<u64>,
-    /// Remember each paid order for at least this long, like 400d. Its lines follow their items'
-    /// rules. With 0, only the cluster's retention applies. After a shorter time is set, older
-    /// orders are forgotten for good.
+    /// Remember each order and its key for at least this long, like 400d. A paid order also stays
+    /// while an item remembers its line. With 0, only the cluster's retention applies. After a
+    /// shorter time is set, older orders are forgotten for good.
     #[arg(long, value_name = "TIME", value_parser = retention_ms)]
     sold_retention: Option<u64>,
 }

@@ -41,7 +41,9 @@ impl ShardHandle {
         let (answer, far_on) = match (self.admission.exclude(command, &precheck, &state), precheck)
         {
             (Some(Exclusion { answer, far_on }), _) => (answer, far_on),
-            (None, Precheck::Answer(answer)) if !self.replica.is_outdated(&state) => (answer, None),
+            (None, Precheck::Answer(answer)) if !self.replica.is_outdated(&state, &answer) => {
+                (answer, None)
+            }
             (None, Precheck::Answer(_) | Precheck::Admit(_)) => return None,
         };
         let applied = state.applied;

@@ -299,7 +299,7 @@ impl Gate {
         match precheck {
             // The next entry applies the current time or rules, and answers the command.
             Precheck::Answer(answer)
-                if self.replica.is_outdated(state)
+                if self.replica.is_outdated(state, &answer)
                     && (!may_gain_draw(command, &answer)
                         || self.fence.may_answer(applied).is_ok()) =>
             {

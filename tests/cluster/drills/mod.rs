@@ -26,6 +26,7 @@ mod links;
 mod loading;
 mod membership;
 mod orders;
+mod payments;
 mod power_cuts;
 mod quorum;
 mod recover;

@@ -60,7 +60,7 @@ pub(crate) async fn cursor_now(fleet: &Fleet) -> String {
 }
 
 /// Returns one member of each element of a list.
-fn each(list: &Value, member: &str) -> Value {
+pub(crate) fn each(list: &Value, member: &str) -> Value {
     let list = list.as_array().unwrap_or_else(|| panic!("no list: {list}"));
     list.iter().map(|element| element[member].clone()).collect()
 }

@@ -148,6 +148,9 @@ async fn tenants_have_their_own_order_books_and_limits(fleet: &Fleet) {
         assert_eq!(refused.text_of("reason"), reason);
         assert!(!refused.text.contains(" orders"), "{}", refused.text);
         place("long").gets(200, fleet, 2).await;
+        let paying = with(basket("long", &["cap", "cap"]), json!({"pay_within_ms": 0}));
+        let begun = own(order("long", paying)).gets(200, fleet, 3).await;
+        assert_eq!(begun.body["pay_by"], placed["expires_at"], "no limit stops a payment");
         act(&placed, "confirm", "pay").gets(404, fleet, 3).await;
         own(act(&placed, "confirm", "pay")).gets(200, fleet, 3).await;
     }

@@ -75,13 +75,7 @@ fn failure_of(refused: Refusal) -> HttpError {
             K::KeyVoided,
             "The key was voided and made no hold. Use a fresh key for a new attempt.",
         ),
-        Refusal::KeyReused { field } => {
-            let detail = format!(
-                "The key was already used with a different `{field}`. Repeat the first request \
-                 unchanged, or use a fresh key for this one."
-            );
-            ProblemBody { field: Some(field), ..ProblemBody::new(K::KeyReused, detail) }
-        }
+        Refusal::KeyReused { field } => key_reused(field),
         Refusal::HoldExpired { hold } | Refusal::Renewable { hold } => {
             hold_problem(K::HoldExpired, hold)
         }
@@ -154,6 +148,14 @@ pub(crate) fn without_retry_advice(refused: &Refusal) -> Option<Cow<'static, str
             *refused == Refusal::SoldOut { may_return: true } || *refused == with_empty_list;
         may_return.then_some(MAY_RETURN.into())
     }
+}
+
+fn key_reused(field: String) -> ProblemBody {
+    let detail = format!(
+        "The key was already used with a different `{field}`. Repeat the first request unchanged, \
+         or use a fresh key for this one."
+    );
+    ProblemBody { field: Some(field), ..ProblemBody::new(K::KeyReused, detail) }
 }
 
 fn not_renewed(hold: Box<HoldView>, why: Refusal) -> ProblemBody {

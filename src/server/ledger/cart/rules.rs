@@ -105,10 +105,12 @@ impl Ledger {
                 }
                 let terms = CartTerms { life_ms, ..terms.clone() };
                 plan.parts.set(&CartPart { terms, is_gathered: false, lines_ended: false });
-                plan.expires_at = Some(self.now().0.saturating_add(ttl_ms.min(GATHERING_MS_MAX)));
-                if let Some(end) = place.pay_by(self.now(), self.now().0.saturating_add(ttl_ms)) {
+                let (now, mut held_ms) = (self.now(), ttl_ms);
+                if let Some(end) = place.pay_by(now, now.0.saturating_add(ttl_ms)) {
                     plan.parts.set(&end);
+                    held_ms = end.0.saturating_sub(now.0).clamp(ttl_ms, life_ms);
                 }
+                plan.expires_at = Some(now.0.saturating_add(held_ms.min(GATHERING_MS_MAX)));
             }
             CartRole::Line { part, .. } => {
                 plan.parts.set(part);

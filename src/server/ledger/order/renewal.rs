@@ -2,7 +2,7 @@
 //!
 //! | the repeat has | held | expired |
 //! |---|---|---|
-//! | neither | a replay | refused; renewed once its receipt or a line is forgotten |
+//! | neither | a replay | refused; renewed once the time of its receipt is over |
 //! | `pay_within_ms`, for the first time | the payment begins | renewed, and the payment begins |
 //! | `pay_within_ms`, again | a replay | refused |
 //! | `reacquire` | a replay | renewed |
@@ -66,6 +66,14 @@ impl Refusal {
     }
 }
 
+impl Answer {
+    /// Returns whether the answer shows an order whose repeat depends on a time that no timer has.
+    pub(crate) fn shows_waiting_order(&self) -> bool {
+        matches!(self, Answer::Refused(Refusal::HoldExpired { hold }) if hold.is_order())
+            || matches!(self, Answer::Hold { hold, .. } if hold.open_payment().is_some())
+    }
+}
+
 impl Ledger {
     /// Plans a placement whose key has a held or expired order. `compared` is the result of its
     /// comparison with the first request.
@@ -121,10 +129,9 @@ impl Ledger {
             // Nobody has charged for an order that never had all its lines.
             record.parts.get().is_none_or(|PayBy(end)| !was_gathered(order) && self.now().0 < end)
         } else {
-            let lines = self.full_view(order).lines();
-            let mut own = lines.iter().filter(|line| line.site.shard == self.context.shard);
-            record.compacted
-                || (was_gathered(order) && own.any(|line| self.line_hold(line).is_none()))
+            // From this time on, a line can be forgotten before the caller's late confirm arrives.
+            let end = record.held_since().saturating_add(record.rules.hold.lifetime_ms_max);
+            end.saturating_add(self.context.settings.receipt_retention_ms) <= self.now().0
         }
     }
 

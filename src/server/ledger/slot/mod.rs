@@ -122,7 +122,7 @@ impl HoldSlot {
         first
     }
 
-    /// Returns the first record that is not retained if it is compacted, and remembers its position.
+    /// Passes over the retained records for good, and returns the next one if it is compacted.
     pub(super) fn first_sale(&mut self) -> Option<(u64, RecordSummary)> {
         let first = self.records_from(self.sales_from).find(|(_, record)| !record.is_retained());
         self.sales_from = first.map_or(self.next, |(sequence, _)| sequence);

@@ -29,8 +29,8 @@ use self::leader_contact::LeaderContact;
 use super::checkpoint::CheckpointLock;
 use super::entry::{Applied, Member, TypeConfig};
 use crate::server::ledger::{
-    Command, Commands, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings, ShardId,
-    Turn, UnixMs,
+    Answer, Command, Commands, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings,
+    ShardId, Turn, UnixMs,
 };
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime::{self, Instant, suspend};
@@ -40,6 +40,9 @@ use crate::server::storage::{CheckpointState, LogPosition};
 
 /// How many digest marks are kept for comparison with the other replicas.
 const DIGEST_MARKS_KEPT: usize = 16;
+/// The oldest ledger time that answers the repeat of an undecided order, in ms. Only entries
+/// advance that time, so on an idle shard no payment's deadline would ever pass.
+const WAITING_ORDER_LAG_MS_MAX: u64 = 1_000;
 
 /// The ledger and how far it has been applied.
 #[derive(Debug)]
@@ -246,8 +249,13 @@ impl Replica {
 
     /// Returns whether the next entry may change an answer from `state`, because a deadline has
     /// passed or the cluster has been upgraded.
-    pub(crate) fn is_outdated(&self, state: &AppliedState) -> bool {
-        state.is_behind() || self.schema.is_ahead_of(&state.ledger)
+    pub(crate) fn is_outdated(&self, state: &AppliedState, answer: &Answer) -> bool {
+        let is_old = |now: UnixMs| now.0 > state.ledger.now().0 + WAITING_ORDER_LAG_MS_MAX;
+        state.is_behind()
+            || self.schema.is_ahead_of(&state.ledger)
+            || (answer.shows_waiting_order()
+                && state.ledger.has_v8_rules()
+                && state.time().is_none_or(is_old))
     }
 
     /// Sets whether the state has diverged from the log.
