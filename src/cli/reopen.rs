@@ -3,15 +3,19 @@
 //! The nodes come first, so that no sale rests on one disk. Each step skips what is done, so a
 //! second run completes an interrupted one.
 
+use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use http::Method;
+use serde_json::json;
 
 use super::item::resume::ResumeFile;
 use super::output::Console;
-use super::status::view::NodeView;
+use super::request::send;
+use super::status::view::{NodeView, TenantWebhook};
 use super::{CliError, GlobalArgs, node, token, webhook};
 
 #[derive(Debug, Args)]
@@ -21,16 +25,20 @@ use super::{CliError, GlobalArgs, node, token, webhook};
 
 The steps run in this order, and the command is safe to repeat. If the cluster requires tokens,
 give all nodes one operator token, and pass it with --token-file. With --tenant, only that tenant's
-items, webhooks and tokens are resumed. With --json, each change prints one line.")]
+items, orders, webhooks and tokens are resumed. With --json, each change prints one line.")]
 pub(super) struct ReopenArgs {
     /// Add the running, empty nodes at these URLs as voters.
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     machines: Vec<String>,
-    /// Audit and resume the items in the resume file that the restore has written.
+    /// Audit and resume the items in the resume file that the restore has written, and with them
+    /// the orders of their tenants.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
+    /// Resume the orders of every tenant, also of one that has no item to resume.
+    #[arg(long)]
+    orders: bool,
     /// Let the webhooks go on with this cluster's first events. Their receivers learn nothing of
-    /// what the restore has lost or added.
+    /// what the restore has lost or added. Exits 4 if a receiver had not acknowledged all events.
     #[arg(long)]
     webhooks: bool,
     /// Activate all suspended tokens. First revoke any that you have revoked since the backup.
@@ -74,12 +82,17 @@ impl ReopenArgs {
                 done => done.map(|()| mark.set(console))?,
             }
         }
+        if self.orders {
+            Box::pin(resume_books(global)).await?;
+        }
         let mut hooks = restore.webhooks;
         hooks.retain(|it| {
             self.webhooks && global.tenant.as_deref().is_none_or(|own| it.tenant == own)
         });
         for hook in &hooks {
             let (tenant, name) = (hook.tenant.as_str(), hook.name.as_str());
+            // The restart erases this fact, so it is printed first.
+            undelivered(hook).inspect(|loss| console.message(loss));
             match webhook::restart(global, tenant, name).await {
                 Err(refusal @ CliError::Refused(_)) => failures.push(CliError::Broken(format!(
                     "webhook {name:?} of tenant {tenant} stays stopped: {refusal}"
@@ -96,8 +109,42 @@ impl ReopenArgs {
         let last = failures.pop();
         failures.iter().for_each(|failure| console.message(&failure.to_string()));
         console.message("`holdfast status` lists what is still open");
-        last.map_or(Ok(()), Err)
+        let has_gap = hooks.iter().any(|hook| hook.undelivered_since.is_some());
+        let gap = "every step is done, but the receivers named above have missed events";
+        last.or(has_gap.then(|| CliError::Attention(gap.to_owned()))).map_or(Ok(()), Err)
     }
+}
+
+/// Resumes the book of `--tenant`, or else all paused ones. A view lists only the first of those.
+async fn resume_books(global: &GlobalArgs) -> Result<(), CliError> {
+    let (client, mut resumed) = (global.client()?, BTreeSet::new());
+    loop {
+        let mut tenants = match &global.tenant {
+            Some(own) => vec![own.clone()],
+            None => NodeView::fetch(&client).await?.restore.unwrap_or_default().books,
+        };
+        tenants.retain(|tenant| resumed.insert(tenant.clone()));
+        if tenants.is_empty() {
+            return Ok(());
+        }
+        for tenant in tenants {
+            let own = GlobalArgs { tenant: Some(tenant.clone()), ..global.clone() }.client()?;
+            send(&own, Method::POST, "/v1/order-book/resume", None).await?;
+            let text = || format!("the orders of tenant {tenant} are resumed");
+            global.console().report(&json!({"tenant": tenant, "orders": "resumed"}), text);
+        }
+    }
+}
+
+/// Describes the events that the lost cluster still owed a receiver.
+fn undelivered(
+    TenantWebhook { tenant, name, undelivered_since }: &TenantWebhook,
+) -> Option<String> {
+    Some(format!(
+        "webhook {name:?} of tenant {tenant} had not delivered its events since {}, and they are \
+         lost. Give its receiver those sales from your orders, or from `holdfast hold list`",
+        undelivered_since.as_ref()?
+    ))
 }
 
 /// A line in `FILE.done`, which says that a cluster has resumed all chosen items of `FILE`. The

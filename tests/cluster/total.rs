@@ -33,4 +33,19 @@ async fn total_set_below_what_is_held_in_several_buckets_is_refused_with_what_is
     let refused = refused.expect("an answer");
     assert_eq!((refused.status, refused.slug()), (409, "stock-committed"), "{refused:?}");
     assert_eq!(refused.number_of("held"), 280, "{refused:?}");
+
+    // A final refusal outlasts the delivery, whether the steps fail or cannot begin.
+    let remove = async |node: usize, units: i64, is_final: bool| {
+        let body = json!({"delta": -units, "reason": "van", "final": is_final});
+        fleet.insist(node, path, &format!("van-{units}"), &body).await
+    };
+    for (node, is_final) in [(2, true), (3, false)] {
+        for units in [200, 500] {
+            let refused = remove(node, units, is_final).await;
+            assert_eq!((refused.slug(), &refused.body["final"]), ("stock-committed", &json!(true)));
+        }
+        fleet.insist(1, path, "delivery", &json!({"delta": 900, "reason": "delivery"})).await;
+    }
+    assert_eq!(remove(1, 100, true).await.number_of("total"), 1_200);
+    fleet.digests_equal().await;
 }

@@ -230,3 +230,42 @@ async fn link_pays_a_deficit_and_never_sends_it() {
     raise("accepted", 4).await;
     assert_eq!(figures(&shop).await, json!([6, 2, null, null]));
 }
+
+/// An unanswered removal of 5 from a shelf of 2 could act after the next delivery.
+#[tokio::test]
+async fn final_refusal_ends_its_key_at_every_door_and_changes_nothing() {
+    let shop = Shop::selling("mug", 2).await;
+    shop.put("cup", r#"{"total": 0}"#).await;
+    let send = async |door: &str, key: &str, is_final: bool| {
+        let alone = json!({"delta": -5, "reason": "van", "final": is_final});
+        let changes = json!([{"item": "cup", "delta": 5}, {"item": "mug", "delta": -5}]);
+        let joint = json!({"changes": changes, "reason": "van", "final": is_final}).to_string();
+        let answer = match door {
+            "single" => adjust(&shop, key, alone).await.json(),
+            "batch" => batch(&shop, json!([entry(key, alone)])).await[0]["problem"].take(),
+            _ => shop.post("/v1/adjustments", key, &joint).await.json(),
+        };
+        json!([answer["type"], answer["final"]])
+    };
+    let state = async || [read(&shop, "").await, read(&shop, "/adjustments").await];
+    let (doors, before) = (["single", "batch", "joint"], state().await);
+    let refused = |is_final: Option<bool>| json!(["/problems/stock-committed", is_final]);
+    for door in doors {
+        assert_eq!(send(door, door, false).await, refused(None));
+        assert_eq!(send(door, door, true).await, refused(Some(true)));
+    }
+    assert_eq!(state().await, before);
+    adjust(&shop, "delivery", delta(20)).await;
+    for (door, is_final) in doors.into_iter().flat_map(|door| [(door, true), (door, false)]) {
+        for key in doors {
+            assert_eq!(send(door, key, is_final).await, refused(Some(true)), "{door} {key}");
+        }
+        assert_eq!(send(door, &format!("new-{door}"), is_final).await, json!([null, null]));
+    }
+    assert_eq!(adjust(&shop, "single", count(9, 5)).await.json()["final"], true);
+    assert_eq!(read(&shop, "").await["total"], 7);
+    shop.backend.set_status(|status| status.schema.active = SchemaVersion(7));
+    for door in doors {
+        assert_eq!(send(door, "old", true).await, json!(["/problems/cluster-refused", null]));
+    }
+}

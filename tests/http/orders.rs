@@ -1,5 +1,6 @@
 //! The requests and answers of orders and joint adjustments. The ledger's tests have their rules.
 
+use holdfast::server::shard::Outcome;
 use serde_json::{Value, json};
 
 use crate::after_sale::{has, is_problem};
@@ -24,6 +25,17 @@ async fn act(shop: &Shop, hold: &Value, verb: &str, body: Value) -> Value {
 fn both() -> Value {
     let lines = json!([{"item": "mug", "quantity": 1}, {"item": "cap", "quantity": 2}]);
     json!({"buyer": "ann", "reference": "o+7", "lines": lines})
+}
+
+/// A key in flight counted as unused, so its order seemed lost.
+#[tokio::test]
+async fn recorded_sale_waits_for_an_order_in_flight_with_its_key() {
+    let shop = open().await;
+    let body = json!({"buyer": "ann", "lines": [{"from": ["cap", "mug"], "quantity": 1}]});
+    let order = post(&shop, "orders", "o7", body.clone()).await;
+    shop.backend.force(Outcome::InFlight);
+    let sale = post(&shop, "sales", "o7", body).await;
+    assert_eq!((&sale["id"], &sale["state"]), (&order["id"], &json!("sold")), "{sale}");
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -58,12 +59,12 @@ class Terminal:
 
 
 @contextmanager
-def receiver(deliveries: Deliveries) -> Iterator[str]:
+def receiver(deliveries: Deliveries, outage: Path) -> Iterator[str]:
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["content-length"]))
             deliveries.append((body, dict(self.headers)))
-            self.send_response_only(204)
+            self.send_response_only(503 if outage.exists() else 204)
             self.end_headers()
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
@@ -90,7 +91,7 @@ def terminal(
     binary: Path, tmp_path: Path, s3: Seaweed, deliveries: Deliveries
 ) -> Iterator[Terminal]:
     (tmp_path / "holdfast").symlink_to(binary)
-    with reserved_ports(6) as ports, receiver(deliveries) as origin:
+    with reserved_ports(6) as ports, receiver(deliveries, tmp_path / "outage") as origin:
         own = {f":710{n + 1}": f":{port}" for n, port in enumerate(ports[:3])}
         own |= {":710$n": ":${ports[n-1]}", ":720$n": ":${ports[n+2]}"}
         own |= {"YOUR_KEY_ID": s3.key_id, "YOUR_SECRET": s3.secret}
@@ -143,9 +144,14 @@ class Shop:
         for _ in range(count):
             self.pay(*self.place())
 
-    def export_paid(self, since: int) -> None:
-        rows = [f"shop,ticket,{buyer},key-{buyer},1\n" for buyer in self.paid[since:]]
-        (self.folder / "paid.csv").write_text("tenant,item,buyer,key,quantity\n" + "".join(rows))
+    def export_paid(self, since: int, refunded: str) -> None:
+        """Writes the manual's header, its order 1003, and the shop's own payments."""
+        page, now = (MANUAL / "backup.md").read_text(), time.strftime("%FT%TZ", time.gmtime())
+        rows = re.findall(r"(?m)^ *(tenant,item,.*|shop,ticket,.*)$", page)
+        rows = [re.sub(r"[\d-]+T[\d:]+Z", now, row) for row in rows]
+        for buyer in [*self.paid[since:], refunded]:
+            rows.append(f"shop,ticket,{buyer},key-{buyer},1,,,,{now},{buyer == refunded},0,,,,")
+        (self.folder / "paid.csv").write_text("\n".join(rows))
 
 
 def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
@@ -162,7 +168,8 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
     wait_until("the job follows", lambda: len(s3.list_keys("first")) > 1)
 
     s3.process.kill()
-    paid_late = shop.place()
+    (terminal.folder / "outage").touch()
+    paid_late, (refunded, refunded_hold) = shop.place(), shop.place()
     for _ in range(OUTAGE_SECONDS):
         shop.sell(1)
         time.sleep(1)
@@ -174,14 +181,19 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
     terminal.run("kill -9 $!")
     shop.pay(*paid_late)
     shop.sell(2)
-    shop.export_paid(since=-5)
+    shop.export_paid(since=-5, refunded=refunded)
     terminal.run("kill -9 $(jobs -pr); wait")
     for n in 1, 2, 3:
         shutil.rmtree(terminal.folder / f"n{n}/data")
 
-    restore, start_nodes, reopen, books, follow, status = blocks("backup.md", "After a fire")
+    (terminal.folder / "outage").unlink()
+    restore, start, repeat, reopen, books, follow, status = blocks("backup.md", "After a fire")
     assert (restore + reopen + books + follow + status).count("holdfast ") == 5
-    terminal.run(restore + start_nodes + reopen)
+    terminal.run(restore + start + repeat)
+    assert "--machines https://" in " ".join(terminal.run("holdfast status || true").split())
+    reopened = terminal.run(f"{reopen.strip()} 2>&1 || echo exit $?")
+    assert "had not delivered its events" in reopened and reopened.endswith("exit 4")
+    assert terminal.json(f"hold get {refunded_hold} --tenant shop")["state"] == "released"
     shop.sell(3)
     still_open = terminal.run("holdfast status || true")
     assert "--accept-gap" in still_open and "holdfast backup --to" in still_open
@@ -193,7 +205,7 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
     holds = terminal.json("hold list ticket --tenant shop --state sold --limit 100")["holds"]
     assert sorted(hold["buyer"] for hold in holds) == sorted(shop.paid)
     assert terminal.json("item audit ticket --tenant shop")["sold"] == len(shop.paid)
-    assert sorted(buyers_in_books(terminal.folder)) == sorted(shop.paid)
+    assert units_in_books(terminal.folder) == Counter(shop.paid)
     wait_until(
         "the webhook has the new sales, under its old secret",
         lambda: all(
@@ -204,12 +216,14 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
     check_encryption(terminal, s3, "second", sold=len(shop.paid))
 
 
-def buyers_in_books(folder: Path) -> Iterator[str]:
+def units_in_books(folder: Path) -> Counter[str]:
+    units: Counter[str] = Counter()
     [gap] = folder.glob("books/*-gap.txt")
     later = [file for file in folder.glob("books/sales-*.csv") if file > gap]
     for file in [folder / "n1/data.books.csv", *later]:
         for row in csv.DictReader(file.read_text("utf-8-sig").splitlines()):
-            yield from [row["buyer"]] * int(row["units"])
+            units[row["buyer"]] += int(row["units"])
+    return units
 
 
 def check_encryption(terminal: Terminal, s3: Seaweed, prefix: str, sold: int) -> None:

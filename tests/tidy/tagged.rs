@@ -23,7 +23,7 @@ const ROOTS: [(&str, &[&str]); 13] = [
     ("events/reader.rs", &[]),
     ("events/recorder.rs", &["HoldFacts", "ItemView"]),
     ("frozen/codec.rs", &["Command", "FormerCommand", "Answer", "Query", "Found", "FormerFound"]),
-    ("item/adjustments.rs", &["CountReceipt"]),
+    ("item/adjustments.rs", &["CountReceipt", "StoredRefusal"]),
     ("item/pages.rs", &["Definition"]),
     ("link/pages.rs", &["PeerLink"]),
     ("mod.rs", &["StoredLimits"]),

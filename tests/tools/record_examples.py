@@ -182,6 +182,7 @@ def sell_order(call: Recorder) -> None:
     call("return_hold", parcel, id=mugs, idempotency_key="parcel-81")
     call("put_order_book", {"hold": {"ttl_ms": 900_000}})
     call("read_order_book")
+    call("resume_order_book")
     call("read_availability", item="mug")
     call("list_stock")
     wait_until("the events", lambda: bool(call("list_events", item="mug", limit=3)["events"]))

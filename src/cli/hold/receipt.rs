@@ -87,10 +87,11 @@ impl ReceiptArgs {
                 format!("{CART_IS_PAID}. To see the lines: holdfast hold get {id}")
             }
             HoldStanding::Returned if is_restored_alone(&hold) => RESTORED_IS_PAID.to_owned(),
-            HoldStanding::Sold
-            | HoldStanding::Expired
-            | HoldStanding::Returned
-            | HoldStanding::Other => {
+            HoldStanding::Expired => format!(
+                "the key had already created this {kind}, which is expired. A late payment may \
+                 still buy it, so before a refund: {release}"
+            ),
+            HoldStanding::Sold | HoldStanding::Returned | HoldStanding::Other => {
                 let state = cell(&hold["state"]);
                 format!("the key had already created this {kind}, which is {state}")
             }

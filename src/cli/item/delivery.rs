@@ -83,9 +83,9 @@ impl ReceiveArgs {
             return Err(CliError::file(&self.file, cause));
         }
         let reason = format!("delivery {}", self.number);
-        let earlier = match received_at(client, &note.rows, &reason).await {
+        let earlier = match received_at(client, &note.rows, &reason, console).await {
             // Another run may have received the note between two of the reads.
-            Err(CliError::Broken(_)) => received_at(client, &note.rows, &reason).await?,
+            Err(CliError::Broken(_)) => received_at(client, &note.rows, &reason, console).await?,
             earlier => earlier?,
         };
         let outcome = match earlier {
@@ -107,11 +107,18 @@ async fn received_at(
     client: &Client,
     rows: &[DeliveryRow],
     reason: &str,
+    console: Console,
 ) -> Result<Option<Timestamp>, CliError> {
     let bar = progress::bar(rows.len() as u64, "items");
     let reads = stream::iter(rows).map(|row| trace_of(client, &row.item, reason));
     let reads = reads.buffered(concurrency(client).await).inspect(|_| bar.inc(1));
     let traces: Vec<_> = reads.try_collect().await?;
+    if traces.iter().all(|trace| matches!(trace, DeliveryTrace::OutOfReach)) {
+        console.message(
+            "warning: the number is not among the last 1,000 adjustments of any of these items, and \
+             older ones are forgotten. If the note is older, check that it is not received twice",
+        );
+    }
     let at = traces.iter().find_map(|trace| match trace {
         DeliveryTrace::Received(earlier) => Some(earlier.at),
         DeliveryTrace::NoItem | DeliveryTrace::Absent | DeliveryTrace::OutOfReach => None,

@@ -17,7 +17,7 @@ use crate::server::clock::WallClock;
 use crate::server::ledger::{ItemName, Ledger};
 use crate::server::offline::recover::{
     BOOKS_FILE, ClusterRecovery, ItemWarning, OperatorFile, RESUME_FILE, RecoverOverrides,
-    RecoveredCluster, RecoveredShard, SalesReport, UnfitSale,
+    RecoveredCluster, RecoveredShard, SalesReport, SalesWindow, UnfitSale,
 };
 
 /// The most rows of `--sales` that are printed as text. `--json` has all.
@@ -69,11 +69,7 @@ pub(super) fn sales_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<St
 
 fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
     if !has_sales {
-        return vec![format!(
-            "Units whose confirm is lost can sell again. To prevent that, pass the orders paid \
-             since {} with --sales.",
-            Timestamp(recovery.unconfirmed_since().0)
-        )];
+        return window_lines(recovery.sales_window());
     }
     let SalesReport { known, confirmed, placed, shipped, released, unknown_predecessors, unfit } =
         recovery.sales();
@@ -99,6 +95,23 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
     lines
 }
 
+/// Says which payments the file of `--sales` must have.
+fn window_lines(SalesWindow { since, forgotten_before }: SalesWindow) -> Vec<String> {
+    let advice = format!(
+        "Units whose confirm is lost can sell again, and a refunded order can buy. To prevent \
+         that, pass the orders paid or refunded since {} with --sales.",
+        Timestamp(since.0)
+    );
+    let warning = forgotten_before.map(|time| {
+        format!(
+            "Warning: sales from before {} may be forgotten, and their rows would sell again. Give \
+             every row its `checkout_paid_at`, so that such a row is listed instead.",
+            Timestamp(time.0)
+        )
+    });
+    std::iter::once(advice).chain(warning).collect()
+}
+
 pub(super) fn doubt_lines(doubts: &[ItemWarning]) -> Vec<String> {
     let heading = doubts.first().map(|_| "Review these items before you resume them:".to_owned());
     let line = |it: &ItemWarning| format!("  {} of tenant {}: {}.", it.item, it.tenant, it.why);
@@ -121,7 +134,9 @@ pub(in crate::cli) fn add_findings(
 ) {
     report["left"] = json!(recovery.left());
     report["broken_carts"] = json!(recovery.broken_carts());
-    report["sales_since"] = json!(Timestamp(recovery.unconfirmed_since().0));
+    let SalesWindow { since, forgotten_before } = recovery.sales_window();
+    report["sales_since"] = json!(Timestamp(since.0));
+    report["sales_forgotten_before"] = json!(forgotten_before.map(|time| Timestamp(time.0)));
     report["tracked_items"] = json!(recovery.tracked_items());
     if has_sales {
         report["sales"] = json!(recovery.sales());
@@ -200,7 +215,7 @@ fn print_made(
              with http.listen and peer.listen.\n{tokens}"
         ),
         Some(file) => format!(
-            "  2. start empty nodes on the other machines\n  \
+            "  2. start empty nodes on the other machines; repeat lost shipments and returns\n  \
              3. holdfast reopen --machines URL,URL --from {} --webhooks --tokens\n  \
              4. holdfast sales export --tenant NAME --to DIR --accept-gap, if you keep books\n  \
              5. holdfast backup --to NEW_PLACE --follow --encrypt-to PUBLIC_KEY\n\

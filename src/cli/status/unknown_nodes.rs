@@ -171,7 +171,9 @@ pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
                 &format!("the node at {at} is empty: it does not belong to this cluster"),
                 "requests sent to it fail",
                 &match super::restore::is_recent(cluster) {
-                    true => format!("to add it: holdfast reopen --url {own} --machines {at}"),
+                    true => format!(
+                        "to add it: holdfast reopen --url http://{own} --machines http://{at}"
+                    ),
                     false => format!("to add it: holdfast node add --url http://{own}"),
                 },
             )),

@@ -147,6 +147,8 @@ pub(in crate::cli) struct RestoreView {
     pub(in crate::cli) age_ms: u64,
     /// The webhooks whose cursor belongs to the lost cluster.
     pub(in crate::cli) webhooks: Vec<TenantWebhook>,
+    /// The first tenants whose order books are paused.
+    pub(in crate::cli) books: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -154,6 +156,7 @@ pub(in crate::cli) struct RestoreView {
 pub(in crate::cli) struct TenantWebhook {
     pub(in crate::cli) tenant: String,
     pub(in crate::cli) name: String,
+    pub(in crate::cli) undelivered_since: Option<String>,
 }
 
 /// A node that responds, but is empty or belongs to another cluster.

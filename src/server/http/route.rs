@@ -226,6 +226,8 @@ routes! {
         => holds::sales::{record_order, record_order_doc};
     PlaceOrder POST "/v1/orders" place_order Tenant(SELL) => orders::{place, place_doc};
     ListOrders GET "/v1/orders" list_orders Tenant(READ) => orders::search::{list, list_doc};
+    ResumeOrderBook POST "/v1/order-book/resume" resume_order_book Tenant(CONFIGURE)
+        => orders::reopening::{resume, resume_doc};
     ReadOrderBook GET "/v1/order-book" read_order_book Tenant(READ)
         => orders::book::{read, read_doc};
     PutOrderBook PUT "/v1/order-book" put_order_book Tenant(CONFIGURE)

@@ -77,7 +77,7 @@ impl Ledger {
     }
 
     /// Returns the shortest retention of sales that this shard has ever had, in ms.
-    pub(super) fn shortest_retention_ms(&self) -> u64 {
+    pub(crate) fn shortest_retention_ms(&self) -> u64 {
         let first = self.context.settings.sold_retention_ms;
         self.limits.get().0.shortest_retention_ms.unwrap_or(first)
     }

@@ -79,6 +79,7 @@ pub use hold::options::PlaceOptions;
 pub(crate) use hold::paid::PAID_NOTE;
 pub(crate) use hold::replace::GivenBack;
 pub use hold::replace::{ReplaceObstacle, ReturnedUnits};
+pub(crate) use hold::restored::RestoredShard;
 pub(crate) use hold::substitutes::{paid_key, paid_line_key};
 pub use hold::view::{HoldState, HoldView};
 pub use ids::*;

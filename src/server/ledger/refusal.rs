@@ -170,6 +170,8 @@ pub enum Refusal {
     Renewable { hold: Box<HoldView> },
     /// The key's order has expired, and can be renewed once its lines have ended.
     LinesEnding,
+    /// The refusal is stored under the adjustment's key, which therefore never acts.
+    Final { why: Box<Refusal> },
 }
 
 impl Refusal {

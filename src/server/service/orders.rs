@@ -1,12 +1,14 @@
-//! Opens order books and searches them. `carts` places the orders.
+//! Opens, resumes and searches order books. `carts` places the orders.
 
 use futures_util::future::try_join_all;
 
 use super::gateway::{FailedReply, Gateway, Origin};
 use crate::server::ledger::order::{FoundOrders, OrderPosition};
-use crate::server::ledger::{Command, HoldView, OrderBook, SetOrderBook};
+use crate::server::ledger::{
+    Answer, Command, HoldView, Ledger, Mode, OrderBook, Refusal, SetMode, SetOrderBook,
+};
 use crate::server::runtime::Instant;
-use crate::server::shard::Consistency;
+use crate::server::shard::{Consistency, Outcome};
 
 impl Gateway {
     /// Returns whether this node's replica has a tenant's book. A book is never deleted.
@@ -25,6 +27,40 @@ impl Gateway {
         let reply = FailedReply::check(reply.unknown_as_late())?;
         // Without the book, this node's replica would send a local order through the steps.
         self.still_lags(&Origin::of(&reply), deadline).await;
+        Ok(())
+    }
+
+    /// Returns false if a tenant's book is known to be open. Only a recovery pauses one.
+    pub(crate) fn may_have_paused_book(&self, tenant: &str) -> bool {
+        let is_open = |it: &Ledger| it.is_recovered() && !it.is_book_paused(tenant);
+        self.is_recovered()
+            && self.read_local(self.home_of(OrderBook::of(tenant)), is_open) != Some(true)
+    }
+
+    /// Returns the first `limit` tenants whose books this node's replicas show as paused.
+    pub(crate) fn paused_books(&self, limit: usize) -> Vec<String> {
+        let read = |it: &Ledger| Vec::from_iter(it.paused_books().take(limit).map(str::to_owned));
+        let shards = self.node.shards().into_iter();
+        let mut tenants =
+            Vec::from_iter(shards.filter_map(|at| self.read_local(at, read)).flatten());
+        tenants.sort_unstable();
+        tenants.truncate(limit);
+        tenants
+    }
+
+    /// Resumes a tenant's book, if it has one. A failure is definite for the caller's own change.
+    pub(crate) async fn resume_book(
+        &self,
+        tenant: &str,
+        deadline: Instant,
+    ) -> Result<(), FailedReply> {
+        let resume = SetMode { name: OrderBook::of(tenant).owned(), mode: Mode::Open };
+        let reply =
+            self.forward(Command::SetMode(resume).into(), Consistency::Leader, deadline).await;
+        if reply.outcome != Outcome::Answered(Answer::Refused(Refusal::ItemNotFound)) {
+            let reply = FailedReply::check(reply.unknown_as_late())?;
+            self.still_lags(&Origin::of(&reply), deadline).await;
+        }
         Ok(())
     }
 

@@ -1,5 +1,5 @@
 //! Keeps a buyer's placements and reacquisitions out of the log until the item's draw admits the
-//! buyer.
+//! buyer, and verdicts until a restored cluster is reopened (`ledger/hold/restored.rs`).
 //!
 //! The bucket's own shard knows that the item has a draw. The mark comes from this node's replica
 //! of the home shard, and is 0 if that knows none: a lagging replica admits late, never early.
@@ -13,8 +13,8 @@ use parking_lot::{Mutex, MutexGuard};
 use super::quotas::refuses_new_attempt;
 use crate::server::ledger::draw::{DrawRef, DrawStock, RAISE_EVERY_MS};
 use crate::server::ledger::{
-    Answer, Confirm, Found, HoldState, HoldView, ItemRef, NameRef, NotAdmitted, Precheck, Query,
-    Refusal, ShardId,
+    Answer, Confirm, Found, HoldState, HoldView, ItemRef, Ledger, NameRef, NotAdmitted, Precheck,
+    Query, Refusal, RestoredShard, ShardId,
 };
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::{AppliedState, PackedCommand, Replica};
@@ -25,9 +25,9 @@ const STOCK_AGE_MAX: Duration = Duration::from_millis(100);
 /// The shortest wait that a refusal advises, in ms.
 const WAIT_MS_MIN: u64 = 1_000;
 
-/// One shard's view of the draws on this node.
+/// One shard's view of the draws and the pauses on this node.
 #[derive(Debug)]
-pub(crate) struct DrawAdmission {
+pub(crate) struct GateAdmission {
     shard: ShardId,
     /// The node's replicas, by shard id.
     replicas: OnceLock<Vec<Arc<Replica>>>,
@@ -42,16 +42,16 @@ pub(super) struct Exclusion {
     pub(super) far_on: Option<ShardId>,
 }
 
-impl DrawAdmission {
-    pub(super) fn new(shard: ShardId) -> DrawAdmission {
-        DrawAdmission { shard, replicas: OnceLock::new(), stocks: Mutex::default() }
+impl GateAdmission {
+    pub(super) fn new(shard: ShardId) -> GateAdmission {
+        GateAdmission { shard, replicas: OnceLock::new(), stocks: Mutex::default() }
     }
 
     pub(crate) fn attach(&self, replicas: &[Arc<Replica>]) {
         self.replicas.get_or_init(|| replicas.to_vec());
     }
 
-    /// Returns the answer that replaces `precheck` if a draw excludes the command's buyer.
+    /// Returns the answer that replaces `precheck` if a draw or a restore excludes the command.
     #[inline]
     pub(super) fn exclude(
         &self,
@@ -59,6 +59,11 @@ impl DrawAdmission {
         precheck: &Precheck,
         state: &AppliedState,
     ) -> Option<Exclusion> {
+        if state.ledger.is_recovered()
+            && let Some(answer) = self.withhold(command, state)
+        {
+            return Some(Exclusion { answer, far_on: None });
+        }
         if !state.ledger.has_draws() {
             return None;
         }
@@ -70,6 +75,18 @@ impl DrawAdmission {
         }
         let hold = lapsed_hold(reacquisition(command)?, state)?;
         self.exclude_buyer(hold.name.borrowed(), hold.buyer.as_deref(), precheck, state)
+    }
+
+    #[inline(never)]
+    fn withhold(&self, command: &PackedCommand, state: &AppliedState) -> Option<Answer> {
+        let others = |shard, test: &dyn Fn(&Ledger) -> bool| {
+            self.replica(shard).is_some_and(|other| test(&other.read_nested().ledger))
+        };
+        let restored = RestoredShard::of(&state.ledger, state.time().unwrap_or_default(), &others)?;
+        match command {
+            PackedCommand::Place(place) => restored.withhold_placement(place.borrowed()),
+            PackedCommand::Other(other) => restored.withhold(other),
+        }
     }
 
     fn exclude_buyer(
@@ -133,7 +150,7 @@ impl DrawAdmission {
         draw.copies().into_iter().filter_map(of_copy).fold(draw.stock_here(), DrawStock::plus)
     }
 
-    /// As [`DrawAdmission::stock`], without locking every shard for every refusal.
+    /// As [`GateAdmission::stock`], without locking every shard for every refusal.
     fn recent_stock(&self, draw: DrawRef<'_>) -> DrawStock {
         let (mut stocks, now) = (self.stocks.lock(), runtime::now());
         if stocks.0.is_none_or(|cleared| now > cleared + STOCK_AGE_MAX) {

@@ -6,15 +6,15 @@
 //! decided: refusing it would not be linearizable, as they may never commit. All others are
 //! admitted.
 //!
-//! A wrong admission is safe, because the ledger checks everything again. The exception is a draw,
-//! which only the gate enforces.
+//! A wrong admission is safe, because the ledger checks everything again. The exceptions are a draw
+//! and the pause of a restored book, which only the gate enforces.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::admission::{DrawAdmission, may_gain_draw};
+use super::admission::{GateAdmission, may_gain_draw};
 use super::call::{GateLane, Lanes, QueuedStatement, ReplyBuffer};
 use super::fence::Fence;
 use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
@@ -91,7 +91,7 @@ pub(crate) struct Gate {
     pub(crate) meter: Arc<Meter>,
     pub(crate) filter: Arc<InFlightFilter>,
     pub(crate) quotas: Quotas,
-    pub(crate) admission: Arc<DrawAdmission>,
+    pub(crate) admission: Arc<GateAdmission>,
     holds: HoldEstimates,
     pub(crate) in_flight: InFlightTable,
     named: UnitClaims,
@@ -127,7 +127,7 @@ impl Gate {
             meter: Arc::default(),
             filter: Arc::default(),
             quotas: Quotas::default(),
-            admission: Arc::new(DrawAdmission::new(group.shard())),
+            admission: Arc::new(GateAdmission::new(group.shard())),
             holds: HoldEstimates::default(),
             in_flight: InFlightTable::default(),
             named: UnitClaims::default(),
@@ -473,7 +473,9 @@ fn shows_receipt(answer: &Answer) -> bool {
         | Answer::Adjusted { replayed, .. }
         | Answer::Moved { replayed, .. } => *replayed,
         Answer::Refused(refusal) => {
+            let cause = if let Refusal::Line { why, .. } = refusal { why } else { refusal };
             matches!(refusal, Refusal::KeyReused { .. } | Refusal::KeyVoided)
+                || matches!(cause, Refusal::Final { .. })
         }
         Answer::Retired { .. }
         | Answer::Advanced { .. }

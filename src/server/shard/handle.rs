@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
-use super::admission::DrawAdmission;
+use super::admission::GateAdmission;
 use super::batcher::{AgreedClock, Batcher};
 use super::call::CallBatch;
 use super::deadline::millis;
@@ -37,7 +37,7 @@ pub struct ShardHandle {
     pub(crate) meter: Arc<Meter>,
     pub(crate) filter: Arc<InFlightFilter>,
     pub(crate) quotas: Quotas,
-    pub(crate) admission: Arc<DrawAdmission>,
+    pub(crate) admission: Arc<GateAdmission>,
     pub(crate) sender: ShardSender,
     pub(crate) abstaining: Abstaining,
     digests: Arc<Mutex<DigestStatus>>,

@@ -24,7 +24,7 @@ macro_rules! refusal_labels {
         fn refusal_kind(refusal: &Refusal) -> usize {
             enum Kind { $($variant,)* }
             match refusal {
-                Refusal::Line { why, .. } => refusal_kind(why),
+                Refusal::Line { why, .. } | Refusal::Final { why } => refusal_kind(why),
                 $(Refusal::$variant { .. } $(| Refusal::$alike { .. })* => Kind::$variant as _,)*
             }
         }

@@ -11,6 +11,7 @@ mod paid;
 mod recorded;
 mod recorded_files;
 mod status;
+mod verdicts;
 
 use std::fs::{self, File};
 use std::path::PathBuf;

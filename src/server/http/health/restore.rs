@@ -3,7 +3,11 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::server::http::HttpState;
+use crate::api::Timestamp;
+use crate::server::http::{HttpState, response};
+
+/// The most paused books in a node's view.
+const BOOKS_SHOWN_MAX: usize = 100;
 
 /// The restore or recovery that has made a cluster.
 #[derive(Serialize, ToSchema)]
@@ -12,6 +16,8 @@ pub(crate) struct RestoreHealth {
     age_ms: u64,
     /// The webhooks whose cursor is still one of the lost cluster.
     webhooks: Vec<StrandedWebhook>,
+    /// The first 100 tenants whose order books are still paused.
+    books: Vec<String>,
 }
 
 /// A webhook that needs a new cursor.
@@ -21,14 +27,23 @@ pub(crate) struct StrandedWebhook {
     tenant: String,
     /// The webhook's name.
     name: String,
+    /// The time of the oldest event that its receiver had not acknowledged. Such events are lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    undelivered_since: Option<Timestamp>,
 }
 
 pub(crate) fn survey(state: &HttpState, cluster_id: &str) -> Option<RestoreHealth> {
     let (at, mut hooks) = state.gateway.restore_with_webhooks()?;
     hooks.retain(|hook| !cluster_id.starts_with(&format!("{:08x}", hook.progress.cursor.cluster)));
-    let hooks = hooks.into_iter().map(|hook| hook.spec);
+    let hooks = hooks.into_iter().map(|hook| StrandedWebhook {
+        tenant: hook.spec.tenant,
+        name: hook.spec.name,
+        undelivered_since: hook.progress.pending_since.map(response::time),
+    });
     Some(RestoreHealth {
         age_ms: state.access.now().0.saturating_sub(at.0),
-        webhooks: hooks.map(|it| StrandedWebhook { tenant: it.tenant, name: it.name }).collect(),
+        webhooks: hooks.collect(),
+        books: state.gateway.paused_books(BOOKS_SHOWN_MAX),
     })
 }

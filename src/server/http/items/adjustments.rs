@@ -17,8 +17,8 @@ use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, ItemName, SchemaVersion,
-    ShelfReport,
+    Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, FinalAdjust, ItemName,
+    SchemaVersion, ShelfReport,
 };
 use crate::server::service::Adjusted;
 use crate::server::shard::{Consistency, Reply, Statement};
@@ -98,6 +98,10 @@ pub(crate) struct AdjustRequest {
     /// shelf. An item that is not tracked always does.
     #[schema(nullable = false)]
     only_free: Option<bool>,
+    /// Stores a refusal of the stock under the key, so that no attempt with that key acts later.
+    #[serde(rename = "final")]
+    #[schema(nullable = false)]
+    is_final: Option<bool>,
 }
 
 /// `POST /v1/items/{item}/adjustments`
@@ -157,6 +161,7 @@ pub(super) enum ParsedAdjustment {
     Total {
         adjust: Adjust,
         region: Option<String>,
+        is_final: bool,
     },
 }
 
@@ -172,6 +177,8 @@ impl ParsedAdjustment {
         let required = |detail: &'static str| {
             revision.ok_or_else(|| HttpError::new(ProblemKind::PreconditionRequired, detail))
         };
+        // A count needs no stored refusal, because its revision ends it.
+        let is_final = fields.flag("final");
         let of_report = ["on_hand", "shipped", "allowance"];
         if of_report.into_iter().any(|field| fields.has(field)) {
             let (report, reason) = read_report(fields)?;
@@ -214,7 +221,7 @@ impl ParsedAdjustment {
             (None, None) => return Err(HttpError::unexpected(&"neither delta nor set_total")),
         };
         let adjust = Adjust { name, key, change, reason, only_free };
-        Ok(ParsedAdjustment::Total { adjust, region })
+        Ok(ParsedAdjustment::Total { adjust, region, is_final })
     }
 
     /// Returns the command to propose.
@@ -228,8 +235,8 @@ impl ParsedAdjustment {
         call: &HttpCall,
     ) -> Result<Command, HttpError> {
         let deadline = call.deadline()?;
-        let (mut adjust, region) = match self {
-            ParsedAdjustment::Total { adjust, region } => (adjust, region),
+        let (mut adjust, region, is_final) = match self {
+            ParsedAdjustment::Total { adjust, region, is_final } => (adjust, region, is_final),
             ParsedAdjustment::Count(count) => {
                 let command = Command::Count(count);
                 state.require_schema("this change", command.since(), deadline).await?;
@@ -243,6 +250,10 @@ impl ParsedAdjustment {
             state.require_schema("`only_free`", SchemaVersion::SEVENTH, deadline).await?;
         }
         state.require_storable(&[&adjust.name.item, &adjust.key], deadline).await?;
+        if is_final {
+            state.require_schema("`final`", SchemaVersion::EIGHTH, deadline).await?;
+            return Ok(Command::FinalAdjust(Box::new(FinalAdjust::One(adjust))));
+        }
         Ok(Command::Adjust(adjust))
     }
 }
@@ -256,6 +267,11 @@ pub(super) async fn complete(
 ) -> Result<Adjusted, HttpError> {
     if let Command::Adjust(adjust) = command {
         return Ok(Box::pin(state.item_steps(call)?.complete_adjustment(adjust, reply)).await?);
+    } else if let Command::FinalAdjust(last) = command
+        && let FinalAdjust::One(adjust) = *last
+    {
+        let steps = state.item_steps(call)?;
+        return Ok(Box::pin(steps.complete_final_adjustment(adjust, reply)).await?);
     }
     match map_answer(reply)? {
         (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),

@@ -17,7 +17,7 @@ use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    AdjustMany, AdjustedFigures, Answer, Command, ItemDelta, JOINT_ITEMS_MAX, Refusal,
+    AdjustMany, AdjustedFigures, Answer, Command, FinalAdjust, ItemDelta, JOINT_ITEMS_MAX, Refusal,
 };
 use crate::server::shard::Outcome;
 
@@ -32,6 +32,10 @@ pub(crate) struct JointAdjustmentRequest {
     /// The changes, each for another counted item of one bucket.
     #[schema(min_items = 1, max_items = 250)]
     changes: Vec<ItemDeltaRequest>,
+    /// Stores a refusal of the stock under the key, so that no attempt with that key acts later.
+    #[serde(rename = "final")]
+    #[schema(nullable = false)]
+    is_final: Option<bool>,
 }
 
 /// The change of one item.
@@ -74,12 +78,17 @@ struct AdjustedItemBody {
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.into_owned());
-    let many = call.fields()?.parse(|fields| read(fields, tenant, key))?;
+    let (is_final, many) =
+        call.fields()?.parse(|it| Some((it.flag("final"), read(it, tenant, key)?)))?;
     let instead = "Here, adjust each item by itself: first remove units with `only_free`, then add \
                    them. `/v1/adjustments:batch` takes many independent changes.";
     state.require_one_shard("Adjusting several items together", instead)?;
     let names: Vec<_> = many.changes.iter().map(|change| change.item.clone()).collect();
-    let reply = state.submit(call, Command::AdjustMany(many)).await?;
+    let command = match is_final {
+        true => Command::FinalAdjust(Box::new(FinalAdjust::Many(many))),
+        false => Command::AdjustMany(many),
+    };
+    let reply = state.submit(call, command).await?;
     if let Outcome::Answered(Answer::Refused(Refusal::Line { line, item, why })) = &reply.outcome {
         let failure = HttpError::from(Refusal::clone(why)).with_origin(Origin::of(&reply));
         return Err(failure.of_element(("changes", "Change"), *line, item));

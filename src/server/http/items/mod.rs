@@ -24,6 +24,7 @@ use utoipa::openapi::Required;
 
 use self::bodies::{ItemBody, ItemPage, ItemRequest};
 use super::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
+use super::orders::reopening;
 use super::problem::{HttpError, Origin};
 use super::request::fields::Fields;
 use super::request::{HttpCall, Parameters, percent_encode};
@@ -96,6 +97,9 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
     if let Some(parts) = &definition.settings.includes {
         Box::pin(bundles::check_parts(state, call, &name, parts)).await?;
+    }
+    if total > Some(0) && if_revision.is_none() {
+        Box::pin(reopening::resume_before(state, call, &name, |known| known.is_none())).await?;
     }
     let define = Define { name, total, regions, definition, if_revision };
     let definition = || spread::prepared_definition(state, call, &define);
@@ -256,7 +260,12 @@ pub(crate) fn list_doc() -> RouteDoc {
 pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> HandlerResult {
     call.query(&[])?;
     call.optional_fields()?.finish()?;
-    let command = Command::SetMode(SetMode { name: call.item()?, mode });
+    let name = call.item()?;
+    if mode == Mode::Open {
+        let can_open = |known: Option<&ItemView>| known.is_some_and(|it| it.mode != Mode::Closed);
+        Box::pin(reopening::resume_before(state, call, &name, can_open)).await?;
+    }
+    let command = Command::SetMode(SetMode { name, mode });
     let (answer, origin) = state.change(call, command).await?;
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let (item, status) = spread::await_propagation(state, call, item).await?;

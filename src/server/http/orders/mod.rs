@@ -1,6 +1,7 @@
 //! Order routes. An order is placed and answered like a cart; `ledger/order` has its rules.
 
 pub(super) mod book;
+pub(super) mod reopening;
 pub(super) mod search;
 
 use utoipa::openapi::Required;

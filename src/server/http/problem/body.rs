@@ -151,6 +151,9 @@ pub(crate) struct ProblemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub available: Option<u64>,
+    /// True if the refusal is stored under the adjustment's key, so that no attempt with it acts.
+    #[serde(rename = "final", skip_serializing_if = "std::ops::Not::not")]
+    pub is_final: bool,
     /// Units that would have to be available.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

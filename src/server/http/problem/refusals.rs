@@ -46,6 +46,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         }
         Refusal::OpenWaits { waiting } => return waiting::open_waits(waiting),
         Refusal::Line { line, item, why } => return failure_of(*why).of_line(line, &item),
+        Refusal::Final { why } => return stored(*why),
         Refusal::Gathering => return holds::gathering(),
         Refusal::PartOfCart { cart } => return holds::part_of_cart(cart),
         Refusal::HoldShipped { hold } => return holds::shipped(*hold),
@@ -174,6 +175,15 @@ fn not_renewed(hold: Box<HoldView>, why: Refusal) -> ProblemBody {
     }
 }
 
+/// Returns the failure of an adjustment whose key has ended with this refusal.
+fn stored(why: Refusal) -> HttpError {
+    let mut failure = failure_of(why);
+    let problem = &mut *failure.problem;
+    problem.detail.to_mut().push_str(" This refusal is final: a new attempt needs a fresh key.");
+    (problem.is_final, problem.retryable, problem.retry_same_key) = (true, false, false);
+    failure
+}
+
 fn sold_out(may_return: bool) -> ProblemBody {
     let detail: Cow<'static, str> = if may_return {
         [MAY_RETURN, " A later retry may use the same key."].concat().into()
@@ -226,7 +236,7 @@ fn buyer_limit(limit: u64, held: u64, sold: u64) -> ProblemBody {
 /// Explains the cause and the duration of a pause.
 pub(super) fn why_paused(reason: &str) -> &'static str {
     match reason {
-        "operator" => "An operator paused the item; sales continue after `resume`.",
+        "operator" => "An operator or a restore paused the item; sales continue after `resume`.",
         "invariant" => "An invariant is violated; the item is paused until an operator resumes it.",
         "quorum-lost" => "The shard has no fresh quorum; it resumes automatically once it has one.",
         _ => "The shard is moving or restoring; it resumes automatically.",

@@ -313,9 +313,9 @@ impl Ledger {
     }
 
     /// Refuses an adjustment that uses the key of the lowering in progress. An identical change
-    /// continues in steps, regardless of the current revision; a different one is a conflict. Only
-    /// the gate runs this check, because all builds must apply an entry alike.
-    fn check_key_under_way(&self, adjust: &Adjust) -> Checked<()> {
+    /// continues in steps, regardless of the current revision; a different one is a conflict. For
+    /// an `Adjust` only the gate runs this check, because all builds must apply an entry alike.
+    pub(super) fn check_key_under_way(&self, adjust: &Adjust) -> Checked<()> {
         let Ok((_, item)) = self.item_at_home(&adjust.name) else { return Ok(()) };
         let lowering = item.record.home.as_ref().and_then(|home| home.lowering.as_ref());
         let Some(lowering) = lowering.filter(|lowering| lowering.begin.key == adjust.key) else {

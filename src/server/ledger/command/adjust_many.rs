@@ -99,17 +99,23 @@ impl AdjustMany {
         NameRef { tenant: &self.tenant, item: &change.item }
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = NameRef<'_>> {
+        self.changes.iter().map(|change| self.name_of(change))
+    }
+
     /// Answers a request whose key any of its items knows.
     fn check_key(&self, ledger: &Ledger) -> Checked<()> {
-        let items = self.changes.iter().filter_map(|change| ledger.named(self.name_of(change)));
-        let (request, mut conflict) = (self.hash(), None);
+        let items = self.names().filter_map(|name| ledger.named(name));
+        let (request, mut conflict, mut refusal) = (self.hash(), None, None);
         for known in items.filter_map(|(_, item)| ledger.known_adjustment(item, "", &self.key)) {
             if matches!(known.change, RecordedChange::Joint(_, hash) if hash == request) {
                 return answer_now(self.answer(ledger, true));
+            } else if let RecordedChange::Refused(stored) = &known.change {
+                refusal = Some(stored);
             }
             conflict = Some(if known.reason == self.reason { "changes" } else { "reason" });
         }
-        check_retry(conflict)
+        refusal.map_or_else(|| check_retry(conflict), |it| refuse(it.among(self.names())))
     }
 
     fn plan(&self, at: usize, ledger: &Ledger) -> Checked<(Adjust, AdjustPlan)> {

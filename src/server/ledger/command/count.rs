@@ -51,6 +51,7 @@ impl Handler for Count {
         let Count { if_revision, report, .. } = *count;
         let (key, item) = ledger.item_at_home(&count.name)?;
         if let Some(known) = ledger.known_adjustment(item, "", &count.key) {
+            known.check_not_refused()?;
             check_retry(count.conflict_with(known))?;
             return ledger.item_unchanged(key);
         }

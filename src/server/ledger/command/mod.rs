@@ -30,6 +30,7 @@ mod erase_copy;
 #[cfg(test)]
 mod example;
 mod extend;
+mod final_adjust;
 mod final_end;
 mod gathered;
 mod irregular;
@@ -70,6 +71,7 @@ mod webhook_reached;
 
 #[cfg(test)]
 pub(crate) use self::example::SetLabel;
+pub use self::final_adjust::*;
 pub use self::{
     accept_stock::*, adjust::*, batch::*, configure::*, confirm::*, copy_answered::*, count::*,
     define::*, define_spread::*, delete_at_revision::*, delete_begin::*, draw_value::*,
@@ -300,6 +302,8 @@ commands! {
     8 FinalRelease(Release),
     /// Voids a placement key, and remembers that as long as a sale.
     8 FinalVoid(Void),
+    /// Runs an adjustment, and stores a refusal of the stock under its key (home shard).
+    8 FinalAdjust(Box<FinalAdjust>),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

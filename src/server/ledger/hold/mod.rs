@@ -8,6 +8,7 @@ pub(super) mod options;
 pub(super) mod paid;
 pub(super) mod recoveries;
 pub(super) mod replace;
+pub(super) mod restored;
 pub(super) mod substitutes;
 mod take_back;
 pub(super) mod transitions;

@@ -12,7 +12,7 @@
 //! | a hold that needs a substitute (`substitutes.rs`) | the same, under another key |
 //! | a released hold, or a void | refused |
 //!
-//! An order is such a cart. Its book is never paused, so only its new lines need paused items.
+//! An order is such a cart. The mode of its book does not matter: its new lines need paused items.
 //!
 //! A counted item of one bucket takes the units that it lacks as a deficit. An unrecorded sale
 //! would let the next count, delivery or transfer put its units on sale again.

@@ -10,11 +10,14 @@ use crate::server::ledger::page::PageId;
 use crate::server::ledger::page::value::encode_value_page;
 use crate::server::ledger::{
     Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, ItemSummary, Ledger, LogIndex,
-    OrderBook, SchemaVersion, UnixMs,
+    OrderBook, PlaceOptions, SchemaVersion, UnixMs,
 };
 
 /// The least that a recovery adds to item numbers and revisions.
 const LOST_NUMBERS: u64 = 1_000_000;
+
+/// The sequences below an absent id that may prove its loss. Part of the rules of version 8.
+const NEAR_RECORDS: u64 = 64;
 
 type KeyVisitor<'a> = dyn FnMut(&str, &dyn Fn() -> Option<HoldView>) + 'a;
 
@@ -67,7 +70,40 @@ impl Ledger {
         self.recoveries.get().last().copied()
     }
 
-    /// Iterates over the shard's items without the order books, which no operator could resume.
+    /// Returns whether only a lost log has given out the `replaces` of a placement in `bucket`. The
+    /// placement then ignores it, or its payment would be refunded.
+    ///
+    /// An id that the recovered data gave out may be absent too: its hold was forgotten, or renewed
+    /// under another id that can still be sold. So a doubtful id does not count as lost.
+    pub(in crate::server::ledger) fn is_lost_predecessor(
+        &self,
+        options: &PlaceOptions,
+        bucket: BucketRef,
+    ) -> bool {
+        let is_lost = |id: HoldId| {
+            let (key, ends) = (&self.context.settings.tag_key, self.recoveries.get());
+            let starts = std::iter::once(None).chain(ends.iter().copied().map(Some));
+            let (_, end) = starts.zip(ends).find(|(start, _)| id.tag_of(key, *start) == id.tag)?;
+            if (BucketRef { home: id.home, item: id.item, bucket: id.bucket }) != bucket {
+                // The item was lost too, and has been created again.
+                let is_new = self.live_item((bucket.home, bucket.item))?.record.created_at > *end;
+                let is_gone = self.items.get(&(id.home, id.item)).is_none();
+                return Some(is_new && is_gone && id.home == bucket.home);
+            }
+            let slots = &self.buckets.get(&bucket)?.holds.slots;
+            if id.sequence >= slots.next_sequence(id.slot) {
+                return Some(true);
+            }
+            // Sequences rise with time, so a later record at or below the id proves the loss.
+            let near = slots.get(id.slot)?.records_from(id.sequence.saturating_sub(NEAR_RECORDS));
+            Some(near.take_while(|(at, _)| *at <= id.sequence).any(|(_, it)| it.placed_at > end.0))
+        };
+        self.has_v8_rules()
+            && options.returns.is_none()
+            && options.replaces.and_then(is_lost) == Some(true)
+    }
+
+    /// Iterates over the shard's items without the order books.
     pub(crate) fn stock_items(&self) -> impl Iterator<Item = ItemSummary> + use<> {
         self.roll().into_iter().filter(|entry| !OrderBook::is_named(&entry.name.item))
     }

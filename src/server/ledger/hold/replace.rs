@@ -197,6 +197,14 @@ impl Ledger {
         (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
     ) -> Checked<PlacePlan> {
         let (options, now) = (place.options, self.context.now.0);
+        let is_plain = options.cart.is_none() && options.wait_ms.is_none();
+        if is_plain && self.is_lost_predecessor(options, location.bucket) {
+            let alone = &PlaceOptions { replaces: None, ..options.clone() };
+            let hashes = self.hashes(place.buyer, place.key);
+            let mut plan = self.check_place(PlaceRef { options: alone, ..place }, hashes)?;
+            plan.parts.set(&Predecessor::new(id, now, options));
+            return Ok(plan);
+        }
         let old = self.predecessor(place, id, location)?;
         let is_alone = options.replaces.is_none() || options.returns.is_none();
         require(is_alone, "returns", "cannot be combined with `replaces`")?;

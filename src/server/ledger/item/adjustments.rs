@@ -11,8 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, StoredItem};
 use crate::server::ledger::page::varint::{put_bytes, put_u64};
 use crate::server::ledger::page::{PAGE_VERSION, PageId, PageKind, tagged, value};
-use crate::server::ledger::validate::{Checked, check_retry};
-use crate::server::ledger::{Adjust, Change, ItemName, Ledger, RegionOrdinal, ShelfReport, UnixMs};
+use crate::server::ledger::validate::{Checked, check_retry, refuse};
+use crate::server::ledger::{
+    Adjust, Change, ItemName, Ledger, NameRef, Refusal, RegionOrdinal, ShelfReport, UnixMs,
+};
 
 /// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
 const HISTORY_MAX: u64 = 1_000;
@@ -23,6 +25,8 @@ const COUNT: u32 = 7;
 const ONLY_FREE: u32 = 8;
 /// The stored variant number of one change among several.
 const JOINT: u32 = 9;
+/// The stored variant number of a final refusal.
+const REFUSED: u32 = 10;
 
 /// The request that an adjustment's receipt keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,11 +37,40 @@ pub(crate) enum RecordedChange {
     Count(Box<CountReceipt>),
     /// One change of an `AdjustMany`, and the hash of that request.
     Joint(Change, u64),
+    /// No change: the key has ended with a refusal.
+    Refused(Box<StoredRefusal>),
 }
 
 impl RecordedChange {
     fn is_equal_count(&self) -> bool {
         matches!(self, RecordedChange::Count(count) if count.is_equal)
+    }
+}
+
+/// The refusal with which a `FinalAdjust` has ended its key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredRefusal {
+    /// The item that has refused a change of several.
+    item: Option<String>,
+    why: Box<Refusal>,
+}
+
+impl StoredRefusal {
+    pub(crate) fn of(refusal: Refusal) -> StoredRefusal {
+        if let Refusal::Line { item, why, .. } = refusal {
+            return StoredRefusal { item: Some(item), why };
+        }
+        StoredRefusal { item: None, why: Box::new(refusal) }
+    }
+
+    /// Refuses a request for these items. A retry may list them in another sequence.
+    pub(crate) fn among<'a>(&self, mut names: impl Iterator<Item = NameRef<'a>>) -> Refusal {
+        let why = Refusal::Final { why: self.why.clone() };
+        match names.position(|name| Some(name.item) == self.item.as_deref()).zip(self.item.clone())
+        {
+            Some((line, item)) => Refusal::Line { line, item, why: Box::new(why) },
+            None => why,
+        }
     }
 }
 
@@ -85,6 +118,10 @@ impl AdjustmentRecord {
                 value::encode(&(key, COUNT, reason, at), out);
                 tagged::encode(count, out);
             }
+            RecordedChange::Refused(refusal) => {
+                value::encode(&(key, REFUSED, reason, at), out);
+                tagged::encode(refusal, out);
+            }
         }
         if let Some(total) = total_before {
             value::encode(total, out);
@@ -101,6 +138,7 @@ impl AdjustmentRecord {
         let ((key, variant, reason, at), rest) = value::split(bytes)?;
         let change = match variant {
             COUNT => RecordedChange::Count(tagged::decode(rest)?),
+            REFUSED => RecordedChange::Refused(tagged::decode(rest)?),
             ONLY_FREE => RecordedChange::OnlyFree(value::decode(rest)?),
             JOINT => {
                 value::decode(rest).map(|(change, hash)| RecordedChange::Joint(change, hash))?
@@ -115,7 +153,13 @@ impl AdjustmentRecord {
         !self.key.is_empty()
     }
 
-    /// Returns `None` for a manual transfer, which leaves the total unchanged.
+    /// Repeats a stored refusal, whatever the request that has its key now.
+    pub(in crate::server::ledger) fn check_not_refused(&self) -> Checked<()> {
+        let RecordedChange::Refused(stored) = &self.change else { return Ok(()) };
+        refuse(Refusal::Final { why: stored.why.clone() })
+    }
+
+    /// Returns `None` for a manual transfer or a refusal, which leave the total unchanged.
     fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
         let mut report = ShelfReport::default();
         let (delta, set_total, region) = match &self.change {
@@ -126,6 +170,7 @@ impl AdjustmentRecord {
                 report = count.report;
                 (Some(count.delta), None, None)
             }
+            RecordedChange::Refused(_) => return None,
         };
         let region = region.map(|region| (*item.region_name(region)).to_owned());
         let reason = self.reason.clone();
@@ -161,6 +206,7 @@ impl Ledger {
     ) -> Checked<()> {
         let known = self.known_adjustment(item, "", &adjust.key);
         let Some(known) = known else { return Ok(()) };
+        known.check_not_refused()?;
         check_retry(self.adjustment_conflict(item, adjust, known))?;
         self.item_unchanged(key)
     }
@@ -273,7 +319,8 @@ impl Ledger {
             .filter(|(_, old)| old.at.0.saturating_add(keep_ms) <= self.context.now.0)
             .map(|(number, old)| {
                 let keyless = || AdjustmentRecord { key: String::new(), ..old.clone() };
-                (*number, (*number >= history_from).then(keyless))
+                let is_change = !matches!(old.change, RecordedChange::Refused(_));
+                (*number, (is_change && *number >= history_from).then(keyless))
             })
             .collect();
         for (number, kept) in changes {

@@ -128,6 +128,11 @@ impl ItemNames {
         used.map(|(tenant, _)| &**tenant)
     }
 
+    /// As [`ItemNames::tenants`], and includes those that have only a book.
+    pub(crate) fn all_tenants(&self) -> impl Iterator<Item = &str> {
+        self.tenants.keys().map(|tenant| &**tenant)
+    }
+
     pub(crate) fn values(&self) -> impl Iterator<Item = &ItemKey> {
         self.tenants.values().flat_map(SmallMap::values)
     }

@@ -81,6 +81,7 @@ impl Ledger {
             RecordedChange::OnlyFree(first) => (first, true),
             RecordedChange::Count(_) => return Some("on_hand"),
             RecordedChange::Joint(..) => return Some("changes"),
+            RecordedChange::Refused(_) => return Some("final"),
         };
         // Several buckets give up only free units, so there the option spells out a default.
         let differs = adjust.only_free != was_only_free && item.record.layout.len() == 1;

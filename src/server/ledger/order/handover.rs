@@ -105,6 +105,10 @@ impl Ledger {
         let (options, now) = (order.options, self.now().0);
         let is_alone = options.replaces.is_none() || options.returns.is_none();
         require(is_alone, "returns", "cannot be combined with `replaces`")?;
+        if self.is_lost_predecessor(options, plan.location.bucket) {
+            plan.parts.set(&Predecessor::new(id, now, options));
+            return Ok(());
+        }
         // `NotOwner` would route the placement again.
         let old = self.hold(&id, order.name.tenant).or_else(|_| refuse(Refusal::HoldNotFound))?;
         let mut handover = OrderHandover::of_reference(&old.record);

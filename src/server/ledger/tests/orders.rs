@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod model;
 #[cfg(test)]
+mod restored;
+#[cfg(test)]
 mod rows;
 #[cfg(test)]
 mod shop;

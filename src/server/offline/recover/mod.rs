@@ -31,6 +31,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 mod transfers;
+mod window;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -50,11 +51,12 @@ pub use self::retirement::RetiredDirectory;
 pub(crate) use self::sales::{LineTraits, loose, repetitions};
 pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
 use self::source::{SourceDirectory, recover_shard};
+pub(crate) use self::window::SalesWindow;
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::access::AccessMark;
 use crate::server::ledger::cart::BrokenCart;
-use crate::server::ledger::{Found, ItemName, Ledger, NodeId, Query, ShardId, UnixMs};
+use crate::server::ledger::{ItemName, Ledger, NodeId, ShardId, UnixMs};
 use crate::server::node::files;
 use crate::server::offline::backup::BackupState;
 use crate::server::raft::StoredVote;
@@ -84,7 +86,7 @@ pub struct ClusterRecovery {
     found: Reconciliation,
     old: OldCluster,
     node: NodeId,
-    unconfirmed_since: UnixMs,
+    window: SalesWindow,
     tracked_items: usize,
     ledgers: Vec<Ledger>,
 }
@@ -99,6 +101,8 @@ struct OldCluster {
     access: AccessMark,
     /// The highest known term.
     term: u64,
+    /// The time until which a backup has every acknowledged change.
+    complete_until: Option<UnixMs>,
     /// Empty for a backup.
     sources: Vec<SourceDirectory>,
 }
@@ -155,6 +159,7 @@ impl ClusterRecovery {
             members: sources.iter().flat_map(|source| source.members.clone()).collect(),
             access: access::newest_mark(sources.iter().map(|source| source.visit.path())),
             term: votes.map(|vote| vote.leader.term).max().unwrap_or(0),
+            complete_until: None,
             sources,
         };
         ClusterRecovery::reconcile(old, shards, ledgers, options)
@@ -184,8 +189,14 @@ impl ClusterRecovery {
             region: sender.map(|member| member.region.clone()).unwrap_or_default(),
             created_at: mark.to,
         };
-        let old =
-            OldCluster { identity, members: head.members, access, term: 0, sources: Vec::new() };
+        let old = OldCluster {
+            identity,
+            members: head.members,
+            access,
+            term: 0,
+            complete_until: mark.from,
+            sources: Vec::new(),
+        };
         ClusterRecovery::reconcile(old, shards, ledgers, options)
     }
 
@@ -196,6 +207,7 @@ impl ClusterRecovery {
         options: &RecoveryOptions,
     ) -> Result<ClusterRecovery, RecoverError> {
         old.term = shards.iter().map(|shard| shard.leader.term).fold(old.term, u64::max);
+        let window = SalesWindow::of(&ledgers, &shards, old.complete_until);
         let found = reconcile_shards(&mut ledgers, options).map_err(refusal)?;
         let roster = ledgers.first().map(|ledger| ledger.roster().clone()).unwrap_or_default();
         let members: BTreeSet<NodeId> = old.members.iter().map(|member| member.node).collect_tree();
@@ -214,9 +226,8 @@ impl ClusterRecovery {
             given_up: dirs.filter_map(RetiredDirectory::read).collect(),
             voters: Voters::count(&old.sources, members, &roster),
         };
-        let unconfirmed_since = unconfirmed_since(&ledgers, &left.shards);
         let tracked_items = ledgers.iter().map(Ledger::tracked_items).sum();
-        Ok(ClusterRecovery { left, found, old, node, unconfirmed_since, tracked_items, ledgers })
+        Ok(ClusterRecovery { left, found, old, node, window, tracked_items, ledgers })
     }
 
     /// Returns the state that the recovery would preserve.
@@ -244,9 +255,9 @@ impl ClusterRecovery {
         self.found.paused.iter().filter(is_sure).cloned().collect()
     }
 
-    /// Returns the time from which a payment may lack its confirm.
-    pub(crate) fn unconfirmed_since(&self) -> UnixMs {
-        self.unconfirmed_since
+    /// Returns the payments whose verdicts may be lost.
+    pub(crate) fn sales_window(&self) -> SalesWindow {
+        self.window
     }
 
     /// Returns the number of items that have had a count or an allowance.
@@ -314,6 +325,7 @@ impl ClusterRecovery {
         };
         if !self.found.has_own_ids {
             set_lost_ids_aside(&mut self.ledgers, identity.created_at);
+            pause::pause_books(&mut self.ledgers, &self.found.tenants);
         }
         roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
         let mark = access::secure(&mut self.ledgers, self.old.access).map_err(refusal)?;
@@ -341,21 +353,4 @@ impl ClusterRecovery {
         let dir = to.display().to_string();
         Ok((RecoveredCluster { cluster_id, node: self.node, dir }, paths))
     }
-}
-
-/// A shop takes the payment first, so a confirm may be missing from one lifetime of a hold before
-/// the earliest end of a shard.
-fn unconfirmed_since(ledgers: &[Ledger], shards: &[RecoveredShard]) -> UnixMs {
-    let lifetime = |ledger: &Ledger| {
-        let items = ledger.stock_items().filter_map(|item| {
-            let Found::Item(view) = ledger.run_query(&Query::Item(item.name)) else {
-                return None;
-            };
-            Some(view.definition.rules.lifetime_ms_max)
-        });
-        items.max()
-    };
-    let longest_ms = ledgers.iter().filter_map(lifetime).max().unwrap_or(0);
-    let ends = shards.iter().map(|shard| shard.ledger_now_ms).filter(|ms| *ms > 0);
-    UnixMs(ends.min().unwrap_or(0).saturating_sub(longest_ms))
 }

@@ -1,15 +1,16 @@
 //! Pauses every item of the recovered ledgers with ordinary commands: first on its home shard, then
-//! in every copy.
+//! in every copy. Pauses the order books of their tenants too.
 //!
 //! A copy may be ahead of its home shard. If the home shard cannot pause it, the copy is paused
 //! directly and reported, so one item never blocks the recovery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ItemWarning;
 use crate::server::ledger::{
     Answer, Batch, Command, CopyAnswered, Delete, Duty, Found, ItemCursor, ItemName, ItemRef,
-    ItemSummary, Ledger, LogIndex, Mode, Precheck, Query, Refusal, SetMode, ShardId,
+    ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal, SetMode,
+    SetOrderBook, ShardId, home_shard,
 };
 
 /// The most duties fetched by one query.
@@ -52,6 +53,20 @@ pub(super) fn pause_all(
              doctor`",
             entry.name.item, entry.name.tenant
         )),
+    }
+}
+
+/// Pauses the books of `tenants`. Creates a missing one, because the lost log may have had orders.
+/// Call this after the lost numbers are set aside, so that a new book takes none of them.
+pub(super) fn pause_books(ledgers: &mut [Ledger], tenants: &BTreeSet<String>) {
+    let shards = u16::try_from(ledgers.len()).unwrap_or(u16::MAX);
+    for tenant in tenants {
+        let name = OrderBook::of(tenant).owned();
+        let home = home_shard(name.borrowed(), shards);
+        if ledgers[usize::from(home.0)].has_v7_rules() {
+            apply_command(ledgers, home, Command::SetOrderBook(SetOrderBook::open(tenant)));
+            apply_command(ledgers, home, Command::SetMode(SetMode { name, mode: Mode::Paused }));
+        }
     }
 }
 

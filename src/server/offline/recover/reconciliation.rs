@@ -13,6 +13,7 @@
 //! | set the lost ids and numbers aside | only this step reads a clock |
 //! | place the other paid sales | their holds must not get the ids of lost ones |
 //! | repeat their shipments | |
+//! | pause the order books | a new book must not get the number of a lost item |
 
 use std::collections::BTreeSet;
 
@@ -43,6 +44,8 @@ pub struct RecoveryOptions {
 pub(super) struct Reconciliation {
     /// The items that were open.
     pub(super) paused: BTreeSet<ItemName>,
+    /// The tenants whose books are paused, once the cluster has its own ids.
+    pub(super) tenants: BTreeSet<String>,
     pub(super) doubts: Vec<ItemWarning>,
     pub(super) broken_carts: Vec<BrokenCart>,
     pub(super) sales: SalesReport,
@@ -90,8 +93,14 @@ pub(super) fn reconcile_shards(
     } else {
         doubts.extend(links::warnings(ledgers));
     }
+    // The resume of an item resumes its book, so a tenant with nothing to resume keeps an open one.
+    let tenants = paused.iter().filter(|_| !options.closes).map(|it| it.tenant.clone());
+    let tenants = tenants.collect_tree();
     let (paused, has_own_ids) = (paused.into_iter().collect_tree(), options.sales.is_some());
-    Ok(Reconciliation { paused, doubts, broken_carts, sales, has_own_ids })
+    if has_own_ids {
+        pause::pause_books(ledgers, &tenants);
+    }
+    Ok(Reconciliation { paused, tenants, doubts, broken_carts, sales, has_own_ids })
 }
 
 /// Gives the new cluster hold ids, item numbers and revisions of its own. They depend on the moment

@@ -10,6 +10,7 @@ mod sales;
 
 use std::collections::BTreeMap;
 
+pub(super) use self::sales::item;
 use super::pause::{apply_command, pause_all};
 use super::reconciliation::reconcile_shards;
 use super::transfers::reconcile;
@@ -24,7 +25,7 @@ const HOME: ShardId = ShardId(0);
 const OTHER: ShardId = ShardId(1);
 const ITEM: ItemRef = ItemRef { home: HOME, item: ItemNumber(1) };
 
-fn settings(shards: u16) -> Settings {
+pub(super) fn settings(shards: u16) -> Settings {
     Settings {
         shards,
         tag_key: [9; 16],

@@ -6,7 +6,7 @@
 use futures_util::future::join_all;
 
 use super::bundles::needs_parts;
-use super::{CartDecision, CartError, RefusedLine};
+use super::{CartDecision, CartError, RefusedLine, pause};
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
@@ -118,7 +118,7 @@ impl Gateway {
         self.holds_of(scopes, deadline).await
     }
 
-    /// Asks the leaders for the hold of each key.
+    /// Asks the leaders for the hold of each key. A key in flight is not unused, so it is awaited.
     pub(super) async fn holds_of(
         &self,
         scopes: Vec<KeyScope>,
@@ -126,7 +126,16 @@ impl Gateway {
     ) -> Result<Vec<Option<HoldView>>, FailedReply> {
         let mut reads = Vec::new();
         for scope in scopes {
-            reads.push(self.receipt(scope, Consistency::Leader, deadline));
+            reads.push(async move {
+                loop {
+                    let reply = self.receipt(scope.clone(), Consistency::Leader, deadline).await;
+                    if reply.outcome != Outcome::InFlight {
+                        return reply;
+                    } else if !pause(deadline).await {
+                        return Reply::bare(Outcome::Late);
+                    }
+                }
+            });
         }
         let hold = |reply: Reply| {
             let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;

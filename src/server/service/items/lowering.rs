@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use super::{ItemError, ItemSteps, answer_in};
 use crate::server::ledger::{
-    Adjust, Answer, Change, Command, Found, ItemView, LowerBegin, Query, Refusal, UnixMs,
+    Adjust, Answer, Change, Command, FinalAdjust, Found, ItemView, LowerBegin, Query, Refusal,
+    UnixMs,
 };
 use crate::server::runtime;
 use crate::server::service::gateway::Origin;
-use crate::server::shard::Reply;
+use crate::server::shard::{Outcome, Reply};
 
 /// The item after an adjustment, whether that was a retry or changed no figure, and its origin.
 pub(crate) type Adjusted = (Box<ItemView>, bool, Origin);
@@ -28,6 +29,35 @@ impl ItemSteps<'_> {
             }
             (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),
             (Answer::Refused(Refusal::LowerInSteps), _) => self.lower(adjust).await,
+            other => Err(ItemError::of_answer(other)),
+        }
+    }
+
+    /// As [`ItemSteps::complete_adjustment`] for a [`FinalAdjust`]. Stores the refusal of a lowering
+    /// that has failed.
+    pub(crate) async fn complete_final_adjustment(
+        &self,
+        adjust: Adjust,
+        reply: Reply,
+    ) -> Result<Adjusted, ItemError> {
+        let has_steps = reply.outcome == Outcome::Answered(Answer::Refused(Refusal::LowerInSteps));
+        let result = self.complete_adjustment(adjust.clone(), reply).await;
+        let (true, Err(ItemError::Refused(why, origin))) = (has_steps, &result) else {
+            return result;
+        };
+        let why = if matches!(**why, Refusal::StockCommitted { .. } | Refusal::Infeasible { .. }) {
+            Refusal::clone(why)
+        } else if matches!(&**why, Refusal::Invalid { field, .. } if field == "delta") {
+            // The removal exceeds the total, which a delivery could raise.
+            self.stock_committed(&adjust, *origin).await?
+        } else {
+            return result;
+        };
+        let store = Command::FinalAdjust(Box::new(FinalAdjust::NotLowered { adjust, why }));
+        match self.propose(store).await? {
+            (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),
+            // Another attempt with this key has begun its own lowering.
+            (Answer::Refused(Refusal::LowerInSteps), _) => Err(ItemError::Unknown),
             other => Err(ItemError::of_answer(other)),
         }
     }

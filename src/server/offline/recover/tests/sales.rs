@@ -24,7 +24,7 @@ use crate::server::routing::MemberSpec;
 pub(super) struct Shop(pub(super) Vec<Ledger>);
 
 /// Returns the name of an item. An item's number modulo 2 is its shard.
-pub(super) fn item(number: u16) -> ItemName {
+pub(in crate::server::offline::recover) fn item(number: u16) -> ItemName {
     let mut names = (0..).map(|n| ItemName { tenant: "t".into(), item: format!("{number}-{n}") });
     names.find(|name| home_shard(name.borrowed(), 2).0 == number % 2).expect("some name")
 }

@@ -153,7 +153,7 @@ impl Case {
             created_at: UnixMs(0),
         };
         let (members, access, sources) = (Vec::new(), Default::default(), Vec::new());
-        let old = OldCluster { identity, members, access, term: 0, sources };
+        let old = OldCluster { identity, members, access, term: 0, complete_until: None, sources };
         let sales = self.rows.iter().map(|(sale, _)| sale.clone()).collect();
         let options = RecoveryOptions { sales: Some((sales, WallClock::system())), closes: false };
         ClusterRecovery::reconcile(old, Vec::new(), ledgers, &options).expect("a recovery")

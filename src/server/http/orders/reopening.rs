@@ -1,0 +1,41 @@
+//! Ends the pause that a restore or a recovery has put on a tenant's order book.
+
+use super::book::OrderBookBody;
+use crate::server::http::openapi::route_doc::RouteDoc;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::HandlerResult;
+use crate::server::http::state::HttpState;
+use crate::server::ledger::{ItemName, ItemView};
+
+/// `POST /v1/order-book/resume`
+pub(crate) async fn resume(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    call.optional_fields()?.finish()?;
+    state.gateway.resume_book(call.tenant()?, call.deadline()?).await?;
+    super::book::read(state, &call.without_redirect()).await
+}
+
+pub(crate) fn resume_doc() -> RouteDoc {
+    RouteDoc::change(
+        "orders",
+        "Resumes the tenant's orders after a restore, as an item's resume does",
+    )
+    .returns::<OrderBookBody>(200, "The book is not paused. The body has its rules.")
+}
+
+/// Resumes a paused book before a change that `puts_on_sale` one of its tenant's items. The book
+/// comes first, so that no failure leaves an item on sale that no order can buy.
+pub(crate) async fn resume_before(
+    state: &HttpState,
+    call: &HttpCall,
+    name: &ItemName,
+    puts_on_sale: fn(Option<&ItemView>) -> bool,
+) -> Result<(), HttpError> {
+    if state.gateway.may_have_paused_book(&name.tenant)
+        && puts_on_sale(state.item_steps(call)?.read(name).await?.as_deref())
+    {
+        state.gateway.resume_book(&name.tenant, call.deadline()?).await?;
+    }
+    Ok(())
+}
