@@ -247,7 +247,7 @@ target/released/holdfast: | released-source
 
 # With CI=true the released cases fail a skip. Those of installation need a git repository, and test
 # the release's packages instead of today's nodes.
-test-released: released-source $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
+test-released: released-source $(PYTHON_BIN)/pytest typescript client-driver ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
 	@[ -x target/released/holdfast ] || $(MAKE) target/released/holdfast
 	$(RELEASED_TEST) --list | grep ': test$$'
 	$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") \
@@ -256,6 +256,10 @@ test-released: released-source $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the las
 	$(MAKE) --directory target/released/source --assume-old=$(NODE_TOOLS) typescript
 	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
 		$(PYTHON_BIN)/pytest --quiet --ignore-glob='*/test_install_*' target/released/source/clients/tests
+	BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
+		CLIENTS_SOURCE="$(abspath target/released/source)" \
+		$(PYTHON_BIN)/pytest --quiet clients/tests/released_clients.py
+	BINARY="$(abspath target/released/holdfast)" $(PYTHON_BIN)/pytest --quiet clients/tests/released_node.py
 
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast --test tidy

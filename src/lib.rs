@@ -19,9 +19,11 @@
 //! let charge = async |_key, _hold| Ok(Payment::Paid);
 //! let refund = async |_key| Ok(());
 //!
-//! let tickets = Purchase::of("gig", Selection::any(2), "ann");
-//! match client.checkout(Checkout::new(tickets, "order-81"), charge, refund).await? {
-//!     CheckoutOutcome::Sold(hold) => println!("sold {} units", hold.sold),
+//! let tickets = Purchase::order("ann").with_line("gig", Selection::any(2));
+//! let half_an_hour = std::time::Duration::from_secs(30 * 60);
+//! let checkout = Checkout::new(tickets, "order-81").pay_within(half_an_hour);
+//! match client.checkout(checkout, charge, refund).await? {
+//!     CheckoutOutcome::Sold(order) => println!("sold as {}", order.id),
 //!     CheckoutOutcome::NotSold(cause) => println!("not sold: {cause}"),
 //!     CheckoutOutcome::Pending(cause) => println!("repeat the checkout later: {cause}"),
 //! }

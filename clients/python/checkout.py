@@ -17,7 +17,12 @@ def refund(key: str) -> None:
 def checkout(client: Client, item: str, buyer: str, order: str, again: bool = False) -> str:
     """Runs one order. If it is pending or was interrupted, repeat it with `again=True`."""
     result = client.checkout(
-        {"item": item, "buyer": buyer}, key=order, charge=charge, refund=refund, first_try=not again
+        {"buyer": buyer, "lines": [{"item": item}]},
+        key=order,
+        charge=charge,
+        refund=refund,
+        pay_within_ms=30 * 60_000,
+        first_try=not again,
     )
     if isinstance(result, NotSold):
         return f"not sold: {result.reason}"

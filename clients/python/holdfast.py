@@ -118,6 +118,11 @@ _MAY_BECOME_REPLACEABLE = ("waiting", "not-sold")
 # These statuses judge the request itself, unlike those of an outage, a pause, a limit or a token.
 _LASTING = (404, 409, 410, 413, 422)
 _ENDED = ("hold-expired", "hold-released", "hold-returned")
+_PAY_WITHIN_MS_MAX = 60 * 86_400_000
+_NEEDS_UPGRADE = (
+    "`pay_within_ms` needs schema version 8: upgrade every node and run "
+    "`holdfast cluster upgrade`, or repeat the checkout without it"
+)
 _FLAG_DEFAULTS = {
     "restock": True,
     "lines": False,
@@ -138,6 +143,7 @@ class Hold:
     `state` and `sold` describe the hold's own item: a `returned` cart may still have sold `lines`.
     `shipped` never falls, so `sold + came_back - shipped` units are left to ship.
     An `order` has no item and no units of its own, only `lines`.
+    `pay_by` ends the time that its checkout has given for the payment.
     """
 
     id: str
@@ -172,6 +178,8 @@ class Hold:
     replaced_by: str | None = None
     lines_not_shipped: bool = False
     order: bool = False
+    pay_by: str | None = None
+    pay_in_ms: int | None = None
 
 
 @dataclass(frozen=True)
@@ -211,6 +219,8 @@ class OrderBook(TypedDict, total=False):
 
     hold: HoldRules
     sold_retention_ms: int
+    # How long an order may keep its units while its payment is open. 0 removes the rule.
+    hold_for_payment_ms: int
 
 
 class Purchase(TypedDict, total=False):
@@ -576,14 +586,14 @@ class Unknown:
 
 @dataclass(frozen=True)
 class Sold:
-    """The checkout has sold the hold or order. Keep the payment."""
+    """The checkout has sold. Keep the payment, and store this `hold.id`: a renewal changes it."""
 
     hold: Hold
 
 
 @dataclass(frozen=True)
 class NotSold:
-    """The checkout has ended without a sale. `reason` is `declined`, or that of a refusal."""
+    """The checkout has ended unsold. `reason` is `declined`, `overdue`, or that of a refusal."""
 
     reason: str
     detail: str
@@ -594,11 +604,14 @@ class NotSold:
 class Pending:
     """The checkout has no result yet. Repeat it later, and refund nothing meanwhile.
 
-    `reason` is `payment`, `waiting`, `outcome-unknown`, or that of a refusal.
+    `reason` is `payment`, `waiting`, `outcome-unknown`, or that of a refusal. A payment with a
+    deadline has two times: its units are held until `expires_at`, and it is awaited until `pay_by`.
     """
 
     reason: str
     detail: str
+    expires_at: str | None = None
+    pay_by: str | None = None
 
 
 @dataclass(frozen=True)
@@ -649,7 +662,13 @@ class _Attempt:
         """Returns whether the refusal also holds for a copy that is still in transit."""
         if self.slug == "not-replaceable":
             return self.body.get("reason") not in _MAY_BECOME_REPLACEABLE
-        return self.slug in _FINAL
+        return self.slug in _FINAL or self.body.get("final") is True
+
+    def lacks(self, member: str) -> bool:
+        """Returns whether the node, or the cluster's schema, is too old for a valid member."""
+        errors = self.body.get("errors", ()) if self.slug == "validation" else ()
+        is_unknown = any(it["field"] == member for it in errors)
+        return self.body.get("reason") == "schema-version" or is_unknown
 
     def lacks_token(self) -> bool:
         """Returns whether a node lacks the token. One that has lost its disk lacks every token."""
@@ -676,6 +695,23 @@ class _Call:
 
     def data(self) -> bytes | None:
         return None if self.body is None else json.dumps(self.body, separators=(",", ":")).encode()
+
+    def made_final(self) -> _Call:
+        """Returns the call with `final`, which makes the cluster remember a no under its key."""
+        return replace(self, body=(self.body or {}) | {"final": True})
+
+
+@dataclass(frozen=True)
+class _Placement:
+    """One checked placement. `scope` says where its key is kept, and is the body of its void."""
+
+    key: str
+    scope: Json
+    terms: Json
+
+    def void(self) -> _Call:
+        path = f"/v1/receipts/{_segment('key', self.key)}/void"
+        return _Call("POST", path, self.scope, self.key, is_urgent=True)
 
 
 @dataclass(frozen=True)
@@ -824,10 +860,15 @@ def _is_restored_alone(hold: Json) -> bool:
 
 
 def _may_be_sold(cart: Json) -> bool:
-    """Returns whether a returned cart may have a sold line. A held line is about to be sold."""
-    return "lines" not in cart or any(
-        it["state"] in ("sold", "held") or _is_exchanged(it) for it in cart["lines"]
-    )
+    """Returns whether a returned cart may have a sold line.
+
+    A held line is about to be sold, and a forgotten one may never have come back. Only an order's
+    return covers all its lines.
+    """
+    if (lines := cart.get("lines")) is None:
+        return True
+    lacks_line = len(lines) < cart.get("line_count", 0) and not cart.get("order")
+    return lacks_line or any(it["state"] in ("sold", "held") or _is_exchanged(it) for it in lines)
 
 
 def _wrong(name: str, rule: str, value: object) -> str:
@@ -923,6 +964,32 @@ def _order_line(name: str, line: object) -> Json:
 def _order(lines: object, buyer: object, confirm: object, **members: object) -> Json:
     body = {"buyer": _text("buyer", buyer), "lines": _each("lines", lines, _order_line)}
     return body | _members(**members) | _flags(confirm=confirm)
+
+
+def _purchase(purchase: object, key: str) -> _Placement:
+    given = _dict("purchase", purchase)
+    if "returns" in given:
+        raise TypeError(
+            "a checkout takes no `returns`, because a declined payment would lose the old "
+            "units: take any surcharge first, then exchange with `confirm`"
+        )
+    known = set(Purchase.__annotations__)
+    if "item" not in given:
+        known = {"buyer", "reference", "ttl_ms", "lines", "replaces"}
+    elif "wait_ms" in given:
+        known = {"buyer", "reference", "ttl_ms", "item", "quantity", "region", "wait_ms"}
+        _text("buyer", given.get("buyer"))
+    for member in given.keys() - known:
+        raise TypeError(f"purchase has no member {member!r}")
+    buyer = given.pop("buyer", None)
+    if "item" not in given:
+        terms = _order(given.pop("lines", None), buyer, False, **given)
+        return _Placement(key, {"order": True, "buyer": buyer}, terms)
+    item, region = _text("item", given.pop("item")), given.pop("region", None)
+    terms = _selection(**given)
+    if not terms.get("lines"):
+        terms.pop("lines", None)
+    return _Placement(key, _members(item=item, buyer=buyer, region=region), terms)
 
 
 def _delta(name: str, change: object) -> Json:
@@ -1168,7 +1235,7 @@ class _BaseClient(ABC):
         if not terms.get("lines"):
             terms.pop("lines", None)
         scope = _members(item=_text("item", item), buyer=buyer, region=region)
-        return await self._place(key, scope, terms, again)
+        return await self._place(_Placement(key, scope, terms), again)
 
     async def place_or_wait(
         self,
@@ -1190,7 +1257,7 @@ class _BaseClient(ABC):
         terms = _selection(quantity=quantity, ttl_ms=ttl_ms, reference=reference)
         terms["wait_ms"] = _integer("wait_ms", wait_ms)
         scope = _members(item=_text("item", item), buyer=_text("buyer", buyer), region=region)
-        placed = await self._place(key, scope, terms, again)
+        placed = await self._place(_Placement(key, scope, terms), again)
         if isinstance(placed, Held) and placed.hold.state == "waiting":
             return Waiting(placed.hold, placed.replayed)
         return placed
@@ -1216,12 +1283,27 @@ class _BaseClient(ABC):
         """
         terms = _order(lines, buyer, confirm, reference=reference, ttl_ms=ttl_ms)
         terms |= _members(replaces=replaces, returns=returns)
-        return await self._place(key, {"order": True, "buyer": buyer}, terms, again)
+        return await self._place(_Placement(key, {"order": True, "buyer": buyer}, terms), again)
 
-    async def _place(
-        self, key: str, scope: Json, terms: Json, again: bool
-    ) -> Held | Refused | Unknown:
-        """`scope` says where the key is kept, and is the body of its void."""
+    async def _place(self, placement: _Placement, again: bool) -> Held | Refused | Unknown:
+        deadline = time.monotonic() + self._timeout
+        last, doubt = await self._send_placement(placement, deadline)
+        if last.kind == "ok":
+            return Held(_hold(last.body), last.replayed)
+        is_sold = "confirm" in placement.terms and last.slug == "hold-confirmed"
+        if is_sold and (sold := last.body.get("hold")):
+            # A problem omits the hold's units.
+            return Held(_hold(await self._read_hold(sold, deadline) or sold), replayed=True)
+        if not (doubt or again) or last.is_final() or last.slug == "hold-expired":
+            return last.refusal()
+        void, _ = await self._call(placement.void(), deadline)
+        return await self._after_void(placement, last, void, deadline)
+
+    async def _send_placement(
+        self, placement: _Placement, deadline: float
+    ) -> tuple[_Attempt, bool]:
+        """Repeats a placement until it is answered, and leaves time for a void."""
+        key, scope, terms = placement.key, placement.scope, placement.terms
         body = terms | {name: scope[name] for name in ("buyer", "region") if name in scope}
         is_cart = "lines" in body
         operation: Json | None
@@ -1232,7 +1314,6 @@ class _BaseClient(ABC):
             # An older node refuses a cart in a batch.
             operation = None if is_cart else {"op": "place", "key": key} | scope | body
         attempt = self._sender(_Call("POST", path, body, _check_header("key", key)), operation)
-        deadline = time.monotonic() + self._timeout
         time_to_void = min(self._timeout / 4, 1.0)
         early = _early_refusal(body)
         last, doubt = (
@@ -1240,17 +1321,13 @@ class _BaseClient(ABC):
         )
         if is_cart:
             last = await self._review_returned(last, deadline, has_lines=True)
-        if last.kind == "ok":
-            return Held(_hold(last.body), last.replayed)
-        if "confirm" in body and last.slug == "hold-confirmed" and (sold := last.body.get("hold")):
-            # A problem omits the hold's units.
-            return Held(_hold(await self._read_hold(sold, deadline) or sold), replayed=True)
-        if not (doubt or again) or last.is_final() or last.slug == "hold-expired":
-            return last.refusal()
+        return last, doubt
 
-        path = f"/v1/receipts/{_segment('key', key)}/void"
-        voiding = _Call("POST", path, scope, key, is_urgent=True)
-        void, _ = await self._call(voiding, deadline)
+    async def _after_void(
+        self, placement: _Placement, last: _Attempt, void: _Attempt, deadline: float
+    ) -> Held | Refused | Unknown:
+        """Returns the result of a placement that has failed with `last`."""
+        key, body, is_cart = placement.key, placement.terms, "lines" in placement.terms
         if void.kind == "ok" and (found := void.body.get("hold")):
             live = {"held", "sold"} | ({"waiting"} if "wait_ms" in body else set())
             if (is_cart or found.get("line_count")) and found["state"] in live | {"returned"}:
@@ -1262,7 +1339,7 @@ class _BaseClient(ABC):
             if hold.state in live or _is_exchanged(found) or _is_restored_alone(found):
                 return Held(hold, replayed=True)
             # The refusal of a line is the reason that its cart has ended.
-            if "line" in last.body:
+            if "line" in last.body and hold.state == "released":
                 return last.refusal()
             detail = f"the key made {hold.id}, which is {hold.state}"
             return Refused(f"hold-{hold.state}", detail, {"hold": found})
@@ -1281,6 +1358,7 @@ class _BaseClient(ABC):
         refund: Callable[[str], object],
         paid: bool = False,
         first_try: bool = False,
+        pay_within_ms: int | None = None,
     ) -> Sold | NotSold | Pending:
         """Holds a purchase, takes its payment, and sells it.
 
@@ -1290,20 +1368,22 @@ class _BaseClient(ABC):
 
         `paid` says that the payment has arrived: `charge` is skipped, and an expired hold is sold
         if it can be. `first_try` promises that the key is new: a refusal then ends the checkout.
+
+        `pay_within_ms` gives the buyer of an order up to 60 days to pay; 0 means until the order's
+        own deadline. The time begins with the first such call, which also takes an expired order's
+        units again. Until it is over, an unpaid checkout is `Pending`, even if the order expires.
         """
-        terms = _dict("purchase", purchase)
-        if "returns" in terms:
-            raise TypeError(
-                "a checkout takes no `returns`, because a declined payment would lose the old "
-                "units: take any surcharge first, then exchange with `confirm`"
-            )
-        for member in terms.keys() - Purchase.__annotations__.keys():
-            raise TypeError(f"purchase has no member {member!r}")
+        placement = _purchase(purchase, key)
+        if pay_within_ms is not None:
+            if "order" not in placement.scope:
+                raise TypeError("pay_within_ms needs an order: use `lines` without `item`")
+            placement.terms["pay_within_ms"] = _integer("pay_within_ms", pay_within_ms)
+            if not 0 <= pay_within_ms <= _PAY_WITHIN_MS_MAX:
+                raise ValueError(_wrong("pay_within_ms", "0 to 60 days", pay_within_ms))
         self._check_callback("charge", charge)
         self._check_callback("refund", refund)
-        # A purchase that is paid needs its refund, even if its key is new.
-        is_new = _flag("first_try", first_try) & (not _flag("paid", paid))
-        return await _Checkout(self, terms, key, charge, refund, paid, is_new).run()
+        flags = _flag("paid", paid), _flag("first_try", first_try)
+        return await _Checkout(self, placement, charge, refund, *flags).run()
 
     def _check_callback(self, name: str, callback: object) -> None:
         if not callable(callback):
@@ -1522,8 +1602,25 @@ class _BaseClient(ABC):
     async def _adjust(
         self, kind: type[_T], call: _StockCall, again: bool
     ) -> _T | Refused | Unknown:
-        last, doubt = await self._checked_call(call.alone(), time.monotonic() + self._timeout)
-        return call.result(kind, last, doubt or again)
+        deadline = time.monotonic() + self._timeout
+        return call.result(kind, *await self._settle_adjustment(call.alone(), again, deadline))
+
+    async def _settle_adjustment(
+        self, call: _Call, doubt: bool, deadline: float, last: _Attempt = _UNSENT
+    ) -> tuple[_Attempt, bool]:
+        """Sends an adjustment, unless `last` is its answer from a batch.
+
+        If stock refuses a change that is in doubt, a `final` repeat stores that refusal.
+        """
+        if last.kind in ("retry", "unanswered"):
+            was_lost = last.kind == "unanswered"
+            last, is_lost = await self._checked_call(call, deadline)
+            doubt = doubt or was_lost or is_lost
+        if doubt and last.body.get("status") in (409, 422) and not last.is_final():
+            repeat, _ = await self._call(call.made_final(), deadline)
+            # An older cluster stores no refusal, so the outcome stays unknown.
+            last = last if repeat.lacks("final") else repeat
+        return last, doubt
 
     async def adjust_together(
         self, changes: Sequence[Delta], *, key: str, reason: str, again: bool = False
@@ -1531,12 +1628,11 @@ class _BaseClient(ABC):
         """Changes the totals of up to 250 different items, all or none. Needs one shard."""
         body = {"reason": _text("reason", reason), "changes": _each("changes", changes, _delta)}
         call = _Call("POST", "/v1/adjustments", body, _check_header("key", key))
-        last, doubt = await self._checked_call(call, time.monotonic() + self._timeout)
+        last, doubt = await self._settle_adjustment(call, again, time.monotonic() + self._timeout)
         if last.kind == "ok":
             items = [_typed(AdjustedItem, it) for it in last.body["items"]]
             return AdjustedTogether(items, last.replayed)
-        is_open = (doubt or again) and not last.is_final()
-        return Unknown(key, last.detail) if is_open else last.refusal()
+        return Unknown(key, last.detail) if doubt and not last.is_final() else last.refusal()
 
     async def move(
         self, source: str, target: str, *, quantity: int, key: str, reason: str, again: bool = False
@@ -1560,18 +1656,22 @@ class _BaseClient(ABC):
         results: list[Adjusted | Counted | Refused | Unknown] = []
         for start in range(0, len(calls), _BATCH_MAX):
             group = calls[start : start + _BATCH_MAX]
-            for call, (last, doubt) in zip(group, await self._adjust_group(group), strict=True):
+            attempts = await self._adjust_group(group, again)
+            for call, (last, doubt) in zip(group, attempts, strict=True):
                 if "on_hand" in call.body or "allowance" in call.body:
-                    results.append(call.result(Counted, last, doubt or again))
+                    results.append(call.result(Counted, last, doubt))
                 else:
-                    results.append(call.result(Adjusted, last, doubt or again))
+                    results.append(call.result(Adjusted, last, doubt))
         return results
 
-    async def _adjust_group(self, group: list[_StockCall]) -> list[tuple[_Attempt, bool]]:
+    async def _adjust_group(
+        self, group: list[_StockCall], again: bool
+    ) -> list[tuple[_Attempt, bool]]:
         """Sends one batch, and repeats alone each change that the batch has left undecided."""
         body = {"adjustments": [call.in_batch() for call in group]}
         sender = self._sender(_Call("POST", "/v1/adjustments:batch", body), None)
         whole, doubt = await self._retry(sender, time.monotonic() + self._timeout)
+        doubt = doubt or again
         if whole.kind in ("retry", "unanswered"):
             return [(whole, doubt)] * len(group)
         results, attempts = iter(whole.body.get("results", [])), []
@@ -1582,10 +1682,7 @@ class _BaseClient(ABC):
                 last, deadline = _UNSENT, time.monotonic() + self._timeout
             else:
                 last = _batch_result(next(results, {"status": 200}), "item")
-            was_lost, is_lost_again = last.kind == "unanswered", False
-            if last.kind in ("retry", "unanswered"):
-                last, is_lost_again = await self._checked_call(call.alone(), deadline)
-            attempts.append((last, doubt or was_lost or is_lost_again))
+            attempts.append(await self._settle_adjustment(call.alone(), doubt, deadline, last))
         return attempts
 
     async def get_hold(self, hold_id: str) -> Hold | None:
@@ -1986,86 +2083,152 @@ def _pending(result: Refused | Unknown) -> Pending:
     return Pending(reason, result.detail)
 
 
-@dataclass(frozen=True)
+def _awaiting(hold: Hold) -> Pending:
+    if hold.pay_by is None:
+        return Pending("payment", "the payment has no result yet")
+    detail = f"the payment is due by {hold.pay_by}; the deadline of its units is {hold.expires_at}"
+    return Pending("payment", detail, hold.expires_at, hold.pay_by)
+
+
+@dataclass
 class _Checkout:
     """One run of a checkout. The key's hold is the only record of earlier runs.
 
     It charges only for held units. It refunds only after the key is void or its hold is released:
-    both are final, so neither a request in transit nor another run can sell afterwards.
+    both are final, so neither a request in transit nor another run can sell afterwards. An expiry
+    is not final, because of renewals and late confirms.
     """
 
     client: _BaseClient
-    terms: Json
-    key: str
+    placement: _Placement
     charge: Callable[[str, Hold], object]
     refund: Callable[[str], object]
     is_paid: bool
-    is_new: bool
+    is_first_try: bool
+    # Each of these two reasons to place again counts once.
+    refused_confirm: Refused | None = None
+    has_voided: bool = False
+
+    @property
+    def _is_order(self) -> bool:
+        return "order" in self.placement.scope
+
+    @property
+    def _is_new(self) -> bool:
+        """Whether the key can have no payment, so that a refusal needs no verdict."""
+        return self.is_first_try and not self.is_paid
+
+    def _deadline(self) -> float:
+        return time.monotonic() + self.client._timeout
 
     async def run(self) -> Sold | NotSold | Pending:
-        placed = await self._place(again=False)
-        if isinstance(placed, Refused) and not self._own_hold(placed):
-            if self.is_new:
-                return NotSold(placed.reason, placed.detail, placed.problem)
-            # A pause keeps the key: after a restore, its sale may yet be recorded.
-            if not _is_lasting(placed):
-                return _pending(placed)
-            if placed.reason not in _FINAL:
-                voided = await self._place(again=True)
-                if not (isinstance(voided, Refused) and voided.reason == "key-voided"):
-                    placed = voided
-        if isinstance(placed, Unknown):
-            return _pending(placed)
-        if isinstance(placed, Waiting):
-            return Pending("waiting", "the hold is in the waiting list")
-        if isinstance(placed, Refused):
-            return await self._after_refusal(placed)
-        if placed.hold.state != "held":
-            return Sold(placed.hold)
-        is_paid = self.is_paid or await _awaited(self.charge(self.key, placed.hold))
-        if is_paid is None:
-            return Pending("payment", "the payment has no result yet")
-        if _flag("the result of charge", is_paid):
-            return await self._confirm(placed.hold.id)
-        return await self._cancel(placed.hold.id, Refused("declined", "the payment was declined"))
-
-    async def _place(self, again: bool) -> Held | Waiting | Refused | Unknown:
-        if "item" not in self.terms:
-            return await self.client.place_order(**self.terms, key=self.key, again=again)
-        if "wait_ms" in self.terms:
-            return await self.client.place_or_wait(**self.terms, key=self.key, again=again)
-        return await self.client.place(**self.terms, key=self.key, again=again)
-
-    @staticmethod
-    def _own_hold(refused: Refused) -> Json | None:
-        """Returns the key's hold. That of `hold-shipped` is the one in `returns`."""
-        is_own = refused.reason.startswith("hold-") and refused.reason != "hold-shipped"
-        return refused.problem.get("hold") if is_own else None
-
-    async def _after_refusal(self, refused: Refused) -> Sold | NotSold | Pending:
-        if refused.reason == "idempotency-key-reused":
-            # The key's payment may belong to a sale with other terms.
-            return _pending(refused)
-        if not (hold := self._own_hold(refused)):
-            return await self._refund(refused)
-        if refused.reason == "hold-confirmed":
+        last, doubt = await self._place()
+        if last.kind == "ok":
+            return await self._after_placed(_hold(last.body))
+        if "pay_within_ms" in self.placement.terms and last.lacks("pay_within_ms"):
+            return Pending("cluster-refused", _NEEDS_UPGRADE)
+        refused, hold = last.refusal(), last.body.get("hold")
+        if hold and refused.reason == "hold-confirmed":
             return await self._sold(hold)
-        if refused.reason == "hold-expired" and self.is_paid:
-            return await self._confirm(hold["id"])
-        if refused.reason in _ENDED:
-            return await self._cancel(hold["id"], refused)
-        return _pending(refused)
+        if hold and refused.reason in _ENDED:
+            return await self._after_ended(hold, refused)
+        if self._is_new and not doubt:
+            return NotSold(refused.reason, refused.detail, refused.problem)
+        # The key's payment may belong to a sale, perhaps one with other terms.
+        if refused.reason in ("idempotency-key-reused", "hold-confirmed", "hold-expired"):
+            return _pending(refused)
+        if self._is_new or _is_lasting(refused):
+            return await self._void(last)
+        # An outage or a pause keeps the key: after a restore, its sale may yet be recorded.
+        is_unknown = doubt and not last.slug
+        return Pending("outcome-unknown", last.detail) if is_unknown else _pending(refused)
+
+    async def _place(self) -> tuple[_Attempt, bool]:
+        if self.is_paid and self._is_order:
+            late = replace(self.placement, terms=self.placement.terms | {"reacquire": True})
+            last, doubt = await self.client._send_placement(late, self._deadline())
+            if not last.lacks("reacquire"):
+                return last, doubt
+        return await self.client._send_placement(self.placement, self._deadline())
+
+    async def _end_key(self, call: _Call) -> tuple[_Attempt, bool]:
+        """Sends a void or a release that is remembered like a sale, as an order's always is."""
+        if not self._is_order:
+            last, doubt = await self.client._call(call.made_final(), self._deadline())
+            if not last.lacks("final"):
+                return last, doubt
+        return await self.client._call(call, self._deadline())
+
+    async def _void(self, last: _Attempt) -> Sold | NotSold | Pending:
+        void, _ = await self._end_key(self.placement.void())
+        result = await self.client._after_void(self.placement, last, void, self._deadline())
+        if isinstance(result, Unknown):
+            return _pending(result)
+        if isinstance(result, Held):
+            return await self._after_placed(result.hold)
+        if void.kind == "ok" and (found := void.body.get("hold")):
+            # Another run has placed the order meanwhile, and only a placement can renew it.
+            if found["state"] == "expired" and self._is_order and not self.has_voided:
+                self.has_voided = True
+                return await self.run()
+            return await self._after_ended(found, result)
+        if self._is_new:
+            return NotSold(result.reason, result.detail, result.problem)
+        return await self._refund(result)
+
+    async def _after_placed(self, hold: Hold) -> Sold | NotSold | Pending:
+        if hold.state == "waiting":
+            return Pending("waiting", "the hold is in the waiting list")
+        if hold.state in ("expired", "released"):
+            return Pending("unavailable", f"{hold.id} has just ended")
+        if hold.state != "held":
+            return Sold(hold)
+        is_paid = self.is_paid or await _awaited(self.charge(self.placement.key, hold))
+        if is_paid is None and hold.pay_in_ms == 0:
+            return await self._cancel(
+                hold.id, Refused("overdue", "the time for the payment is over")
+            )
+        if is_paid is None:
+            return _awaiting(hold)
+        self.is_paid = _flag("the result of charge", is_paid)
+        if self.is_paid:
+            return await self._confirm(hold.id)
+        return await self._cancel(hold.id, Refused("declined", "the payment was declined"))
+
+    async def _after_ended(self, shown: Json, refused: Refused) -> Sold | NotSold | Pending:
+        problem = refused.problem
+        hold = _hold(shown | {it: problem[it] for it in ("pay_by", "pay_in_ms") if it in problem})
+        if hold.state == "waiting":
+            return _pending(refused)
+        if refused.reason != "hold-expired":
+            return await self._cancel(hold.id, refused)
+        if self.is_paid:
+            if not (cause := self.refused_confirm):
+                return await self._confirm(hold.id)
+            return await self._cancel(hold.id, refused if cause.reason == "not-found" else cause)
+        # `pay_within_ms` renews only for the call that would begin the payment.
+        cannot_begin = "pay_within_ms" in self.placement.terms and "renewal_refused" in problem
+        if hold.pay_in_ms and not cannot_begin:
+            return _awaiting(hold)
+        return await self._cancel(hold.id, refused)
 
     async def _confirm(self, hold_id: str) -> Sold | NotSold | Pending:
         result = await self.client.confirm(hold_id, key=f"{hold_id}-confirm", reacquire=True)
         if isinstance(result, Done):
             return Sold(result.hold)
-        if isinstance(result, Refused) and _is_lasting(result):
-            return await self._cancel(hold_id, result)
-        return _pending(result)
+        if isinstance(result, Unknown) or not _is_lasting(result):
+            return _pending(result)
+        # A renewal may still get the units, or another run has renewed the order already.
+        if self._is_order and not self.refused_confirm:
+            self.refused_confirm = result
+            return await self.run()
+        return await self._cancel(hold_id, result)
 
     async def _cancel(self, hold_id: str, cause: Refused) -> Sold | NotSold | Pending:
-        result = await self.client.release(hold_id, key=f"{hold_id}-release")
+        path = f"/v1/holds/{_segment('id', hold_id)}/release"
+        call = _Call("POST", path, {}, f"{hold_id}-release")
+        last, doubt = await self._end_key(call)
+        result = await self.client._changed(call, last, doubt, self._deadline())
         if isinstance(result, Done):
             state = result.hold.state
         elif isinstance(result, Refused) and result.reason == "hold-confirmed":
@@ -2081,8 +2244,7 @@ class _Checkout:
 
     async def _sold(self, hold: Json) -> Sold | NotSold:
         # A problem omits the hold's units and lines.
-        deadline = time.monotonic() + self.client._timeout
-        whole = await self.client._read_hold(hold, deadline) or hold
+        whole = await self.client._read_hold(hold, self._deadline()) or hold
         lines = whole.get("lines", [])
         back = [it for it in lines if it["state"] == "returned" and "replaced_by" not in it]
         if whole.get("order") and len(back) == whole.get("line_count"):
@@ -2090,7 +2252,7 @@ class _Checkout:
         return Sold(_hold(whole))
 
     async def _refund(self, cause: Refused) -> NotSold:
-        await _awaited(self.refund(self.key))
+        await _awaited(self.refund(self.placement.key))
         return NotSold(cause.reason, cause.detail, cause.problem)
 
 

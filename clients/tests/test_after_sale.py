@@ -10,7 +10,7 @@ import pytest
 from holdfast import Stock
 from proxy import Proxy
 from test_catalogue import await_events, call, has, now, run, total
-from test_clients import CHECKOUTS, ROOT, Shop
+from test_clients import ROOT, Shop
 from test_seats import PARKING, ROWS, verdicts
 from test_stock import each_language, eventually, sell
 
@@ -242,8 +242,9 @@ def test_checkouts_say_sold_after_an_exchange(nodes, released_checkout, kind):
     if "lines" in terms:
         client.return_units(sold.id if kind == "line" else sold_line(shop, sold).id, key="back")
     assert client.confirm(hold.id, key="o-confirm").hold.state == "returned"
-    for checkout in (released_checkout, CHECKOUTS["typescript"]):
-        with WithTerms(shop, terms) as proxy:
-            said = subprocess.check_output([*checkout, proxy.url, "x", "ann", "o"], text=True)
-        # Reads fail, so the node's answer alone has decided. Today's checkout asks for the lines.
-        assert (said.strip(), len(proxy.reads)) == ("sold", int(checkout != released_checkout))
+    with WithTerms(shop, terms) as proxy:
+        said = subprocess.check_output([*released_checkout, proxy.url, "x", "ann", "o"], text=True)
+        repeat = call("checkout", {"item": "x", "buyer": "ann"}, key="o")
+        [result] = shop.run("typescript", [proxy.url], [repeat])
+    # Each checkout asks for the lines in vain, so the node's answer alone has decided.
+    assert (said.strip(), result["outcome"], len(proxy.reads)) == ("sold", "sold", 2)

@@ -47,6 +47,14 @@ def place(client, key, purchase, *steps):
     return hold
 
 
+def expire(shop, key, purchase):
+    """Leaves an expired order whose renewal has the usual lifetime."""
+    shop.client.put_order_book({"hold": BRIEF})
+    shop.client.place_order(**purchase, key=key)
+    eventually(shop.figures, lambda figures: figures["held"] == 0)
+    shop.client.put_order_book({"hold": {}})
+
+
 @pytest.mark.parametrize("purchase", [HOLD, ORDER], ids=["hold", "order"])
 @each_implementation
 def test_checkout_resumes_from_every_state(one_shard, language, purchase):
@@ -159,8 +167,8 @@ def test_order_changes_while_its_buyer_pays(one_shard, language):
     ("script", "expected"),
     [
         (["lose-answer", "403 forbidden"], "pending outcome-unknown charge"),
-        (["409 sold-out", "403 forbidden"], "pending forbidden charge"),
-        (["404 not-found"], "pending not-found charge"),
+        (["409 sold-out", "pass", "409 sold-out", "403 forbidden"], "pending forbidden charge"),
+        (["404 not-found", "pass", "404 not-found"], "pending not-found charge"),
     ],
     ids=["lost confirm", "failed release", "lost hold"],
 )
@@ -216,14 +224,13 @@ def test_paid_orders_stay_sold_after_a_restore(restored, language):
 
 
 @each_implementation
-def test_several_shards_sell_an_order_but_not_late(restored, language):
+def test_several_shards_sell_an_order_also_late(restored, language):
     shop = Shop([f"http://{restored.node}"], 3)
-    shop.client.place_order(**ORDER | BRIEF, key="late")
-    eventually(shop.figures, lambda figures: figures["held"] == 0)
+    expire(shop, "late", ORDER)
     choice = ORDER | {"lines": [{"from": ["x", "y"]}]}
     cases = [
         (checkout("new", ORDER), "sold charge"),
-        (checkout("late", ORDER | BRIEF, paid=True), "not-sold hold-expired refund"),
+        (checkout("late", ORDER, paid=True), "sold"),
         (checkout("choice", choice), "not-sold cluster-refused refund"),
     ]
     check(shop, language, cases)

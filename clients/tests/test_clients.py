@@ -26,13 +26,15 @@ from proxy import Proxy
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
 BUILD = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug"
+# The tree of the clients under test. `make test-released` names that of the last release.
+SOURCE = Path(os.environ.get("CLIENTS_SOURCE", ROOT))
 CASES = json.loads((HERE / "cases.json").read_text())
 OPENAPI = json.loads((ROOT / "docs/openapi.json").read_text())
 DRIVERS = {
     # `-S` hides the installed packages.
-    "python": [sys.executable, "-S", HERE / "driver.py"],
-    "asyncio": [sys.executable, HERE / "driver.py", "asyncio"],
-    "typescript": ["node", HERE / "driver.mjs"],
+    "python": [sys.executable, "-S", SOURCE / "clients/tests/driver.py"],
+    "asyncio": [sys.executable, SOURCE / "clients/tests/driver.py", "asyncio"],
+    "typescript": ["node", SOURCE / "clients/tests/driver.mjs"],
     "rust": [BUILD / "examples/client_driver"],
 }
 CHECKOUTS = {
@@ -78,7 +80,7 @@ class Shop:
     def run(self, language, urls, calls, timeout_ms=60_000, token=None):
         job = {"nodes": urls, "tenant": self.tenant, "timeout_ms": timeout_ms, "calls": calls}
         source = "clients/python/package" if language == "asyncio" else "clients/python"
-        env = os.environ | {"PYTHONPATH": str(ROOT / source)}
+        env = os.environ | {"PYTHONPATH": str(SOURCE / source)}
         job = json.dumps(job | ({"token": token} if token else {})).encode()
         output = subprocess.check_output(DRIVERS[language], input=job, env=env, timeout=300)
         return json.loads(output)

@@ -8,7 +8,7 @@ import test_clients
 import test_seats
 import test_stock
 from test_catalogue import call, has, run
-from test_checkout import BRIEF, HOLD, ORDER, X, check, checkout, place
+from test_checkout import HOLD, ORDER, X, check, checkout, place
 from test_clients import CASES, DRIVERS, OPENAPI, ROOT, Shop
 from test_seats import shop  # noqa: F401
 
@@ -78,11 +78,3 @@ def test_checkout_goes_on_after_an_error_of_the_shop(one_shard):
         (checkout("gone", HOLD | {"item": "z"}), "pending outcome-unknown"),
     ]
     check(store, "rust", cases)
-
-
-def test_expired_order_that_the_void_finds_is_released_before_its_refund(one_shard):
-    store = Shop(one_shard, 1)
-    order = place(store.client, "o", ORDER | BRIEF)
-    cases = [(checkout("o", ORDER | BRIEF), "not-sold hold-expired refund")]
-    check(store, "rust", cases, script=["409 sold-out", "409 sold-out", "pass"])
-    assert store.client.confirm(order.id, key="late", reacquire=True).reason == "hold-released"

@@ -10,8 +10,8 @@ const refund = () => Promise.resolve();
 
 /** Runs one order. If it is pending or was interrupted, repeat it with `again`. */
 async function checkout(again: boolean): Promise<string> {
-  const options = { key: order, charge, refund, firstTry: !again };
-  const result = await client.checkout({ item, buyer }, options);
+  const options = { key: order, charge, refund, pay_within_ms: 30 * 60_000, firstTry: !again };
+  const result = await client.checkout({ buyer, lines: [{ item }] }, options);
   return result.outcome === "not-sold" ? `not sold: ${result.reason}` : result.outcome;
 }
 

@@ -52,6 +52,9 @@ export interface Hold {
   lines_not_shipped?: boolean;
   /** An order has no item and no units of its own, only `lines`. */
   order?: boolean;
+  /** The end of the time that an unpaid order's checkout has given for the payment. */
+  pay_by?: string;
+  pay_in_ms?: number;
 }
 
 /**
@@ -441,7 +444,10 @@ export interface OrderOptions extends Keyed, Pick<PlaceOptions, "confirm" | "ttl
 }
 
 /** The rules for all orders of a tenant. */
-export type OrderBook = Pick<ItemDefinition, "hold" | "sold_retention_ms">;
+export type OrderBook = Pick<ItemDefinition, "hold" | "sold_retention_ms"> & {
+  /** How long an order may keep its units while its payment is open. 0 removes the rule. */
+  hold_for_payment_ms?: number;
+};
 
 /** The arguments of `placeOrder`, or with `item`, those of `place` or `placeOrWait`. */
 export type Purchase =
@@ -459,15 +465,21 @@ export interface CheckoutOptions {
   paid?: boolean;
   /** Promises that the key is new. A refusal then ends the checkout, without a void or a refund. */
   firstTry?: boolean;
+  /**
+   * Gives the buyer of an order up to 60 days to pay; 0 means until the order's own deadline.
+   * The time begins with the first such call, which also takes an expired order's units again.
+   * Until it is over, an unpaid checkout is `pending`, even if the order expires.
+   */
+  pay_within_ms?: number;
 }
 
-/** The checkout has sold the hold or order. Keep the payment. */
+/** The checkout has sold. Keep the payment, and store this `hold.id`: a renewal changes it. */
 export interface Sold {
   outcome: "sold";
   hold: Hold;
 }
 
-/** The checkout has ended without a sale. `reason` is `declined`, or that of a refusal. */
+/** The checkout has ended unsold. `reason` is `declined`, `overdue`, or that of a refusal. */
 export interface NotSold {
   outcome: "not-sold";
   reason: string;
@@ -481,6 +493,10 @@ export interface Pending {
   /** `payment`, `waiting`, `outcome-unknown`, or that of a refusal. */
   reason: string;
   detail: string;
+  /** Beside `pay_by`, the time until which the units are held. It may have passed. */
+  expires_at?: string;
+  /** The time until which the payment is awaited, if it has a deadline. */
+  pay_by?: string;
 }
 
 export type CheckoutResult = Sold | NotSold | Pending;
@@ -570,6 +586,12 @@ const MAY_BECOME_REPLACEABLE = ["waiting", "not-sold"];
 /** These statuses judge the request, unlike those of an outage, a pause, a limit or a token. */
 const LASTING = [404, 409, 410, 413, 422];
 const ENDED = ["hold-expired", "hold-released", "hold-returned"];
+/** After these refusals, the key's payment may belong to a sale, perhaps one with other terms. */
+const MAY_HAVE_SALE = ["idempotency-key-reused", "hold-confirmed", "hold-expired"];
+const PAY_WITHIN_MS_MAX = 60 * 86_400_000;
+const NEEDS_UPGRADE =
+  "`pay_within_ms` needs schema version 8: upgrade every node and run " +
+  "`holdfast cluster upgrade`, or repeat the checkout without it";
 /** Error codes which prove that no request was sent. */
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"];
 /** So does any error of these system calls. */
@@ -647,6 +669,16 @@ interface Call {
   waitEnds?: number;
 }
 
+/** One checked placement. */
+interface Placement extends Call {
+  key: string;
+  body: Json;
+  /** Says where the key is kept, and is the body of its void. */
+  scope: Json;
+  /** Names the call in a batch. */
+  operation: Json | undefined;
+}
+
 /** One checked adjustment or count. */
 interface StockCall extends Call {
   key: string;
@@ -712,13 +744,13 @@ function batchResult(whole: Attempt, at: number, name: string): Attempt {
 }
 
 /** Returns the successful attempt of an adjustment or a count, or else its outcome. */
-function stockResult(key: string, attempts: Attempts, again: unknown): Attempt | Refused | Unknown {
+function stockResult(key: string, attempts: Attempts): Attempt | Refused | Unknown {
   const { last, doubt } = attempts;
   if (last.status === 202) return { outcome: "unknown", key, detail: "202: not finished yet" };
   if (last.kind === "ok") return last;
   // A revision never comes back.
   const final = isFinal(last) || last.slug === "revision-mismatch";
-  if ((doubt || again) && !final) return { outcome: "unknown", key, detail: last.detail };
+  if (doubt && !final) return { outcome: "unknown", key, detail: last.detail };
   return refusal(last);
 }
 
@@ -743,7 +775,18 @@ function failure(method: string, { last, doubt }: Attempts): HoldfastError {
 /** Returns whether a refusal also holds for a copy that is still in transit. */
 function isFinal({ slug, body }: Attempt): boolean {
   if (slug === "not-replaceable") return !MAY_BECOME_REPLACEABLE.includes(asText(body.reason));
-  return FINAL.includes(slug);
+  return FINAL.includes(slug) || body.final === true;
+}
+
+/** Returns whether the node, or the cluster's schema, is too old for a valid member. */
+function lacks({ body }: Attempt, name: string): boolean {
+  const errors: unknown[] = Array.isArray(body.errors) ? body.errors : [];
+  return body.reason === "schema-version" || errors.some((it) => asObject(it)?.field === name);
+}
+
+/** Returns the call with `final`, which makes the cluster remember a no under its key. */
+function madeFinal(call: Call): Call {
+  return { ...call, body: { ...call.body, final: true } };
 }
 
 /** Returns whether a 429 names a limit that another node would apply too. */
@@ -776,9 +819,13 @@ function isRestoredAlone({ confirm_reference, lines = [] }: Hold): boolean {
   return confirm_reference === "holdfast --sales" && lines.every((it) => it.included);
 }
 
-/** Returns whether a returned cart may have a sold line. A held line is about to be sold. */
-function mayBeSold({ lines }: Hold): boolean {
-  return lines?.some((it) => it.state === "sold" || it.state === "held" || isExchanged(it)) ?? true;
+/**
+ * Returns whether a returned cart may have a sold line. A held line is about to be sold, and a
+ * forgotten one may never have come back. Only an order's return covers all its lines.
+ */
+function mayBeSold({ lines, line_count = 0, order }: Hold): boolean {
+  if (!lines || (lines.length < line_count && !order)) return true;
+  return lines.some((it) => it.state === "sold" || it.state === "held" || isExchanged(it));
 }
 
 function wrong(name: string, rule: string, value: unknown): string {
@@ -894,6 +941,53 @@ function orderBody(lines: unknown, options: unknown): Json {
   checkText("buyer", given.buyer);
   const terms = { ...members(given, ORDER), ...changedFlags(given, { confirm: false }) };
   return { ...terms, lines: checkEach("lines", lines, orderLine) };
+}
+
+function holdPlacement(item: string, options: PlaceOptions, waitMs?: number): Placement {
+  const given = rejectMisspelt(options, [...PLACEMENT, "key", "again"]);
+  const body = selection(given, PLACEMENT);
+  // A wider object may have another member of this name, such as a method.
+  if (body.returns || given.confirm === true) {
+    Object.assign(body, changedFlags(given, { confirm: false }));
+  }
+  const isCart = Array.isArray(body.lines) && body.lines.length > 0;
+  if (!isCart) delete body.lines;
+  if (waitMs !== undefined) body.wait_ms = waitMs;
+  const path = itemPath(item, "/holds");
+  const scope = { item: checkId("item", item), buyer: body.buyer, region: body.region };
+  // An older node refuses a cart in a batch.
+  const operation = isCart ? undefined : { op: "place", item: scope.item };
+  return { method: "POST", path, body, key: checkHeader("key", options.key), scope, operation };
+}
+
+function orderPlacement(lines: readonly OrderLine[], options: OrderOptions): Placement {
+  const [body, key] = [orderBody(lines, options), checkHeader("key", options.key)];
+  const scope = { order: true, buyer: body.buyer };
+  return { method: "POST", path: "/v1/orders", body, key, scope, operation: { op: "order" } };
+}
+
+function purchasePlacement(purchase: Purchase, { key, pay_within_ms }: CheckoutOptions): Placement {
+  if ("item" in purchase) {
+    if (pay_within_ms != null) {
+      throw new TypeError("pay_within_ms needs an order: use `lines` without `item`");
+    }
+    const { item, wait_ms, ...terms } = purchase;
+    if (wait_ms == null) return holdPlacement(item, { ...terms, key });
+    checkText("buyer", terms.buyer);
+    return holdPlacement(item, { ...terms, key }, checkInteger("wait_ms", wait_ms));
+  }
+  const { lines, ...terms } = purchase;
+  const order = orderPlacement(lines, { ...terms, key });
+  if (pay_within_ms == null) return order;
+  if (checkInteger("pay_within_ms", pay_within_ms) < 0 || pay_within_ms > PAY_WITHIN_MS_MAX) {
+    throw new RangeError(wrong("pay_within_ms", "0 to 60 days", pay_within_ms));
+  }
+  return { ...order, body: { ...order.body, pay_within_ms } };
+}
+
+function voidOf({ key, scope }: Placement): Call {
+  const path = `/v1/receipts/${segment("key", key)}/void`;
+  return { method: "POST", path, body: scope, key, isUrgent: true };
 }
 
 function jointDelta(name: string, value: unknown): Json {
@@ -1223,7 +1317,7 @@ export class Client {
     if (checkObject("options", options).wait_ms != null) {
       throw new TypeError("place cannot wait: pass wait_ms to placeOrWait");
     }
-    return this.#place(item, options);
+    return this.#placeOrVoid(holdPlacement(item, options), options.again);
   }
 
   /**
@@ -1235,30 +1329,10 @@ export class Client {
     options: PlaceOptions & { buyer: string; wait_ms: number },
   ): Promise<Held | Waiting | Refused | Unknown> {
     checkText("buyer", checkObject("options", options).buyer);
-    const placed = await this.#place(item, options, checkInteger("wait_ms", options.wait_ms));
+    const call = holdPlacement(item, options, checkInteger("wait_ms", options.wait_ms));
+    const placed = await this.#placeOrVoid(call, options.again);
     const waits = placed.outcome === "held" && placed.hold.state === "waiting";
     return waits ? { ...placed, outcome: "waiting" } : placed;
-  }
-
-  async #place(
-    item: string,
-    options: PlaceOptions,
-    waitMs?: number,
-  ): Promise<Held | Refused | Unknown> {
-    const given = rejectMisspelt(options, [...PLACEMENT, "key", "again"]);
-    const body = selection(given, PLACEMENT);
-    // A wider object may have another member of this name, such as a method.
-    if (body.returns || given.confirm === true) {
-      Object.assign(body, changedFlags(given, { confirm: false }));
-    }
-    const isCart = Array.isArray(body.lines) && body.lines.length > 0;
-    if (!isCart) delete body.lines;
-    if (waitMs !== undefined) body.wait_ms = waitMs;
-    const call = { method: "POST", path: itemPath(item, "/holds"), body, key: options.key };
-    const scope = { item: checkId("item", item), buyer: body.buyer, region: body.region };
-    // An older node refuses a cart in a batch.
-    const operation = isCart ? undefined : { op: "place", item: scope.item };
-    return this.#placeOrVoid(call, scope, operation, options.again);
   }
 
   /** Sets the units of all lines aside, or none. The results and batches are those of `place`. */
@@ -1266,35 +1340,16 @@ export class Client {
     lines: readonly OrderLine[],
     options: OrderOptions,
   ): Promise<Held | Refused | Unknown> {
-    const body = orderBody(lines, options);
-    const call = { method: "POST", path: "/v1/orders", body, key: options.key };
-    const scope = { order: true, buyer: body.buyer };
-    return this.#placeOrVoid(call, scope, { op: "order" }, options.again);
+    return this.#placeOrVoid(orderPlacement(lines, options), options.again);
   }
 
-  /** `scope` is the body of the key's void. `operation` names the call in a batch. */
-  async #placeOrVoid(
-    call: Call & { key: string; body: Json },
-    scope: Json,
-    operation: Json | undefined,
-    again: boolean | undefined,
-  ): Promise<Held | Refused | Unknown> {
-    const { key, body } = call;
-    const isCart = "lines" in body;
-    const voidPath = `/v1/receipts/${segment("key", checkHeader("key", key))}/void`;
-    const send = (turn: Turn): Promise<Attempt> =>
-      operation ? this.#submit({ ...operation, key, ...body }, call, turn) : this.#send(call, turn);
-    const deadline = performance.now() + this.#timeoutMs;
-    const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
-    const early = earlyRefusal(body);
-    const { last: answer, doubt } = early
-      ? { last: early, doubt: false }
-      : await this.#retry(send, deadline - timeToVoid);
-    const last = isCart ? await this.#reviewReturned(answer, "place", deadline) : answer;
+  async #placeOrVoid(call: Placement, again?: boolean): Promise<Held | Refused | Unknown> {
+    const [voiding, deadline] = [voidOf(call), this.#deadline()];
+    const { last, doubt } = await this.#sendPlacement(call, deadline);
     if (last.kind === "ok") {
       return { outcome: "held", hold: last.body as unknown as Hold, replayed: last.replayed };
     }
-    if (body.confirm && last.slug === "hold-confirmed" && last.body.hold) {
+    if (call.body.confirm && last.slug === "hold-confirmed" && last.body.hold) {
       // A problem omits the hold's units.
       const sold = last.body.hold as Hold;
       const hold = (await this.#readHold(sold, deadline)) ?? sold;
@@ -1303,9 +1358,30 @@ export class Client {
     if (!(doubt || again) || isFinal(last) || last.slug === "hold-expired") {
       return refusal(last);
     }
+    return this.#afterVoid(call, last, (await this.#call(voiding, deadline)).last, deadline);
+  }
 
-    const voiding = { method: "POST", path: voidPath, body: scope, key, isUrgent: true };
-    const { last: receipt } = await this.#call(voiding, deadline);
+  /** Repeats a placement until it is answered, and leaves time for a void. */
+  async #sendPlacement(call: Placement, deadline: number): Promise<Attempts> {
+    const { key, body, operation } = call;
+    const early = earlyRefusal(body);
+    if (early) return { last: early, doubt: false };
+    const send = (turn: Turn): Promise<Attempt> =>
+      operation ? this.#submit({ ...operation, key, ...body }, call, turn) : this.#send(call, turn);
+    const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
+    const { last, doubt } = await this.#retry(send, deadline - timeToVoid);
+    if (!("lines" in body)) return { last, doubt };
+    return { last: await this.#reviewReturned(last, "place", deadline), doubt };
+  }
+
+  /** Returns the result of a placement that has failed with `last`. */
+  async #afterVoid(
+    { key, body }: Placement,
+    last: Attempt,
+    receipt: Attempt,
+    deadline: number,
+  ): Promise<Held | Refused | Unknown> {
+    const isCart = "lines" in body;
     if (receipt.kind === "ok" && receipt.body.hold) {
       let hold = receipt.body.hold as Hold;
       const live = "wait_ms" in body ? ["held", "sold", "waiting"] : ["held", "sold"];
@@ -1317,7 +1393,7 @@ export class Client {
       if (isExchanged(hold) || isRestoredAlone(hold)) live.push("returned");
       if (live.includes(hold.state)) return { outcome: "held", hold, replayed: true };
       // The refusal of a line is the reason that its cart has ended.
-      if ("line" in last.body) return refusal(last);
+      if ("line" in last.body && hold.state === "released") return refusal(last);
       const detail = `the key made ${hold.id}, which is ${hold.state}`;
       return { outcome: "refused", reason: `hold-${hold.state}`, detail, problem: { hold } };
     }
@@ -1335,7 +1411,13 @@ export class Client {
    * Repeat the call after `pending`, a rejection or a crash.
    */
   async checkout(purchase: Purchase, options: CheckoutOptions): Promise<CheckoutResult> {
-    return new Checkout(this, purchase, options).run();
+    const steps: CheckoutSteps = {
+      call: (call) => this.#call(call),
+      place: (call) => this.#sendPlacement(call, this.#deadline()),
+      afterVoid: (call, last, receipt) => this.#afterVoid(call, last, receipt, this.#deadline()),
+      afterRelease: (call, attempts) => this.#changed(call, "release", attempts, this.#deadline()),
+    };
+    return new Checkout(this, steps, purchase, options).run();
   }
 
   /**
@@ -1355,7 +1437,7 @@ export class Client {
 
   async #record(path: string, body: Json, given: Keyed): Promise<Changed> {
     const call = { method: "POST", path, body, key: checkHeader("key", given.key) };
-    const deadline = performance.now() + this.#timeoutMs;
+    const deadline = this.#deadline();
     const { last, doubt } = await this.#checkedCall(call, deadline);
     return this.#changed(call, "sale", { last, doubt: doubt || Boolean(given.again) }, deadline);
   }
@@ -1397,7 +1479,7 @@ export class Client {
     if (given.shipped !== undefined) body.shipped = checkInteger("shipped", given.shipped);
     const call = { method: "POST", path: `/v1/holds/${segment("holdId", holdId)}/ship`, body };
     const operation = { op: "ship", hold: checkId("holdId", holdId), ...body };
-    const deadline = performance.now() + this.#timeoutMs;
+    const deadline = this.#deadline();
     const attempts = await this.#retry((turn) => this.#submit(operation, call, turn), deadline);
     return this.#changed(call, "ship", attempts, deadline);
   }
@@ -1487,7 +1569,25 @@ export class Client {
     revision?: number,
   ): Promise<Attempt | Refused | Unknown> {
     const call = stockCall(encodedItem, body, options.key, revision);
-    return stockResult(call.key, await this.#checkedCall(call), options.again);
+    return stockResult(call.key, await this.#settleAdjustment(call, Boolean(options.again)));
+  }
+
+  /**
+   * Sends an adjustment, unless `own` is its answer from a batch.
+   * If stock refuses a change that is in doubt, a `final` repeat stores that refusal.
+   */
+  async #settleAdjustment(call: Call, again: boolean, own?: Attempt): Promise<Attempts> {
+    const deadline = this.#deadline();
+    const { last, doubt: isLost } =
+      own?.kind === "ok" || own?.kind === "refused"
+        ? { last: own, doubt: false }
+        : await this.#checkedCall(call, deadline);
+    const doubt = again || isLost || own?.kind === "unanswered";
+    const mayAct = doubt && [409, 422].includes(Number(last.body.status)) && !isFinal(last);
+    if (!mayAct) return { last, doubt };
+    const { last: repeat } = await this.#call(madeFinal(call), deadline);
+    // An older cluster stores no refusal, so the outcome stays unknown.
+    return { last: lacks(repeat, "final") ? last : repeat, doubt };
   }
 
   /** Changes the totals of up to 250 different items, all or none. Needs one shard. */
@@ -1499,7 +1599,7 @@ export class Client {
     const [key, reason] = [checkHeader("key", given.key), checkText("reason", given.reason)];
     const body = { reason, changes: checkEach("changes", changes, jointDelta) };
     const call = { method: "POST", path: "/v1/adjustments", body, key };
-    const last = stockResult(key, await this.#checkedCall(call), given.again);
+    const last = stockResult(key, await this.#settleAdjustment(call, Boolean(given.again)));
     if ("outcome" in last) return last;
     const items = last.body.items as AdjustedTogether["items"];
     return { outcome: "adjusted", items, replayed: last.replayed };
@@ -1536,8 +1636,9 @@ export class Client {
       const body = { adjustments: group.map(({ entry }) => entry) };
       const path = "/v1/adjustments:batch";
       const batch = await this.#call({ method: "POST", path, body, repeatable: true });
+      batch.doubt ||= Boolean(again);
       const settling = group.map(async (call, at) => {
-        const result = stockResult(call.key, await this.#settle(call, batch, at), again);
+        const result = stockResult(call.key, await this.#settle(call, batch, at));
         const isCount = "on_hand" in call.body || "allowance" in call.body;
         return isCount ? counted(result) : adjusted(result);
       });
@@ -1551,9 +1652,7 @@ export class Client {
     if (batch.last.kind === "retry" || batch.last.kind === "unanswered") return batch;
     // An older node lacks the route, and a body limit may let single calls pass.
     const own = batch.last.kind === "ok" ? batchResult(batch.last, at, "item") : undefined;
-    if (own?.kind === "ok" || own?.kind === "refused") return { last: own, doubt: batch.doubt };
-    const { last, doubt } = await this.#checkedCall(call);
-    return { last, doubt: doubt || batch.doubt || own?.kind === "unanswered" };
+    return this.#settleAdjustment(call, batch.doubt, own);
   }
 
   /** Reads a hold, if there is one. Rejects with a `HoldfastError`, as all calls below do. */
@@ -1836,7 +1935,7 @@ export class Client {
     }
     const key = checkHeader("key", given.key);
     const path = `/v1/holds/${segment("holdId", holdId)}/${verb}`;
-    const deadline = performance.now() + this.#timeoutMs;
+    const deadline = this.#deadline();
     const call = { method: "POST", path, body, key };
     const { last, doubt } = await this.#checkedCall(call, deadline);
     return this.#changed(call, verb, { last, doubt: doubt || Boolean(given.again) }, deadline);
@@ -1881,12 +1980,16 @@ export class Client {
     return last.kind === "ok" ? (last.body as unknown as Hold) : undefined;
   }
 
+  #deadline(): number {
+    return performance.now() + this.#timeoutMs;
+  }
+
   async #checkedCall(call: Call, deadline?: number): Promise<Attempts> {
     const early = earlyRefusal(call.body ?? {});
     return early ? { last: early, doubt: false } : this.#call(call, deadline);
   }
 
-  #call(call: Call, deadline = performance.now() + this.#timeoutMs): Promise<Attempts> {
+  #call(call: Call, deadline = this.#deadline()): Promise<Attempts> {
     const waitMs = Number(LONG_POLL.exec(call.path)?.[2] ?? 0);
     const sent = waitMs > 0 ? { ...call, waitEnds: performance.now() + waitMs } : call;
     const repeatable = call.repeatable ?? (call.method === "GET" || call.key !== undefined);
@@ -2045,12 +2148,6 @@ function isLasting({ problem }: Refused): boolean {
   return LASTING.includes(Number(problem.status)) && problem.reason !== "schema-version";
 }
 
-/** Returns the key's hold. That of `hold-shipped` is the one in `returns`. */
-function ownHold({ reason, problem }: Refused): Hold | undefined {
-  const isOwn = reason.startsWith("hold-") && reason !== "hold-shipped";
-  return isOwn ? (problem.hold as Hold | undefined) : undefined;
-}
-
 function pending(result: Refused | Unknown): Pending {
   const reason = result.outcome === "refused" ? result.reason : "outcome-unknown";
   return { outcome: "pending", reason, detail: result.detail };
@@ -2060,19 +2157,41 @@ function notSold({ reason, detail, problem }: Omit<NotSold, "outcome">): NotSold
   return { outcome: "not-sold", reason, detail, problem };
 }
 
+function awaiting({ expires_at, pay_by }: Hold): Pending {
+  const open = { outcome: "pending", reason: "payment" } as const;
+  if (pay_by === undefined) return { ...open, detail: "the payment has no result yet" };
+  const detail = `the payment is due by ${pay_by}; the deadline of its units is ${expires_at}`;
+  return { ...open, detail, expires_at, pay_by };
+}
+
+/** The private methods of a client that its checkout uses. Each has its own deadline. */
+interface CheckoutSteps {
+  call(call: Call): Promise<Attempts>;
+  place(call: Placement): Promise<Attempts>;
+  afterVoid(call: Placement, last: Attempt, receipt: Attempt): Promise<Held | Refused | Unknown>;
+  afterRelease(call: Call, attempts: Attempts): Promise<Changed>;
+}
+
 /**
  * One run of a checkout. The key's hold is the only record of earlier runs.
  *
  * It charges only for held units. It refunds only after the key is void or its hold is released:
- * both are final, so neither a request in transit nor another run can sell afterwards.
+ * both are final, so neither a request in transit nor another run can sell afterwards. An expiry
+ * is not final, because of renewals and late confirms.
  */
 class Checkout {
   readonly #client: Client;
-  readonly #purchase: Purchase;
+  readonly #steps: CheckoutSteps;
+  readonly #placement: Placement;
   readonly #options: CheckoutOptions;
+  readonly #isOrder: boolean;
+  #isPaid: boolean;
+  // Each of these two reasons to place again counts once.
+  #refusedConfirm: Refused | undefined;
+  #hasVoided = false;
 
-  constructor(client: Client, purchase: Purchase, options: CheckoutOptions) {
-    const known = ["key", "charge", "refund", "paid", "firstTry"];
+  constructor(client: Client, steps: CheckoutSteps, purchase: Purchase, options: CheckoutOptions) {
+    const known = ["key", "charge", "refund", "paid", "firstTry", "pay_within_ms"];
     const given = rejectUnknown("options", options, known);
     const absent = ["charge", "refund"].find((name) => typeof given[name] !== "function");
     if (absent) throw new TypeError(wrong(absent, "a function", given[absent]));
@@ -2084,59 +2203,101 @@ class Checkout {
       );
     }
     this.#client = client;
-    this.#purchase = structuredClone(purchase);
+    this.#steps = steps;
+    this.#placement = purchasePlacement(structuredClone(purchase), options);
     this.#options = { ...options };
+    this.#isOrder = !("item" in purchase);
+    this.#isPaid = options.paid === true;
+  }
+
+  /** Whether the key can have no payment, so that a refusal needs no verdict. */
+  get #isNew(): boolean {
+    return this.#options.firstTry === true && !this.#isPaid;
   }
 
   async run(): Promise<CheckoutResult> {
-    const { key, charge, paid, firstTry } = this.#options;
-    let placed = await this.#place(false);
-    if (placed.outcome === "refused" && !ownHold(placed)) {
-      // A purchase that is paid needs its refund, even if its key is new.
-      if (firstTry && !paid) return notSold(placed);
-      // A pause keeps the key: after a restore, its sale may yet be recorded.
-      if (!isLasting(placed)) return pending(placed);
-      if (!FINAL.includes(placed.reason)) {
-        const voided = await this.#place(true);
-        if (voided.outcome !== "refused" || voided.reason !== "key-voided") placed = voided;
-      }
+    const { last, doubt } = await this.#place();
+    if (last.kind === "ok") return this.#afterPlaced(last.body as unknown as Hold);
+    if ("pay_within_ms" in this.#placement.body && lacks(last, "pay_within_ms")) {
+      return { outcome: "pending", reason: "cluster-refused", detail: NEEDS_UPGRADE };
     }
-    if (placed.outcome === "unknown") return pending(placed);
-    if (placed.outcome === "waiting") {
+    const [refused, hold] = [refusal(last), last.body.hold as Hold | undefined];
+    if (hold && refused.reason === "hold-confirmed") return this.#sold(hold);
+    if (hold && ENDED.includes(refused.reason)) return this.#afterEnded(hold, refused);
+    if (this.#isNew && !doubt) return notSold(refused);
+    if (MAY_HAVE_SALE.includes(refused.reason)) return pending(refused);
+    if (this.#isNew || isLasting(refused)) return this.#void(last);
+    // An outage or a pause keeps the key: after a restore, its sale may yet be recorded.
+    return pending(doubt && !last.slug ? { ...refused, reason: "outcome-unknown" } : refused);
+  }
+
+  async #place(): Promise<Attempts> {
+    const call = this.#placement;
+    if (this.#isPaid && this.#isOrder) {
+      const late = await this.#steps.place({ ...call, body: { ...call.body, reacquire: true } });
+      if (!lacks(late.last, "reacquire")) return late;
+    }
+    return this.#steps.place(call);
+  }
+
+  /** Sends a void or a release that is remembered like a sale, as an order's always is. */
+  async #endKey(call: Call): Promise<Attempts> {
+    if (!this.#isOrder) {
+      const attempts = await this.#steps.call(madeFinal(call));
+      if (!lacks(attempts.last, "final")) return attempts;
+    }
+    return this.#steps.call(call);
+  }
+
+  async #void(last: Attempt): Promise<CheckoutResult> {
+    const { last: receipt } = await this.#endKey(voidOf(this.#placement));
+    const result = await this.#steps.afterVoid(this.#placement, last, receipt);
+    if (result.outcome === "unknown") return pending(result);
+    if (result.outcome === "held") return this.#afterPlaced(result.hold);
+    const found = receipt.kind === "ok" ? (receipt.body.hold as Hold | undefined) : undefined;
+    if (!found) return this.#isNew ? notSold(result) : this.#refund(notSold(result));
+    // Another run has placed the order meanwhile, and only a placement can renew it.
+    if (found.state === "expired" && this.#isOrder && !this.#hasVoided) {
+      this.#hasVoided = true;
+      return this.run();
+    }
+    return this.#afterEnded(found, result);
+  }
+
+  async #afterPlaced(hold: Hold): Promise<CheckoutResult> {
+    if (hold.state === "waiting") {
       return { outcome: "pending", reason: "waiting", detail: "the hold is in the waiting list" };
     }
-    if (placed.outcome === "refused") return this.#afterRefusal(placed);
-    const { hold } = placed;
-    if (hold.state !== "held") return { outcome: "sold", hold };
-    const isPaid = paid === true || (await charge(key, hold));
-    if (isPaid == null) {
-      return { outcome: "pending", reason: "payment", detail: "the payment has no result yet" };
+    if (hold.state === "expired" || hold.state === "released") {
+      return { outcome: "pending", reason: "unavailable", detail: `${hold.id} has just ended` };
     }
-    if (checkFlag("the result of charge", isPaid)) return this.#confirm(hold);
+    if (hold.state !== "held") return { outcome: "sold", hold };
+    const { key, charge } = this.#options;
+    const isPaid = this.#isPaid || (await charge(key, hold));
+    if (isPaid == null) {
+      if (hold.pay_in_ms !== 0) return awaiting(hold);
+      const detail = "the time for the payment is over";
+      return this.#cancel(hold, notSold({ reason: "overdue", detail, problem: {} }));
+    }
+    this.#isPaid = checkFlag("the result of charge", isPaid);
+    if (this.#isPaid) return this.#confirm(hold);
     const declined = { reason: "declined", detail: "the payment was declined", problem: {} };
     return this.#cancel(hold, notSold(declined));
   }
 
-  #place(again: boolean): Promise<Held | Waiting | Refused | Unknown> {
-    const terms = { ...this.#purchase, key: this.#options.key, again };
-    if (!("item" in terms)) {
-      const { lines, ...options } = terms;
-      return this.#client.placeOrder(lines, options);
+  async #afterEnded(hold: Hold, refused: Refused): Promise<CheckoutResult> {
+    if (hold.state === "waiting") return pending(refused);
+    if (refused.reason !== "hold-expired") return this.#cancel(hold, notSold(refused));
+    if (this.#isPaid) {
+      const cause = this.#refusedConfirm;
+      if (!cause) return this.#confirm(hold);
+      return this.#cancel(hold, notSold(cause.reason === "not-found" ? refused : cause));
     }
-    const { item, wait_ms, ...options } = terms;
-    if (wait_ms == null) return this.#client.place(item, options);
-    const buyer = checkText("buyer", options.buyer);
-    return this.#client.placeOrWait(item, { ...options, buyer, wait_ms });
-  }
-
-  async #afterRefusal(refused: Refused): Promise<CheckoutResult> {
-    // The key's payment may belong to a sale with other terms.
-    if (refused.reason === "idempotency-key-reused") return pending(refused);
-    const hold = ownHold(refused);
-    if (!hold) return this.#refund(notSold(refused));
-    if (refused.reason === "hold-confirmed") return this.#sold(hold);
-    if (refused.reason === "hold-expired" && this.#options.paid) return this.#confirm(hold);
-    return ENDED.includes(refused.reason) ? this.#cancel(hold, notSold(refused)) : pending(refused);
+    // A problem has the payment's times at its top level, and a receipt in its hold.
+    const due: Hold = { ...refused.problem, ...hold };
+    // `pay_within_ms` renews only for the call that would begin the payment.
+    const cannotBegin = "pay_within_ms" in this.#placement.body && refused.problem.renewal_refused;
+    return due.pay_in_ms && !cannotBegin ? awaiting(due) : this.#cancel(hold, notSold(refused));
   }
 
   async #confirm(hold: Hold): Promise<CheckoutResult> {
@@ -2144,11 +2305,16 @@ class Checkout {
     const result = await this.#client.confirm(hold.id, options);
     if (result.outcome === "done") return { outcome: "sold", hold: result.hold };
     if (result.outcome === "unknown" || !isLasting(result)) return pending(result);
-    return this.#cancel(hold, notSold(result));
+    if (!this.#isOrder || this.#refusedConfirm) return this.#cancel(hold, notSold(result));
+    // A renewal may still get the units, or another run has renewed the order already.
+    this.#refusedConfirm = result;
+    return this.run();
   }
 
   async #cancel({ id }: Hold, ending: NotSold): Promise<CheckoutResult> {
-    const result = await this.#client.release(id, { key: `${id}-release` });
+    const path = `/v1/holds/${segment("id", id)}/release`;
+    const call = { method: "POST", path, body: {}, key: `${id}-release` };
+    const result = await this.#steps.afterRelease(call, await this.#endKey(call));
     if (result.outcome === "unknown") return pending(result);
     const hold = result.outcome === "done" ? result.hold : (result.problem.hold as Hold);
     if (result.outcome === "refused" && result.reason !== "hold-released") {

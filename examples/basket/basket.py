@@ -10,6 +10,8 @@ from typing import Literal
 
 from holdfast import Client, Held, Hold, Json, Pending, Purchase, Sold, Unknown
 
+PAY_WITHIN_MS = 30 * 60_000
+
 
 @dataclass(frozen=True)
 class Version:
@@ -82,12 +84,15 @@ class Till:
         self.save(basket)
         return "held" if isinstance(placed, Held) else placed.reason
 
-    def checkout(self, basket: Basket, agreed: dict[str, int]) -> str:
+    def checkout(self, basket: Basket, agreed: dict[str, int], paid: bool = False) -> str:
         """Sells the list that the buyer saw. Returns `sold`, `cancelled` or `pending`.
 
         If the list cannot be held, the basket stays open, and the result is the reason.
+        Before a repeat, ask the provider whether `basket.current.key` is `paid`.
         """
         if basket.state == "open":
+            if paid:
+                raise ValueError("the basket's payment has not begun")
             # This also takes the units of an expired basket again, before any payment.
             if (answer := self.edit(basket, agreed)) != "held":
                 return answer
@@ -98,10 +103,19 @@ class Till:
             purchase: Purchase = {"buyer": basket.buyer, "reference": basket.id}
             purchase |= {"lines": version.lines(), "replaces": version.replaces}
             result = self.client.checkout(
-                purchase, key=version.key, charge=self.charge, refund=self.refund
+                purchase,
+                key=version.key,
+                charge=self.charge,
+                refund=self.refund,
+                pay_within_ms=PAY_WITHIN_MS,
+                paid=paid,
             )
             if isinstance(result, Pending):
                 return "pending"
-            basket.state = "sold" if isinstance(result, Sold) else "cancelled"
+            if isinstance(result, Sold):
+                # An order that expired during its payment has a new id.
+                basket.state, basket.order = "sold", result.hold.id
+            else:
+                basket.state = "cancelled"
             self.save(basket)
         return basket.state

@@ -8,7 +8,7 @@ import uuid
 from pathlib import Path
 
 import pytest
-from basket import Basket, Till
+from basket import Basket, Till, Version
 from holdfast import Client, Done, Held, Hold
 from servers import run, wait_until
 
@@ -107,6 +107,17 @@ def test_basket_that_is_lost_during_the_payment_is_refunded(shop: Shop) -> None:
     shop.till.checkout(shop.basket, FULL)
     assert (shop.stored.state, shop.payments) == ("cancelled", ["charge b1-1", "refund b1-1"])
     assert shop.held_and_sold() == [(0, 0), (0, 0)]
+
+
+def test_basket_that_expires_during_the_payment_keeps_the_sold_id(shop: Shop) -> None:
+    shop.basket = Basket("b1", "ann", "paying", current=Version("b1-1", FULL, None))
+    shop.client.put_order_book({"hold": {"ttl_ms": 1, "max_ttl_ms": 1, "max_lifetime_ms": 1}})
+    shop.till.charge = lambda *_: None
+    assert shop.till.checkout(shop.basket, FULL) == "pending"
+    wait_until("the expiry", lambda: shop.held_and_sold() == [(0, 0), (0, 0)])
+    assert shop.till.checkout(shop.basket, FULL) == "pending"
+    assert shop.till.checkout(shop.basket, FULL, paid=True) == "sold"
+    assert isinstance(shop.client.ship(str(shop.stored.order)), Done)
 
 
 def test_crash_before_any_save_sells_the_basket_once(one_shard: list[str]) -> None:

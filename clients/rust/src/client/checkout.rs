@@ -7,6 +7,8 @@
 //! and that of a single hold because the run's release or void is `final`.
 
 mod placement;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 

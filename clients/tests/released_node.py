@@ -1,0 +1,9 @@
+"""Today's clients on a node of the last release. `make test-released` runs this file."""
+
+from test_after_sale import each_implementation
+from test_verdicts import sell_below_version_8
+
+
+@each_implementation
+def test_unknown_member_costs_no_key(one_shard, language):
+    sell_below_version_8(one_shard, language)
