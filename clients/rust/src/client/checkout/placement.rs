@@ -138,20 +138,14 @@ impl Client {
         run: &mut CheckoutRun,
         cause: CallError,
     ) -> Result<CheckoutStep, CallError> {
-        // Once the key is void, an unanswered attempt has taken nothing.
-        let cause = match cause {
-            CallError::Unknown { last, .. } => CallError::Unavailable(last),
-            CallError::Refused(it) if !it.settles() => CallError::Refused(it.with_key_voided()),
-            CallError::Refused(_) | CallError::Unavailable(_) | CallError::Invalid(_) => cause,
-        };
         let found = match self.void_finally(&run.checkout).await {
             Ok(Some(found)) => found,
             Ok(None) if run.is_new() => {
-                return Ok(CheckoutStep::End(CheckoutOutcome::NotSold(cause.into())));
+                return Ok(CheckoutStep::End(CheckoutOutcome::NotSold(voided(cause))));
             }
-            Ok(None) => return Ok(CheckoutStep::Refund(cause.into())),
+            Ok(None) => return Ok(CheckoutStep::Refund(voided(cause))),
             Err(error) => {
-                let last = format!("the placement failed, and so did its void: {error}");
+                let last = format!("{cause}; and the void failed: {error}");
                 return pending(CallError::Unknown { key: Some(run.checkout.key.clone()), last });
             }
         };
@@ -185,6 +179,15 @@ impl Client {
             voided => voided,
         }
     }
+}
+
+/// Corrects a failure whose key is void now: no attempt has taken anything, and no retry can.
+fn voided(cause: CallError) -> CheckoutCause {
+    CheckoutCause::Failed(match cause {
+        CallError::Unknown { last, .. } => CallError::Unavailable(last),
+        CallError::Refused(it) if !it.settles() => CallError::Refused(it.with_key_voided()),
+        CallError::Refused(_) | CallError::Unavailable(_) | CallError::Invalid(_) => cause,
+    })
 }
 
 /// Gives the answers of an older node and of an older schema the same reason and advice.
