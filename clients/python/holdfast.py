@@ -144,6 +144,7 @@ class Hold:
     `shipped` never falls, so `sold + came_back - shipped` units are left to ship.
     An `order` has no item and no units of its own, only `lines`.
     `pay_by` ends the time that its checkout has given for the payment.
+    `renews` is the id that a renewed order had when it expired.
     """
 
     id: str
@@ -180,6 +181,7 @@ class Hold:
     order: bool = False
     pay_by: str | None = None
     pay_in_ms: int | None = None
+    renews: str | None = None
 
 
 @dataclass(frozen=True)

@@ -145,7 +145,7 @@ def test_order_that_another_caller_renews_during_the_payment_is_sold(one_shard, 
     with DuringPayment(shop, renew) as proxy:
         [sold] = shop.run(language, [proxy.url], [checkout("o", ORDER)])
     assert summary(sold) == "sold charge"
-    assert confirmed[0] != confirmed[1] == sold["hold"]["id"]
+    assert confirmed == [sold["hold"]["renews"], sold["hold"]["id"]]
 
 
 @each_implementation
@@ -166,6 +166,14 @@ def test_order_that_outlives_its_time_to_pay_is_cancelled(one_shard, language):
     eventually(lambda: shop.client.get_hold(order["id"]).pay_in_ms, lambda left: left == 0)
     shop.client.request("POST", "/v1/orders", body | {"reacquire": True}, key="o")
     check(shop, language, [(checkout("o", ORDER, **PAGE), "not-sold overdue charge refund")])
+
+
+def test_command_line_sets_and_removes_the_hold_for_payments(binary, one_shard):
+    shop = Shop(one_shard, 1)
+    rules = [binary, "--url", one_shard[0], "--tenant", shop.tenant, "order", "rules"]
+    for text, expected in ("14d", 14 * DAY), ("0", None):
+        subprocess.run([*rules, "--hold-for-payment", text], check=True)
+        assert shop.client.order_book().get("hold_for_payment_ms") == expected
 
 
 class RefusedUntilVoid(Proxy):

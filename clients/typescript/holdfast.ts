@@ -55,6 +55,8 @@ export interface Hold {
   /** The end of the time that an unpaid order's checkout has given for the payment. */
   pay_by?: string;
   pay_in_ms?: number;
+  /** The id that a renewed order had when it expired. */
+  renews?: string;
 }
 
 /**

@@ -31,6 +31,10 @@ pub(in crate::cli) struct OrderRuleArgs {
     /// shorter time is set, older orders are forgotten for good.
     #[arg(long, value_name = "TIME", value_parser = retention_ms)]
     sold_retention: Option<u64>,
+    /// Let an order keep its units for up to this long while its payment is open, like 14d, despite
+    /// any max_lifetime_ms. The limit is 60d, and 0 removes the rule.
+    #[arg(long, value_name = "TIME", value_parser = retention_ms)]
+    hold_for_payment: Option<u64>,
 }
 
 impl OrderRuleArgs {
@@ -46,6 +50,7 @@ impl OrderRuleArgs {
         let mut change = OrderRules::default();
         (change.hold, change.sold_retention_ms) =
             ((hold != old).then_some(hold), self.sold_retention);
+        change.hold_for_payment_ms = self.hold_for_payment;
         if change != OrderRules::default() {
             book = repeatable(client.put_order_book(&change, client.deadline())).await??;
         }

@@ -98,6 +98,9 @@ pub struct Reservation {
     /// The id of the latest hold that took over from this one, as in an edit or an exchange.
     #[serde(default, skip_serializing_if = "is_default")]
     pub replaced_by: Option<String>,
+    /// For a renewed order, the id that it had when it expired. That id is now unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub renews: Option<String>,
     /// For a waiting hold, the number of holds that have waited longer.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ahead: Option<u64>,
