@@ -1,6 +1,7 @@
 //! `holdfast recover`: builds a new cluster offline after the loss of a quorum.
 
 pub(super) mod outcome;
+mod paid_at;
 pub(super) mod sales;
 pub(super) mod survey;
 

@@ -4,11 +4,13 @@
 //! page at a time. It passes events that are gone only with `--accept-gap`. `sales/directory.rs`
 //! explains why no row is lost or repeated.
 
+mod check;
 mod directory;
 mod feed;
 pub(super) mod opening;
 mod orders;
 mod record;
+mod recorder;
 mod row;
 mod state;
 

@@ -1,4 +1,4 @@
-//! `sales export` against responses that a healthy node of this build does not give on demand.
+//! `holdfast sales` against responses that a healthy node of this build does not give on demand.
 
 use std::path::Path;
 
@@ -78,4 +78,14 @@ fn line_break_stays_inside_its_cell_and_other_control_characters_are_spelled_out
     assert_eq!(export(dir.path(), vec![page(10, &[sale])]).0, Some(0));
     let file = first_file(dir.path());
     assert!(file.contains(",\"' a\n'=1\\r\\u{0}\","), "{file}");
+}
+
+#[test]
+fn node_that_cannot_compare_sales_gets_none() {
+    let problem = r#"{"type": "/problems/not-found", "title": "Not found", "status": 404}"#;
+    let node = Scripted::start(vec![scripted::json(404, problem)]);
+    let output = holdfast(&node.url(), "sales record mug --key k --quantity 1");
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && message.contains("Upgrade it"), "{message}");
+    assert!(node.got().iter().all(|request| request.line.contains("/v1/sales:check")));
 }

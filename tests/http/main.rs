@@ -15,6 +15,7 @@ mod orders;
 mod reference;
 mod replacements;
 mod routes;
+mod sales_check;
 mod schemas;
 mod serve;
 mod spellings;

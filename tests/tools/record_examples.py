@@ -218,9 +218,12 @@ def keep_stock(call: Recorder) -> None:
     call("read_catalog", limit=2)
     call("read_sales_history", item="mug")
     call("pause_item", item="mug")
+    row = {"item": "mug", "key": "cart-86", "buyer": BUYER, "quantity": 2}
+    call("check_sales", {"rows": [row]})
     call("record_sale", {"quantity": 2, "buyer": BUYER}, item="mug", idempotency_key="cart-86")
     order = {"buyer": BUYER, "reference": "order-87", "lines": [{"item": "mug", "quantity": 2}]}
     call("record_order", order, idempotency_key="order-87")
+    call("record_refund", {"order": True, "buyer": BUYER}, key="order-88")
     call("resume_item", item="mug")
     call("close_item", item="poster")
     call("delete_item", item="poster")

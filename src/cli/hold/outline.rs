@@ -4,50 +4,27 @@
 
 use serde::Deserialize;
 
-use crate::api::Timestamp;
-
 #[derive(Clone, Deserialize)]
 pub(in crate::cli) struct HoldOutline {
     pub(in crate::cli) id: String,
     pub(in crate::cli) item: String,
-    pub(in crate::cli) region: String,
     pub(in crate::cli) state: HoldStanding,
-    pub(in crate::cli) quantity: u64,
     pub(in crate::cli) sold: u64,
-    pub(in crate::cli) placed_at: Timestamp,
     pub(in crate::cli) buyer: Option<String>,
     pub(in crate::cli) reference: Option<String>,
     pub(in crate::cli) confirm_reference: Option<String>,
-    pub(in crate::cli) cart: Option<String>,
-    pub(in crate::cli) replaces: Option<String>,
-    pub(in crate::cli) replaced_by: Option<String>,
     #[serde(default)]
     pub(in crate::cli) shipped: u64,
     #[serde(default)]
-    pub(in crate::cli) came_back: u64,
-    #[serde(default)]
-    pub(in crate::cli) units: Vec<String>,
-    #[serde(default)]
     pub(in crate::cli) order: bool,
     #[serde(default)]
-    pub(in crate::cli) included: bool,
-    #[serde(default)]
     pub(in crate::cli) lines: Vec<HoldOutline>,
-    #[serde(default)]
-    pub(in crate::cli) line_count: usize,
     #[serde(default)]
     pub(in crate::cli) lines_not_shipped: bool,
     #[serde(default)]
     pub(in crate::cli) returning: bool,
     #[serde(default)]
     pub(in crate::cli) stayed_sold: Vec<usize>,
-}
-
-impl HoldOutline {
-    /// Returns whether the hold was confirmed, even if its units came back since.
-    pub(in crate::cli) fn was_sold(&self) -> bool {
-        matches!(self.state, HoldStanding::Sold | HoldStanding::Returned)
-    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]

@@ -71,12 +71,24 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
     if !has_sales {
         return window_lines(recovery.sales_window());
     }
-    let SalesReport { known, confirmed, placed, shipped, released, unknown_predecessors, unfit } =
-        recovery.sales();
+    let SalesReport {
+        known,
+        confirmed,
+        placed,
+        ended,
+        shipped,
+        released,
+        unknown_predecessors,
+        undated,
+        unfit,
+    } = recovery.sales();
     let mut lines = vec![format!(
         "Paid sales: {known} known, {confirmed} confirmed, {placed} placed again, {} not recorded.",
         unfit.len()
     )];
+    if *ended > 0 {
+        lines.push(format!("Ended the keys of {}.", counted(*ended, "refunded row")));
+    }
     if *shipped > 0 {
         lines.push(format!("Repeated {}.", counted(*shipped, "lost shipment")));
     }
@@ -85,6 +97,7 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
         lines.push(format!("{holds} had to be released for them; --json lists the ids."));
     }
     lines.extend(super::sales::unknown_predecessors(unknown_predecessors));
+    lines.extend(super::sales::undated(undated));
     for UnfitSale { row, tenant, item, key, why } in unfit.iter().take(ROWS_SHOWN) {
         let why = escape_controls(why);
         lines.push(format!("  row {row}: key {key:?} on {item:?} of tenant {tenant}: {why}."));

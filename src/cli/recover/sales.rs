@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use super::paid_at::PaymentTimes;
 use crate::api::UNITS_MAX;
 use crate::cli::item::sheet::SheetError;
 use crate::cli::item::sheet::cells;
@@ -33,6 +34,9 @@ const FORMAT: TableFormat = TableFormat {
         "as_order",
         "order_reference",
         "returns_item",
+        "returns_restock",
+        "checkout_paid_at",
+        "checkout_refunded",
     ],
     effect_of_errors: "nothing was written",
 };
@@ -41,8 +45,8 @@ const FORMAT: TableFormat = TableFormat {
 pub(in crate::cli) struct SalesArg {
     /// A CSV file of paid sales, which are recorded so that their units do not sell again. Columns:
     /// item, buyer and key as in the placement, quantity or seats, and optionally tenant,
-    /// region, shipped, replaces, returns, as_order, order_reference and returns_item. At most
-    /// 128 MiB and 1,000,000 rows.
+    /// region, shipped, replaces, returns, as_order, order_reference, returns_item,
+    /// returns_restock, checkout_paid_at and checkout_refunded. At most 128 MiB and 1,000,000 rows.
     #[arg(long, value_name = "FILE")]
     sales: Option<PathBuf>,
 }
@@ -71,9 +75,22 @@ pub(in crate::cli) fn read_sales(
     console: Console,
 ) -> Result<Vec<PaidSale>, CliError> {
     let (mut sales, mut positions) = (Vec::<PaidSale>::new(), HashMap::new());
-    let mut orders = HashMap::new();
+    let (mut orders, mut verdicts) = (HashMap::new(), HashMap::new());
+    let mut times = PaymentTimes::new(WallClock::system().now());
     read_table(file, &FORMAT, console, |row| {
-        let sale = sale_of(row, tenant)?;
+        let mut sale = sale_of(row, tenant)?;
+        if let Some(text) = row.text("checkout_paid_at") {
+            sale.paid_at =
+                times.read(sale.row, text).map_err(|it| row.error("checkout_paid_at", it))?;
+        }
+        sale.is_refunded = flag_of(row, "checkout_refunded")?.unwrap_or(false);
+        if row.text("checkout_refunded").is_some()
+            && *verdicts.entry(sale.purchase()).or_insert(sale.is_refunded) != sale.is_refunded
+        {
+            let rule = "differs from an earlier row of its buyer and key. A checkout refunds all \
+                        or nothing; for a later return, write no and repeat that return";
+            return Err(row.error("checkout_refunded", rule));
+        }
         if sale.as_order {
             let (reference, predecessor) = orders.entry(sale.purchase()).or_default();
             agree(reference, sale.order_reference.as_ref(), row, "order_reference")?;
@@ -87,6 +104,7 @@ pub(in crate::cli) fn read_sales(
         sales.push(sale);
         Ok(())
     })?;
+    times.resolve(&mut sales).map_err(CliError::Usage)?;
     if sales.iter().any(|sale| sale.predecessor.is_some()) {
         resolve_keys(&mut sales)?;
         warn_of_parcels(&sales, console);
@@ -161,6 +179,26 @@ pub(in crate::cli) fn unknown_predecessors(rows: &[usize]) -> Option<String> {
     ))
 }
 
+/// Warns that these rows were recorded as new although they may be forgotten sales.
+pub(in crate::cli) fn undated(rows: &[usize]) -> Option<String> {
+    Some(format!(
+        "warning: {} without `checkout_paid_at` took units of items that have forgotten their \
+         oldest sales, the first being row {}. A sale that is older than the retention then counts \
+         twice: restore with that column, or return the sale",
+        counted(rows.len(), "row"),
+        rows.iter().min()?
+    ))
+}
+
+fn flag_of(row: &TableRow<'_>, column: &'static str) -> Result<Option<bool>, SheetError> {
+    let read = |text| match text {
+        // PostgreSQL exports these.
+        "t" | "f" => Ok(text == "t"),
+        _ => cells::flag(text).map_err(|rule| row.error(column, rule)),
+    };
+    row.text(column).filter(|text| !text.is_empty()).map(read).transpose()
+}
+
 fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetError> {
     let name = |column: &'static str| {
         let read = |_| row.name(column, NameRule::of(column));
@@ -190,10 +228,8 @@ fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetEr
 /// Reads the columns that only the rows of an order have.
 fn with_order(mut sale: PaidSale, row: &TableRow<'_>) -> Result<PaidSale, SheetError> {
     // An older file may have its own column `order_reference`, which was ignored.
-    let Some(mark) = row.text("as_order") else { return Ok(sale) };
+    sale.as_order = flag_of(row, "as_order")?.unwrap_or(false);
     let cell = |column| row.text(column).filter(|text| !text.is_empty());
-    sale.as_order =
-        !mark.is_empty() && cells::flag(mark).map_err(|it| row.error("as_order", it))?;
     if !sale.as_order {
         return Ok(sale);
     } else if sale.scope.buyer.is_none() {
@@ -240,8 +276,9 @@ fn predecessor_of(
         }
         None => text.parse().map(PredecessorName::Id),
     };
+    let restock = flag_of(row, "returns_restock")?.filter(|_| returned > 0);
     match cell("replaces").map(name) {
-        Some(Ok(hold)) => Ok(Some(SalePredecessor { hold, returned, seats })),
+        Some(Ok(hold)) => Ok(Some(SalePredecessor { hold, returned, seats, restock })),
         Some(Err(_)) => {
             Err(row.error("replaces", "must be the id of a hold, as in `hld_3f…`, or `key:KEY`"))
         }
@@ -278,6 +315,7 @@ fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<()
         return Err(row.error("key", &rule));
     }
     let new: Vec<_> = other.seats.into_iter().filter(|seat| !first.seats.contains(seat)).collect();
+    first.paid_at = first.paid_at.or(other.paid_at);
     first.as_order |= other.as_order;
     first.order_reference = first.order_reference.take().or(other.order_reference);
     let lines = if first.as_order { ORDER_LINES_MAX } else { 1 };

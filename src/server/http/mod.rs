@@ -36,6 +36,9 @@ mod server;
 mod state;
 mod webhooks;
 
+pub(crate) use self::holds::sales_check::{
+    CheckResult, CheckWarning, CheckedRowBody, SaleCallBody, SalesCheckBody,
+};
 pub(crate) use access::browser::host_name;
 pub(crate) use events::bodies::encode_event;
 pub(crate) use health::alerts::AlertKind;

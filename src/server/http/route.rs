@@ -224,6 +224,10 @@ routes! {
         => holds::sales::{record, record_doc};
     RecordOrder POST "/v1/sales" record_order Tenant(CONFIGURE)
         => holds::sales::{record_order, record_order_doc};
+    CheckSales POST "/v1/sales:check" check_sales Tenant(CONFIGURE)
+        => holds::sales_check::{run, run_doc};
+    RecordRefund POST "/v1/receipts/{key}/refund" record_refund Tenant(CONFIGURE)
+        => receipts::{refund, refund_doc};
     PlaceOrder POST "/v1/orders" place_order Tenant(SELL) => orders::{place, place_doc};
     ListOrders GET "/v1/orders" list_orders Tenant(READ) => orders::search::{list, list_doc};
     ResumeOrderBook POST "/v1/order-book/resume" resume_order_book Tenant(CONFIGURE)

@@ -71,7 +71,7 @@ pub fn router(state: &Arc<HttpState>) -> Router {
     for route in Route::ALL {
         let state = state.clone();
         let handler = on(route.filter(), move |request: Request| state.handle(*route, request));
-        if route.is_batch() {
+        if route.path().contains(':') {
             // Some clients percent-encode the colon.
             for colon in ["%3A", "%3a"] {
                 router = router.route(&route.path().replace(':', colon), handler.clone());

@@ -18,6 +18,7 @@
 //! | `draw/` | draws: buyers' numbers and the mark |
 //! | `cart/` | holds on several items that end together |
 //! | `order/` | carts on the order book: search, edits, exchanges, late confirms |
+//! | `paid/` | the comparison of a shop's paid sales with all shards |
 //! | `link/` | stock that clusters in several regions trade |
 //! | `key/` | idempotency keys |
 //! | `slot/`, `record/` | holds in memory, and their indexes |
@@ -51,6 +52,7 @@ mod key;
 pub mod link;
 pub(crate) mod order;
 mod page;
+pub(crate) mod paid;
 mod query;
 pub(crate) mod recent_sales;
 mod record;

@@ -6,7 +6,8 @@ use super::*;
 
 /// Returns the scope that the manual gives a route, independently of the server's table.
 fn expected_roles(method: &str, path: &str) -> Value {
-    let sells = ["/holds", "/receipts", "/orders"].iter().any(|part| path.contains(part));
+    let sells = ["/holds", "/receipts", "/orders"].iter().any(|part| path.contains(part))
+        && !path.ends_with("/refund");
     let is_admin = (path.starts_with("/admin/") && path != "/admin/v1/join") || path == "/metrics";
     match (path.starts_with("/v1/"), method) {
         (true, "get") => json!(["read"]),
@@ -67,6 +68,7 @@ async fn every_route_admits_exactly_the_documented_scopes_and_tenants() {
     for alias in [
         "POST /v1/holds%3Abatch",
         "POST /v1/adjustments%3Abatch",
+        "POST /v1/sales%3Acheck",
         "GET /readyz?verbose",
         "GET /readyz?%76erbose",
         "GET /readyz?shards=any&verbose",

@@ -4,6 +4,7 @@ mod destination;
 mod files;
 mod freshness;
 mod living;
+mod matcher;
 mod members;
 mod order_rows;
 mod orders;

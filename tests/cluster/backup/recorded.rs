@@ -166,6 +166,7 @@ async fn running_cluster_records_each_kind_of_order_once_and_only_while_paused()
     let (expired, one) = (open_shop(&fleet).await, json!({"quantity": 1}));
     let released = send(&fleet, "mug/holds", "released", &one, 201).await.body;
     change(&fleet, &released, "release", json!({})).await;
+    send(&fleet, "mug/holds", "refunded", &cart(), 201).await;
     let void = json!({"item": "mug", "buyer": "void"});
     fleet.insist(1, "/v1/receipts/void/void", "void", &void).await;
     assert!(send(&fleet, "mug/sales", "lost", &one, 422).await.text.contains("paused"));
@@ -175,6 +176,9 @@ async fn running_cluster_records_each_kind_of_order_once_and_only_while_paused()
     assert_eq!(send(&fleet, "mug/sales", "released", &one, 409).await.slug(), "hold-released");
     assert_eq!(send(&fleet, "mug/sales", "void", &one, 409).await.slug(), "key-voided");
     send(&fleet, "mug/sales", "expired-cart", &one, 422).await;
+    let refund = json!({"item": "mug", "buyer": "refunded"});
+    let ended = fleet.insist(2, "/v1/receipts/refunded/refund", "-", &refund).await;
+    assert_eq!(ended.body["hold"]["state"], "released", "{}", ended.text);
     send(&fleet, "mug/sales", "held", &json!({"quantity": 2}), 422).await;
     send(&fleet, "hall/sales", "lost-seat", &one, 422).await;
     exits(&fleet, "sales record hall --key lost-seat --buyer lost-seat --units s.3", 0);
@@ -272,7 +276,8 @@ async fn lost_exchanges_of_a_line_and_of_a_parcel_are_repeated() {
         line["id"], parcel["id"]
     );
     fs::write(fleet.dir().join("paid.csv"), rows).expect("written");
-    exits(&fleet, "restore backup --to a --accept-loss --sales paid.csv", 0);
+    // The file does not say whether the parcel was restocked.
+    exits(&fleet, "restore backup --to a --accept-loss --sales paid.csv", 4);
     serve(&mut fleet, 1, "a").await;
     let returns = json!({"hold": line["id"], "quantity": 1, "restock": false});
     let gift = json!({"quantity": 1, "confirm": true, "returns": returns});

@@ -48,7 +48,10 @@ async fn running_cluster_refuses_rows_that_would_count_a_sale_twice() {
         ("mug,42,42,1,,,,\ncup,42,42,2,,,,\n", "\"0042\""),
         ("mug,held,HELD,1,,,,\n", "looks like"),
         ("cup,held-cart,held-cart,2,,,,\n", "a line of it"),
-        ("set,held-bundle,held-bundle,1,,,,\ncup,held-bundle,held-bundle,1,,,,\n", "a part"),
+        (
+            "set,held-bundle,held-bundle,1,,,,\ncup,held-bundle,held-bundle,1,,,,\n",
+            "part of a bundle",
+        ),
         ("mug,held,007,1,,,,\nmug,held,7,1,,,,\n", "repeats row 2"),
         // An exchange makes the command try its refused rows again.
         ("gig,ann,k,1,,,,\ngig,,k,1,,,,\ngig,bo,b,1,,,,\ngig,cy,c,1,,,key:b,1\n", "repeats row 2"),
@@ -57,7 +60,8 @@ async fn running_cluster_refuses_rows_that_would_count_a_sale_twice() {
         let report = report_of(&fleet, "sales record --from paid.csv", 1);
         assert!(report["refused"][0]["why"].as_str().expect("text").contains(why), "{report}");
     }
-    assert_eq!((figure(&fleet, "mug", "sold").await, figure(&fleet, "cup", "sold").await), (1, 0));
+    // Only `007` is sold, and the held bundle with its part.
+    assert_eq!((figure(&fleet, "mug", "sold").await, figure(&fleet, "cup", "sold").await), (1, 1));
 }
 
 #[tokio::test]

@@ -49,7 +49,12 @@ impl Route {
             && self.permission() != Permission::Tenant(Scopes::SELL)
             && !matches!(
                 self,
-                Route::NoteBackup | Route::PutLink | Route::RecordSale | Route::RecordOrder
+                Route::NoteBackup
+                    | Route::PutLink
+                    | Route::RecordSale
+                    | Route::RecordOrder
+                    | Route::CheckSales
+                    | Route::RecordRefund
             )
     }
 

@@ -6,6 +6,7 @@ pub(super) mod receipts;
 pub(super) mod replacements;
 pub(super) mod requests;
 pub(super) mod sales;
+pub(super) mod sales_check;
 mod search;
 pub(super) mod shortage;
 pub(super) mod transitions;

@@ -2,6 +2,8 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use serde::Serialize;
+use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
 use super::bodies::{HoldBody, ReceiptBody};
@@ -11,13 +13,15 @@ use super::{HoldAction, classify};
 use crate::api::{self, ProblemKind, ReceiptState};
 use crate::server::http::openapi::parameter::{id, one_of, query, unicode_name};
 use crate::server::http::openapi::route_doc::RouteDoc;
+use crate::server::http::orders;
 use crate::server::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
 use crate::server::http::request::fields::Fields;
 use crate::server::http::request::{HttpCall, Parameters};
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    Answer, Command, Found, HoldView, ItemName, KeyScope, OrderBook, Query, Receipt, Void, unquoted,
+    Answer, Command, Found, HoldView, ItemName, KeyScope, OrderBook, Query, Receipt, RecordRefund,
+    SchemaVersion, Void, unquoted,
 };
 use crate::server::runtime::Instant;
 use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
@@ -141,6 +145,15 @@ pub(crate) async fn void(state: &HttpState, call: &HttpCall) -> HandlerResult {
     {
         (answer, origin) = map_answer(reply)?;
     }
+    answer_ended(state, call, answer, origin).await
+}
+
+async fn answer_ended(
+    state: &HttpState,
+    call: &HttpCall,
+    answer: Answer,
+    origin: Origin,
+) -> HandlerResult {
     state.gateway.settle_answer(&answer, call.deadline()?).await;
     let done = classify(HoldAction::Void, answer).map_err(|failure| failure.with_origin(origin))?;
     let state = if done.hold.is_some() { ReceiptState::Committed } else { ReceiptState::Voided };
@@ -153,5 +166,43 @@ pub(crate) fn void_doc() -> RouteDoc {
     RouteDoc::change("holds", "Voids a placing key permanently")
         .body::<VoidRequest>(Required::True)
         .returns::<ReceiptBody>(200, "Voided, or the hold that the key had already made.")
+        .or(&[ProblemKind::KeyReused])
+}
+
+/// The placement whose payment was refunded (`POST /v1/receipts/{key}/refund`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = RecordRefund)]
+struct RefundRequest {
+    /// The item. Required without `order`.
+    item: Option<String>,
+    /// True for the key of an order, which has a buyer, and neither item nor region.
+    order: Option<bool>,
+    /// The buyer that the placement named.
+    buyer: Option<String>,
+    /// The region that the placement named.
+    region: Option<String>,
+}
+
+/// `POST /v1/receipts/{key}/refund`
+pub(crate) async fn refund(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, key, deadline) = (call.tenant()?, call.id_in_path(2, "key")?, call.deadline()?);
+    let mut scope = call.fields()?.parse(|fields| void_scope(fields, tenant.to_owned(), key))?;
+    state.require_schema("recording a refund", SchemaVersion::EIGHTH, deadline).await?;
+    if OrderBook::is_named(&scope.name.item) {
+        orders::require_book(state, tenant, deadline).await?;
+        let sale = Box::pin(state.gateway.separate_sale_of(&scope, deadline)).await;
+        scope = sale.map_err(|_| HttpError::late_read())?.unwrap_or(scope);
+    }
+    let (answer, origin) =
+        state.change(call, Command::RecordRefund(RecordRefund { scope })).await?;
+    answer_ended(state, call, answer, origin).await
+}
+
+pub(crate) fn refund_doc() -> RouteDoc {
+    RouteDoc::change("holds", "Ends a key whose refund a restore has lost, even in a paused book")
+        .body::<RefundRequest>(Required::True)
+        .returns::<ReceiptBody>(200, "Voided, or the key's hold: released, unless it was sold.")
         .or(&[ProblemKind::KeyReused])
 }

@@ -52,7 +52,7 @@ pub(crate) fn reject_in_cart(fields: &mut Fields<'_>, options: &PlaceOptions) {
     }
 }
 
-fn hold_id(fields: &mut Fields<'_>, name: &str) -> Option<HoldId> {
+pub(super) fn hold_id(fields: &mut Fields<'_>, name: &str) -> Option<HoldId> {
     fields.read(name, |json| {
         let id = json.into_text().and_then(|text| text.parse().ok());
         id.ok_or("must be the `id` of a hold, as the server gave it")

@@ -121,7 +121,7 @@ async fn existing_item(
 }
 
 /// Waits until this node's replicas are as fresh as `consistency` asks.
-async fn catch_up(
+pub(super) async fn catch_up(
     state: &HttpState,
     call: &HttpCall,
     shards: &[ShardId],

@@ -21,7 +21,7 @@ use crate::server::ledger::order::payment::PayBy;
 use crate::server::ledger::page::{PageId, PageKind};
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
-use crate::server::ledger::{BucketRef, Ledger, UnixMs};
+use crate::server::ledger::{BucketRef, Ledger, NameRef, UnixMs};
 use crate::server::planted::{Fault, planted};
 
 /// How long an item's records are kept after the hour of their placement, in ms.
@@ -169,6 +169,38 @@ impl Ledger {
             bucket.forget(slot, sequence, &mut self.context);
         }
         self.schedule_forgetting(key);
+    }
+
+    /// Returns whether this shard counts sold units of an item whose records are gone.
+    pub(in crate::server::ledger) fn has_forgotten_sales(&self, name: NameRef<'_>) -> bool {
+        self.named(name)
+            .is_some_and(|(key, _)| self.buckets_of(key).any(|it| it.stock.sold_forgotten > 0))
+    }
+
+    /// Returns whether this shard may have forgotten a sale of an item that was paid at `paid_at`.
+    ///
+    /// Retention counts from the placement, which precedes the payment by up to the hold's
+    /// lifetime, and by the retention of receipts if the confirm was late.
+    pub(in crate::server::ledger) fn may_have_forgotten(
+        &self,
+        name: NameRef<'_>,
+        paid_at: UnixMs,
+    ) -> bool {
+        let Some((key, item)) = self.named(name) else { return false };
+        let Retention { receipts_ms, sales_ms, .. } = self.retention(key);
+        let (settings, age_ms) = (&self.context.settings, self.now().0.saturating_sub(paid_at.0));
+        let kept_ms = sales_ms.saturating_sub(item.record.lifetime_ms_ever);
+        // Under a short retention, the whole margin would put even today's payments in doubt.
+        let is_past =
+            |ms: u64| age_ms >= ms.saturating_sub(settings.receipt_retention_ms).max(ms / 2);
+        // The retention may have been raised after the bucket forgot.
+        let is_before_records = |bucket: &Bucket| {
+            let first = bucket.holds.sales.first_key().map(|hour| hour.saturating_mul(HOUR_MS));
+            bucket.stock.sold_forgotten > 0
+                && first.is_none_or(|first| paid_at.0 <= first.saturating_add(receipts_ms))
+        };
+        let first_ms = settings.sold_retention_ms.max(settings.receipt_retention_ms);
+        is_past(kept_ms) || (is_past(first_ms) && self.buckets_of(key).any(is_before_records))
     }
 
     fn retention(&self, item: ItemKey) -> Retention {

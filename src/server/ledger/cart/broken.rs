@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{CartPart, KEY_SEPARATOR, LinePart, RecordAddress};
+use super::{CartPart, KEY_SEPARATOR, LinePart, LineRef, RecordAddress};
+use crate::server::ledger::paid::Shards;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::{BucketRef, HoldId, HoldState, HoldView, Ledger, OrderBook, UnixMs};
 
@@ -73,14 +74,20 @@ pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
     broken.into_values().collect()
 }
 
-/// Returns the sold lines whose cart is lost or forgotten. No key leads to them any more.
-pub(crate) fn orphaned_lines(ledgers: &[Ledger]) -> Vec<HoldView> {
-    let records = ledgers.iter().flat_map(|it| it.sold_records().map(move |record| (it, record)));
-    let orphans = records.filter_map(|(ledger, (at, record))| {
-        let (cart, line) = (record.parts.get::<LinePart>()?.cart, ledger.view_at(at)?);
-        ledgers.iter().all(|it| it.is_cart(&cart, &line.name.tenant).is_none()).then_some(*line)
-    });
-    orphans.collect()
+/// Returns whether a cart's absent line is lost, rather than deleted or forgotten.
+pub(crate) fn is_lost_line(ledgers: Shards<'_>, cart: &HoldView, line: &LineRef) -> bool {
+    let life_ms = cart.cart().map_or(0, |cart| cart.terms.life_ms);
+    is_lost(ledgers, line.site.bucket, UnixMs(cart.placed_at.0.saturating_add(life_ms)))
+}
+
+fn is_lost(ledgers: Shards<'_>, bucket: BucketRef, latest: UnixMs) -> bool {
+    !ledgers.any(|it| {
+        let is_erased = it.context.shard == bucket.home && bucket.item.0 < it.next_item;
+        let is_deleted =
+            it.items.get(&(bucket.home, bucket.item)).map_or(is_erased, |item| item.record.retired);
+        let kept_until = latest.0.saturating_add(it.context.settings.receipt_retention_ms);
+        is_deleted || (it.buckets.contains_key(&bucket) && it.now().0 >= kept_until)
+    })
 }
 
 /// Compares a cart with its lines. The cart or one of its lines must be sold.
@@ -108,16 +115,9 @@ fn lost_hold(
     bucket: BucketRef,
     latest: UnixMs,
 ) -> Option<CartHold> {
-    let key = (bucket.home, bucket.item);
-    let home = ledgers.get(usize::from(bucket.home.0))?;
-    let is_erased = home.items.get(&key).is_none() && bucket.item.0 < home.next_item;
-    let mut items = ledgers.iter().filter_map(|ledger| ledger.items.get(&key));
-    let is_deleted = is_erased || items.clone().any(|item| item.record.retired);
-    let kept_until = latest.0.saturating_add(home.context.settings.receipt_retention_ms);
-    let is_forgotten =
-        ledgers.iter().any(|it| it.buckets.contains_key(&bucket) && it.now().0 >= kept_until);
-    (!is_deleted && !is_forgotten).then(|| {
-        let item = items.next().map(|item| shown(&item.record.name.item));
+    is_lost(Shards::Offline(ledgers), bucket, latest).then(|| {
+        let item = ledgers.iter().find_map(|ledger| ledger.items.get(&(bucket.home, bucket.item)));
+        let item = item.map(|item| shown(&item.record.name.item));
         CartHold { line, item, state: "lost", id: None, quantity: None }
     })
 }

@@ -52,7 +52,7 @@ pub(crate) struct CartOrder {
 }
 
 impl CartOrder {
-    fn hash(&self) -> u64 {
+    pub(in crate::server::ledger) fn hash(&self) -> u64 {
         let requested = self.lines.iter().filter(|line| !line.is_part());
         if self.is_order() {
             return OrderHash::of(requested.map(|line| line.hash(0))).0;

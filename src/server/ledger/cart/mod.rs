@@ -32,7 +32,7 @@ mod settle;
 mod whole;
 
 pub(crate) use self::attached::AttachedLine;
-pub(crate) use self::broken::{BrokenCart, CartHold, orphaned_lines};
+pub(crate) use self::broken::{BrokenCart, CartHold, is_lost_line};
 pub(crate) use self::bundle::{BundleFacts, BundleLine, BundlePart, BundleRole, PART_UNITS_MAX};
 pub(crate) use self::driver::{
     CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal,
@@ -78,7 +78,7 @@ pub(crate) struct LineSite {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CartTerms {
     /// A hash of the lines as requested, to compare retries.
-    request: u64,
+    pub(super) request: u64,
     /// The longest life that the cart's item and all its lines' items allow, in ms.
     pub(super) life_ms: u64,
     pub(crate) sites: Vec<LineSite>,

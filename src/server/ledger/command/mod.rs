@@ -46,6 +46,7 @@ mod place;
 mod prelude;
 mod read_line;
 mod record_actions;
+mod record_refund;
 mod release;
 mod remove_webhook;
 mod retire;
@@ -77,9 +78,10 @@ pub use self::{
     define::*, define_spread::*, delete_at_revision::*, delete_begin::*, draw_value::*,
     end_line::*, erase_copy::*, extend::*, gathered::*, irregular::*, lines_ended::*,
     lower_begin::*, lower_commit::*, open_bucket::*, place::*, read_line::*, record_actions::*,
-    release::*, remove_webhook::*, retire::*, return_units::*, scope::*, send_stock::*,
-    set_access::*, set_layout::*, set_mark::*, set_mode::*, set_roster::*, set_schema::*,
-    set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*, webhook_reached::*,
+    record_refund::*, release::*, remove_webhook::*, retire::*, return_units::*, scope::*,
+    send_stock::*, set_access::*, set_layout::*, set_mark::*, set_mode::*, set_roster::*,
+    set_schema::*, set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*,
+    webhook_reached::*,
 };
 pub use self::{
     adjust_many::*, archive::*, lines_returned::*, return_line::*, set_limits::*, set_link::*,
@@ -304,6 +306,8 @@ commands! {
     8 FinalVoid(Void),
     /// Runs an adjustment, and stores a refusal of the stock under its key (home shard).
     8 FinalAdjust(Box<FinalAdjust>),
+    /// Ends a key whose payment was refunded (the key's shard).
+    8 RecordRefund(RecordRefund),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

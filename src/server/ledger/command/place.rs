@@ -263,6 +263,7 @@ impl Ledger {
         if let Some(sale) =
             self.sale_instead_of(hold).or(record.is_recorded_sale().then_some(*hold))
         {
+            self.check_return_recorded(place, &[*hold, sale])?;
             return self.ended(&sale);
         }
         let compared = self.check_same_request(place, hold);

@@ -18,7 +18,7 @@
 //! would let the next count, delivery or transfer put its units on sale again.
 
 use super::grant::KeyLocation;
-use super::replace::{Predecessor, Successor};
+use super::replace::{Predecessor, ReturnedUnits, Successor};
 use super::transitions::{HoldEffect, HoldRef};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
@@ -27,9 +27,9 @@ use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::seats::{UnitChoice, UnitPlan};
 use crate::server::ledger::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::server::ledger::{
-    Answer, BucketRef, Confirm, Demand, HoldView, HoldWait, KeyScope, Ledger, Mode, NameRef,
-    Obstacle, OrderBook, PauseReason, Place, PlacePlan, PlaceRef, QUANTITY_MAX, Refusal, ScopeRef,
-    validate,
+    Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,
+    NameRef, Obstacle, OrderBook, PauseReason, Place, PlacePlan, PlaceRef, QUANTITY_MAX, Refusal,
+    ScopeRef, validate,
 };
 
 /// The note of a recorded sale, and the key of the operations that record one. Stored data has it.
@@ -136,6 +136,9 @@ impl Ledger {
         if let Some((returned, old)) = options.returns.as_mut().zip(old) {
             returned.after_shipment |=
                 self.has_v7_rules() && returned.quantity > old.record.unshipped();
+        }
+        if let Some(sale) = known.filter(|it| it.record.is_recorded_sale()) {
+            self.check_return_recorded(place.borrowed(), &[own.unwrap_or(sale), sale])?;
         }
         let plan = match known {
             Some(hold) => self.plan_known_sale(request, &hold)?,
@@ -294,15 +297,48 @@ impl Ledger {
         if !self.is_recovered() || !order.is_order() || order.options.paid {
             return Ok(());
         }
-        for item in order.whole_lines().iter().flat_map(|line| line.items()) {
+        let sales = order.whole_lines().iter().flat_map(|line| line.items()).filter_map(|item| {
             let scope = ScopeRef { name: NameRef { item, ..order.name }, ..order.key_scope() };
-            if let Ok(Some(sale)) = self.hold_of_key(scope)
-                && self.full_view(&sale).is_separate_sale()
-            {
-                return self.ended(&sale);
-            }
+            self.hold_of_key(scope).ok()?.filter(|sale| self.full_view(sale).is_separate_sale())
+        });
+        let sales: Vec<_> = sales.collect();
+        let Some(first) = sales.first() else { return Ok(()) };
+        self.check_return_recorded(order, &sales)?;
+        self.ended(first)
+    }
+
+    /// Refuses the repeat of an exchange whose key was recorded as a plain sale, in `records`.
+    /// The usual answer would tell the shop that the old units came back.
+    pub(in crate::server::ledger) fn check_return_recorded(
+        &self,
+        place: PlaceRef<'_>,
+        records: &[HoldRef<'_>],
+    ) -> Checked<()> {
+        let Some(ReturnedUnits { hold, quantity, .. }) = place.options.returns.as_deref() else {
+            return Ok(());
+        };
+        if records.iter().any(|it| it.record.has_returned_units())
+            || self.has_given_back(hold, place.name.tenant, *quantity)
+        {
+            return Ok(());
         }
-        Ok(())
+        let rule = format!(
+            "is missing from the sale that was recorded for this key. The new units are sold, so \
+             do not refund them. Return {quantity} of hold {hold}, or of the sale that was \
+             recorded in its place"
+        );
+        invalid("returns", &rule)
+    }
+
+    /// Returns whether at least this many units of a sale on this shard came back.
+    pub(in crate::server::ledger) fn has_given_back(
+        &self,
+        hold: &HoldId,
+        tenant: &str,
+        units: u64,
+    ) -> bool {
+        self.hold(hold, tenant)
+            .is_ok_and(|it| it.record.confirmed.saturating_sub(it.record.sold) >= units)
     }
 
     /// Makes the plan's units available. Due holds are swept first, the sale's own included, so

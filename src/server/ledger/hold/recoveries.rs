@@ -19,8 +19,6 @@ const LOST_NUMBERS: u64 = 1_000_000;
 /// The sequences below an absent id that may prove its loss. Part of the rules of version 8.
 const NEAR_RECORDS: u64 = 64;
 
-type KeyVisitor<'a> = dyn FnMut(&str, &dyn Fn() -> Option<HoldView>) + 'a;
-
 impl Ledger {
     /// Returns the time of the last recovery before `placed_at`.
     pub(in crate::server::ledger) fn recovery_before(&self, placed_at: u64) -> Option<UnixMs> {
@@ -145,13 +143,6 @@ impl Ledger {
             let sold = bucket.records().filter(|(_, record)| record.sold > 0);
             (bucket.key, bucket.stock.sold_forgotten, sold.filter_map(|(at, _)| self.view_at(at)))
         })
-    }
-
-    /// Calls `visit` with the key of each hold of the shard, and a way to get its view.
-    pub(crate) fn visit_keys(&self, visit: &mut KeyVisitor<'_>) {
-        for (at, record) in self.buckets.values().flat_map(|bucket| bucket.records()) {
-            visit(record.key, &|| self.view_at(at).map(|view| *view));
-        }
     }
 
     /// Returns the units that a hold of this shard was sold for, including those returned since.

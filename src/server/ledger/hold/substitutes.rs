@@ -33,7 +33,7 @@ fn substitute_keys(key: &str) -> impl Iterator<Item = String> {
 }
 
 impl HoldRecord<'_> {
-    pub(super) fn has_recovery_note(&self) -> bool {
+    pub(in crate::server::ledger) fn has_recovery_note(&self) -> bool {
         matches!(self.note, Some(PAID_NOTE | RECOVERY_NOTE))
     }
 

@@ -48,7 +48,6 @@ pub use self::plan::{
 pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
 pub use self::retirement::RetiredDirectory;
-pub(crate) use self::sales::{LineTraits, loose, repetitions};
 pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
 use self::source::{SourceDirectory, recover_shard};
 pub(crate) use self::window::SalesWindow;

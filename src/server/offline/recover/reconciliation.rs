@@ -68,7 +68,7 @@ pub(super) fn reconcile_shards(
     let mut sales = sales::confirm_held(ledgers, paid);
     let mut broken_carts = reconcile_carts(ledgers);
     let lost_returns = reconcile_returns(ledgers);
-    sales.find_lost(ledgers, &broken_carts);
+    sales.find_lost(ledgers);
     let stamp = latest_time(ledgers);
     for ledger in &mut *ledgers {
         ledger

@@ -4,18 +4,20 @@
 //! each with the order's buyer and key on its own item, and the book lacks that key. A retry would
 //! buy again and a void would allow a refund, so a recovered cluster seeks those sales first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::sales::{missing_from, refused_line};
 use super::{CartDecision, CartError};
+use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
 use crate::server::ledger::{
-    HoldSearch, HoldState, HoldView, ItemName, KeyScope, Ledger, Place, Query, Refusal, SearchPoint,
+    Found, HoldSearch, HoldState, HoldView, ItemName, KeyScope, Ledger, Place, Query, Refusal,
+    SearchPoint,
 };
 use crate::server::runtime::{self, Instant};
 use crate::server::service::gateway::{FailedReply, Gateway};
-use crate::server::shard::Consistency;
+use crate::server::shard::{Consistency, Outcome, Statement};
 
 /// The holds of one buyer that a search reads at a time.
 const PAGE_HOLDS: usize = 1_000;
@@ -105,7 +107,8 @@ impl Gateway {
         deadline: Instant,
     ) -> Result<Option<CartDecision>, CartError> {
         let (own, sales) = self.traces_of(order, deadline).await?;
-        let lines = self.requested_lines(own.as_ref(), deadline).await?;
+        let sale = Box::pin(self.substitute_of(own.as_ref(), deadline)).await?;
+        let lines = self.requested_lines(sale.as_deref().or(own.as_ref()), deadline).await?;
         order.cart.ttl_ms = None;
         if let Err(at) = choose_items(&mut order.lines, lines.iter().chain(&sales)) {
             let rule = "cannot be repeated, because the choice is lost: name the `item` that the \
@@ -128,6 +131,22 @@ impl Gateway {
         }
         if own.sells_lines().is_some() {
             name_seats(&mut order.lines, &lines);
+        }
+        if own.state == HoldState::Expired && lines.len() < own.requested_lines() {
+            // The order has outlived its lines, and knows only their items.
+            let sites = own.lines().into_iter().take(own.requested_lines());
+            let items: BTreeSet<_> =
+                sites.map(|it| (it.site.bucket.home, it.site.bucket.item)).collect_tree();
+            let refusal = Refusal::invalid("lines", "must have all lines of the key's order");
+            return Ok((order.lines.len() < items.len()).then_some(CartDecision::Refused(refusal)));
+        }
+        let paid: u64 = order.lines.iter().map(|line| line.quantity).sum();
+        if own.state == HoldState::Expired
+            && paid == lines.iter().map(|line| line.quantity).sum::<u64>()
+            && own.had_choice(&lines)
+        {
+            // A lost renewal may have chosen other items.
+            return Ok(None);
         }
         let lacks_units = |line: &HoldView| {
             let had = lines.iter().filter(|it| it.name == line.name).map(|it| it.quantity);
@@ -159,10 +178,27 @@ impl Gateway {
              a file of all its rows",
             order.id
         );
-        Ok(lines
-            .iter()
-            .any(is_repeated)
+        // An unsold order outlives its lines, and a renewal brings them back.
+        let may_have_item =
+            order.sells_lines() != Some(true) && lines.len() < order.requested_lines();
+        Ok((may_have_item || lines.iter().any(is_repeated))
             .then(|| CartDecision::Refused(Refusal::invalid("item", &rule))))
+    }
+
+    /// Reads the order that was recorded in place of an expired one.
+    async fn substitute_of(
+        &self,
+        order: Option<&HoldView>,
+        deadline: Instant,
+    ) -> Result<Option<Box<HoldView>>, FailedReply> {
+        let expired = order.filter(|it| it.state == HoldState::Expired);
+        let Some((order, id)) = expired.zip(expired.and_then(HoldView::replaced_by)) else {
+            return Ok(None);
+        };
+        let query = Statement::query(Query::Hold { id, tenant: order.name.tenant.clone() }, None);
+        let reply = self.forward(query, Consistency::Leader, deadline).await;
+        let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;
+        Ok(if let Outcome::Found(Found::Hold(sale)) = outcome { Some(sale) } else { None })
     }
 
     async fn hold_of(

@@ -9,6 +9,7 @@ pub(super) mod draws;
 pub(super) mod estimate;
 mod holds;
 pub(super) mod items;
+mod paid;
 mod predecessor;
 pub(super) mod sales;
 mod search;

@@ -205,13 +205,11 @@ impl Twins {
 
     fn compare_hall(&self, name: NameRef<'_>) {
         self.agree(name, |it| {
-            let mut keys = Vec::new();
-            it.visit_keys(&mut |key, view| {
-                let hold = view().filter(|hold| hold.name.item == name.item);
-                keys.extend(hold.map(|hold| (key.to_owned(), it.confirmed_units(&hold), hold)));
-            });
-            keys.sort_by_key(|(.., hold)| hold.id);
-            keys
+            let (keys, _) =
+                it.search_keys(name.tenant, &Default::default(), |item, _| item == name.item);
+            Vec::from_iter(
+                keys.into_iter().map(|(key, hold)| (key, it.confirmed_units(&hold), hold)),
+            )
         });
         self.agree(name, |it| {
             let hall = it.hall_view(name).ok()?;

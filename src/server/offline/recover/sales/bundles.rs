@@ -6,15 +6,8 @@ use crate::server::ledger::cart::{
     BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey,
 };
 use crate::server::ledger::{
-    Answer, Command, HoldId, HoldView, ItemName, Ledger, Place, Refusal, ShardId, UnixMs,
-    home_shard,
+    Answer, Command, HoldId, HoldView, Ledger, Place, Refusal, ShardId, UnixMs,
 };
-
-/// Returns the parts of a bundle. Any other item has none.
-pub(super) fn includes_of<'a>(ledgers: &'a [Ledger], name: &ItemName) -> &'a [BundlePart] {
-    let home = home_shard(name.borrowed(), u16::try_from(ledgers.len()).unwrap_or(u16::MAX));
-    ledgers[usize::from(home.0)].includes_of(name.borrowed()).unwrap_or_default()
-}
 
 impl SalePlacer<'_> {
     /// Sells a bundle and all its parts, or nothing.

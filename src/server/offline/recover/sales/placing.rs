@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::bundles::includes_of;
-use super::successors::hold_by_id;
-use super::{PaidSale, decide, describe, hold_of, is_sold};
+use super::{decide, describe};
+use crate::server::ledger::paid::Shards::Offline;
+use crate::server::ledger::paid::{LostSale, UNKNOWN_ITEM, hold_by_id, includes_of};
 use crate::server::ledger::{
     Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, ItemName, ItemRef,
     KeyScope, Ledger, PAID_NOTE, Place, Precheck, Query, Refusal, Release, ShardId, home_shard,
@@ -29,15 +29,10 @@ impl<'a> SalePlacer<'a> {
         SalePlacer { ledgers, searched: BTreeMap::new(), released: Vec::new() }
     }
 
-    /// Records a sale, or returns the reason why it does not fit. `key` replaces the sale's own.
-    pub(super) fn place(&mut self, sale: &PaidSale, key: Option<String>) -> Result<HoldId, String> {
-        let mut place = sale.placement(self.ledgers)?;
-        // A sold cart has the key, and has lost a line on its own item.
-        let is_taken = hold_of(self.ledgers, &sale.scope).is_some_and(|(_, it)| is_sold(&it));
-        if let Some(key) = key.or_else(|| is_taken.then(|| sale.substitute_key())) {
-            place.reference = Some(std::mem::replace(&mut place.key, key));
-        }
-        let includes = includes_of(self.ledgers, &place.name).to_vec();
+    /// Records a sale, or returns the reason why it does not fit.
+    pub(super) fn place(&mut self, lost: &LostSale) -> Result<HoldId, String> {
+        let place = lost.placement(Offline(self.ledgers))?;
+        let includes = includes_of(Offline(self.ledgers), &place.name);
         if !includes.is_empty() {
             return self.sell_bundle(place, &includes);
         }
@@ -105,12 +100,7 @@ impl<'a> SalePlacer<'a> {
         let shards = u16::try_from(self.ledgers.len()).unwrap_or(u16::MAX);
         let home = &self.ledgers[usize::from(home_shard(scope.name.borrowed(), shards).0)];
         let Found::Item(view) = home.run_query(&Query::Item(scope.name.clone())) else {
-            return Err(
-                "there is no such item: it is misspelt, was deleted, or was created later. \
-                 Create a lost item with a total of 0, pause it, and run `holdfast sales record`. \
-                 If it is a bundle, keep its parts paused too"
-                    .to_owned(),
-            );
+            return Err(UNKNOWN_ITEM.to_owned());
         };
         let bucket = view.owner(scope.region.as_deref(), scope.buyer.as_deref(), &scope.key);
         let region = scope.region.as_deref().unwrap_or_default();
@@ -151,7 +141,7 @@ impl<'a> SalePlacer<'a> {
     /// Releases a held hold, with the whole cart that it belongs to.
     fn displace(&mut self, shard: ShardId, hold: &HoldView) {
         let cart = hold.facts.as_ref().and_then(|facts| facts.line).map(|line| line.cart);
-        let found = hold_by_id(self.ledgers, cart.unwrap_or(hold.id), &hold.name.tenant);
+        let found = hold_by_id(Offline(self.ledgers), cart.unwrap_or(hold.id), &hold.name.tenant);
         let (shard, hold) = found.unwrap_or_else(|| (shard, Box::new(hold.clone())));
         let (tenant, key) = (hold.name.tenant.clone(), PAID_NOTE.to_owned());
         let release = Release { hold: hold.id, tenant, key, reason: Some(PAID_NOTE.to_owned()) };

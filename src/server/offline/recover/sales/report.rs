@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::book::order_of;
-use super::bundles::includes_of;
-use super::orders::members_of;
-use super::{PaidSale, SalesWork, hold_of};
-use crate::server::ledger::{HoldView, ItemName, Ledger, OrderBook};
+use super::SalesWork;
+use crate::server::ledger::paid::Shards::Offline;
+use crate::server::ledger::paid::{
+    PaidSale, RowResult, hold_of, includes_of, members_of, order_of,
+};
+use crate::server::ledger::{ItemName, Ledger, OrderBook};
 use crate::server::offline::recover::ItemWarning;
 
 /// The number of sales with each result.
@@ -20,6 +21,8 @@ pub struct SalesReport {
     pub confirmed: usize,
     /// Sales whose units had to be taken again.
     pub placed: usize,
+    /// Refunded sales whose keys had to be ended.
+    pub ended: usize,
     /// Sales whose shipments had to be repeated.
     pub shipped: usize,
     /// The unpaid holds and carts that were released to free those units.
@@ -27,6 +30,9 @@ pub struct SalesReport {
     /// The rows whose `returns` took nothing back, because no hold has the id in `replaces`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unknown_predecessors: Vec<usize>,
+    /// The rows without a time that were placed although their items have forgotten sales.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undated: Vec<usize>,
     /// The sales that are not recorded, by row.
     pub unfit: Vec<UnfitSale>,
 }
@@ -53,66 +59,56 @@ impl UnfitSale {
     }
 }
 
-/// The result of a recorded row. A row with several has the last of these.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum RowResult {
-    Known,
-    Confirmed,
-    Placed,
-}
-
 impl SalesWork<'_> {
-    pub(super) fn settle(&mut self, sale: &PaidSale, outcome: RowResult) {
-        let known = self.outcomes.entry(sale.row).or_insert(outcome);
-        *known = outcome.max(*known);
-    }
-
-    /// Lists a sale, and keeps every item that it may need off sale.
-    pub(super) fn refuse(&mut self, ledgers: &[Ledger], sale: &PaidSale, why: String) {
-        let name = &sale.scope.name;
-        self.report.unfit.push(UnfitSale::new(sale, why));
-        let meant = self.spellings.meant_by(name).into_iter().cloned();
-        self.withhold(ledgers, sale.row, meant.chain([name.clone()]).collect());
-        let Some(whole) = self.by_row.get(&sale.row).copied() else { return };
-        self.withhold(ledgers, sale.row, vec![whole.scope.name.clone()]);
-        let holds = [hold_of(ledgers, &whole.scope), order_of(ledgers, &whole.scope)];
-        for (_, hold) in holds.into_iter().flatten() {
-            self.withhold_cart(ledgers, sale.row, &hold);
-        }
-        let parts = self.placed_parts.get(&sale.row).cloned();
-        self.withhold(ledgers, sale.row, parts.unwrap_or_default());
-    }
-
-    /// Keeps the items of a hold and of its lines off sale.
-    pub(super) fn withhold_cart(&mut self, ledgers: &[Ledger], row: usize, hold: &HoldView) {
-        let names = members_of(ledgers, hold).into_iter().filter_map(|member| member.name);
-        self.withhold(ledgers, row, names.collect());
-    }
-
-    fn withhold(&mut self, ledgers: &[Ledger], row: usize, names: Vec<ItemName>) {
-        for name in names.into_iter().filter(|name| !OrderBook::is_named(&name.item)) {
-            let parts = includes_of(ledgers, &name).iter();
-            let parts = parts.map(|it| ItemName { item: it.item.clone(), ..name.clone() });
-            for name in parts.chain([name.clone()]) {
-                self.withheld.entry(name).or_default().insert(row);
+    /// Keeps every item that a listed row may need off sale.
+    pub(super) fn withhold(&mut self, ledgers: &[Ledger]) {
+        for (row, doubt) in &self.found.doubts {
+            let (scope, mut names) = (&self.found.by_row[row].scope, doubt.items.clone());
+            names.extend(self.spellings.meant_by(&scope.name).into_iter().cloned());
+            names.extend(self.found.placed_parts.get(row).into_iter().flatten().cloned());
+            let own = [hold_of(Offline(ledgers), scope), order_of(Offline(ledgers), scope)];
+            for hold in
+                own.iter().flatten().map(|(_, it)| &**it).chain(self.found.lookalikes.get(row))
+            {
+                names.extend(
+                    members_of(Offline(ledgers), hold).into_iter().filter_map(|it| it.name),
+                );
+            }
+            for name in names.into_iter().filter(|name| !OrderBook::is_named(&name.item)) {
+                let parts = includes_of(Offline(ledgers), &name).into_iter();
+                let parts = parts.map(|it| ItemName { item: it.item, ..name.clone() });
+                for name in parts.chain([name.clone()]) {
+                    self.withheld.entry(name).or_default().insert(*row);
+                }
             }
         }
     }
 
-    /// Returns the report, and a warning for each item that an unrecorded sale needs.
-    pub(in super::super) fn into_report(mut self) -> (SalesReport, Vec<ItemWarning>) {
-        self.report.unfit.sort_by_key(|sale| sale.row);
-        for sale in &self.report.unfit {
-            self.outcomes.remove(&sale.row);
+    /// Returns the report, and a warning for each item that must stay off sale.
+    pub(in super::super) fn into_report(self) -> (SalesReport, Vec<ItemWarning>) {
+        let mut doubts = warnings(&self.withheld);
+        let SalesWork { mut found, mut report, restocked, .. } = self;
+        for (row, doubt) in found.doubts {
+            found.results.remove(&row);
+            report.unfit.push(UnfitSale::new(found.by_row[&row], doubt.why));
         }
-        for outcome in self.outcomes.into_values() {
-            match outcome {
-                RowResult::Known => self.report.known += 1,
-                RowResult::Confirmed => self.report.confirmed += 1,
-                RowResult::Placed => self.report.placed += 1,
+        for result in found.results.into_values() {
+            match result {
+                RowResult::Known => report.known += 1,
+                RowResult::Confirmed => report.confirmed += 1,
+                RowResult::Placed => report.placed += 1,
+                RowResult::Ended => report.ended += 1,
             }
         }
-        (self.report, warnings(&self.withheld))
+        for (name, row) in restocked {
+            let why = format!(
+                "a parcel came back in the exchange of row {row}, and was restocked because the \
+                 row has no `returns_restock`. Fill in that column, or remove the units that were \
+                 written off"
+            );
+            doubts.push(ItemWarning::new(&name, 0, why));
+        }
+        (report, doubts)
     }
 }
 

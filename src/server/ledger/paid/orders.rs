@@ -5,26 +5,32 @@
 
 use std::collections::BTreeSet;
 
-use super::book::order_of;
-use super::{PaidSale, hold_of, is_sold, region_of, seats_of};
+use super::PaidSale;
+use super::renewal::is_renewal;
+use super::shards::{
+    Shards, hold_by_id, hold_of, is_cancelled, is_sold, order_of, region_of, seats_of,
+};
+use crate::server::ledger::cart::is_lost_line;
 use crate::server::ledger::{
-    HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, ShardId, paid_line_key,
+    HoldId, HoldState, HoldView, ItemName, KeyScope, ShardId, paid_line_key,
 };
 
 /// A cart's own hold, or one of its lines.
-pub(super) struct CartMember {
+pub(crate) struct CartMember {
     pub(super) cart: HoldId,
     /// The line's index, or `None` for the cart's own hold.
     pub(super) line: Option<usize>,
     /// `None` if no shard knows the item.
-    pub(super) name: Option<ItemName>,
+    pub(crate) name: Option<ItemName>,
     /// `None` if it is lost or forgotten.
-    pub(super) hold: Option<HoldView>,
+    pub(crate) hold: Option<HoldView>,
     /// Whether `hold` is a sale that an earlier recovery has placed instead of the line.
     pub(super) is_replaced: bool,
     /// For a bundle, the index of each part's line, with its units in one unit of the bundle.
     pub(super) parts: Vec<(usize, u64)>,
     pub(super) is_part: bool,
+    /// Whether the line is absent because its shard's log ends too early.
+    pub(super) is_lost: bool,
 }
 
 impl CartMember {
@@ -39,7 +45,7 @@ impl CartMember {
 }
 
 /// Returns a cart's own hold and then its lines.
-pub(super) fn members_of(ledgers: &[Ledger], cart: &HoldView) -> Vec<CartMember> {
+pub(crate) fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember> {
     let parts = |of: Option<usize>| -> Vec<(usize, u64)> {
         let parts = cart.parts_of(of.and_then(|at| u8::try_from(at).ok()));
         parts.iter().map(|part| (usize::from(part.line), part.each)).collect()
@@ -50,13 +56,14 @@ pub(super) fn members_of(ledgers: &[Ledger], cart: &HoldView) -> Vec<CartMember>
         name,
         hold,
         is_replaced: false,
+        is_lost: false,
         parts: parts(line),
         is_part: line.is_some_and(|at| at >= cart.requested_lines()),
     };
     let mut members = vec![member(None, Some(cart.name.clone()), Some(cart.clone()))];
     for (at, line) in cart.lines().iter().enumerate() {
-        let hold = ledgers.get(usize::from(line.site.shard.0)).and_then(|it| it.line_view(line));
-        let name = ledgers.iter().find_map(|ledger| ledger.name_at(line.site.bucket));
+        let hold = ledgers.at(line.site.shard, |it| it.line_view(line));
+        let name = ledgers.find(|ledger| ledger.name_at(line.site.bucket));
         let mut member = member(Some(at), name, hold.map(|hold| *hold));
         if let Some(name) = member.name.clone().filter(|_| !member.is_sold()) {
             let region = member.hold.as_ref().map(|hold| hold.region.clone());
@@ -67,9 +74,26 @@ pub(super) fn members_of(ledgers: &[Ledger], cart: &HoldView) -> Vec<CartMember>
                 (member.hold, member.is_replaced) = (Some(*hold), true);
             }
         }
+        member.is_lost = member.hold.is_none() && is_lost_line(ledgers, cart, line);
         members.push(member);
     }
     members
+}
+
+/// Returns a hold and, if it is a bundle, its parts: each with its units in one unit of the hold.
+pub(crate) fn with_parts(ledgers: Shards<'_>, hold: &HoldView) -> Vec<(HoldId, u64)> {
+    let (mut all, parts) = (vec![(hold.id, 1)], hold.bundle_parts());
+    let cart = hold.facts.as_ref().and_then(|facts| facts.line).map_or(hold.id, |line| line.cart);
+    if !parts.is_empty()
+        && let Some((_, cart)) = hold_by_id(ledgers, cart, &hold.name.tenant)
+    {
+        let members = members_of(ledgers, &cart);
+        all.extend(parts.iter().filter_map(|part| {
+            let member = members.iter().find(|it| it.line == Some(usize::from(part.line)))?;
+            Some((member.hold.as_ref()?.id, part.each))
+        }));
+    }
+    all
 }
 
 /// The carts that the rows of one buyer and key lead to. Keys count within an item and a region,
@@ -79,12 +103,14 @@ pub(super) struct OrderCarts<'a> {
     pub(super) members: Vec<(CartMember, &'a PaidSale, Option<usize>)>,
     /// The one among the carts that lies in the order book. No row stands for its own hold.
     pub(super) order: Option<(ShardId, Box<HoldView>)>,
+    /// Whether the rows are a lost renewal of that order, whose own lines then do not count.
+    pub(super) is_renewed: bool,
 }
 
 impl<'a> OrderCarts<'a> {
     /// Finds the carts of the `anchors`, and assigns their members to the order's `rows`.
     pub(super) fn find(
-        ledgers: &[Ledger],
+        ledgers: Shards<'_>,
         anchors: &[&'a PaidSale],
         rows: &[&PaidSale],
     ) -> OrderCarts<'a> {
@@ -103,7 +129,7 @@ impl<'a> OrderCarts<'a> {
                 members.push((member, anchor, row));
             }
         }
-        let mut carts = OrderCarts { members, order: None };
+        let mut carts = OrderCarts { members, order: None, is_renewed: false };
         carts.add_order(ledgers, anchors, rows);
         for sale in rows.iter().filter(|sale| sale.scope.region.is_none()) {
             carts.give_up_other_regions(ledgers, sale);
@@ -112,18 +138,42 @@ impl<'a> OrderCarts<'a> {
     }
 
     /// Adds the order of the rows' key, unless it is unsold and other holds explain every row.
-    fn add_order(&mut self, ledgers: &[Ledger], anchors: &[&'a PaidSale], rows: &[&PaidSale]) {
+    fn add_order(&mut self, ledgers: Shards<'_>, anchors: &[&'a PaidSale], rows: &[&PaidSale]) {
         let Some((shard, order)) = anchors.first().and_then(|it| order_of(ledgers, &it.scope))
         else {
             return;
         };
         let leads_here = |sale: &&PaidSale| is_sold(&order) || self.has_no_other(ledgers, sale);
         let Some(anchor) = anchors.iter().copied().find(leads_here) else { return };
-        for member in members_of(ledgers, &order) {
+        let mut members = members_of(ledgers, &order);
+        self.is_renewed = self.members.is_empty() && is_renewal(&order, &members, rows);
+        if self.is_renewed {
+            members.truncate(1);
+        }
+        for member in members {
             let row = row_of(ledgers, &member, rows).filter(|_| !member.is_part);
             self.members.push((member, anchor, row));
         }
         self.order = Some((shard, order));
+    }
+
+    /// Shows the `confirmed` carts as sold, and so the held lines of all sold carts.
+    pub(super) fn anticipate(&mut self, confirmed: &BTreeSet<HoldId>) {
+        let mut sells = false;
+        for (member, ..) in &mut self.members {
+            if member.line.is_none() {
+                sells = member.is_sold() || confirmed.contains(&member.cart);
+            }
+            member.hold.iter_mut().filter(|_| sells).for_each(show_as_sold);
+        }
+        if let Some((_, order)) = self.order.as_mut().filter(|it| confirmed.contains(&it.1.id)) {
+            show_as_sold(order);
+        }
+    }
+
+    /// Returns the own hold of a member's cart.
+    pub(super) fn cart_of(&self, member: &CartMember) -> Option<&HoldView> {
+        self.members.iter().find(|(it, ..)| it.cart == member.cart)?.0.hold.as_ref()
     }
 
     pub(super) fn is_of_order(&self, member: &CartMember) -> bool {
@@ -131,7 +181,7 @@ impl<'a> OrderCarts<'a> {
     }
 
     /// Returns whether a row stands for no hold outside an order.
-    pub(super) fn has_no_other(&self, ledgers: &[Ledger], sale: &PaidSale) -> bool {
+    pub(super) fn has_no_other(&self, ledgers: Shards<'_>, sale: &PaidSale) -> bool {
         hold_of(ledgers, &sale.scope).is_none()
             && self.of_row(sale.row).all(|member| self.is_of_order(member))
     }
@@ -155,15 +205,16 @@ impl<'a> OrderCarts<'a> {
                 || !is_sold(order) && (sale.quantity < units || !sale.seats.iter().all(has_seat))
         };
         is_whole
+            && !self.is_renewed
             && rows.iter().any(|sale| sale.as_order)
             && (rows.iter().any(differs) || !is_sold(order) && self.has_line_without_row())
     }
 
     /// Takes the lines of other regions from a row that has units of its own region, and too few
     /// for all. Their row may be missing or misspelt.
-    fn give_up_other_regions(&mut self, ledgers: &[Ledger], sale: &PaidSale) {
+    fn give_up_other_regions(&mut self, ledgers: Shards<'_>, sale: &PaidSale) {
         let region = region_of(ledgers, &sale.scope);
-        let is_other = |hold: &HoldView| Some(&*hold.region) != region;
+        let is_other = |hold: &HoldView| Some(&hold.region) != region.as_ref();
         let holds = || self.of_row(sale.row).filter_map(|member| member.hold.as_ref());
         if holds().all(is_other) || holds().map(|it| it.quantity).sum::<u64>() <= sale.quantity {
             return;
@@ -188,15 +239,23 @@ impl<'a> OrderCarts<'a> {
 
     pub(super) fn has_released(&self) -> bool {
         let mut carts = self.members.iter().filter(|(member, ..)| member.line.is_none());
-        carts.any(|(it, ..)| it.hold.as_ref().is_some_and(|it| it.state == HoldState::Released))
+        carts.any(|(it, ..)| it.hold.as_ref().is_some_and(is_cancelled))
+    }
+}
+
+/// Changes a view as the confirm of its hold will.
+pub(super) fn show_as_sold(hold: &mut HoldView) {
+    if hold.state == HoldState::Held {
+        (hold.state, hold.sold) = (HoldState::Sold, hold.quantity);
     }
 }
 
 /// Returns the row of a line's item and region, or else the row of its item that names no region.
-fn row_of(ledgers: &[Ledger], line: &CartMember, rows: &[&PaidSale]) -> Option<usize> {
+fn row_of(ledgers: Shards<'_>, line: &CartMember, rows: &[&PaidSale]) -> Option<usize> {
     let of_item = || rows.iter().filter(|sale| Some(&sale.scope.name) == line.name.as_ref());
     let Some(hold) = &line.hold else { return of_item().next().map(|sale| sale.row) };
-    let exact = of_item().find(|sale| region_of(ledgers, &sale.scope) == Some(&*hold.region));
+    let exact =
+        of_item().find(|sale| region_of(ledgers, &sale.scope).as_ref() == Some(&hold.region));
     exact.or_else(|| of_item().find(|sale| sale.scope.region.is_none())).map(|sale| sale.row)
 }
 
@@ -214,12 +273,13 @@ pub(super) fn without(sale: &PaidSale, units: u64, seats: &[&String]) -> PaidSal
 /// Returns the part of a sale that its sold holds do not account for. `is_whole` says that the row
 /// has no other hold, not even a lost one.
 pub(super) fn unsold_part(
-    ledgers: &[Ledger],
+    ledgers: Shards<'_>,
     sale: &PaidSale,
     sold: &[&HoldView],
     is_whole: bool,
 ) -> Result<PaidSale, String> {
-    let confirmed = |hold: &&HoldView| ledgers.iter().find_map(|it| it.confirmed_units(hold));
+    let confirmed =
+        |hold: &&HoldView| ledgers.find(|it| it.confirmed_units(hold)).max(Some(hold.sold));
     let units: u64 = sold.iter().filter_map(confirmed).sum();
     let seats: Vec<_> = sold.iter().flat_map(|hold| seats_of(hold)).collect();
     let rest = without(sale, units, &seats);

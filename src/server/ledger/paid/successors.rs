@@ -2,13 +2,12 @@
 //!
 //! Without it, the predecessor would keep those units: a hold until its deadline, a sale for good.
 
-use super::book::order_of;
+use super::PaidSale;
 use super::orders::members_of;
-use super::{PaidSale, hold_of, is_sold, seats_of, unit_ids};
+use super::shards::{Shards, hold_by_id, hold_of, is_sold, order_of, seats_of, unit_ids};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Found, HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, Place, PlaceOptions, Query,
-    ReturnedUnits, ShardId,
+    HoldId, HoldState, HoldView, ItemName, KeyScope, Place, PlaceOptions, ReturnedUnits,
 };
 
 /// The hold that a paid sale has replaced, as the shop's records have it.
@@ -20,6 +19,8 @@ pub struct SalePredecessor {
     pub returned: u64,
     /// The ids of those units, if they have names.
     pub seats: Vec<String>,
+    /// Whether those units went on sale again, if the shop says so.
+    pub restock: Option<bool>,
 }
 
 /// The way in which a row names the hold that it has replaced.
@@ -36,7 +37,8 @@ impl SalePredecessor {
     pub(crate) const UNSOLD: &str = "the order in its `replaces` is not sold. Give that order a \
                                      row with the units that were paid, and name it as `key:KEY`";
 
-    pub(super) fn find(&self, ledgers: &[Ledger], tenant: &str) -> Option<Box<HoldView>> {
+    /// Finds the hold, or the one that a recovery has sold in its place.
+    pub(crate) fn find(&self, ledgers: Shards<'_>, tenant: &str) -> Option<Box<HoldView>> {
         let (_, hold) = match &self.hold {
             PredecessorName::Id(id) => hold_by_id(ledgers, *id, tenant)?,
             PredecessorName::Key(scope) => match hold_of(ledgers, scope) {
@@ -52,7 +54,7 @@ impl SalePredecessor {
     }
 
     /// Finds the counterpart of an expired order's line in the substitute of that order.
-    fn instead_of_line(&self, ledgers: &[Ledger], line: &HoldView) -> Option<Box<HoldView>> {
+    fn instead_of_line(&self, ledgers: Shards<'_>, line: &HoldView) -> Option<Box<HoldView>> {
         let (_, order) = hold_by_id(ledgers, line.facts.as_ref()?.line?.cart, &line.name.tenant)?;
         let substitute = order.replaced_by().filter(|_| order.is_order() && !is_sold(line))?;
         self.line_of(ledgers, &hold_by_id(ledgers, substitute, &line.name.tenant)?.1, &line.name)
@@ -61,7 +63,7 @@ impl SalePredecessor {
     /// Finds an order's requested line on an item, if possible one that has the returned units.
     fn line_of(
         &self,
-        ledgers: &[Ledger],
+        ledgers: Shards<'_>,
         order: &HoldView,
         name: &ItemName,
     ) -> Option<Box<HoldView>> {
@@ -77,26 +79,36 @@ impl SalePredecessor {
     }
 }
 
-/// Finds a hold and its shard.
-pub(super) fn hold_by_id(
-    ledgers: &[Ledger],
-    id: HoldId,
-    tenant: &str,
-) -> Option<(ShardId, Box<HoldView>)> {
-    let query = Query::Hold { id, tenant: tenant.to_owned() };
-    (0..).map(ShardId).zip(ledgers).find_map(|(shard, ledger)| {
-        let Found::Hold(hold) = ledger.run_query(&query) else { return None };
-        Some((shard, hold))
-    })
-}
-
 impl PaidSale {
+    /// Returns the row's predecessor if sold units came back from it.
+    pub(crate) fn exchange(&self) -> Option<&SalePredecessor> {
+        self.predecessor.as_ref().filter(|it| it.returned > 0)
+    }
+
+    /// Refuses a sold row whose exchange was recorded without its return.
+    pub(super) fn check_returned(&self, ledgers: Shards<'_>) -> Result<(), String> {
+        let Some(named) = self.exchange() else { return Ok(()) };
+        let Some(old) = named.find(ledgers, &self.scope.name.tenant) else { return Ok(()) };
+        let own = hold_of(ledgers, &self.scope).or_else(|| order_of(ledgers, &self.scope));
+        let is_successor = own.and_then(|(_, hold)| hold.facts?.replaces).is_some();
+        if is_successor
+            || ledgers.any(|it| it.has_given_back(&old.id, &old.name.tenant, named.returned))
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "it is sold, but without its return, so both sales count. Return {} of hold {}",
+            named.returned, old.id
+        ))
+    }
+
     /// Returns the sale's placement. It is a replacement unless its predecessor is lost too.
-    pub(super) fn placement(&self, ledgers: &[Ledger]) -> Result<Place, String> {
+    pub(super) fn placement(&self, ledgers: Shards<'_>) -> Result<Place, String> {
         let KeyScope { name, region, buyer, key } = self.scope.clone();
         let choice = unit_ids(&self.seats).map(UnitChoice::Named);
         let mut options = PlaceOptions { choice, paid: true, ..PlaceOptions::default() };
-        if let Some(named @ SalePredecessor { hold, returned, seats }) = &self.predecessor {
+        if let Some(named @ SalePredecessor { hold, returned, seats, restock }) = &self.predecessor
+        {
             let old = named.find(ledgers, &name.tenant);
             let is_row = matches!(hold, PredecessorName::Key(_));
             // `returns` proves a payment, which the release of the predecessor would deny.
@@ -107,7 +119,9 @@ impl PaidSale {
                 old.as_ref().filter(|it| it.state == HoldState::Sold && *returned > 0)
             {
                 let (hold, quantity, units) = (old.id, *returned, unit_ids(seats));
-                let returned = ReturnedUnits { hold, quantity, units, ..Default::default() };
+                let write_off = *restock == Some(false);
+                let returned =
+                    ReturnedUnits { hold, quantity, units, write_off, after_shipment: false };
                 options.returns = Some(Box::new(returned));
             } else {
                 options.replaces = old.map(|old| old.id);

@@ -1,0 +1,115 @@
+//! Sends rows of paid sales to `POST /v1/sales:check`, in groups that can be checked apart.
+
+use std::collections::{BTreeMap, HashMap};
+
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::api::Timestamp;
+use crate::cli::CliError;
+use crate::cli::json::without_nulls;
+use crate::cli::response::decode;
+use crate::client::{CallError, Client};
+use crate::server::http::{CheckResult, SalesCheckBody};
+use crate::server::ledger::KeyScope;
+use crate::server::ledger::paid::{PaidSale, PredecessorName, SalePredecessor, key_family};
+
+/// Rows whose results may depend on each other.
+pub(super) type RowGroup<'a> = Vec<&'a PaidSale>;
+
+/// Groups the rows that have nearly the same key, or the same buyer and reference.
+pub(super) fn groups<'a>(sales: &[&'a PaidSale]) -> Vec<RowGroup<'a>> {
+    fn root(parents: &mut [usize], mut at: usize) -> usize {
+        while parents[at] != at {
+            parents[at] = parents[parents[at]];
+            at = parents[at];
+        }
+        at
+    }
+    let (mut keys, mut references, mut parents) = (HashMap::new(), HashMap::new(), Vec::new());
+    for (at, sale) in sales.iter().enumerate() {
+        parents.push(*keys.entry(key_family(&sale.scope.key)).or_insert(at));
+        if let Some(reference) = &sale.order_reference {
+            let other = *references.entry((&sale.scope.buyer, reference)).or_insert(at);
+            let own = root(&mut parents, at);
+            parents[own] = root(&mut parents, other);
+        }
+    }
+    let mut groups: BTreeMap<_, RowGroup<'a>> = BTreeMap::new();
+    for (at, sale) in sales.iter().enumerate() {
+        groups.entry(root(&mut parents, at)).or_default().push(sale);
+    }
+    groups.into_values().collect()
+}
+
+/// Checks some rows. Unless `searches_all`, it reads one page, in which rows may be pending.
+pub(super) async fn check(
+    client: &Client,
+    sales: &[&PaidSale],
+    searches_all: bool,
+) -> Result<SalesCheckBody, CallError> {
+    let mut body = json!({"rows": Vec::from_iter(sales.iter().copied().map(row_body))});
+    let mut reasons = HashMap::new();
+    loop {
+        let sent =
+            client.send(Method::POST, "/v1/sales:check", Some(&body), None, client.deadline());
+        let mut page: SalesCheckBody = decode(&sent.await?.body)?;
+        if page.rows.len() != sales.len() {
+            return Err(CallError::Invalid("the node has not checked every row".to_owned()));
+        }
+        for row in page.rows.iter_mut().filter(|row| row.result == CheckResult::Doubtful) {
+            row.why = reasons.entry(row.row).or_insert(row.why.take()).clone();
+        }
+        match &page.next_cursor {
+            Some(cursor) if searches_all => body["cursor"] = json!(cursor),
+            Some(_) | None => return Ok(page),
+        }
+    }
+}
+
+/// Explains a failure that all further calls would meet too.
+pub(super) fn check_failure(error: CallError) -> CliError {
+    match error {
+        CallError::Refused(problem) if matches!(problem.status, 404 | 405) => CliError::Broken(
+            "the node cannot compare paid sales, so the remaining ones were not sent. Upgrade it \
+             to this build or give --url only upgraded nodes, or run `sales record` of the node's \
+             own build"
+                .to_owned(),
+        ),
+        CallError::Unavailable(last) | CallError::Unknown { last, .. } => {
+            CliError::Unavailable(format!("{last}. Run the command again"))
+        }
+        CallError::Refused(_) | CallError::Invalid(_) => error.into(),
+    }
+}
+
+fn row_body(sale: &PaidSale) -> Value {
+    let KeyScope { name, region, buyer, key } = &sale.scope;
+    without_nulls(json!({
+        "row": sale.row,
+        "item": name.item,
+        "key": key,
+        "buyer": buyer,
+        "region": region,
+        "quantity": sale.quantity,
+        "seats": Some(&sale.seats).filter(|seats| !seats.is_empty()),
+        "shipped": sale.shipped,
+        "as_order": sale.as_order,
+        "order_reference": sale.order_reference,
+        "checkout_paid_at": sale.paid_at.map(|time| Timestamp(time.0)),
+        "checkout_refunded": sale.is_refunded,
+        "replaces": sale.predecessor.as_ref().map(predecessor_body),
+    }))
+}
+
+fn predecessor_body(SalePredecessor { hold, returned, seats, restock }: &SalePredecessor) -> Value {
+    let mut body = match hold {
+        PredecessorName::Id(id) => json!({"hold": id.to_string()}),
+        PredecessorName::Key(it) => {
+            json!({"item": it.name.item, "key": it.key, "buyer": it.buyer, "region": it.region})
+        }
+    };
+    (body["returns"], body["restock"]) = (json!(returned), json!(restock));
+    body["seats"] = json!(Some(seats).filter(|seats| !seats.is_empty()));
+    without_nulls(body)
+}

@@ -1,0 +1,210 @@
+//! `POST /v1/sales:check`: compares paid sales with the tenant's records, and changes nothing.
+//!
+//! Each replica first catches up with its leader, because a stale one would call a sale missing.
+
+mod request;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+use utoipa::openapi::Required;
+
+use self::request::{SalesCheckRequest, cursor_text, parse_cursor, read_rows};
+use super::search::catch_up;
+use crate::api::ProblemKind;
+use crate::client::path_segment;
+use crate::server::http::openapi::route_doc::RouteDoc;
+use crate::server::http::problem::HttpError;
+use crate::server::http::request::HttpCall;
+use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::state::HttpState;
+use crate::server::ledger::cart::CartOrder;
+use crate::server::ledger::paid::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
+use crate::server::ledger::seats::{UnitChoice, UnitIds};
+use crate::server::ledger::{KeyScope, OrderBook, Place};
+use crate::server::shard::Consistency;
+
+/// The comparison of paid sales with the cluster.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[schema(as = CheckedSales)]
+pub(crate) struct SalesCheckBody {
+    /// The rows, in the order of their numbers.
+    pub(crate) rows: Vec<CheckedRowBody>,
+    /// The calls that record missing rows and shipments. Send them, and check again.
+    pub(crate) calls: Vec<SaleCallBody>,
+    /// Present while rows are `pending`. Repeat the request with this `cursor`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) next_cursor: Option<String>,
+}
+
+/// The finding for one row.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[schema(as = CheckedRow)]
+pub(crate) struct CheckedRowBody {
+    /// The row's number.
+    pub(crate) row: usize,
+    /// The row's relation to the cluster.
+    pub(crate) result: CheckResult,
+    /// The cause of a doubt, or the reason why a missing row has no call yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) why: Option<String>,
+    /// The id of a hold or line that the row stands for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) hold: Option<String>,
+    /// The facts to check if the row is recorded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<CheckWarning>,
+}
+
+/// The cluster has the row (`known`) or lacks it (`missing`). A `doubtful` row must not be
+/// recorded. A `pending` one waits for the search for other spellings.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CheckResult {
+    Known,
+    Missing,
+    Doubtful,
+    Pending,
+}
+
+/// `undated`: the row has no time, and its item has forgotten sales. `unknown_predecessor`: its
+/// `returns` takes nothing back. `restock_assumed`: a parcel came back, and `restock` is absent.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CheckWarning {
+    Undated,
+    UnknownPredecessor,
+    RestockAssumed,
+}
+
+/// A `POST` that records a sale, a refund or a shipment. It is safe to repeat.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[schema(as = SaleCall)]
+pub(crate) struct SaleCallBody {
+    /// The numbers of its rows.
+    pub(crate) rows: Vec<usize>,
+    /// The path.
+    pub(crate) path: String,
+    /// The `Idempotency-Key` of a sale.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) key: Option<String>,
+    /// The body.
+    #[schema(value_type = Object)]
+    pub(crate) body: Value,
+}
+
+/// `POST /v1/sales:check`
+pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    let (tenant, deadline) = (call.tenant()?, call.deadline()?);
+    let (sales, resumed) = call.fields()?.parse(|fields| {
+        let resumed = fields.read("cursor", |json| {
+            let cursor = json.into_text().and_then(|text| parse_cursor(&text));
+            let cursor = cursor.filter(|((shard, _), _)| state.node.shards().contains(shard));
+            cursor.ok_or("must be the `next_cursor` of the last answer")
+        });
+        Some((read_rows(fields, tenant)?, resumed))
+    })?;
+    catch_up(state, call, &state.all_shards()?, Consistency::Linearizable).await?;
+    let checked = Box::pin(state.gateway.check_sales((tenant, &sales), resumed, deadline)).await;
+    let (SalesCheck { rows, mut calls }, next) = checked.ok_or_else(HttpError::late_read)?;
+    let is_final = next.is_none();
+    calls.retain(|(_, call)| is_final || matches!(call, SaleCall::Shipment(..)));
+    let rows: Vec<_> = rows.into_iter().map(|row| row_body(row, is_final)).collect();
+    let doubted = rows.iter().filter(|it| it.result == CheckResult::Doubtful).map(|it| it.row);
+    let next = next.filter(|_| rows.iter().any(|it| it.result == CheckResult::Pending));
+    let next_cursor = next.map(|next| cursor_text(next, &Vec::from_iter(doubted)));
+    response::ok(&SalesCheckBody {
+        rows,
+        calls: calls.into_iter().map(call_body).collect(),
+        next_cursor,
+    })
+}
+
+pub(crate) fn run_doc() -> RouteDoc {
+    RouteDoc::read("orders", "Compares up to 2,000 rows of paid sales with the cluster")
+        .body::<SalesCheckRequest>(Required::True)
+        .returns::<SalesCheckBody>(200, "The result of each row. Nothing has changed.")
+        .or(&[ProblemKind::BodyTimeout, ProblemKind::TooLarge])
+}
+
+fn row_body((row, found): (usize, CheckedRow), is_final: bool) -> CheckedRowBody {
+    let result = match found.verdict {
+        RowVerdict::Known => CheckResult::Known,
+        RowVerdict::Missing if is_final => CheckResult::Missing,
+        RowVerdict::Missing => CheckResult::Pending,
+        RowVerdict::Doubtful => CheckResult::Doubtful,
+    };
+    let warnings = found.warnings.into_iter().map(|warning| match warning {
+        RowWarning::Undated => CheckWarning::Undated,
+        RowWarning::UnknownPredecessor => CheckWarning::UnknownPredecessor,
+        RowWarning::RestockAssumed => CheckWarning::RestockAssumed,
+    });
+    let hold = found.hold.map(|id| id.to_string());
+    CheckedRowBody { row, result, why: found.why, hold, warnings: warnings.collect() }
+}
+
+fn call_body((rows, call): (BTreeSet<usize>, SaleCall)) -> SaleCallBody {
+    let (path, key, body) = match call {
+        SaleCall::Sale(order) => {
+            let path = match order.is_order() {
+                true => "/v1/sales".to_owned(),
+                false => format!("/v1/items/{}/sales", path_segment(&order.cart.name.item)),
+            };
+            (path, Some(order.cart.key.clone()), sale_body(&order))
+        }
+        SaleCall::Refund(KeyScope { name, region, buyer, key }) => {
+            let body = match OrderBook::is_named(&name.item) {
+                true => json!({"order": true, "buyer": buyer}),
+                false => json!({"item": name.item, "buyer": buyer, "region": region}),
+            };
+            (format!("/v1/receipts/{}/refund", path_segment(&key)), None, body)
+        }
+        SaleCall::Shipment(hold, shipped) => {
+            (format!("/v1/holds/{hold}/ship"), None, json!({"shipped": shipped, "lines": true}))
+        }
+    };
+    SaleCallBody { rows: Vec::from_iter(rows), path, key, body: present_members(body) }
+}
+
+fn sale_body(order @ CartOrder { cart, lines }: &CartOrder) -> Value {
+    let ids = |ids: &UnitIds| json!(Vec::from_iter(ids.iter()));
+    let units = |place: &Place, item: Option<&str>| {
+        let named = match &place.options.choice {
+            Some(UnitChoice::Named(named)) => Some(ids(named)),
+            Some(UnitChoice::Best(_)) | None => None,
+        };
+        let Place { quantity, region, .. } = place;
+        present_members(
+            json!({"item": item, "quantity": quantity, "units": named, "region": region}),
+        )
+    };
+    let mut body = if order.is_order() { json!({}) } else { units(cart, None) };
+    (body["buyer"], body["reference"]) = (json!(cart.buyer), json!(cart.reference));
+    body["replaces"] = json!(cart.options.replaces.map(|id| id.to_string()));
+    if let Some(returned) = &cart.options.returns {
+        body["returns"] = present_members(json!({
+            "hold": returned.hold.to_string(),
+            "quantity": returned.quantity,
+            "units": returned.units.as_ref().map(ids),
+            "restock": returned.write_off.then_some(false),
+        }));
+    }
+    if !lines.is_empty() {
+        body["lines"] = lines.iter().map(|line| units(line, Some(&line.name.item))).collect();
+    }
+    body
+}
+
+fn present_members(mut object: Value) -> Value {
+    if let Some(members) = object.as_object_mut() {
+        members.retain(|_, value| !value.is_null());
+    }
+    object
+}

@@ -1,0 +1,81 @@
+//! One row of a file of paid sales.
+
+use super::SalePredecessor;
+use super::shards::{Shards, hold_of, is_sold};
+use crate::server::ledger::seats::HOLD_UNITS_MAX;
+use crate::server::ledger::{HoldView, KeyScope, Ledger, UnixMs, paid_key};
+
+/// A sale in the shop's own records. No two have the same item, region, buyer and key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PaidSale {
+    /// The row's number in its file.
+    pub row: usize,
+    /// The item, region, buyer and key of the placement.
+    pub scope: KeyScope,
+    /// The units that were paid for.
+    pub quantity: u64,
+    /// The ids of those units, if they have names and the shop knows them.
+    pub seats: Vec<String>,
+    /// The units that have left.
+    pub shipped: u64,
+    /// The hold that this one has replaced.
+    pub predecessor: Option<SalePredecessor>,
+    /// Whether the shop says that the units are a line of an order.
+    pub as_order: bool,
+    /// The reference of that order.
+    pub order_reference: Option<String>,
+    /// The time of the payment, or the earliest one that the shop's record may mean.
+    pub paid_at: Option<UnixMs>,
+    /// Whether the checkout has refunded the payment instead of selling.
+    pub is_refunded: bool,
+}
+
+impl PaidSale {
+    /// Returns the sale of a row without optional columns.
+    pub fn new(row: usize, scope: KeyScope, quantity: u64, seats: Vec<String>) -> PaidSale {
+        PaidSale {
+            row,
+            scope,
+            quantity,
+            seats,
+            shipped: 0,
+            predecessor: None,
+            as_order: false,
+            order_reference: None,
+            paid_at: None,
+            is_refunded: false,
+        }
+    }
+
+    /// Returns the tenant, buyer and key, which the rows of one cart or order share.
+    pub(crate) fn purchase(&self) -> (String, Option<String>, String) {
+        let KeyScope { name, buyer, key, .. } = &self.scope;
+        (name.tenant.clone(), buyer.clone(), key.clone())
+    }
+
+    /// Returns the key under which the sale is placed if a sold cart has its own.
+    pub(super) fn substitute_key(&self) -> String {
+        paid_key(&format!("{} {} {:?}", self.scope.key, self.quantity, self.seats))
+    }
+
+    /// Returns the sale that an earlier recovery has made of these units under another key.
+    pub(super) fn substitute(&self, ledgers: Shards<'_>) -> Option<Box<HoldView>> {
+        let scope = KeyScope { key: self.substitute_key(), ..self.scope.clone() };
+        let find = |it: &Ledger| it.substitute_view(self.scope.borrowed(), self.quantity);
+        let found = hold_of(ledgers, &scope).map(|(_, hold)| hold).or_else(|| ledgers.find(find));
+        found.filter(|it| is_sold(it) && it.quantity == self.quantity && it.requested_lines() == 0)
+    }
+
+    /// Returns the row as lines of an order. It takes several only if it has many seats.
+    pub(crate) fn lines(&self) -> Vec<PaidSale> {
+        let line = |units, seats: &[String]| {
+            PaidSale::new(self.row, self.scope.clone(), units, seats.to_vec())
+        };
+        match self.seats.is_empty() {
+            true => vec![line(self.quantity, &[])],
+            false => {
+                self.seats.chunks(HOLD_UNITS_MAX).map(|it| line(it.len() as u64, it)).collect()
+            }
+        }
+    }
+}
