@@ -115,7 +115,7 @@ async fn received_at(
     let traces: Vec<_> = reads.try_collect().await?;
     if traces.iter().all(|trace| matches!(trace, DeliveryTrace::OutOfReach)) {
         console.message(
-            "warning: the number is not among the last 1,000 adjustments of any of these items, and \
+            "warning: the number is not among the last 1,000 adjustments of any item, and \
              older ones are forgotten. If the note is older, check that it is not received twice",
         );
     }

@@ -44,7 +44,7 @@ fn paused_books(cluster: &NodeView) -> Option<StatusAlert> {
     let tenants = &cluster.restore.as_ref().filter(|it| !it.books.is_empty())?.books;
     Some(as_note(warning(
         &format!("the orders of these tenants are paused: {}", listed(tenants.iter())),
-        "after a restore, no order is placed, sold or ended until one of its tenant's items resumes",
+        "after a restore, no order is placed, sold or ended until an item of its tenant resumes",
         "record the paid sales, then resume the items. Without any: holdfast reopen --orders",
     )))
 }

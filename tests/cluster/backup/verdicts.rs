@@ -77,10 +77,9 @@ async fn undecided_keys_wait_for_their_book_and_items_on_four_shards() {
         exits(&fleet, &format!("item resume {item}"), 0);
         send(&fleet, "orders", item, &order(&[(item, 1)]), 201).await;
     }
-    act(&fleet, &held, "confirm", json!({}), 200).await;
-    let new = send(&fleet, "orders", "new", &basket(), 201).await;
+    // A later pause stops no verdict.
     exits(&fleet, "item pause mug", 0);
-    act(&fleet, &new, "confirm", json!({}), 200).await;
+    act(&fleet, &held, "confirm", json!({}), 200).await;
 }
 
 #[tokio::test]

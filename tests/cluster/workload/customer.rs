@@ -434,7 +434,9 @@ impl Market {
     }
 
     pub(super) async fn release(&self, link: &mut Link, id: &str) {
-        let ask = Ask::post(verb_path(id, "release"), "operator", json!({}));
+        // During a recovery's pause, only this reason frees the units of an order.
+        let reason = self.is_paused.get().then_some("holdfast recover");
+        let ask = Ask::post(verb_path(id, "release"), "operator", json!({"reason": reason}));
         self.operate(link, id, &ask, &Effect::Release).await;
     }
 

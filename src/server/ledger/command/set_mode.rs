@@ -60,7 +60,9 @@ impl Handler for SetMode {
     }
 
     fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let reopens = plan.mode == Mode::Open && ledger.is_recovered() && ledger.has_v8_rules();
         if let Some(item) = ledger.touch_item(plan.item) {
+            item.record.is_reopened |= reopens;
             item.record.invariant_broken = plan.broken;
             item.record.mode = plan.mode;
             item.revise_copies();

@@ -30,6 +30,12 @@ impl Ledger {
     /// for each recovery of the same data. Advances ledger time past `moment`.
     pub fn set_lost_ids_aside(&mut self, moment: UnixMs) {
         self.recoveries.update(&mut self.context, |moments| moments.push(moment));
+        let reopened = self.items.iter().filter(|(_, item)| item.record.is_reopened);
+        for key in Vec::from_iter(reopened.map(|(key, _)| key)) {
+            if let Some(item) = self.touch_item(key) {
+                item.record.is_reopened = false;
+            }
+        }
         let stamp = UnixMs(moment.0.saturating_add(1));
         let next = LogIndex(self.applied().0.saturating_add(1));
         self.apply_entry(next, &Batch { stamp, commands: Vec::new() });

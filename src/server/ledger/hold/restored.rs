@@ -7,15 +7,15 @@
 //! | the key has | withheld while |
 //! |---|---|
 //! | no record | the tenant's book is paused, and the key's item is not on sale |
-//! | an undecided record | the same, or it is older than the recovery and has a paused item |
+//! | an undecided record | the same, or it is old and the recovery's pause lasts on an item |
 //!
-//! The ledger cannot tell a later pause from that of the recovery, so both count. The calls that
+//! Before schema version 8, a later pause of an item counts as the recovery's. The calls that
 //! record sales and refunds always pass. Only the gate applies this rule, so it changes no log and
 //! holds in every schema version.
 
 use super::paid::PAID_NOTE;
 use super::transitions::HoldRef;
-use crate::server::ledger::cart::{CartPart, LinePart, LineSite, RECOVERY_NOTE};
+use crate::server::ledger::cart::{CartPart, LinePart, RECOVERY_NOTE};
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::{
@@ -115,14 +115,13 @@ impl<'a> RestoredShard<'a> {
             && self.ledger.sale_instead_of(hold).is_none()
     }
 
+    /// Returns whether the recovery's pause lasts on the item of a hold or of one of its lines.
     fn has_paused_item(&self, hold: &HoldRef<'_>) -> bool {
-        let is_paused_at = |LineSite { shard, bucket }: &LineSite| {
-            self.may_show(*shard, &|it| {
-                it.live_item((bucket.home, bucket.item)).is_some_and(is_paused)
-            })
-        };
-        let cart = hold.record.parts.get::<CartPart>();
-        is_paused(hold.item) || cart.is_some_and(|cart| cart.terms.sites.iter().any(is_paused_at))
+        let lasts = |item: &StoredItem| is_paused(item) && !item.record.is_reopened;
+        let sites = hold.record.parts.get::<CartPart>().into_iter().flat_map(|it| it.terms.sites);
+        sites.map(|site| site.bucket).chain([hold.bucket.key]).any(|at| {
+            self.may_show(at.home, &|it| it.live_item((at.home, at.item)).is_some_and(lasts))
+        })
     }
 
     fn has_paused_book(&self, tenant: &str) -> bool {

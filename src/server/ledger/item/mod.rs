@@ -66,6 +66,10 @@ pub(super) struct ItemRecord {
     pub(super) created_at: UnixMs,
     /// The state that only the home shard has.
     pub(super) home: Option<HomeRecord>,
+    /// Whether the home shard has resumed the item since the last recovery, from schema version 8
+    /// on. `pages.rs` has its encoding.
+    #[serde(skip)]
+    pub(super) is_reopened: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -293,6 +297,7 @@ impl ItemRecord {
             layout: Vec::new(),
             created_at: now,
             home: None,
+            is_reopened: false,
         }
     }
 

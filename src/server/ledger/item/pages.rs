@@ -3,12 +3,16 @@
 //! The record is encoded by position, with the old form of its definition (`frozen/item.rs`). If
 //! that form lacks a setting, the definition follows once more, tagged and without its metadata. So
 //! the pages of versions 1 to 5 keep their bytes, and a later setting needs no change here.
+//! The page of an item that was resumed after a recovery ends with one more byte.
 
 use std::sync::Arc;
 
 use super::ItemRecord;
 use crate::server::ledger::page::{PAGE_VERSION, tagged, value};
 use crate::server::ledger::{Definition, SchemaVersion};
+
+/// MessagePack's `true`, which is no tagged definition.
+const REOPENED: u8 = 0xc3;
 
 impl ItemRecord {
     /// Appends the encoding, which the digest covers.
@@ -17,6 +21,7 @@ impl ItemRecord {
         if self.definition.terms.since() > SchemaVersion::FIFTH {
             tagged::encode(&*self.definition.terms, out);
         }
+        out.extend(self.is_reopened.then_some(REOPENED));
     }
 
     pub(in crate::server::ledger) fn encode_page(&self) -> Vec<u8> {
@@ -27,6 +32,13 @@ impl ItemRecord {
 
     /// Decodes a record from exactly these bytes.
     pub(in crate::server::ledger) fn decode(bytes: &[u8]) -> Option<ItemRecord> {
+        ItemRecord::decode_unmarked(bytes).or_else(|| {
+            let record = ItemRecord::decode_unmarked(bytes.strip_suffix(&[REOPENED])?)?;
+            Some(ItemRecord { is_reopened: true, ..record })
+        })
+    }
+
+    fn decode_unmarked(bytes: &[u8]) -> Option<ItemRecord> {
         value::decode(bytes).or_else(|| {
             let (mut record, tail) = value::split::<ItemRecord>(bytes)?;
             let terms: Definition = tagged::decode(tail)?;

@@ -33,8 +33,8 @@ impl ItemSteps<'_> {
         }
     }
 
-    /// As [`ItemSteps::complete_adjustment`] for a [`FinalAdjust`]. Stores the refusal of a lowering
-    /// that has failed.
+    /// As [`ItemSteps::complete_adjustment`] for a [`FinalAdjust`]. Stores the refusal of a
+    /// lowering that has failed.
     pub(crate) async fn complete_final_adjustment(
         &self,
         adjust: Adjust,

@@ -52,6 +52,22 @@ fn old_order_gets_no_verdict_until_its_book_and_items_are_resumed() {
 }
 
 #[test]
+fn later_pause_withholds_no_verdict_until_the_next_restore() {
+    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    shop.define("set", Some(1), bundle_of(&[("a", 1)]));
+    let order = shop.place("ann", "set");
+    for item in ["a", "set"].repeat(2) {
+        shop.set_mode(item, Mode::Paused);
+        restore(&mut shop);
+        assert!(withheld(&shop, &pay(&order)).is_some());
+        for mode in [Mode::Open, Mode::Paused, Mode::Open] {
+            shop.set_mode(item, mode);
+            assert_eq!(withheld(&shop, &pay(&order)), None);
+        }
+    }
+}
+
+#[test]
 fn paused_book_answers_an_order_with_its_separate_sale() {
     let mut shop = shop_of(SchemaVersion::SEVENTH);
     restore(&mut shop);
