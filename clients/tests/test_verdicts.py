@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+import uuid
 
 import pytest
 from ageing import DAY, HOUR, MINUTE, AgeingNode, ms_of
@@ -163,7 +164,9 @@ def test_order_that_outlives_its_time_to_pay_is_cancelled(one_shard, language):
     shop = Shop(one_shard, 1)
     body = {"buyer": "ann", "lines": [{"item": "x", "quantity": 1}], "pay_within_ms": 1}
     order = shop.client.request("POST", "/v1/orders", body, key="o")
-    eventually(lambda: shop.client.get_hold(order["id"]).pay_in_ms, lambda left: left == 0)
+    while shop.client.get_hold(order["id"]).pay_in_ms:
+        # A change moves ledger time.
+        shop.client.adjust("x", 1, key=uuid.uuid4().hex, reason="delivery")
     shop.client.request("POST", "/v1/orders", body | {"reacquire": True}, key="o")
     check(shop, language, [(checkout("o", ORDER, **PAGE), "not-sold overdue charge refund")])
 
@@ -174,6 +177,7 @@ def test_command_line_sets_and_removes_the_hold_for_payments(binary, one_shard):
     for text, expected in ("14d", 14 * DAY), ("0", None):
         subprocess.run([*rules, "--hold-for-payment", text], check=True)
         assert shop.client.order_book().get("hold_for_payment_ms") == expected
+    assert subprocess.call([*rules, "--hold-for-payment", "61d"]) == 2
 
 
 class RefusedUntilVoid(Proxy):

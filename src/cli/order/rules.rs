@@ -10,6 +10,7 @@ use crate::cli::output::Console;
 use crate::cli::parse::whole_ms;
 use crate::cli::request::repeatable;
 use crate::client::{Client, OrderRules};
+use crate::server::ledger::order::PAYMENT_MS_MAX;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OrderRuleArgs {
@@ -33,7 +34,7 @@ pub(in crate::cli) struct OrderRuleArgs {
     sold_retention: Option<u64>,
     /// Let an order keep its units for up to this long while its payment is open, like 14d, despite
     /// any max_lifetime_ms. The limit is 60d, and 0 removes the rule.
-    #[arg(long, value_name = "TIME", value_parser = retention_ms)]
+    #[arg(long, value_name = "TIME", value_parser = payment_ms)]
     hold_for_payment: Option<u64>,
 }
 
@@ -57,4 +58,9 @@ impl OrderRuleArgs {
         console.object(&json!(book));
         Ok(())
     }
+}
+
+fn payment_ms(text: &str) -> Result<u64, String> {
+    let rule = "must be 0, or a time with its unit, like 14d, up to 60d";
+    retention_ms(text).ok().filter(|ms| *ms <= PAYMENT_MS_MAX).ok_or_else(|| rule.to_owned())
 }
