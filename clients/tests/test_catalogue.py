@@ -148,9 +148,9 @@ def test_refused_adjustment_is_unknown_while_an_earlier_attempt_may_arrive(nodes
     lower = call("adjust", "x", -1, key="k", reason="damaged")
     assert has(run(shop, language, lower), {"outcome": "refused", "reason": "stock-committed"})
     unknown = {"outcome": "unknown", "key": "k"}
-    assert has(run(shop, language, lower, script=["break", "pass"]), unknown)
+    assert has(run(shop, language, lower, script=["break", "pass", "403 forbidden"]), unknown)
     again = call("adjust", "x", -1, key="k", reason="damaged", again=True)
-    assert has(run(shop, language, again), unknown)
+    assert has(run(shop, language, again), {"outcome": "refused", "problem": {"final": True}})
     assert total(shop) == 2
 
 

@@ -208,7 +208,7 @@ def test_checkout_of_the_page_sells_once(nodes, language):
     assert source.read_text() in source.with_name("README.md").read_text()
     shop = Shop(nodes, 1, item=language, tenant="default")
     for order, expected in [("o1", "sold"), ("o1", "sold"), ("o2", "not sold: sold-out")]:
-        command = [*CHECKOUTS[language], ",".join(nodes), shop.item, "ann", order]
+        command = [*CHECKOUTS[language], ",".join(nodes), shop.item, f"fan-of-{shop.item}", order]
         assert subprocess.check_output(command, text=True).strip() == expected
     assert shop.figures() == {"held": 0, "sold": 1}
 

@@ -74,7 +74,7 @@ def test_checkout_sells_in_a_new_project(nodes, built, tmp_path, source):
 
     def check_out(text, *orders):
         (tmp_path / "checkout.py").write_text(text)
-        command = [python, "checkout.py", ",".join(nodes), shop.item, "ann"]
+        command = [python, "checkout.py", ",".join(nodes), shop.item, f"fan-of-{shop.item}"]
         return [run(tmp_path, *command, order) for order in orders]
 
     assert check_out(CHECKOUT, "o1", "o2") == ["sold", "not sold: sold-out"]

@@ -61,7 +61,10 @@ def test_checkout_sells_in_a_new_project_without_the_server(nodes, tmp_path, sou
     assert len(packages) <= PACKAGES_MAX
 
     shop = Shop(nodes, 2, item=uuid.uuid4().hex, tenant="default")
-    orders = [[",".join(nodes), shop.item, "ann", order] for order in ("o1", "o2", "o3", "o1")]
+    orders = [
+        [",".join(nodes), shop.item, f"fan-of-{shop.item}", order]
+        for order in ("o1", "o2", "o3", "o1")
+    ]
     said = [cargo(project, "run", "--", *order) for order in orders]
     assert said == ["sold", "sold", "not sold: sold-out", "sold"]
     assert shop.figures() == {"held": 0, "sold": 2}

@@ -108,7 +108,8 @@ def test_checkout_sells_in_a_new_project_of_either_kind(nodes, tmp_path, source)
     urls = ",".join(nodes)
     shop = Shop(nodes, 2, item=uuid.uuid4().hex, tenant="default")
     orders = [(project, "o1"), (modules, "o2"), (project, "o3")]
-    said = [run(at, "node", "checkout.js", urls, shop.item, "ann", order) for at, order in orders]
+    command = ["node", "checkout.js", urls, shop.item, f"fan-of-{shop.item}"]
+    said = [run(at, *command, order) for at, order in orders]
     assert said == ["sold", "sold", "not sold: sold-out"]
     assert shop.figures() == {"held": 0, "sold": 2}
     if source != "copy":

@@ -70,7 +70,7 @@ def test_stock_moves_once_and_wholly(one_shard, language):
     notes = [
         call("adjust_together", changes, key="n", reason="n", again=it) for it in (False, True)
     ]
-    assert [it["outcome"] for it in run(shop, language, *notes)] == ["refused", "unknown"]
+    assert [it["outcome"] for it in run(shop, language, *notes)] == ["refused", "refused"]
     assert (total(shop), total(other)) == (2, 3)
 
 

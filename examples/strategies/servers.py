@@ -143,7 +143,7 @@ class Process:
 
     def start(self, **variables: str) -> None:
         """Starts the program. If `variables` are given, they are its whole environment."""
-        options = self._options | ({"env": variables} if variables else {})
+        options: dict[str, Any] = self._options | ({"env": variables} if variables else {})
         self._child = subprocess.Popen(self._command, **options)
 
     def resident_bytes(self) -> int:
