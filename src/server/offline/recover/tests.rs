@@ -2,6 +2,7 @@
 
 #[cfg(not(feature = "sim"))]
 mod directories;
+mod forgotten;
 mod offers;
 mod orders;
 mod paid;
