@@ -22,3 +22,5 @@ pub use leader_preference::LeaderPreference;
 pub use member::{MemberSpec, uuid_bytes, uuid_hex};
 pub(crate) use replies::{Positioned, Routed, ShardGroups, is_dry, is_misrouted, no_such_shard};
 pub(crate) use router::Router;
+#[cfg(all(test, not(feature = "sim")))]
+pub(crate) use {directory::Directory, target::shard_of};

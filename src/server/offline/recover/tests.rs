@@ -8,6 +8,8 @@ mod orders;
 mod paid;
 mod paid_law;
 mod sales;
+#[cfg(not(feature = "sim"))]
+mod verdicts;
 
 use std::collections::BTreeMap;
 

@@ -1,0 +1,225 @@
+//! Real ledgers behind the real routes. A request lets others run before each read or entry.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Poll;
+
+use futures_util::future::{BoxFuture, poll_fn};
+
+use super::super::settings;
+use crate::server::clock::WallClock;
+use crate::server::ledger::order::ArchiveCursor;
+use crate::server::ledger::{
+    Answer, Command, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, Precheck, RestoredShard,
+    SchemaVersion, ShardId, Turn, UnixMs,
+};
+use crate::server::offline::recover::reconciliation::reconcile_shards;
+use crate::server::offline::recover::{PaidSale, RecoveryOptions, SalesReport};
+use crate::server::raft::{EntryBuilder, PackedCommand, packed};
+use crate::server::routing::{Directory, MemberSpec, shard_of};
+use crate::server::service::{Adopt, Adopted, NodeApi, NodeStatus, SchemaStatus};
+use crate::server::shard::{Outcome, Reply, Request, Role, ShardStatus, Statement};
+
+/// Ledger time at the start: 2026-05-01T09:30:00Z.
+const START: u64 = 1_777_627_800_000;
+const LEADER: LeaderId = LeaderId { term: 1, node: NodeId(1) };
+
+#[derive(Clone)]
+pub(super) struct ModelCluster {
+    ledgers: Arc<Mutex<Vec<Ledger>>>,
+    pub(super) shards: u16,
+    pub(super) schema: SchemaVersion,
+    has_yielded: Arc<AtomicBool>,
+}
+
+impl ModelCluster {
+    pub(super) fn new(shards: u16, schema: SchemaVersion) -> ModelCluster {
+        let ledgers = (0..shards).map(|it| Ledger::new(ShardId(it), settings(shards))).collect();
+        let (ledgers, has_yielded) = (Arc::new(Mutex::new(ledgers)), Arc::default());
+        let cluster = ModelCluster { ledgers, shards, schema, has_yielded };
+        cluster.advance_to(0);
+        cluster
+    }
+
+    pub(super) fn ledgers(&self) -> MutexGuard<'_, Vec<Ledger>> {
+        self.ledgers.lock().expect("no panic so far")
+    }
+
+    /// Ends the step of the running task.
+    pub(super) async fn yield_turn(&self) {
+        self.has_yielded.store(true, Ordering::Relaxed);
+        crate::server::runtime::yield_now().await;
+    }
+
+    /// Runs a task until it yields, so that no timer affects the order of steps. Returns whether the
+    /// task has ended.
+    pub(super) async fn step(&self, task: &mut BoxFuture<'static, ()>) -> bool {
+        self.has_yielded.store(false, Ordering::Relaxed);
+        poll_fn(|context| match task.as_mut().poll(context) {
+            Poll::Pending if self.has_yielded.load(Ordering::Relaxed) => Poll::Ready(false),
+            polled => polled.map(|()| true),
+        })
+        .await
+    }
+
+    /// Moves every shard to this many ms after the start.
+    pub(super) fn advance_to(&self, ms: u64) {
+        for ledger in &mut *self.ledgers() {
+            self.apply(ledger, UnixMs(START + ms), &packed(Command::Advance));
+        }
+    }
+
+    /// Returns the leaders' work for the orders that have ended so far. It may arrive late.
+    pub(super) fn end_lines(&self) -> BoxFuture<'static, ()> {
+        let mut commands = Vec::new();
+        for (_, order) in self.ledgers().iter().flat_map(|it| it.owing_carts(None)) {
+            let Some(is_sold) = order.owed_end() else { continue };
+            commands.extend(order.lines().into_iter().map(|line| line.end(is_sold)));
+            commands.push(order.lines_ended(order.id.home));
+        }
+        self.send_in_turn(commands.into_iter().map(|it| (None, it)).collect())
+    }
+
+    /// Returns the leaders' work for the orders that are due to be forgotten. It may arrive late.
+    pub(super) fn archive(&self) -> BoxFuture<'static, ()> {
+        let mut commands = Vec::new();
+        for (shard, ledger) in (0..).map(ShardId).zip(&*self.ledgers()) {
+            let mut cursor = ledger.has_v8_rules().then(ArchiveCursor::default);
+            while let Some(from) = cursor {
+                let (due, next) = ledger.due_sales(from);
+                commands.extend(due.map(|it| (Some(shard), Command::Archive(it))));
+                cursor = next;
+            }
+        }
+        self.send_in_turn(commands)
+    }
+
+    /// Returns the ledgers that a restart would load.
+    pub(super) fn checkpoint(&self) -> Vec<Ledger> {
+        let copy = |(shard, ledger): (u16, &mut Ledger)| {
+            ledger.begin_cut(Turn::A, true);
+            let cuts = std::iter::repeat_with(|| ledger.take_cut(64));
+            let pages = cuts.take_while(|cut| !cut.is_empty()).flatten();
+            let mut pages = Vec::from_iter(pages.filter_map(|(key, page)| Some((key, page?))));
+            pages.sort();
+            Ledger::load(ShardId(shard), settings(self.shards), pages.into_iter()).expect("pages")
+        };
+        (0..).zip(&mut *self.ledgers()).map(copy).collect()
+    }
+
+    /// Replaces the ledgers by a backup and a file of paid sales.
+    pub(super) fn restore(&self, mut backup: Vec<Ledger>, file: Vec<PaidSale>) -> SalesReport {
+        let [now, wall] = [self.ledgers()[0].now(), WallClock::system().now()];
+        let offset = AtomicI64::new(now.0.cast_signed() - wall.0.cast_signed());
+        let sales = Some((file, WallClock::with_offset(offset.into())));
+        let options = RecoveryOptions { sales, ..RecoveryOptions::default() };
+        let found = reconcile_shards(&mut backup, &options).expect("every item is paused");
+        *self.ledgers() = backup;
+        self.restart();
+        found.sales
+    }
+
+    pub(super) fn restart(&self) {
+        let loaded = self.checkpoint();
+        *self.ledgers() = loaded;
+    }
+
+    fn send_in_turn(&self, commands: Vec<(Option<ShardId>, Command)>) -> BoxFuture<'static, ()> {
+        let cluster = self.clone();
+        Box::pin(async move {
+            for (shard, command) in commands {
+                cluster.answer(shard, command.into()).await;
+            }
+        })
+    }
+
+    /// Answers a statement. Other entries can pass an admitted command.
+    async fn answer(&self, shard: Option<ShardId>, statement: Statement) -> Reply {
+        let routed = || shard_of(&statement, self.shards, &Directory::default());
+        let shard = shard.or_else(routed).expect("a destination");
+        let at = usize::from(shard.0);
+        self.yield_turn().await;
+        let outcome = match statement {
+            Statement::Query { query, .. } => Outcome::Found(self.ledgers()[at].run_query(&query)),
+            Statement::Command(command) => {
+                Outcome::Answered(if let Some(answer) = self.answer_at_gate(at, &command) {
+                    answer
+                } else {
+                    self.yield_turn().await;
+                    let ledger = &mut self.ledgers()[at];
+                    self.apply(ledger, ledger.now(), &command)
+                })
+            }
+        };
+        let commit = CommitPoint { shard, leader: LEADER, index: self.ledgers()[at].applied() };
+        Reply { outcome, commit: Some(commit.into()), leader: Some(LEADER.node) }
+    }
+
+    fn answer_at_gate(&self, at: usize, command: &PackedCommand) -> Option<Answer> {
+        let ledgers = self.ledgers();
+        let others =
+            |it: ShardId, test: &dyn Fn(&Ledger) -> bool| test(&ledgers[usize::from(it.0)]);
+        let restored = RestoredShard::of(&ledgers[at], ledgers[at].now(), &others);
+        let withheld = restored.and_then(|restored| match command {
+            PackedCommand::Place(place) => restored.withhold_placement(place.borrowed()),
+            PackedCommand::Other(other) => restored.withhold(other),
+        });
+        withheld.or_else(|| match command.precheck(&ledgers[at]) {
+            Precheck::Answer(answer) => Some(answer),
+            Precheck::Admit(_) => None,
+        })
+    }
+
+    fn apply(&self, ledger: &mut Ledger, stamp: UnixMs, command: &PackedCommand) -> Answer {
+        let mut entry = EntryBuilder::new(usize::MAX, self.schema);
+        assert!(command.since() <= self.schema && entry.push(command), "{command:?}");
+        let (entry, index) = (entry.finish(stamp), LogIndex(ledger.applied().0 + 1));
+        let answer = ledger.apply_entry(index, &entry.decode().expect("a batch")).remove(0);
+        assert_eq!(ledger.figures().invariant_broken, 0, "{command:?}");
+        answer
+    }
+}
+
+impl NodeApi for ModelCluster {
+    fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
+        let cluster = self.clone();
+        Box::pin(async move { cluster.answer(None, request.statement).await })
+    }
+
+    fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>> {
+        let cluster = self.clone();
+        Box::pin(async move {
+            let mut replies = Vec::new();
+            for request in requests {
+                replies.push(cluster.ask(request).await);
+            }
+            replies
+        })
+    }
+
+    fn status(&self) -> NodeStatus {
+        let (role, leader) = (Role::Leader, Some(LEADER));
+        let led = |it| ShardStatus { shard: ShardId(it), role, leader, ..ShardStatus::default() };
+        NodeStatus {
+            cluster_id: Some("c0".repeat(16)),
+            node: LEADER.node,
+            shards: (0..self.shards).map(led).collect(),
+            schema: SchemaStatus { active: self.schema, ..SchemaStatus::default() },
+            ..NodeStatus::default()
+        }
+    }
+
+    fn read_replica(&self, shard: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
+        if let Some(ledger) = self.ledgers().get(usize::from(shard.0)) {
+            read(ledger, ledger.applied());
+        }
+    }
+
+    fn adopt(&self, _: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
+        unreachable!("the cluster is founded")
+    }
+
+    fn begin(&self, _: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>> {
+        unreachable!("the cluster is founded")
+    }
+}

@@ -1,0 +1,103 @@
+//! A payment gets one verdict, however two checkouts of its key interleave.
+//!
+//! Today's Rust client and a copy of the released protocol call the real routes and ledgers. A seed
+//! orders their steps among edits, payments, lost and late requests, crashes, rivals, deliveries,
+//! the leaders' duties, 100 days and restores.
+//!
+//! `VERDICT_SEEDS=5000` runs more seeds. A failure prints its seed and every request.
+
+mod cluster;
+mod run;
+mod shop;
+mod wire;
+
+use std::collections::BTreeMap;
+
+use self::run::ModelRun;
+use crate::server::ledger::SchemaVersion;
+
+const TENANT: &str = "default";
+const BUYER: &str = "ann";
+const SEEDS: u64 = 200;
+
+/// The events that the seeds must reach on any number of shards, and how often.
+const FLOORS: [(&str, usize); 14] = [
+    ("second caller", 200),
+    ("lost request", 30),
+    ("lost response", 30),
+    ("late request", 60),
+    ("crash", 60),
+    ("renewal", 40),
+    ("refused renewal", 5),
+    ("restore", 30),
+    ("lost sale", 3),
+    ("recorded verdict", 5),
+    ("paused call", 10),
+    ("sale", 20),
+    ("timely sale after a day", 10),
+    ("refund", 5),
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum BrokenLaw {
+    SoldAndRefunded,
+    SoldUnpaid,
+    /// A checkout gave up a payment that was in time, while the goods were free.
+    NeedlessRefund,
+    /// An undisturbed call left a paid key pending, or did not return.
+    NoEnd,
+    /// The sold units are not those of the checkouts that said "sold".
+    WrongStock,
+    /// A restore could not record a true file of paid sales.
+    ListedRow,
+    NeverForgotten,
+}
+
+impl BrokenLaw {
+    fn unless(self, holds: bool) -> Result<(), BrokenLaw> {
+        if holds { Ok(()) } else { Err(self) }
+    }
+}
+
+async fn keeps_its_laws(shards: u16, further_floors: &[(&str, usize)]) {
+    let seeds = std::env::var("VERDICT_SEEDS").map_or(SEEDS, |it| it.parse().expect("a number"));
+    let (mut reached, mut failures) = (BTreeMap::<&str, usize>::new(), Vec::new());
+    for seed in 0..seeds {
+        let mut run = ModelRun::new(shards, SchemaVersion::NEWEST, seed);
+        let result = Box::pin(run.play()).await;
+        let state = run.wire.state();
+        if let Err(law) = result {
+            println!("seed {seed}: {law:?}\n{}\n", state.trace.join("\n"));
+            failures.push((law, seed));
+        }
+        state.reached.iter().for_each(|(event, count)| *reached.entry(event).or_default() += count);
+    }
+    println!("{seeds} seeds reached {reached:?}");
+    assert_eq!(failures, []);
+    for (event, floor) in FLOORS.iter().chain(further_floors) {
+        assert!(reached.get(event) >= Some(floor), "{event:?} is below {floor}");
+    }
+}
+
+#[tokio::test]
+async fn payment_gets_one_verdict_on_one_shard() {
+    keeps_its_laws(1, &[("edit", 40)]).await;
+}
+
+#[tokio::test]
+async fn payment_gets_one_verdict_through_the_steps_of_a_cart() {
+    keeps_its_laws(2, &[]).await;
+}
+
+#[tokio::test]
+async fn laws_of_a_payment_fail_under_the_rules_of_version_7() {
+    for shards in [1, 2] {
+        let mut missing = vec![BrokenLaw::SoldAndRefunded, BrokenLaw::NeedlessRefund];
+        let mut seeds = 0..10 * SEEDS;
+        while !missing.is_empty() {
+            let seed = seeds.next().unwrap_or_else(|| panic!("{shards} shards: no {missing:?}"));
+            let result = Box::pin(ModelRun::new(shards, SchemaVersion::SEVENTH, seed).play()).await;
+            missing.retain(|law| result != Err(*law));
+        }
+    }
+}
