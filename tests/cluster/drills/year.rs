@@ -7,12 +7,12 @@ use futures_util::FutureExt;
 use crate::harness::Plan;
 use crate::workload::year::Chore::{
     self, Cancel, CancelCart, CancelOrder, CancelOrphans, Count, CountAcrossParcels, Deliver,
-    EditOrder, Exchange, ExchangeItems, Move, MoveAtOnce, OfferPreOrders, PayLate, Recount, Sell,
-    SellAfterWait, SellCart, SellFromEither, SellOrder, Ship, ShipCart, ShipOrder, TakeBack,
-    TakeBackOrder,
+    EditOrder, Exchange, ExchangeItems, Move, MoveAtOnce, OfferPreOrders, PayLate, Recount,
+    RefundLate, RefundUnplaced, Sell, SellAfterWait, SellCart, SellFromEither, SellOrder, Ship,
+    ShipCart, ShipOrder, TakeBack, TakeBackOrder,
 };
 use crate::workload::year::Good::{self, Cup, GiftSet, Mug, Night, Print, Seat};
-use crate::workload::year::{DAY, PaidSales, Year};
+use crate::workload::year::{BACKUP_AGE, DAY, PaidSales, Year};
 
 /// The hours of trade after the opening, and the fires. The opening day's records are compacted
 /// between the first two, and forgotten between the next two. Each fire is followed by a
@@ -29,8 +29,11 @@ const CALENDAR: [(u64, Option<PaidSales>); 9] = [
     (365 * DAY, None),
 ];
 
+/// The days without trade. A bank transfer arrives, and the provider repeats its callbacks.
+const QUIET_DAYS: [u64; 2] = [2, 30];
+
 /// The chores of one day, with the number of each.
-const CHORES: [(Chore, usize); 20] = [
+const CHORES: [(Chore, usize); 22] = [
     (Sell, 3),
     (SellCart, 4),
     (SellAfterWait, 1),
@@ -51,6 +54,8 @@ const CHORES: [(Chore, usize); 20] = [
     (ShipOrder, 2),
     (CancelOrder, 1),
     (TakeBackOrder, 1),
+    (RefundLate, 1),
+    (RefundUnplaced, 1),
 ];
 
 /// The further chores of a day on one shard.
@@ -69,8 +74,13 @@ async fn keeps_its_laws(plan: Plan) {
     let Some(mut year) = Box::pin(Year::open(plan, &Good::ALL)).await else { return };
     year.work(&[Sell, SellCart, SellCart, SellOrder, Deliver].repeat(5)).await;
     year.trade(&chores).await;
+    let mut quiet_days = QUIET_DAYS.into_iter().peekable();
     for (hour, fire) in CALENDAR {
-        year.jump_to(hour).await;
+        while let Some(day) = quiet_days.next_if(|day| day * DAY < hour) {
+            Box::pin(year.await_transfer()).await;
+            year.jump_to(day * DAY).await;
+        }
+        year.jump_to(hour - fire.map_or(0, |_| BACKUP_AGE)).await;
         if let Some(way) = fire {
             Box::pin(year.burn_down(way)).await;
         }
@@ -107,20 +117,46 @@ async fn laws_of_the_year_fail_under_the_rules_of_version_6() {
         (&[Mug], &[(0, &[Recount])], "true after Recount"),
         (&[Mug], &[(0, &[OfferPreOrders])], "other units were written off"),
     ];
-    for (goods, days, law) in stories {
-        let plan = Plan::new(1, 1).set("node.schema_max", 6);
-        let Some(mut year) = Box::pin(Year::open(plan, goods)).await else { return };
-        let story = Box::pin(async {
-            for &(hour, chores) in days {
-                if hour > 0 {
-                    year.jump_to(hour).await;
-                }
-                year.work(chores).await;
-            }
-            year.judge().await;
-        });
-        let failure = AssertUnwindSafe(story).catch_unwind().await.expect_err(law);
-        let message = failure.downcast_ref::<String>().expect("a formatted message");
-        assert!(message.contains(law), "{law:?} is not in {message:?}");
+    for story in stories {
+        Box::pin(tell(6, story)).await;
     }
+}
+
+#[tokio::test]
+async fn laws_of_the_year_fail_under_the_rules_of_version_7() {
+    let stories: [Story; 3] = [
+        (&[Mug], &[(0, &[RefundLate]), (2 * DAY, &[])], "a refunded key can buy"),
+        (&[Mug], &[(0, &[RefundUnplaced]), (2 * DAY, &[])], "a refunded key can buy"),
+        (&[Seat], &[(0, &[SellOrder]), (100 * DAY, &[])], "a paid order is not recognised"),
+    ];
+    for story in stories {
+        Box::pin(tell(7, story)).await;
+    }
+    let slow_payment = async |year: &mut Year| {
+        Box::pin(year.await_transfer()).await;
+        year.jump_to(2 * DAY).await;
+    };
+    Box::pin(breaks(7, &[Mug], slow_payment, "a payment for free goods is refunded")).await;
+}
+
+async fn tell(schema: u16, (goods, days, law): Story) {
+    let story = async |year: &mut Year| {
+        for &(hour, chores) in days {
+            if hour > 0 {
+                year.jump_to(hour).await;
+            }
+            year.work(chores).await;
+        }
+        year.judge().await;
+    };
+    Box::pin(breaks(schema, goods, story, law)).await;
+}
+
+/// Checks that a story fails under an older schema version, with the words of a law.
+async fn breaks(schema: u16, goods: &[Good], story: impl AsyncFnOnce(&mut Year), law: &str) {
+    let plan = Plan::new(1, 1).set("node.schema_max", schema);
+    let Some(mut year) = Box::pin(Year::open(plan, goods)).await else { return };
+    let failure = AssertUnwindSafe(Box::pin(story(&mut year))).catch_unwind().await.expect_err(law);
+    let message = failure.downcast_ref::<String>().expect("a formatted message");
+    assert!(message.contains(law), "{law:?} is not in {message:?}");
 }

@@ -17,6 +17,8 @@ pub(super) struct Purchase {
     pub(super) sales: std::ops::Range<usize>,
     /// The shop's number for an order. A cart or a single hold has none.
     pub(super) number: Option<String>,
+    /// The hour of its payment.
+    pub(super) hour: u64,
     /// The last hour at which the cluster must remember its key.
     pub(super) kept_until: u64,
 }
@@ -33,6 +35,8 @@ pub(super) struct Sale {
     pub(super) payment: usize,
     /// The last hour at which the cluster must remember it.
     pub(super) kept_until: u64,
+    /// The hour of its last parcel or return.
+    pub(super) changed_at: u64,
     /// The units that the shop still owes, and those that are with the buyer.
     pub(super) owed: u64,
     pub(super) delivered: u64,
@@ -43,6 +47,11 @@ pub(super) struct Sale {
 impl Sale {
     pub(super) fn units(&self) -> u64 {
         self.owed + self.delivered
+    }
+
+    /// Returns whether it has counted units that have not left.
+    pub(super) fn awaits_parcel(&self) -> bool {
+        self.owed > 0 && self.good.contents().any(|it| it.0.is_tracked())
     }
 
     /// Takes the ids of the sale and its parts from the holds of its purchase.
@@ -145,8 +154,17 @@ impl Year {
         holds.push(hold.clone());
         for (good, owed) in goods {
             let (hold, parts, kept_until) = (hold.clone(), vec![], self.hour + good.retention());
-            let mut sale =
-                Sale { good, hold, parts, payment, kept_until, owed, delivered: 0, shipped: 0 };
+            let mut sale = Sale {
+                good,
+                hold,
+                parts,
+                payment,
+                kept_until,
+                changed_at: 0,
+                owed,
+                delivered: 0,
+                shipped: 0,
+            };
             sale.identify(&holds);
             self.sales.push(sale);
         }
@@ -154,15 +172,16 @@ impl Year {
         let number = hold.order.then_some(hold.reference);
         let kept_until =
             if hold.order { self.hour + USUAL_RETENTION } else { self.sales[first].kept_until };
-        self.purchases.push(Purchase { placement, buyer: hold.buyer, sales, number, kept_until });
+        let (buyer, hour) = (hold.buyer, self.hour);
+        self.purchases.push(Purchase { placement, buyer, sales, number, hour, kept_until });
     }
 
     /// Repeats a placement as a background job does, and its confirm as a payment's webhook does.
     /// Refunds the payment if an answer means "not sold" in the manual's tables.
     pub(super) async fn repeat_checkout(&mut self, purchase: usize) {
-        let Purchase { placement, sales, kept_until, .. } = &self.purchases[purchase];
+        let purchase @ Purchase { placement, sales, .. } = &self.purchases[purchase];
         let own = &self.sales[sales.start];
-        if *kept_until < self.hour {
+        if !self.knows_key(purchase) {
             return;
         }
         let is_exchange = placement.body.as_ref().is_some_and(|body| body["returns"].is_object());

@@ -9,11 +9,13 @@
 //! | an item | `goods.rs` |
 //! | a step of the checkout | `checkout.rs` |
 //! | a way to place or end an order | `orders.rs` |
+//! | a late payment or a refund | `callbacks.rs` |
 //! | a change of a sale | `parcels.rs` |
 //! | a report about the shelf | `warehouse.rs` |
 //! | a step after the loss of the cluster | `restore.rs` |
 //! | a law | `laws.rs` |
 
+mod callbacks;
 mod checkout;
 mod goods;
 mod laws;
@@ -26,9 +28,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use self::checkout::{Purchase, Sale};
+use self::callbacks::RefundedOrder;
+use self::checkout::{Basket, Purchase, Sale};
 pub(crate) use self::goods::Good;
-pub(crate) use self::restore::PaidSales;
+pub(crate) use self::restore::{BACKUP_AGE, PaidSales};
 use self::warehouse::Stock;
 use super::link::{Ask, Link};
 use super::{SHARDS, Workload, catalog};
@@ -65,6 +68,8 @@ pub(crate) enum Chore {
     ShipOrder,
     CancelOrder,
     TakeBackOrder,
+    RefundLate,
+    RefundUnplaced,
     EditOrder,
     PayLate,
     SellFromEither,
@@ -85,6 +90,7 @@ pub(crate) struct Year {
     fleet: Fleet,
     shards: u16,
     has_version_7: bool,
+    has_version_8: bool,
     clock: Clock,
     hour: u64,
     link: Link,
@@ -97,6 +103,9 @@ pub(crate) struct Year {
     sales: Vec<Sale>,
     /// For each payment, the units that are paid and not refunded. All units have one price.
     payments: Vec<u64>,
+    refunds: Vec<RefundedOrder>,
+    /// The order whose payment arrives on the next day.
+    unpaid: Option<Basket>,
     old_calls: Vec<OldCall>,
 }
 
@@ -123,6 +132,7 @@ impl Year {
             fleet,
             shards,
             has_version_7: schema >= Some(7),
+            has_version_8: schema >= Some(8),
             clock,
             hour: 0,
             dice: Dice(super::seed() ^ u64::from(shards) << 32),
@@ -131,6 +141,8 @@ impl Year {
             purchases: Vec::new(),
             sales: Vec::new(),
             payments: Vec::new(),
+            refunds: Vec::new(),
+            unpaid: None,
             old_calls: Vec::new(),
         });
         for good in goods {
@@ -179,6 +191,8 @@ impl Year {
             Chore::ShipOrder => self.ship_order().await,
             Chore::CancelOrder => self.cancel_order().await,
             Chore::TakeBackOrder => self.take_back_order().await,
+            Chore::RefundLate => self.refund_late().await,
+            Chore::RefundUnplaced => self.refund_unplaced().await,
             Chore::EditOrder => self.edit_order().await,
             Chore::PayLate => self.pay_late().await,
             Chore::SellFromEither => self.sell_from_either().await,
@@ -190,19 +204,27 @@ impl Year {
     /// Restarts the cluster at a later hour, and repeats the old calls and checkouts.
     pub(crate) async fn jump_to(&mut self, hour: u64) {
         let can_pay_late = self.shards == 1 && self.has_version_7 && hour < self.hour + DAY;
-        let unpaid = if can_pay_late { self.fill_order(&[]).await } else { None };
+        let unpaid =
+            if can_pay_late && self.unpaid.is_none() { self.fill_order(&[]).await } else { None };
         // Node 1 then loads pages, while the others replay their logs to the same digests.
         if self.dice.chance(50) {
             checkpoint(&self.fleet, self.shards).await;
         }
-        self.clock.restart_at(&mut self.fleet, (hour * 3_600).cast_signed()).await;
-        self.link = self.workload.market.link();
+        self.restart_at(hour).await;
         // The retention of this sale begins at the hour of its placement.
         if let Some(order) = unpaid {
             Box::pin(self.reacquire(order)).await;
         }
         self.hour = hour;
+        if let Some(order) = self.unpaid.take() {
+            Box::pin(self.receive_transfer(order)).await;
+        }
         Box::pin(self.repeat_calls()).await;
+    }
+
+    async fn restart_at(&mut self, hour: u64) {
+        self.clock.restart_at(&mut self.fleet, (hour * 3_600).cast_signed()).await;
+        self.link = self.workload.market.link();
     }
 
     async fn repeat_calls(&mut self) {
@@ -214,14 +236,16 @@ impl Year {
         for purchase in 0..self.purchases.len() {
             self.repeat_checkout(purchase).await;
         }
+        self.repeat_refunded_callbacks().await;
         self.judge_figures("repeated calls").await;
     }
 
-    /// Checks that the year has had an occasion for each chore.
+    /// Checks that the year has had an occasion for each chore, and for old callbacks.
     pub(crate) fn assert_reached(&self, chores: &[Chore]) {
         let reached = &self.workload.market.record.borrow().reached;
-        for chore in chores {
-            assert!(reached.contains_key(&format!("{chore:?}")), "not reached: {chore:?}");
+        let callbacks = [2, 30, 89].map(|day| format!("callback on day {day}"));
+        for feature in chores.iter().map(|chore| format!("{chore:?}")).chain(callbacks) {
+            assert!(reached.contains_key(&feature), "not reached: {feature}");
         }
     }
 

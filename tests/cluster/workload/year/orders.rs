@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::checkout::{Basket, Purchase, Sale, confirm, line};
 use super::goods::Good;
 use super::parcels::Surrender;
-use super::{DAY, Year};
+use super::{BACKUP_AGE, DAY, Year};
 use crate::harness::{SOON, hold_path, wait_for};
 use crate::workload::laws::agrees;
 use crate::workload::link::Ask;
@@ -13,7 +13,7 @@ use crate::workload::record::{HoldPhase, SeenHold};
 
 impl Year {
     /// Completes the body of an order with a new buyer, a new number and the lines of `goods`.
-    fn order(&mut self, goods: &[(Good, u64)], body: Value) -> Ask {
+    pub(super) fn order(&mut self, goods: &[(Good, u64)], body: Value) -> Ask {
         let serial = self.dice.roll();
         let usual = json!({
             "buyer": format!("buyer-{serial:x}"),
@@ -115,10 +115,17 @@ impl Year {
         let stale = self.link.insist(&confirm(&old.placement, &old.hold.id)).await;
         assert_eq!(stale.slug(), "hold-released", "a replaced order is paid: {}", stale.text);
         self.release(&rivals).await;
+        self.note_refund(old.placement, old.goods);
         new
     }
 
     pub(super) async fn pay_late(&mut self) -> Option<()> {
+        let order = self.expired_order().await?;
+        Box::pin(self.reacquire(order)).await;
+        Some(())
+    }
+
+    pub(super) async fn expired_order(&mut self) -> Option<Basket> {
         let goods = self.pick_goods(3, &[]);
         goods.first()?;
         let placement = self.order(&goods, json!({"ttl_ms": 1}));
@@ -128,8 +135,8 @@ impl Year {
             Ok(SeenHold::of(&answer.body["hold"]))
         })
         .await;
-        Box::pin(self.reacquire(Basket { placement, hold, goods })).await;
-        Some(())
+        self.judge_figures("the expiry of an order").await;
+        Some(Basket { placement, hold, goods })
     }
 
     /// Confirms an expired order while others hold the units of its last line, and then again.
@@ -186,6 +193,26 @@ impl Year {
         order.number.as_ref().and(self.sales[order.sales.start].hold.cart.clone())
     }
 
+    /// Returns whether a purchase is an order that is forgotten only together with its lines.
+    pub(super) fn is_kept_whole(&self, order: &Purchase) -> bool {
+        self.shards == 1 && self.id_of(order).is_some()
+    }
+
+    /// Returns whether the cluster must still know the key and the id of a purchase.
+    pub(super) fn knows_key(&self, purchase: &Purchase) -> bool {
+        let first = &self.sales[purchase.sales.start];
+        purchase.kept_until >= self.hour
+            || (self.is_kept_whole(purchase) && self.is_remembered(first))
+    }
+
+    /// Returns whether the book must have forgotten an order. A restore dates a lost order anew, and
+    /// a late parcel keeps its line.
+    fn is_overdue(&self, order: &Purchase) -> bool {
+        let is_over = |kept_until| kept_until + 2 * DAY + BACKUP_AGE < self.hour;
+        let is_due = |it: &Sale| is_over(it.kept_until.max(it.changed_at)) && !it.awaits_parcel();
+        is_over(order.kept_until) && self.sales[order.sales.clone()].iter().all(is_due)
+    }
+
     /// Changes one remembered order whose lines pass a test. Returns those lines.
     async fn change_order(
         &mut self,
@@ -194,7 +221,7 @@ impl Year {
     ) -> Option<std::ops::Range<usize>> {
         let is_fit = |at: &usize| {
             let order = &self.purchases[*at];
-            let is_known = self.id_of(order).is_some() && order.kept_until >= self.hour;
+            let is_known = self.id_of(order).is_some() && self.knows_key(order);
             is_known && fits(&self.sales[order.sales.clone()])
         };
         let at = self.choose(&Vec::from_iter((0..self.purchases.len()).filter(is_fit)))?;
@@ -234,13 +261,13 @@ impl Year {
     pub(super) async fn judge_search(&mut self) {
         for order in &self.purchases {
             let (Some(id), Some(number)) = (self.id_of(order), &order.number) else { continue };
-            if order.kept_until + 2 * DAY < self.hour {
+            if self.is_overdue(order) {
                 wait_for("the search forgets an order", SOON, async || {
                     let found = self.link.orders(number).await;
                     agrees(found.is_empty(), || format!("{found:?}"))
                 })
                 .await;
-            } else if order.kept_until >= self.hour {
+            } else if self.knows_key(order) {
                 let found = self.link.orders(number).await;
                 assert_eq!(found.first().map(|it| &it.id), Some(&id), "{number} finds {found:?}");
                 assert!(found[1..].iter().all(|it| it.state == HoldPhase::Released), "{found:?}");

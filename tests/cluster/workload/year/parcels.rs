@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 
-use super::checkout::{Sale, confirm};
+use super::checkout::{Purchase, Sale, confirm};
 use super::goods::Good;
 use super::{DAY, OldCall, Year};
 use crate::harness::{hold_path, verb_path};
@@ -31,7 +31,11 @@ impl Year {
     }
 
     pub(super) fn is_remembered(&self, sale: &Sale) -> bool {
-        sale.kept_until >= self.hour || (sale.good.is_tracked() && sale.owed > 0)
+        let is_needed =
+            |it: &Sale| it.kept_until >= self.hour || (it.good.is_tracked() && it.owed > 0);
+        let has_it = |order: &&Purchase| self.sales[order.sales.start].hold.cart == sale.hold.cart;
+        let mut orders = self.purchases.iter().filter(has_it).filter(|it| self.is_kept_whole(it));
+        is_needed(sale) || orders.any(|it| self.sales[it.sales.clone()].iter().any(is_needed))
     }
 
     /// Picks a cart that has units to send, and whose holds are all remembered.
@@ -106,6 +110,7 @@ impl Year {
 
     pub(super) fn pack(&mut self, at: usize, units: u64) {
         let sale = &mut self.sales[at];
+        sale.changed_at = self.hour;
         sale.owed -= units;
         sale.delivered += units;
         sale.shipped += units;
@@ -144,6 +149,7 @@ impl Year {
     pub(super) fn surrender(&mut self, at: usize, surrender: Surrender) -> Value {
         let Surrender { units, after_shipment, restocks } = surrender;
         let sale = &mut self.sales[at];
+        sale.changed_at = self.hour;
         let mut body = match &mut sale.hold.units {
             Some(seats) => json!({"units": Vec::from_iter(seats.drain(..units as usize))}),
             None => json!({"quantity": units}),
@@ -181,7 +187,8 @@ impl Year {
     pub(super) async fn cancel_orphans(&mut self) -> Option<()> {
         let is_orphaned =
             |it: &Sale| it.good == Good::GiftSet && it.owed > 0 && it.kept_until < self.hour;
-        let at = self.sales.iter().position(is_orphaned)?;
+        let loose = self.purchases.iter().filter(|it| !self.is_kept_whole(it));
+        let at = loose.flat_map(|it| it.sales.clone()).find(|at| is_orphaned(&self.sales[*at]))?;
         let Sale { good, hold, parts, owed, .. } = self.sales[at].clone();
         (self.link.find(&hold_path(&hold.id)).await.status == 404).then_some(())?;
         for id in &parts {

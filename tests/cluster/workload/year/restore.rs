@@ -1,54 +1,50 @@
-//! The loss of the cluster some sales after its backup, and the steps of `docs/deploy/backup.md`.
+//! The loss of the cluster a day after its backup, and the steps of `docs/deploy/backup.md`.
 
 use std::collections::BTreeSet;
 use std::fs;
 
+use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::callbacks::RefundedOrder;
 use super::checkout::{Purchase, Sale};
 use super::goods::Good;
-use super::{Chore, Year};
+use super::{Chore, DAY, Year};
 use crate::backup::{command_in, serve};
 use crate::harness::finish;
 use crate::sales::{Accountant, read_rows};
 use crate::workload::link::Ask;
+
+/// The hours from a backup to the fire. The receipts in the backup end meanwhile.
+pub(crate) const BACKUP_AGE: u64 = DAY + 4;
 
 /// The way in which the new cluster learns of the sales that the backup lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PaidSales {
     /// `restore --sales`.
     File,
-    /// `POST /v1/items/{item}/sales`, and `POST /v1/sales` for an order.
+    /// `POST /v1/items/{item}/sales`, and `POST /v1/sales` for an order. `sales record` ends the
+    /// refunded keys.
     Route,
 }
 
 impl Year {
-    /// Takes a backup, trades on, loses every node, and reopens on one node.
+    /// Takes a backup, trades on for a day, loses every node, and reopens on one node.
     pub(crate) async fn burn_down(&mut self, way: PaidSales) {
         self.work(&[Chore::Deliver]).await;
         let (first, calls) = (self.purchases.len(), self.old_calls.len());
-        // A row without a new reference may be a line whose cart or order is forgotten.
-        let has_orphan = |it: &&Purchase| {
-            let has_lines = self.sales[it.sales.clone()].iter().any(|it| it.hold.cart.is_some());
-            way == PaidSales::File && has_lines && it.kept_until < self.hour
-        };
-        let mut spared: Vec<_> =
-            self.purchases.iter().filter(has_orphan).map(|it| it.buyer.clone()).collect();
-        let [exchanged, swapped] = [(); 2].map(|()| {
-            let fits = |sale: &Sale| sale.delivered == 0 && !spared.contains(&sale.hold.buyer);
-            let at = self.pick_for_exchange(fits)?;
-            spared.push(self.sales[at].hold.buyer.clone());
-            Some(at)
-        });
-        // The backup has two sales of the list, a held cart, a held order and a waiting buyer.
+        let [exchanged, swapped] = self.pick_lost_exchanges(way);
+        let refunds = self.refunds.len();
+        // The backup has two sales of the list, a held cart, two unpaid orders and a waiting buyer.
         self.work(&[Chore::Sell, Chore::SellOrder]).await;
+        let expired = self.expired_order().await.expect("the shop has stock");
         let held = self.fill_basket(3).await.expect("the shop has stock");
         let taken = [&held.goods[..], &[(Good::Lamp, 0)]].concat();
         let mut order = self.fill_order(&taken).await.expect("the shop has stock");
         let has_lamps = held.goods.iter().any(|it| it.0 == Good::Lamp);
         let waiting = if has_lamps { None } else { self.join_list().await };
-        self.run(&format!("backup --to backup-{}", self.hour));
+        self.run(&format!("backup --to backup-{}", self.hour + BACKUP_AGE));
         let shipped: Vec<u64> = self.sales.iter().map(|sale| sale.shipped).collect();
         self.stock.values_mut().for_each(|stock| stock.opening_shelf = stock.shelf);
 
@@ -66,14 +62,17 @@ impl Year {
         if let Some(at) = exchanged {
             self.exchange_some_of(at).await;
         }
-        self.work(&[Chore::Sell, Chore::Sell, Chore::SellCart, Chore::SellCart]).await;
-        self.work(&[Chore::SellOrder, Chore::SellOrder]).await;
+        Box::pin(self.refund_expired(expired)).await;
+        self.work(&[Chore::Sell, Chore::SellCart, Chore::SellOrder, Chore::RefundUnplaced]).await;
+        self.hour += BACKUP_AGE;
+        self.restart_at(self.hour).await;
+        self.work(&[Chore::Sell, Chore::SellCart, Chore::RefundLate, Chore::SellOrder]).await;
         self.work(&[Chore::Ship, Chore::Ship, Chore::Ship]).await;
         let miscount = self.count_sheet(Good::Lamp, 1_000).await;
         self.old_calls.truncate(calls);
 
-        let paid = self.purchases[first..].to_vec();
-        Box::pin(self.restore(&paid, way)).await;
+        let (paid, refunded) = (self.purchases[first..].to_vec(), self.refunds[refunds..].to_vec());
+        Box::pin(self.restore(&paid, &refunded, way)).await;
         self.send_late(&miscount).await;
         self.demand(&delivery).await;
         for at in 0..self.sales.len() {
@@ -88,6 +87,26 @@ impl Year {
         Box::pin(self.repeat_calls()).await;
     }
 
+    /// Picks sales of two buyers that the cluster must still remember after the fire.
+    fn pick_lost_exchanges(&mut self, way: PaidSales) -> [Option<usize>; 2] {
+        let fire = self.hour + BACKUP_AGE;
+        // A row without a new reference may be a line whose cart is forgotten.
+        let has_orphan = |it: &&Purchase| {
+            let has_lines = self.sales[it.sales.clone()].iter().any(|it| it.hold.cart.is_some());
+            way == PaidSales::File && has_lines && !self.is_kept_whole(it) && it.kept_until < fire
+        };
+        let mut spared: Vec<_> =
+            self.purchases.iter().filter(has_orphan).map(|it| it.buyer.clone()).collect();
+        [(); 2].map(|()| {
+            let lasts = |sale: &Sale| sale.kept_until >= fire || sale.awaits_parcel();
+            let fits =
+                |it: &Sale| it.delivered == 0 && lasts(it) && !spared.contains(&it.hold.buyer);
+            let at = self.pick_for_exchange(fits)?;
+            spared.push(self.sales[at].hold.buyer.clone());
+            Some(at)
+        })
+    }
+
     /// Runs a command under the cluster's clock. It may list items in doubt. Returns its output.
     fn run(&self, line: &str) -> String {
         let finished = finish(command_in(&self.fleet, line).envs(self.clock.environment()));
@@ -97,17 +116,24 @@ impl Year {
     }
 
     /// Replaces the cluster by its backup and the paid sales, and finds their holds.
-    async fn restore(&mut self, paid: &[Purchase], way: PaidSales) {
+    async fn restore(&mut self, paid: &[Purchase], refunded: &[RefundedOrder], way: PaidSales) {
         self.fleet.kill_all(&self.fleet.running());
         let new = format!("new-{}", self.hour);
         let mut line = format!("restore backup-{} --to {new} --accept-loss --yes", self.hour);
+        let file = self.file_of(if way == PaidSales::File { paid } else { &[] }, refunded);
+        fs::write(self.fleet.dir().join("paid.csv"), file).expect("written");
         if way == PaidSales::File {
-            fs::write(self.fleet.dir().join("paid.csv"), self.file_of(paid)).expect("written");
             line += " --sales paid.csv";
         }
         let advice = self.run(&line);
         serve(&mut self.fleet, 1, &new).await;
-        if way == PaidSales::File && advice.contains("could not be recorded") {
+        if way == PaidSales::Route {
+            let last_order = paid.iter().rfind(|it| it.number.is_some()).map(|it| &it.placement);
+            for placement in refunded.iter().map(|it| &it.placement).chain(last_order) {
+                self.is_pending(placement).await;
+            }
+        }
+        if way == PaidSales::Route || advice.contains("could not be recorded") {
             self.run("sales record --from paid.csv");
         }
         self.workload.turn_to(vec![self.fleet.http(1)]);
@@ -133,10 +159,20 @@ impl Year {
         }
     }
 
-    fn file_of(&self, paid: &[Purchase]) -> String {
-        let mut file =
-            "item,buyer,key,quantity,seats,replaces,returns,as_order,order_reference\n".to_owned();
-        for Purchase { placement, buyer, sales, number, .. } in paid {
+    fn file_of(&self, paid: &[Purchase], refunded: &[RefundedOrder]) -> String {
+        let mut file = "item,buyer,key,quantity,seats,replaces,returns,as_order,order_reference,\
+                        checkout_paid_at,checkout_refunded\n"
+            .to_owned();
+        let now = Timestamp::now();
+        let time_of = |hour: &u64| now + SignedDuration::from_hours(hour.cast_signed());
+        for RefundedOrder { placement: Ask { key, body, .. }, goods, hour } in refunded {
+            let member = |name| body.as_ref().and_then(|it| it[name].as_str()).unwrap_or_default();
+            let ([buyer, number], time) = (["buyer", "reference"].map(member), time_of(hour));
+            for (item, units) in goods.iter().map(|(good, units)| (good.name(), units)) {
+                file += &format!("{item},{buyer},{key},{units},,,,yes,{number},{time:.0},yes\n");
+            }
+        }
+        for Purchase { placement, buyer, sales, number, hour, .. } in paid {
             // The last order is not marked as one, so its lines return as separate sales.
             let number = number.as_ref().filter(|_| sales.end < self.sales.len());
             let order = number.map_or(",".to_owned(), |number| format!("yes,{number}"));
@@ -148,7 +184,8 @@ impl Year {
             for sale in &self.sales[sales.clone()] {
                 let (item, seats) = (sale.good.name(), sale.hold.seats().join(" "));
                 let (key, units) = (&placement.key, sale.units());
-                file += &format!("{item},{buyer},{key},{units},{seats},{old},{given},{order}\n");
+                file += &format!("{item},{buyer},{key},{units},{seats},{old},{given},{order}");
+                file += &format!(",{:.0},no\n", time_of(hour));
             }
         }
         file
