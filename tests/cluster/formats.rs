@@ -12,6 +12,7 @@ mod doors;
 mod orders;
 mod sales;
 pub(crate) mod shop;
+mod verdicts;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -159,7 +160,7 @@ async fn ask(fleet: &Fleet, path: &str, key: &str, body: &Value) -> Value {
     answer.body
 }
 
-/// Founds a cluster of one node at a schema version. From version 7 on, it has an old sale.
+/// Founds a cluster of one node at a schema version. From version 7 on, it has old records.
 async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
     let mut fleet = Fleet::prepare(plan.set("events.webhook_origins", sales::WEBHOOK_ORIGIN));
     let clock = (version >= 7).then(|| after_sale::turn_back(&mut fleet));
@@ -180,6 +181,10 @@ async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
     }
     if let Some(clock) = clock {
         after_sale::add_old_sale(&fleet).await;
+        if version >= 8 {
+            clock.restart_at(&mut fleet, -verdicts::OLD_RECORD_DAYS * 86_400).await;
+            Box::pin(verdicts::add_old_records(&fleet)).await;
+        }
         clock.restart_at(&mut fleet, 0).await;
     }
     fleet
@@ -214,14 +219,11 @@ async fn make(name: &str) {
             Box::pin(orders::add_records(&fleet, round)).await;
             Box::pin(orders::add_records_of_one_shard(&fleet, round)).await;
         }
+        if version >= 8 {
+            Box::pin(verdicts::add_records(&fleet, round)).await;
+        }
         if round == 0 {
-            wait_for("a purged log", SOON, async || {
-                let key = format!("more-{:x}", rand::random::<u32>());
-                ask(&fleet, &place_path("ticket"), &key, &json!({"quantity": 1})).await;
-                let purged = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
-                if purged > 0.0 { Ok(()) } else { Err("not yet".to_owned()) }
-            })
-            .await;
+            purge_log(&fleet).await;
         }
     }
     if version > 1 {
@@ -237,6 +239,9 @@ async fn make(name: &str) {
         reads.extend(after_sale::note_reads(&fleet, 2, true).await);
         reads.extend(orders::note_reads(&fleet, 2, true).await);
     }
+    if version >= 8 {
+        reads.extend(verdicts::note_reads(&fleet).await);
+    }
     fleet.terminate(1);
     fleet.wait_exit(1, Duration::from_secs(10)).await;
     let data = fleet.data_dir(1);
@@ -250,6 +255,16 @@ async fn make(name: &str) {
     fs::write(formats().join(format!("{name}.bin")), pack(&data)).expect("written");
     let text = serde_json::to_string_pretty(&report).expect("JSON") + "\n";
     fs::write(formats().join(format!("{name}.json")), text).expect("written");
+}
+
+async fn purge_log(fleet: &Fleet) {
+    wait_for("a purged log", SOON, async || {
+        let key = format!("more-{:x}", rand::random::<u32>());
+        ask(fleet, &place_path("ticket"), &key, &json!({"quantity": 1})).await;
+        let purged = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
+        if purged > 0.0 { Ok(()) } else { Err("not yet".to_owned()) }
+    })
+    .await;
 }
 
 /// Writes holds in every state and an adjustment. Returns the id of the sold hold.
@@ -333,7 +348,7 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
     if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
         make(&name.into_string().expect("a name")).await;
     }
-    for name in ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7"] {
+    for name in ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8"] {
         goes_on(name, version_of(name)).await;
     }
 }
@@ -381,14 +396,20 @@ async fn goes_on(name: &str, schema: u16) {
     if schema >= 7 {
         orders::check_retries(&fleet).await;
     }
+    if schema >= 8 {
+        verdicts::check_retries(&fleet).await;
+    }
     let stock = fleet.read(1, "/v1/stock").await.body;
     let items = stock["items"].as_array().expect("a list");
     let units_sold: u64 = items.iter().filter_map(|item| item["sold"].as_u64()).sum();
     assert_eq!(json!(units_sold), replayed["sold"], "{replayed}");
     let placed = ask(&fleet, &place_path("ticket"), "new", &json!({"quantity": 1})).await;
     assert_eq!(placed["state"], "held");
-    // Upgrading to the newest version keeps the old data.
-    for next in schema..NEWEST {
+    keeps_its_data_through_upgrades(fleet, name, &sold).await;
+}
+
+async fn keeps_its_data_through_upgrades(mut fleet: Fleet, name: &str, sold: &Value) {
+    for next in version_of(name)..NEWEST {
         ask(&fleet, "/admin/v1/cluster/upgrade", &format!("up{next}"), &json!({})).await;
     }
     fleet.terminate(1);

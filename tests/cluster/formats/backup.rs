@@ -2,8 +2,9 @@
 //!
 //! `tests/formats/backup-v5` has a base and a log file of a cluster with two shards and every kind
 //! of record. `backup-v5.json` has the answers of that cluster. [`make`] wrote both, with the first
-//! build that had backups. `backup-v6` adds the records of `shop.rs`, and `backup-v7` those of
-//! `after_sale.rs` and `orders.rs`. Never regenerate them: users keep such files for years.
+//! build that had backups. `backup-v6` adds the records of `shop.rs`, `backup-v7` those of
+//! `after_sale.rs` and `orders.rs`, and `backup-v8` those of `verdicts.rs`. Never regenerate them:
+//! users keep such files for years.
 //! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once.
 
 use std::fs;
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{
     add_version_4_records, add_version_5_records, after_sale, ask, formats, orders, rights, sales,
-    shop, start_sample,
+    shop, start_sample, verdicts,
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
@@ -95,6 +96,7 @@ async fn make(name: &str) {
         Box::pin(shop::add_records(&fleet, round)).await;
         Box::pin(after_sale::add_records(&fleet, round)).await;
         Box::pin(orders::add_records(&fleet, round)).await;
+        Box::pin(verdicts::add_records(&fleet, round)).await;
         match round {
             0 => checkpoint(&fleet, SHARDS).await,
             1 => drop(exits(&fleet, "backup --to backup", 0)),
@@ -106,6 +108,7 @@ async fn make(name: &str) {
     let mut reads = shop::note_reads(&fleet, ROUNDS, false).await;
     let mut later = after_sale::note_reads(&fleet, ROUNDS, false).await;
     later.extend(orders::note_reads(&fleet, ROUNDS, false).await);
+    later.extend(verdicts::note_reads(&fleet).await);
     reads.as_object_mut().expect("an object").extend(later);
     Job::follow(&fleet, "").await.stop().await;
     let mut restores = report_of(&fleet, "backup verify backup", 0)["restores"].take();
@@ -125,7 +128,7 @@ async fn backup_of_each_version_is_restored_to_its_known_contents() {
     if let Ok(name) = std::env::var("HOLDFAST_MAKE_BACKUP") {
         Box::pin(make(&name)).await;
     }
-    for name in ["backup-v5", "backup-v6", "backup-v7"] {
+    for name in ["backup-v5", "backup-v6", "backup-v7", "backup-v8"] {
         Box::pin(is_restored(name)).await;
     }
 }
@@ -152,6 +155,9 @@ async fn is_restored(name: &str) {
             exits(&fleet, &format!("token resume {}", id_of(&token)), 0);
         }
         assert_eq!(rights(&fleet, &token).await, kept["rights"], "{name}");
+    }
+    if super::version_of(name.trim_start_matches("backup-")) >= 8 {
+        verdicts::check_retries(&fleet).await;
     }
     exits(&fleet, "audit", 0);
 }

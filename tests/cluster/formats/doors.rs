@@ -211,6 +211,43 @@ async fn orders_are_refused_at_version_6_and_placed_after_the_upgrade() {
     open_with_the_upgrade(&fleet, &doors, &[r#""reason":"schema-version""#]).await;
 }
 
+#[tokio::test]
+async fn each_change_of_version_8_is_refused_at_version_7_and_made_after_the_upgrade() {
+    let mut fleet = Fleet::start(Plan::new(1, 1).set("node.schema_max", 7)).await;
+    fleet.kill(1);
+    fleet.set_on(1, "node.schema_max", 8);
+    fleet.start_node(1);
+    fleet.wait_ready().await;
+    fleet.put_units("mug", 100).await;
+    fleet.put_units("cup", 100).await;
+    let single = |line, body| Door::Single(call("", line).key(&line.replace(' ', "")).json(body));
+    let void = || json!({"item": "mug", "buyer": "ann", "final": true});
+    let mut doors = vec![
+        single("PUT /v1/order-book", json!({"hold_for_payment_ms": 86_400_000})),
+        single("POST /v1/receipts/gone/void", void()),
+        Door::Batch(with(void(), json!({"op": "void", "key": "lost"}))),
+        single(
+            "POST /v1/items/mug/adjustments",
+            json!({"delta": -1, "reason": "van", "final": true}),
+        ),
+        single("POST /v1/adjustments", with(moving(1, "mug", "cup"), json!({"final": true}))),
+    ];
+    for (key, value) in [("pay_within_ms", json!(60_000)), ("reacquire", json!(true))] {
+        let body = with(basket("o7", &["mug"]), json!({key: value}));
+        doors.push(Door::Single(order(key, body.clone())));
+        doors.push(Door::Batch(with(body, json!({"op": "order", "key": format!("{key}-2")}))));
+    }
+    for is_batched in [false, true] {
+        let held = place(&fleet, "mug", json!({"buyer": "ann", "quantity": 1})).await;
+        doors.push(door(
+            json!({"op": "release", "hold": held["id"], "final": true}),
+            "k",
+            is_batched,
+        ));
+    }
+    open_with_the_upgrade(&fleet, &doors, &[r#""reason":"schema-version""#]).await;
+}
+
 /// The upgrade is an entry of shard 0, so the other shard's ledger still has the old rules.
 #[tokio::test]
 async fn idle_shard_exchanges_a_line_right_after_the_upgrade() {

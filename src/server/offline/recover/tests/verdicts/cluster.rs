@@ -10,8 +10,8 @@ use super::super::settings;
 use crate::server::clock::WallClock;
 use crate::server::ledger::order::ArchiveCursor;
 use crate::server::ledger::{
-    Answer, Command, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, Precheck, RestoredShard,
-    SchemaVersion, ShardId, Turn, UnixMs,
+    Answer, Command, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, Precheck, Refusal,
+    RestoredShard, SchemaVersion, ShardId, Turn, UnixMs,
 };
 use crate::server::offline::recover::reconciliation::reconcile_shards;
 use crate::server::offline::recover::{PaidSale, RecoveryOptions, SalesReport};
@@ -151,6 +151,10 @@ impl ModelCluster {
                 })
             }
         };
+        // The service repeats such a request until the leader has done its duty.
+        if matches!(outcome, Outcome::Answered(Answer::Refused(Refusal::LinesEnding))) {
+            self.end_lines().await;
+        }
         let commit = CommitPoint { shard, leader: LEADER, index: self.ledgers()[at].applied() };
         Reply { outcome, commit: Some(commit.into()), leader: Some(LEADER.node) }
     }
